@@ -1,4 +1,4 @@
-# Two NameServers; kubernetes.md is the guide.
+# Two NameServers; docs/kubernetes.md is the guide.
 
 # For clients: any server that is ready.
 apiVersion: v1

@@ -6,7 +6,7 @@
 //! consumers start right after each restart, before the brokers have registered again.
 //!
 //! Clients of 4.9 also start while a server is down. A starting client of 5.3 fails if its first
-//! server refuses the connection. `tuning/operations.md` has a firewall rule that makes it wait
+//! server refuses the connection. `docs/operations.md` has a firewall rule that makes it wait
 //! instead, and the full matrix tests that rule.
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Follows `tuning/kubernetes.md` in a real cluster of one node, with a real broker and real clients.
+//! Follows `docs/kubernetes.md` in a real cluster of one node, with a real broker and real clients.
 //!
 //! Runs only with `KUBERNETES=all`. It needs Debian's `containerd`, `containernetworking-plugins` and
 //! `iptables`, and Kubernetes in the `PATH`. This command installs it in `DIR/bin`:
@@ -25,7 +25,7 @@ use crate::process::{Process, say, wait_for};
 use crate::rundir::RunDir;
 use crate::{image, target};
 
-const GUIDE: &str = include_str!("../../tuning/kubernetes.md");
+const GUIDE: &str = include_str!("../../docs/kubernetes.md");
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]
