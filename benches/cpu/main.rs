@@ -11,17 +11,8 @@
 )]
 
 mod flood;
-#[path = "../../tests/support/java.rs"]
-mod java;
 mod load;
-#[path = "../../tests/support/process.rs"]
-mod process;
 mod raw;
-#[path = "../common/registration.rs"]
-mod registration;
-#[path = "../../tests/support/request.rs"]
-#[allow(dead_code, reason = "a bench uses its own part")]
-mod request;
 mod requests;
 mod secure;
 mod servers;

@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
-use crate::registration;
-use crate::request::{RegisterForm, Request, TopicSpec, topic};
+use testkit::registration;
+use testkit::request::{RegisterForm, Request, TopicSpec, topic};
 
 const TOPIC: &str = "TopicTest_000017";
 /// Topics of a large registration.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use rustix::thread::{CpuSet, sched_setaffinity};
 
-use crate::java::{Jars, is_installed};
 use crate::raw;
+use testkit::java::{Jars, is_installed};
 
 const SERVER_CPU: &str = "0";
 const LOAD_CPU: usize = 1;

@@ -28,12 +28,6 @@ mod fixture;
 mod verdict;
 mod worlds;
 
-#[path = "../common/registration.rs"]
-mod registration;
-#[path = "../../tests/support/request.rs"]
-#[allow(dead_code, reason = "the gates send only some of the requests")]
-mod request;
-
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;

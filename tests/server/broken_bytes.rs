@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use crate::frames::raw_frame;
-use crate::harness::Server;
-use crate::peer::End;
-use crate::requests::{no_route, route};
+use testkit::harness::Server;
+use testkit::peer::End;
+use testkit::requests::{no_route, route};
 
 /// Sends `bytes` alone, and after a valid frame. The server must close the connection both times.
 fn closes(server: &Server, bytes: &[u8]) {
@@ -134,7 +134,7 @@ fn answers_to_good_frames_before_a_bad_one_still_come() {
     let mut frames = route("t").json_frame();
     frames.extend(b"GET / HTTP/1.1\r\n\r\n");
     peer.send(&frames);
-    let (answers, end) = peer.end(crate::harness::PATIENCE);
+    let (answers, end) = peer.end(testkit::harness::PATIENCE);
     assert_eq!((answers, end), (vec![(1, no_route("t"))], End::Closed));
 }
 

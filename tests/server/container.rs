@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use namesrv::rt::usable_cpus;
 
-use crate::harness::{Home, Server, skipped};
 use crate::memory::send_16_mib_at_once;
-use crate::requests::{no_route, route};
 use crate::secure::{Authority, SecurePeer};
 use crate::tls::HELLO;
+use testkit::harness::{Home, Server, skipped};
+use testkit::requests::{no_route, route};
 
 /// Control groups of one test, with one CPU and little memory.
 struct Groups(Vec<PathBuf>);

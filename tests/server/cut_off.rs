@@ -5,14 +5,14 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::harness::{PATIENCE, Server, cores, wait_until};
 use crate::memory::{connect_with_small_buffer, register_large_route};
 use crate::overload::StuckDisk;
-use crate::peer::{End, Peer};
-use crate::requests::{
+use testkit::answer::Answer;
+use testkit::harness::{PATIENCE, Server, cores, wait_until};
+use testkit::peer::{End, Peer};
+use testkit::requests::{
     BROKER, accepted, get_kv, no_route, oneway, put_kv, route, update_settings, value,
 };
-use crate::support::answer::Answer;
 
 const IDLE_ONE_SECOND: (&str, &str) = ("serverChannelMaxIdleTimeSeconds", "1");
 const IDLE: Duration = Duration::from_secs(1);

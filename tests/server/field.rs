@@ -8,10 +8,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Home, PATIENCE, Server, measured, skipped, wait_until};
-use crate::peer::Peer;
-use crate::requests::{BROKER, accepted, get_kv, no_route, put_kv, route};
-use crate::support::answer::Answer;
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server, measured, skipped, wait_until};
+use testkit::peer::Peer;
+use testkit::requests::{BROKER, accepted, get_kv, no_route, put_kv, route};
 
 const MANY: usize = 5_000;
 

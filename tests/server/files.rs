@@ -8,11 +8,11 @@ use std::thread;
 use std::time::Duration;
 
 use crate::frames::raw_frame;
-use crate::harness::{Home, Server, skipped};
-use crate::peer::Peer;
-use crate::requests::{delete_kv, get_kv, put_kv, value};
-use crate::support::answer::Answer;
-use crate::support::request::Request;
+use testkit::answer::Answer;
+use testkit::harness::{Home, Server, skipped};
+use testkit::peer::Peer;
+use testkit::request::Request;
+use testkit::requests::{delete_kv, get_kv, put_kv, value};
 
 const KV: &str = "kv/kvConfig.json";
 

@@ -6,14 +6,14 @@ use std::net::Shutdown;
 use std::thread;
 use std::time::Duration;
 
-use crate::harness::{Home, PATIENCE, Server, cores, measured, wait_until};
 use crate::large::compressed;
 use crate::memory::{beside_a_reader, connect_with_small_buffer};
-use crate::peer::Peer;
-use crate::requests::{BROKER, no_route, route};
 use crate::secure::{Authority, SecurePeer};
-use crate::support::request::{Body, Request};
 use crate::tls::HELLO;
+use testkit::harness::{Home, PATIENCE, Server, cores, measured, wait_until};
+use testkit::peer::Peer;
+use testkit::request::{Body, Request};
+use testkit::requests::{BROKER, no_route, route};
 
 /// Memory that an allocator keeps in addition to what is used.
 const SLACK_MIB: u64 = 32;
@@ -59,7 +59,7 @@ fn half_frames() {
     const TOO_MANY: usize = (PEERS * BYTES - (512 << 20)).div_ceil(BYTES);
     let (soft, _) = namesrv::rt::raise_descriptor_limit(20_000);
     if soft < PEERS as u64 + 1_000 {
-        return crate::harness::skipped("too few descriptors for half frames");
+        return testkit::harness::skipped("too few descriptors for half frames");
     }
     let server = Server::start();
     let idle = server.descriptors();
@@ -157,7 +157,7 @@ fn silent_handshakes() {
     const PEERS: usize = 10_000;
     let (soft, _) = namesrv::rt::raise_descriptor_limit(20_000);
     if soft < PEERS as u64 + 1_000 {
-        return crate::harness::skipped("too few descriptors for silent handshakes");
+        return testkit::harness::skipped("too few descriptors for silent handshakes");
     }
     let server = Server::start();
     beside_a_reader(&server, || {

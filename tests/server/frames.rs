@@ -3,11 +3,13 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::harness::{PATIENCE, Server};
-use crate::peer::End;
-use crate::requests::{BROKER, accepted, get_kv, no_route, oneway, put_kv, route, route_of, value};
-use crate::support::answer::Answer;
-use crate::support::request::Request;
+use testkit::answer::Answer;
+use testkit::harness::{PATIENCE, Server};
+use testkit::peer::End;
+use testkit::request::Request;
+use testkit::requests::{
+    BROKER, accepted, get_kv, no_route, oneway, put_kv, route, route_of, value,
+};
 
 fn numbered(mut request: Request, opaque: i32) -> Vec<u8> {
     request.opaque = opaque;

@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use namesrv::wire::answers::RouteData;
 
-use crate::harness::{Home, PATIENCE, Server, measured, wait_until};
-use crate::peer::Peer;
-use crate::requests::{Broker, accepted, route};
-use crate::rng::Rng;
-use crate::support::answer::Answer;
-use crate::support::request::Request;
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server, measured, wait_until};
+use testkit::peer::Peer;
+use testkit::request::Request;
+use testkit::requests::{Broker, accepted, route};
+use testkit::rng::Rng;
 
 /// Series that run side by side.
 const SERIES: u64 = 4;

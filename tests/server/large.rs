@@ -4,11 +4,11 @@ use std::io::Write as _;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::harness::Server;
 use crate::memory::{connect_with_small_buffer, register_large_route, with_filters};
-use crate::requests::{BROKER, Broker, accepted, get_kv, no_route, put_kv, route, value};
-use crate::support::answer::Answer;
-use crate::support::request::{Body, Request};
+use testkit::answer::Answer;
+use testkit::harness::Server;
+use testkit::request::{Body, Request};
+use testkit::requests::{BROKER, Broker, accepted, get_kv, no_route, put_kv, route, value};
 
 #[test]
 fn registration_of_10_mib_is_accepted_again_and_again() {
@@ -21,7 +21,10 @@ fn registration_of_10_mib_is_accepted_again_and_again() {
     assert_eq!(peer.ask(&request), accepted());
     let mut reader = server.connect();
     for name in [names[0], names[25_000], names[49_999]] {
-        assert_eq!(reader.ask(&route(name)), crate::requests::route_of(BROKER));
+        assert_eq!(
+            reader.ask(&route(name)),
+            testkit::requests::route_of(BROKER)
+        );
     }
     // Repeated registrations change nothing.
     for _ in 0..3 {
@@ -29,7 +32,7 @@ fn registration_of_10_mib_is_accepted_again_and_again() {
     }
     assert_eq!(
         reader.ask(&route(names[0])),
-        crate::requests::route_of(BROKER)
+        testkit::requests::route_of(BROKER)
     );
 }
 
@@ -130,7 +133,7 @@ fn names_over_1024_bytes_are_refused() {
     }
     assert_eq!(
         peer.ask(&route(&longest)),
-        crate::requests::route_of(BROKER)
+        testkit::requests::route_of(BROKER)
     );
 }
 

@@ -6,12 +6,12 @@ use std::io::Write as _;
 use namesrv::settings::Settings;
 use namesrv::settings::limits::Limits;
 
-use crate::requests::{
+use testkit::answer::{Answer, read_answers};
+use testkit::node::Node;
+use testkit::request::{Body, FilterSpec, MappingSpec, Request};
+use testkit::requests::{
     BROKER, Broker, CLUSTER_INFO, SECOND_BROKER, accepted, get_kv, put_kv, route, value,
 };
-use crate::support::answer::{Answer, read_answers};
-use crate::support::node::Node;
-use crate::support::request::{Body, FilterSpec, MappingSpec, Request};
 
 const NOW_MS: u64 = 10_000;
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::harness::{Home, PATIENCE, Server, wait_until};
-use crate::requests::{BROKER, accepted, no_route, route};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
+use testkit::requests::{BROKER, accepted, no_route, route};
 
 #[test]
 fn brokers_that_come_and_go_have_a_line_each() {

@@ -3,13 +3,13 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::harness::{PATIENCE, Server, wait_until};
-use crate::peer::{End, Peer};
-use crate::requests::{
+use testkit::answer::Answer;
+use testkit::harness::{PATIENCE, Server, wait_until};
+use testkit::peer::{End, Peer};
+use testkit::request::Request;
+use testkit::requests::{
     BROKER, Broker, CLUSTER_INFO, SECOND_BROKER, accepted, no_route, oneway, route, route_of,
 };
-use crate::support::answer::Answer;
-use crate::support::request::Request;
 
 /// Much longer than the server needs to notice a closed connection, and much shorter than any
 /// timeout.

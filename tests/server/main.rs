@@ -10,37 +10,31 @@
 )]
 
 mod broken_bytes;
+mod cluster_test;
 mod container;
 mod cut_off;
 mod field;
 mod files;
 mod floods;
 mod frames;
-mod harness;
 mod kills;
 mod large;
 mod limits;
 mod log;
 mod lost;
 mod memory;
-#[path = "../support/no_io_uring.rs"]
-mod no_io_uring;
+mod net;
 mod notices;
+mod observe;
 mod others;
 mod overload;
-mod peer;
 mod proxied;
-mod requests;
 mod restart;
-#[path = "../sim/rng.rs"]
-mod rng;
 mod secure;
 mod settings;
 mod signatures;
 mod start;
 mod stop;
 mod stuck;
-#[path = "../support/mod.rs"]
-mod support;
 mod tls;
 mod visibility;

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::harness::{PATIENCE, Server, measured, wait_until};
-use crate::peer::Peer;
-use crate::requests::{BROKER, Broker, CLUSTER_INFO, accepted, no_route, route};
-use crate::support::request::{Body, FilterSpec, Request};
+use testkit::harness::{PATIENCE, Server, measured, wait_until};
+use testkit::peer::Peer;
+use testkit::request::{Body, FilterSpec, Request};
+use testkit::requests::{BROKER, Broker, CLUSTER_INFO, accepted, no_route, route};
 
 /// A filter server's name, so long that few are needed.
 const NAME_BYTES: usize = 1000;

@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::harness::{Home, PATIENCE, Server};
-use crate::peer::Peer;
-use crate::requests::Broker;
 use crate::secure::Authority;
+use testkit::harness::{Home, PATIENCE, Server};
+use testkit::peer::Peer;
+use testkit::requests::Broker;
 
 /// An address where nobody listens.
 const MASTER: &str = "127.0.0.1:1";

@@ -9,14 +9,14 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Home, Server, measured};
-use crate::requests::{
+use crate::secure::{Authority, SecurePeer};
+use testkit::answer::Answer;
+use testkit::harness::{Home, Server, measured};
+use testkit::request::Request;
+use testkit::requests::{
     BROKER, CLUSTER_INFO, Large, SECOND_BROKER, accepted, get_kv, no_route, put_kv, route,
     route_of, signed, value,
 };
-use crate::secure::{Authority, SecurePeer};
-use crate::support::answer::Answer;
-use crate::support::request::Request;
 
 const ORDER: &str = "ORDER_TOPIC_CONFIG";
 

@@ -7,13 +7,13 @@ use std::process::Command;
 use std::sync::Barrier;
 use std::time::Duration;
 
-use crate::harness::{PATIENCE, Server, cores, wait_until};
-use crate::peer::{End, Peer};
-use crate::requests::{
+use testkit::answer::Answer;
+use testkit::harness::{PATIENCE, Server, cores, wait_until};
+use testkit::peer::{End, Peer};
+use testkit::request::{Body, Request};
+use testkit::requests::{
     BROKER, accepted, busy, get_kv, no_route, oneway, put_kv, route, route_of, value,
 };
-use crate::support::answer::Answer;
-use crate::support::request::{Body, Request};
 
 const FRAME_BYTES: usize = 16 << 20;
 /// Number of frames that are sent at the same time. The first halves of all of them fit into the
@@ -207,7 +207,7 @@ fn largest_frame_that_settings_allow_is_served() {
     peer.send(&(LARGEST as u32 - 3).to_be_bytes());
     peer.is_closed_silently();
     // The setting does not allow frames that could never get their memory.
-    let home = crate::harness::Home::new();
+    let home = testkit::harness::Home::new();
     let more = (LARGEST + 1).to_string();
     let file = home.write_settings(&[("com.rocketmq.remoting.frameMaxLength", &more)]);
     let ended = home.run(&["-c", file.to_str().unwrap()]);
@@ -218,7 +218,7 @@ fn largest_frame_that_settings_allow_is_served() {
 
 #[test]
 fn connections_beyond_the_descriptors_are_refused_and_counted_out() {
-    let home = crate::harness::Home::new();
+    let home = testkit::harness::Home::new();
     home.write_settings(&[("namesrv.cores", &cores(64))]);
     let server = Server::in_shell(home, "ulimit -n 1200; exec \"$0\" \"$@\"");
     // The server reserves ten descriptors for each core, and 256 for other purposes.

@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use crate::harness::{Home, PATIENCE, Server};
-use crate::peer::{End, Peer};
-use crate::requests::{no_route, put_kv, route};
 use crate::secure::{Authority, SecurePeer};
-use crate::support::answer::Answer;
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server};
+use testkit::peer::{End, Peer};
+use testkit::requests::{no_route, put_kv, route};
 
 const INSIDE: &[u8] = b"PROXY TCP4 10.1.2.3 127.0.0.1 4000 9876\r\n";
 const OUTSIDE: &[u8] = b"PROXY TCP4 192.0.2.1 127.0.0.1 4000 9876\r\n";

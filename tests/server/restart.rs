@@ -5,10 +5,10 @@ use std::fs::{self, File};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::harness::{Home, PATIENCE, Server, measured, wait_until};
-use crate::requests::{BROKER, CLUSTER_INFO, Large, accepted, no_route, route, route_of};
-use crate::support::answer::Answer;
-use crate::support::request::Request;
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server, measured, wait_until};
+use testkit::request::Request;
+use testkit::requests::{BROKER, CLUSTER_INFO, Large, accepted, no_route, route, route_of};
 
 /// The port in this name is 0, because the kernel chooses the real one.
 const TABLES: &str = "kv/tables-0";

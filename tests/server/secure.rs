@@ -13,9 +13,9 @@ use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned,
 };
 
-use crate::harness::{Home, PATIENCE, Server};
-use crate::support::answer::{Answer, read_answers};
-use crate::support::request::Request;
+use testkit::answer::{Answer, read_answers};
+use testkit::harness::{Home, PATIENCE, Server};
+use testkit::request::Request;
 
 /// Signs certificates.
 pub(crate) struct Authority {

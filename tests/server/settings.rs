@@ -4,11 +4,11 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use crate::harness::{Home, Server};
-use crate::peer::Peer;
-use crate::requests::{BROKER, accepted, put_kv, route, update_settings};
-use crate::support::answer::Answer;
-use crate::support::request::Request;
+use testkit::answer::Answer;
+use testkit::harness::{Home, Server};
+use testkit::peer::Peer;
+use testkit::request::Request;
+use testkit::requests::{BROKER, accepted, put_kv, route, update_settings};
 
 const FILE: &str = "namesrv.properties";
 

@@ -4,10 +4,10 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Home, PATIENCE, Server, wait_until};
-use crate::requests::{BROKER, accepted, get_kv, put_kv, route, signed, update_settings};
-use crate::support::answer::Answer;
-use crate::support::request::Request;
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
+use testkit::request::Request;
+use testkit::requests::{BROKER, accepted, get_kv, put_kv, route, signed, update_settings};
 
 const ACCOUNTS: &str = "ops s3cret-a admin\nmq s3cret-b broker\napp s3cret-c client\n";
 

@@ -8,8 +8,8 @@ use std::process::Stdio;
 
 use namesrv::rt::usable_cpus;
 
-use crate::harness::{Home, PATIENCE, Server, binary, cores, skipped, wait_until};
-use crate::requests::{no_route, route};
+use testkit::harness::{Home, PATIENCE, Server, binary, cores, skipped, wait_until};
+use testkit::requests::{no_route, route};
 
 /// Starts a server by a line of shell, and checks that it does not start. Returns its error output.
 fn refusal(home: &Home, shell: &str) -> String {

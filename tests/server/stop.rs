@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 
-use crate::harness::{Home, PATIENCE, Server, cores, wait_until};
 use crate::memory::{connect_with_small_buffer, register_large_route};
-use crate::peer::{End, Peer};
-use crate::requests::{
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server, cores, wait_until};
+use testkit::peer::{End, Peer};
+use testkit::request::Request;
+use testkit::requests::{
     BROKER, Broker, SECOND_BROKER, accepted, get_kv, no_route, put_kv, route, route_of, value,
 };
-use crate::support::answer::Answer;
-use crate::support::request::Request;
 
 /// A stop without a reason to wait takes half a second if the machine has time for it. With one it
 /// takes ten seconds.

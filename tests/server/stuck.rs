@@ -10,9 +10,9 @@ use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
-use crate::harness::{Home, PATIENCE, Server, skipped, wait_until};
-use crate::requests::{no_route, route};
 use crate::secure::{Authority, SecurePeer};
+use testkit::harness::{Home, PATIENCE, Server, skipped, wait_until};
+use testkit::requests::{no_route, route};
 
 /// Longest time without progress of a thread before the server ends itself.
 const LIMIT: Duration = Duration::from_secs(10);

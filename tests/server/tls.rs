@@ -5,13 +5,13 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Home, PATIENCE, Server, measured, skipped, wait_until};
-use crate::no_io_uring::refuse;
-use crate::peer::End;
-use crate::requests::{BROKER, CLUSTER_INFO, accepted, no_route, put_kv, route};
 use crate::secure::{Authority, SecurePeer};
-use crate::support::answer::{Answer, read_answers};
-use crate::support::request::Request;
+use testkit::answer::{Answer, read_answers};
+use testkit::harness::{Home, PATIENCE, Server, measured, skipped, wait_until};
+use testkit::no_io_uring::refuse;
+use testkit::peer::End;
+use testkit::request::Request;
+use testkit::requests::{BROKER, CLUSTER_INFO, accepted, no_route, put_kv, route};
 
 /// The first bytes of a handshake.
 pub(crate) const HELLO: [u8; 9] = [0x16, 3, 1, 1, 0, 1, 0, 0, 0xfc];

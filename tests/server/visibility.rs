@@ -3,11 +3,13 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
 
-use crate::harness::Server;
-use crate::peer::Peer;
-use crate::requests::{BROKER, Broker, accepted, get_kv, no_route, put_kv, route, route_of, value};
-use crate::support::answer::Answer;
-use crate::support::request::{Body, Request};
+use testkit::answer::Answer;
+use testkit::harness::Server;
+use testkit::peer::Peer;
+use testkit::request::{Body, Request};
+use testkit::requests::{
+    BROKER, Broker, accepted, get_kv, no_route, put_kv, route, route_of, value,
+};
 
 /// Enough connections that each core has several.
 const CONNECTIONS: usize = 16;

@@ -4,17 +4,17 @@ use super::fastjson;
 
 /// An answer without its `opaque`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
-    pub(crate) code: i32,
-    pub(crate) remark: Remark,
+pub struct Answer {
+    pub code: i32,
+    pub remark: Remark,
     /// `None` if there is no `extFields`, which differs from an empty map.
-    pub(crate) ext: Option<Vec<(String, String)>>,
-    pub(crate) body: Option<Vec<u8>>,
+    pub ext: Option<Vec<(String, String)>>,
+    pub body: Option<Vec<u8>>,
 }
 
 /// The text beside the code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Remark {
+pub enum Remark {
     Absent,
     Text(String),
     /// Any text, for example that of a Java exception.
@@ -23,7 +23,7 @@ pub(crate) enum Remark {
 
 impl Answer {
     /// Code 0 and nothing else.
-    pub(crate) fn success() -> Self {
+    pub fn success() -> Self {
         Self {
             code: 0,
             remark: Remark::Absent,
@@ -33,7 +33,7 @@ impl Answer {
     }
 
     /// A code with a reason that clients may read.
-    pub(crate) fn failure(code: i32, remark: &str) -> Self {
+    pub fn failure(code: i32, remark: &str) -> Self {
         Self {
             code,
             remark: Remark::Text(remark.to_owned()),
@@ -43,7 +43,7 @@ impl Answer {
     }
 
     /// Code 1 with any remark.
-    pub(crate) fn refused() -> Self {
+    pub fn refused() -> Self {
         Self {
             code: 1,
             remark: Remark::Any,
@@ -53,7 +53,7 @@ impl Answer {
     }
 
     /// With an `extFields` object, even if it is empty.
-    pub(crate) fn ext(mut self, fields: &[(&str, &str)]) -> Self {
+    pub fn ext(mut self, fields: &[(&str, &str)]) -> Self {
         self.ext = Some(
             fields
                 .iter()
@@ -64,13 +64,13 @@ impl Answer {
     }
 
     /// With a body.
-    pub(crate) fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
+    pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
         self.body = Some(body.into());
         self
     }
 
     /// Whether `actual` is as expected.
-    pub(crate) fn admits(&self, actual: &Self) -> bool {
+    pub fn admits(&self, actual: &Self) -> bool {
         if self.remark == Remark::Any {
             return self.code == actual.code
                 && actual.body.is_none()
@@ -96,7 +96,7 @@ impl std::fmt::Display for Answer {
 
 /// Parses all answers in `bytes`. The header must be byte for byte that of a 5.3.3 server: order of
 /// the keys, escapes, flag 1, version 479.
-pub(crate) fn read_answers(mut bytes: &[u8]) -> Result<Vec<(i32, Answer)>, String> {
+pub fn read_answers(mut bytes: &[u8]) -> Result<Vec<(i32, Answer)>, String> {
     let mut answers = Vec::new();
     while !bytes.is_empty() {
         let (kind, header, body, rest) = cut(bytes)?;
@@ -113,7 +113,7 @@ pub(crate) fn read_answers(mut bytes: &[u8]) -> Result<Vec<(i32, Answer)>, Strin
 }
 
 /// The opaque of a 905. Checks that the rest of the frame is exactly as Java sends it.
-pub(crate) fn read_notification(bytes: &[u8], ext: &[(&str, &str)]) -> Result<i32, String> {
+pub fn read_notification(bytes: &[u8], ext: &[(&str, &str)]) -> Result<i32, String> {
     let (kind, header, body, rest) = cut(bytes)?;
     if kind != 0 || !body.is_empty() || !rest.is_empty() {
         return Err("a notification is one JSON header".to_owned());

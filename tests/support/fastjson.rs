@@ -5,7 +5,7 @@
 /// Appends `text` as a quoted literal in the default mode: the six short escapes, `\uXXXX`
 /// (upper case) for the other control characters and the two Unicode line ends, raw UTF-8
 /// for all the rest.
-pub(crate) fn push_plain(out: &mut String, text: &str) {
+pub fn push_plain(out: &mut String, text: &str) {
     push(
         out,
         text,
@@ -15,7 +15,7 @@ pub(crate) fn push_plain(out: &mut String, text: &str) {
 
 /// Appends `text` as a quoted literal in the mode `BrowserCompatible`: pure ASCII, and `/` is
 /// written as `\/`.
-pub(crate) fn push_browser(out: &mut String, text: &str) {
+pub fn push_browser(out: &mut String, text: &str) {
     push(out, text, |c| !matches!(c, ' '..='\u{7e}') || c == '/');
 }
 

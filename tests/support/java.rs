@@ -3,7 +3,6 @@
 //! Each release has a folder in the target directory, which is kept between runs. It is created
 //! under another name and then renamed, so it is never incomplete. It contains a copy of the text
 //! that it was made from, so a changed pom creates it again.
-#![allow(dead_code, reason = "each test binary uses its own part")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +24,7 @@ const TOOL_LIMIT: Duration = Duration::from_secs(300);
 
 /// The jars of one release on this machine.
 #[derive(Clone)]
-pub(crate) struct Jars {
+pub struct Jars {
     directory: PathBuf,
 }
 
@@ -33,7 +32,7 @@ impl Jars {
     /// Downloads the jars of a release, unless an earlier run has done that.
     ///
     /// Errors: what is missing, in one line.
-    pub(crate) fn prepare(number: &str, cache: &Path) -> Result<Self, String> {
+    pub fn prepare(number: &str, cache: &Path) -> Result<Self, String> {
         let jars = Self {
             directory: cache.join(number),
         };
@@ -43,18 +42,18 @@ impl Jars {
     }
 
     /// The folder with the jars and the files made from them.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// The jars themselves.
-    pub(crate) fn lib(&self) -> PathBuf {
+    pub fn lib(&self) -> PathBuf {
         self.directory.join("lib")
     }
 
     /// A JVM that runs `main` with the release's jars and classes of ours. `home` takes the files
     /// that the program writes by itself.
-    pub(crate) fn java(
+    pub fn java(
         &self,
         classes: Option<&Path>,
         main: &str,
@@ -86,7 +85,7 @@ impl Jars {
     }
 
     /// Makes the directory that a program of this release can run in.
-    pub(crate) fn make_home(&self, home: &Path) {
+    pub fn make_home(&self, home: &Path) {
         let conf = home.join("conf");
         fs::create_dir_all(&conf).unwrap();
         let log = program_log(home);
@@ -102,12 +101,12 @@ impl Jars {
 }
 
 /// The log file of a Java program. Everything else is in its output.
-pub(crate) fn program_log(home: &Path) -> PathBuf {
+pub fn program_log(home: &Path) -> PathBuf {
     home.join("program.log")
 }
 
 /// Whether this program is installed.
-pub(crate) fn is_installed(program: &str) -> bool {
+pub fn is_installed(program: &str) -> bool {
     let mut command = Command::new(program);
     command
         .arg("-version")
@@ -129,7 +128,7 @@ fn logback(appender: &str, file: &Path) -> String {
 /// Creates a folder with `make`, unless it exists and was made from the same text.
 ///
 /// Errors: what went wrong, in one line.
-pub(crate) fn make_once(
+pub fn make_once(
     directory: &Path,
     made_from: &str,
     make: impl FnOnce(&Path) -> Result<(), String>,
@@ -177,7 +176,7 @@ fn copy_jars(number: &str, new: &Path) -> Result<(), String> {
 
 /// Runs a command to its end. If it fails, the error has the first line of its output that contains
 /// an error.
-pub(crate) fn run_tool(command: Command, failure: &str, log: &Path) -> Result<(), String> {
+pub fn run_tool(command: Command, failure: &str, log: &Path) -> Result<(), String> {
     let process = Process::start(failure, command, log);
     let Some(status) = process.end_within(TOOL_LIMIT) else {
         return Err(format!("{failure}: nothing after {TOOL_LIMIT:?}"));

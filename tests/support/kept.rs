@@ -6,7 +6,7 @@ use super::workload::Ask::*;
 use super::workload::{Op, Place, Register, Send};
 
 /// Each sequence with its name.
-pub(crate) fn sequences() -> Vec<(&'static str, Vec<Op>)> {
+pub fn sequences() -> Vec<(&'static str, Vec<Op>)> {
     vec![
         (
             "one notification for all members that go at once",

@@ -14,15 +14,15 @@ use namesrv::wire::pace::{Pace, run_to_end};
 use super::request::Request;
 
 /// A connection, and the tables that it sees.
-pub(crate) struct ManualConnection {
-    pub(crate) connection: Connection,
-    pub(crate) snapshot: Arc<Snapshot>,
-    pub(crate) limits: Limits,
+pub struct ManualConnection {
+    pub connection: Connection,
+    pub snapshot: Arc<Snapshot>,
+    pub limits: Limits,
     keys: DigestKeys,
 }
 
 impl ManualConnection {
-    pub(crate) fn new(snapshot: &Arc<Snapshot>) -> Self {
+    pub fn new(snapshot: &Arc<Snapshot>) -> Self {
         Self {
             connection: Connection::new(3, 77, 0, u64::MAX),
             snapshot: Arc::clone(snapshot),
@@ -32,13 +32,13 @@ impl ManualConnection {
     }
 
     /// Receives bytes. Returns all actions that the connection asks for.
-    pub(crate) fn receive(&mut self, mut bytes: &[u8]) -> Vec<Action> {
+    pub fn receive(&mut self, mut bytes: &[u8]) -> Vec<Action> {
         let next = || self.call(|connection, env| connection.handle(&mut bytes, env));
         std::iter::from_fn(next).collect()
     }
 
     /// Runs a job. Returns the next action.
-    pub(crate) fn run(&mut self, action: Action) -> Option<Action> {
+    pub fn run(&mut self, action: Action) -> Option<Action> {
         let Action::Run(job) = action else {
             panic!("{action:?} is no job");
         };
@@ -47,7 +47,7 @@ impl ManualConnection {
     }
 
     /// The command that the connection sends to the writer for this request.
-    pub(crate) fn submission(&mut self, request: &Request) -> Envelope {
+    pub fn submission(&mut self, request: &Request) -> Envelope {
         let mut action = self.receive(&request.json_frame()).pop();
         if let Some(Action::Run(_)) = action {
             action = action.and_then(|job| self.run(job));
@@ -59,7 +59,7 @@ impl ManualConnection {
     }
 
     /// Calls the connection with the current tables.
-    pub(crate) fn call<T>(&mut self, call: impl FnOnce(&mut Connection, &Env<'_>) -> T) -> T {
+    pub fn call<T>(&mut self, call: impl FnOnce(&mut Connection, &Env<'_>) -> T) -> T {
         let env = Env {
             snapshot: &self.snapshot,
             limits: &self.limits,
@@ -75,7 +75,7 @@ impl ManualConnection {
     }
 
     /// Takes the next batch of answers.
-    pub(crate) fn sent(&mut self) -> Vec<u8> {
+    pub fn sent(&mut self) -> Vec<u8> {
         let Some(batch) = self.connection.next_batch() else {
             return Vec::new();
         };

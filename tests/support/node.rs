@@ -15,20 +15,20 @@ use super::server::Server;
 use super::server::setup::{Fact, Setup};
 
 /// A server without sockets.
-pub(crate) struct Node {
-    pub(crate) server: Server,
+pub struct Node {
+    pub server: Server,
     /// Number of commands that reached the writer.
-    pub(crate) commands: u64,
+    pub commands: u64,
 }
 
 impl Node {
     /// An empty server. Without `skips_unchanged`, the writer handles every registration.
-    pub(crate) fn new(settings: &[(&str, &str)], skips_unchanged: bool) -> Self {
+    pub fn new(settings: &[(&str, &str)], skips_unchanged: bool) -> Self {
         Self::with_limits(settings, skips_unchanged, Limits::default())
     }
 
     /// The same with other limits.
-    pub(crate) fn with_limits(
+    pub fn with_limits(
         settings: &[(&str, &str)],
         skips_unchanged: bool,
         mut limits: Limits,
@@ -49,35 +49,35 @@ impl Node {
     }
 
     /// Replaces the settings, like a 318.
-    pub(crate) fn set_settings(&mut self, settings: &[(&str, &str)]) {
+    pub fn set_settings(&mut self, settings: &[(&str, &str)]) {
         self.server.table.set_settings(Arc::new(make(settings)));
         self.server.store();
     }
 
     /// Replaces the key-value tables.
-    pub(crate) fn set_kv(&mut self, kv: Kv) {
+    pub fn set_kv(&mut self, kv: Kv) {
         self.server.table.set_kv(Arc::new(kv));
         self.server.store();
     }
 
     /// A new connection.
-    pub(crate) fn connect(&mut self) -> u64 {
+    pub fn connect(&mut self) -> u64 {
         self.server.connect(0)
     }
 
     /// Kills the server, and starts it again with the saved tables.
-    pub(crate) fn restart(&mut self, now_ms: u64) {
+    pub fn restart(&mut self, now_ms: u64) {
         self.server.now_ms = now_ms;
         self.server.restart();
     }
 
     /// Whether the connection is open.
-    pub(crate) fn is_open(&self, conn: u64) -> bool {
+    pub fn is_open(&self, conn: u64) -> bool {
         self.server.is_open(conn)
     }
 
     /// Sends bytes. Returns all bytes that the server sends until nothing more happens.
-    pub(crate) fn send(&mut self, conn: u64, bytes: &[u8], now_ms: u64) -> Vec<u8> {
+    pub fn send(&mut self, conn: u64, bytes: &[u8], now_ms: u64) -> Vec<u8> {
         self.server.now_ms = now_ms;
         self.server.arrive(conn, bytes);
         self.settle();
@@ -89,37 +89,37 @@ impl Node {
     }
 
     /// The connection ends.
-    pub(crate) fn close(&mut self, conn: u64, now_ms: u64) {
+    pub fn close(&mut self, conn: u64, now_ms: u64) {
         self.server.now_ms = now_ms;
         self.server.end(conn);
         self.settle();
     }
 
     /// Removes expired brokers, and closes connections whose last broker has expired.
-    pub(crate) fn tick(&mut self, now_ms: u64) {
+    pub fn tick(&mut self, now_ms: u64) {
         self.late_tick(now_ms, 0);
     }
 
     /// A tick that comes late.
-    pub(crate) fn late_tick(&mut self, now_ms: u64, late_ms: u64) {
+    pub fn late_tick(&mut self, now_ms: u64, late_ms: u64) {
         self.server.now_ms = now_ms;
         self.server.tick(late_ms);
         self.settle();
     }
 
     /// The 905 frames since the last call, each with its address.
-    pub(crate) fn notifications(&mut self) -> Vec<(String, Vec<u8>)> {
+    pub fn notifications(&mut self) -> Vec<(String, Vec<u8>)> {
         let notices = std::mem::take(&mut self.server.notices);
         notices.iter().flat_map(notice_frames).collect()
     }
 
     /// The events for the log since the last call.
-    pub(crate) fn events(&mut self) -> Vec<Event> {
+    pub fn events(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.server.events)
     }
 
     /// The tables as readers see them.
-    pub(crate) fn snapshot(&self) -> &Arc<Snapshot> {
+    pub fn snapshot(&self) -> &Arc<Snapshot> {
         self.server.snapshot()
     }
 

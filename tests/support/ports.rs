@@ -19,7 +19,7 @@ const PLACE: u16 = 2;
 static LOOKED_AT: AtomicU16 = AtomicU16::new(0);
 
 /// A port for each of `N` servers, with free neighbours.
-pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
+pub fn free_ports<const N: usize>() -> [u16; N] {
     // Another run at the same time begins at another place, even if its process id is the next one.
     let blocks = (PORTS.end - PORTS.start) / BLOCK;
     let first = u64::from(std::process::id()) * STRIDE % u64::from(blocks);

@@ -3,7 +3,6 @@
 //!
 //! Invariant: no process outlives its [`Process`], even if a test fails. A failing test shows the
 //! last lines of its log files.
-#![allow(dead_code, reason = "each test binary uses its own part")]
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -17,13 +16,13 @@ const POLL: Duration = Duration::from_millis(10);
 const TAIL_LINES: usize = 40;
 
 /// Prints at once, even if the test runner captures output, so that a long run shows its progress.
-pub(crate) fn say(line: &str) {
+pub fn say(line: &str) {
     // This fails only if stderr is closed.
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
 /// Calls `look` until it returns a value, and prints how long that took.
-pub(crate) fn wait_for<T>(what: &str, limit: Duration, look: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, limit: Duration, look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     let Some(found) = poll(limit, look) else {
         panic!("not within {limit:?}: {what}");
@@ -49,7 +48,7 @@ fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
 }
 
 /// A running child with the file that its output goes to.
-pub(crate) struct Process {
+pub struct Process {
     name: String,
     child: Child,
     log: PathBuf,
@@ -62,7 +61,7 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts `command` with stdout and stderr appended to `log`.
-    pub(crate) fn start(name: &str, mut command: Command, log: &Path) -> Self {
+    pub fn start(name: &str, mut command: Command, log: &Path) -> Self {
         let file = append_to(log);
         command
             .stdin(Stdio::null())
@@ -71,7 +70,7 @@ impl Process {
     }
 
     /// The same, but the caller gets stdin and stdout.
-    pub(crate) fn start_piped(
+    pub fn start_piped(
         name: &str,
         mut command: Command,
         log: &Path,
@@ -99,12 +98,12 @@ impl Process {
     }
 
     /// Names a file to show beside the output when a test fails.
-    pub(crate) fn also_log(&mut self, log: PathBuf) {
+    pub fn also_log(&mut self, log: PathBuf) {
         self.more_logs.push(log);
     }
 
     /// The first line of this process's output that begins with `wanted`.
-    pub(crate) fn wait_for_line(&mut self, wanted: &str, limit: Duration) -> String {
+    pub fn wait_for_line(&mut self, wanted: &str, limit: Duration) -> String {
         let what = format!("{} prints `{wanted}`", self.name);
         wait_for(&what, limit, || {
             // The state is read first, so that a line printed just before the end still counts.
@@ -121,25 +120,25 @@ impl Process {
     }
 
     /// Sends SIGTERM, and does not wait.
-    pub(crate) fn terminate(&self) {
+    pub fn terminate(&self) {
         let pid = self.child.id().to_string();
         let status = Command::new("kill").args(["-TERM", &pid]).status().unwrap();
         assert!(status.success(), "kill -TERM {pid} ({})", self.name);
     }
 
     /// Sends SIGKILL, and waits for the end.
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
     /// Waits until the program ends by itself, and returns its status. Kills it after `limit`.
-    pub(crate) fn end_within(mut self, limit: Duration) -> Option<ExitStatus> {
+    pub fn end_within(mut self, limit: Duration) -> Option<ExitStatus> {
         poll(limit, || self.child.try_wait().unwrap())
     }
 
     /// Waits for the end of the program, after a signal.
-    pub(crate) fn wait_for_end(mut self, limit: Duration) -> ExitStatus {
+    pub fn wait_for_end(mut self, limit: Duration) -> ExitStatus {
         let what = format!("{} ends", self.name);
         wait_for(&what, limit, || self.child.try_wait().unwrap())
     }

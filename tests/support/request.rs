@@ -6,23 +6,23 @@ use std::io::Write;
 
 /// One request of a broker, client or admin tool.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Request {
-    pub(crate) code: i32,
+pub struct Request {
+    pub code: i32,
     /// Ordinal of `MQVersion` that the sender claims.
-    pub(crate) version: i32,
-    pub(crate) oneway: bool,
-    pub(crate) opaque: i32,
+    pub version: i32,
+    pub oneway: bool,
+    pub opaque: i32,
     /// `extFields` in the order of sending; an empty list is sent as no map at all.
-    pub(crate) ext: Vec<(String, String)>,
-    pub(crate) body: Body,
+    pub ext: Vec<(String, String)>,
+    pub body: Body,
 }
 
 /// Bodies that fastjson 1 reads as null where an object is expected.
-pub(crate) const NOTHING: [&[u8]; 5] = [b"null", b"[]", b"[ ]", b"\"\"", b" \r\n\t\x0c\x08"];
+pub const NOTHING: [&[u8]; 5] = [b"null", b"[]", b"[ ]", b"\"\"", b" \r\n\t\x0c\x08"];
 
 /// The body of a request.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Body {
+pub enum Body {
     None,
     /// Any bytes.
     Raw(Vec<u8>),
@@ -36,19 +36,19 @@ pub(crate) enum Body {
 
 /// `RegisterBrokerBody`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct RegisterSpec {
-    pub(crate) form: RegisterForm,
-    pub(crate) topics: Vec<TopicSpec>,
+pub struct RegisterSpec {
+    pub form: RegisterForm,
+    pub topics: Vec<TopicSpec>,
     /// `None` is sent as `null`. The compressed format cannot contain that.
-    pub(crate) data_version: Option<VersionSpec>,
+    pub data_version: Option<VersionSpec>,
     /// `topicQueueMappingInfoMap`: key and value.
-    pub(crate) mappings: Vec<(String, MappingSpec)>,
-    pub(crate) filters: FilterSpec,
+    pub mappings: Vec<(String, MappingSpec)>,
+    pub filters: FilterSpec,
 }
 
 /// The format of the body, which depends on the broker's version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RegisterForm {
+pub enum RegisterForm {
     /// JSON of 5.x, with state version, attributes and mappings.
     V5,
     /// JSON of 4.x, without state version, attributes and mappings.
@@ -59,7 +59,7 @@ pub(crate) enum RegisterForm {
 
 /// `filterServerList`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum FilterSpec {
+pub enum FilterSpec {
     Absent,
     Null,
     List(Vec<String>),
@@ -67,45 +67,45 @@ pub(crate) enum FilterSpec {
 
 /// An entry of `topicConfigTable`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct TopicSpec {
-    pub(crate) key: String,
-    pub(crate) name: String,
-    pub(crate) read: i32,
-    pub(crate) write: i32,
-    pub(crate) perm: i32,
-    pub(crate) sys_flag: i32,
+pub struct TopicSpec {
+    pub key: String,
+    pub name: String,
+    pub read: i32,
+    pub write: i32,
+    pub perm: i32,
+    pub sys_flag: i32,
 }
 
 /// `DataVersion`. The time of decoding replaces a missing timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct VersionSpec {
-    pub(crate) state: i64,
-    pub(crate) counter: i64,
-    pub(crate) timestamp: Option<i64>,
+pub struct VersionSpec {
+    pub state: i64,
+    pub counter: i64,
+    pub timestamp: Option<i64>,
 }
 
 /// `TopicQueueMappingInfo` with scope `__global__` and `dirty` false.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct MappingSpec {
-    pub(crate) topic: String,
-    pub(crate) bname: String,
-    pub(crate) total_queues: i32,
-    pub(crate) epoch: i64,
-    pub(crate) ids: Vec<(i32, i32)>,
+pub struct MappingSpec {
+    pub topic: String,
+    pub bname: String,
+    pub total_queues: i32,
+    pub epoch: i64,
+    pub ids: Vec<(i32, i32)>,
 }
 
 /// `QueueData`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct QueueSpec {
-    pub(crate) broker: String,
-    pub(crate) read: i32,
-    pub(crate) write: i32,
-    pub(crate) perm: i32,
-    pub(crate) sys_flag: i32,
+pub struct QueueSpec {
+    pub broker: String,
+    pub read: i32,
+    pub write: i32,
+    pub perm: i32,
+    pub sys_flag: i32,
 }
 
 /// A topic with 8 queues.
-pub(crate) fn topic(name: &str) -> TopicSpec {
+pub fn topic(name: &str) -> TopicSpec {
     TopicSpec {
         key: name.to_owned(),
         name: name.to_owned(),
@@ -117,7 +117,7 @@ pub(crate) fn topic(name: &str) -> TopicSpec {
 }
 
 /// The version of a broker after `counter` changes of its topics.
-pub(crate) fn version(counter: i64) -> VersionSpec {
+pub fn version(counter: i64) -> VersionSpec {
     VersionSpec {
         state: 0,
         counter,
@@ -127,7 +127,7 @@ pub(crate) fn version(counter: i64) -> VersionSpec {
 
 impl RegisterSpec {
     /// Body of a 5.x broker with these topics.
-    pub(crate) fn new(topics: &[&str], counter: i64) -> Self {
+    pub fn new(topics: &[&str], counter: i64) -> Self {
         Self {
             form: RegisterForm::V5,
             topics: topics.iter().map(|name| topic(name)).collect(),
@@ -140,7 +140,7 @@ impl RegisterSpec {
 
 impl Request {
     /// A request of a 5.3.3 peer without ext fields and body.
-    pub(crate) fn new(code: i32) -> Self {
+    pub fn new(code: i32) -> Self {
         Self {
             code,
             version: 479,
@@ -152,13 +152,13 @@ impl Request {
     }
 
     /// Adds one ext field.
-    pub(crate) fn with(mut self, key: &str, value: &str) -> Self {
+    pub fn with(mut self, key: &str, value: &str) -> Self {
         self.ext.push((key.to_owned(), value.to_owned()));
         self
     }
 
     /// The last value of an ext field with this name.
-    pub(crate) fn field(&self, key: &str) -> Option<&str> {
+    pub fn field(&self, key: &str) -> Option<&str> {
         self.ext
             .iter()
             .rev()
@@ -167,7 +167,7 @@ impl Request {
     }
 
     /// The frame with a JSON header, fields in the order of a Java peer.
-    pub(crate) fn json_frame(&self) -> Vec<u8> {
+    pub fn json_frame(&self) -> Vec<u8> {
         let mut header = format!("{{\"code\":{}", self.code);
         if !self.ext.is_empty() {
             let fields: Vec<_> = self
@@ -189,7 +189,7 @@ impl Request {
 
     /// The frame with the binary header (`RocketMQSerializable`). Code and version are cut to
     /// 16 bits, and an empty value reads as a missing one, as in Java.
-    pub(crate) fn binary_frame(&self) -> Vec<u8> {
+    pub fn binary_frame(&self) -> Vec<u8> {
         let mut map = Vec::new();
         for (key, value) in &self.ext {
             map.extend((key.len() as u16).to_be_bytes());
@@ -210,7 +210,7 @@ impl Request {
     }
 
     /// The bytes of the body; empty for none.
-    pub(crate) fn body_bytes(&self) -> Vec<u8> {
+    pub fn body_bytes(&self) -> Vec<u8> {
         match &self.body {
             Body::None => Vec::new(),
             Body::Raw(bytes) => bytes.clone(),

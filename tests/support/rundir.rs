@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use crate::process::say;
 
 /// In the target directory, named after the process, with a number.
-pub(crate) struct RunDir(PathBuf);
+pub struct RunDir(PathBuf);
 
 static NEXT_NUMBER: AtomicU32 = AtomicU32::new(0);
 
 impl RunDir {
     /// Also removes the folders of earlier failed runs that have ended.
-    pub(crate) fn new(target: &Path) -> Self {
+    pub fn new(target: &Path) -> Self {
         let all = target.join("tmp/interop");
         for old in fs::read_dir(&all).into_iter().flatten().flatten() {
             let name = old.file_name();
@@ -30,11 +30,11 @@ impl RunDir {
         Self(own)
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.0
     }
 
-    pub(crate) fn remove(self) {
+    pub fn remove(self) {
         fs::remove_dir_all(self.0).unwrap();
     }
 }

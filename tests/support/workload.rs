@@ -11,16 +11,16 @@ use super::request::{
 };
 
 /// Two contain characters that the two JSON formats write differently.
-pub(crate) const NAMES: [&str; 4] = ["b0", "b1", "b2/é", "b3"];
-pub(crate) const ADDRS: [&str; 5] = [
+pub const NAMES: [&str; 4] = ["b0", "b1", "b2/é", "b3"];
+pub const ADDRS: [&str; 5] = [
     "10.0.0.1:10911",
     "10.0.0.2:10911",
     "10.0.0.3:10911",
     "10.0.0.4:10911",
     "host/é:1",
 ];
-pub(crate) const CLUSTERS: [&str; 2] = ["C0", "C1/é"];
-pub(crate) const TOPICS: [&str; 8] = [
+pub const CLUSTERS: [&str; 2] = ["C0", "C1/é"];
+pub const TOPICS: [&str; 8] = [
     "T0",
     "T1",
     "T2",
@@ -30,9 +30,9 @@ pub(crate) const TOPICS: [&str; 8] = [
     "rmq_sys_SYNC_BROKER_MEMBER_b0",
     "%RETRY%\"g\\",
 ];
-pub(crate) const NAMESPACES: [&str; 2] = ["ORDER_TOPIC_CONFIG", "N"];
+pub const NAMESPACES: [&str; 2] = ["ORDER_TOPIC_CONFIG", "N"];
 /// Number of connections that send commands. Each may be closed and opened again.
-pub(crate) const CONNS: u8 = 6;
+pub const CONNS: u8 = 6;
 
 const SWITCHES: [&str; 8] = [
     "supportActingMaster",
@@ -47,7 +47,7 @@ const SWITCHES: [&str; 8] = [
 
 /// One step of a sequence.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Op {
+pub enum Op {
     /// One request.
     Send(Send),
     /// Three requests of one connection together. The bytes are split at this 256th part.
@@ -68,17 +68,17 @@ pub(crate) enum Op {
 
 /// A request and how it is sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Send {
-    pub(crate) conn: u8,
-    pub(crate) oneway: bool,
+pub struct Send {
+    pub conn: u8,
+    pub oneway: bool,
     /// Whether the header is binary.
-    pub(crate) binary: bool,
-    pub(crate) ask: Ask,
+    pub binary: bool,
+    pub ask: Ask,
 }
 
 /// Numbers are positions in the pools above; the one after the last stands for an unknown name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ask {
+pub enum Ask {
     Register(Register),
     /// UNREGISTER_BROKER (104), without the fields whose bits are set in `missing`.
     Unregister {
@@ -140,41 +140,41 @@ pub(crate) enum Ask {
 
 /// An address in a cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
-    pub(crate) addr: u8,
-    pub(crate) cluster: u8,
+pub struct Place {
+    pub addr: u8,
+    pub cluster: u8,
 }
 
 /// REGISTER_BROKER (103)
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Register {
-    pub(crate) name: u8,
-    pub(crate) id: i8,
-    pub(crate) at: Place,
+pub struct Register {
+    pub name: u8,
+    pub id: i8,
+    pub at: Place,
     /// 0 absent, 1 false, 2 true, 3 junk, which reads as false
-    pub(crate) acting: u8,
+    pub acting: u8,
     /// 0 none
-    pub(crate) zone: u8,
-    pub(crate) timeout: u8,
-    pub(crate) version: u8,
-    pub(crate) form: u8,
+    pub zone: u8,
+    pub timeout: u8,
+    pub version: u8,
+    pub form: u8,
     /// One bit for each name in `TOPICS`.
-    pub(crate) topics: u8,
-    pub(crate) shapes: u8,
+    pub topics: u8,
+    pub shapes: u8,
     /// Whether the keys in the map differ from the names of their topics.
-    pub(crate) odd_keys: bool,
-    pub(crate) counter: u8,
-    pub(crate) state: u8,
+    pub odd_keys: bool,
+    pub counter: u8,
+    pub state: u8,
     /// 0 and 1 fixed, 2 missing, 3 the whole DataVersion is null
-    pub(crate) stamp: u8,
-    pub(crate) mappings: u8,
-    pub(crate) filters: u8,
+    pub stamp: u8,
+    pub mappings: u8,
+    pub filters: u8,
     /// 0 none
-    pub(crate) fault: u8,
+    pub fault: u8,
 }
 
 /// Sequences of up to `len` steps.
-pub(crate) fn sequences(len: usize) -> impl Strategy<Value = Vec<Op>> {
+pub fn sequences(len: usize) -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op(), 1..=len)
 }
 
@@ -304,7 +304,7 @@ fn register() -> impl Strategy<Value = Register> {
 
 impl Send {
     /// The request as a value. The binary header cannot contain empty values.
-    pub(crate) fn request(&self, opaque: i32) -> Request {
+    pub fn request(&self, opaque: i32) -> Request {
         let mut req = self.ask.request();
         (req.oneway, req.opaque) = (self.oneway, opaque);
         if self.binary {
@@ -586,7 +586,7 @@ fn config(key: &str, value: &str) -> Request {
 }
 
 /// The `bodyCrc32` of a body.
-pub(crate) fn masked_crc(body: &[u8]) -> String {
+pub fn masked_crc(body: &[u8]) -> String {
     let crc = crc32fast::hash(body);
     (crc & 0x7fff_ffff).to_string()
 }

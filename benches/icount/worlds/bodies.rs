@@ -9,8 +9,8 @@ use namesrv::wire::reply::Output;
 
 use super::{gate, header_gate};
 use crate::fixture::{Node, broker_addr, broker_name, topic_name};
-use crate::registration::registration;
-use crate::request::{RegisterForm, Request, topic};
+use testkit::registration::registration;
+use testkit::request::{RegisterForm, Request, topic};
 
 const REGISTER: i32 = 103;
 const TOPICS: usize = 1000;

@@ -6,7 +6,7 @@ use namesrv::wire::reply::Output;
 
 use super::{gate, header_gate};
 use crate::fixture::{Node, wide, wide_topic};
-use crate::request::Request;
+use testkit::request::Request;
 
 const ROUTE: i32 = 105;
 /// The last version that is answered in the legacy form, and the first in the standard one.

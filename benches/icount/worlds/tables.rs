@@ -12,7 +12,7 @@ use crate::fixture::{
     LATE, Node, TOPICS_OF_FIRST, broker_name, clustered, envelope, expires, registration, shape,
     topic_name, topics_of,
 };
-use crate::request::Request;
+use testkit::request::Request;
 
 const CLUSTER_INFO: i32 = 106;
 /// A broker of [`clustered`] with 1,000 topics, and one with 200.

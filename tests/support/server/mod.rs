@@ -13,8 +13,8 @@
 //! this module show that the auditor finds them.
 
 mod restart;
-pub(crate) mod setup;
-pub(crate) mod socket;
+pub mod setup;
+pub mod socket;
 mod turn;
 mod writer;
 
@@ -36,22 +36,22 @@ use namesrv::wire::reply::Output;
 use setup::{Fact, Fault, Setup, Want};
 use socket::Socket;
 
-pub(crate) struct Server {
-    pub(crate) now_ms: u64,
-    pub(crate) facts: Vec<Fact>,
-    pub(crate) wants: Vec<Want>,
+pub struct Server {
+    pub now_ms: u64,
+    pub facts: Vec<Fact>,
+    pub wants: Vec<Want>,
     /// The events for the log.
-    pub(crate) events: Vec<Event>,
+    pub events: Vec<Event>,
     /// The 905s that may be sent now.
-    pub(crate) notices: Vec<MinBrokerIdNotice>,
+    pub notices: Vec<MinBrokerIdNotice>,
     /// Routes in the production environment of `clusterTest`, by topic.
-    pub(crate) production: HashMap<String, Bytes>,
+    pub production: HashMap<String, Bytes>,
     /// The most bytes that a connection kept between two turns.
-    pub(crate) most_kept_bytes: usize,
+    pub most_kept_bytes: usize,
     /// The most memory that was reserved for a large frame beyond its received bytes.
-    pub(crate) most_reserved_bytes: usize,
-    pub(crate) frame_memory: Budget,
-    pub(crate) table: Table,
+    pub most_reserved_bytes: usize,
+    pub frame_memory: Budget,
+    pub table: Table,
     setup: Setup,
     keys: DigestKeys,
     seq: u64,
@@ -97,7 +97,7 @@ struct Conn {
 }
 
 impl Server {
-    pub(crate) fn new(setup: Setup) -> Self {
+    pub fn new(setup: Setup) -> Self {
         let keys = setup.keys;
         let hasher = ahash::RandomState::with_seeds(keys, keys + 1, keys + 2, keys + 3);
         let settings = Arc::new(setup.settings.clone());
@@ -139,11 +139,11 @@ impl Server {
     }
 
     /// A new connection, which a core has accepted.
-    pub(crate) fn connect(&mut self, core: usize) -> u64 {
+    pub fn connect(&mut self, core: usize) -> u64 {
         self.connect_by(core, Socket::default())
     }
 
-    pub(crate) fn connect_by(&mut self, core: usize, socket: Socket) -> u64 {
+    pub fn connect_by(&mut self, core: usize, socket: Socket) -> u64 {
         self.last_conn += 1;
         let id = self.last_conn;
         let conn = Conn {
@@ -160,7 +160,7 @@ impl Server {
     }
 
     /// Bytes of the peer have reached the kernel.
-    pub(crate) fn arrive(&mut self, conn: u64, bytes: &[u8]) {
+    pub fn arrive(&mut self, conn: u64, bytes: &[u8]) {
         if let Some(socket) = self.sockets.get_mut(&conn) {
             socket.arrive(bytes);
             self.wants.push(Want::Receive(conn));
@@ -168,7 +168,7 @@ impl Server {
     }
 
     /// The peer's FIN has reached the kernel, after its bytes.
-    pub(crate) fn arrive_end(&mut self, conn: u64) {
+    pub fn arrive_end(&mut self, conn: u64) {
         if let Some(socket) = self.sockets.get_mut(&conn) {
             socket.arrive_end();
             self.wants.push(Want::Receive(conn));
@@ -176,7 +176,7 @@ impl Server {
     }
 
     /// The peer reads up to `most` bytes of what the server has sent.
-    pub(crate) fn read(&mut self, conn: u64, most: usize) -> Vec<u8> {
+    pub fn read(&mut self, conn: u64, most: usize) -> Vec<u8> {
         let Some(socket) = self.sockets.get_mut(&conn) else {
             return Vec::new();
         };
@@ -193,7 +193,7 @@ impl Server {
     }
 
     /// Does everything that has to happen, except `left_out`, until nothing is left.
-    pub(crate) fn settle(&mut self, most: usize, left_out: Option<Want>) {
+    pub fn settle(&mut self, most: usize, left_out: Option<Want>) {
         while !self.wants.is_empty() {
             for want in std::mem::take(&mut self.wants) {
                 if Some(want) != left_out {
@@ -204,7 +204,7 @@ impl Server {
     }
 
     /// Does one thing that has to happen. The writer takes up to `most` commands.
-    pub(crate) fn work(&mut self, want: Want, most: usize) {
+    pub fn work(&mut self, want: Want, most: usize) {
         match want {
             Want::Receive(conn) => {
                 self.receive(conn, self.setup.receive_bytes);
@@ -223,7 +223,7 @@ impl Server {
     }
 
     /// First half of a turn: receives up to `most` bytes, and loads the snapshot.
-    pub(crate) fn receive(&mut self, conn: u64, most: usize) {
+    pub fn receive(&mut self, conn: u64, most: usize) {
         let Some(core) = self.core_of(conn) else {
             return;
         };
@@ -244,11 +244,11 @@ impl Server {
     }
 
     /// Second half of a turn, for each core that has begun one.
-    pub(crate) fn finish_turns(&mut self) {
+    pub fn finish_turns(&mut self) {
         (0..self.cores.len()).for_each(|core| self.finish_turn(core));
     }
 
-    pub(crate) fn finish_turn(&mut self, core: usize) {
+    pub fn finish_turn(&mut self, core: usize) {
         if let Some((conn, received)) = self.cores[core].half_turn.take() {
             self.turn(conn, |server| server.take_in(conn, &received));
         }
@@ -287,7 +287,7 @@ impl Server {
     }
 
     /// The job of the connection runs to its end.
-    pub(crate) fn finish_job(&mut self, conn: u64) {
+    pub fn finish_job(&mut self, conn: u64) {
         if self.core_of(conn).is_none() {
             return;
         }
@@ -304,7 +304,7 @@ impl Server {
     }
 
     /// The oldest outcome in the core's inbox reaches its connection.
-    pub(crate) fn deliver(&mut self, core: usize) {
+    pub fn deliver(&mut self, core: usize) {
         self.finish_turn(core);
         let Some((mut origin, outcome)) = self.cores[core].inbox.pop_front() else {
             return;
@@ -371,7 +371,7 @@ impl Server {
     }
 
     /// The server stops. Connections answer the requests that they have received, and then end.
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         for conn in self.connections() {
             if self.core_of(conn).is_some() {
                 self.turn(conn, |server| server.conn(conn).connection.stop());
@@ -380,14 +380,14 @@ impl Server {
     }
 
     /// The peer resets the connection.
-    pub(crate) fn end(&mut self, conn: u64) {
+    pub fn end(&mut self, conn: u64) {
         self.forget(conn, None);
         self.sockets.remove(&conn);
     }
 
     /// The regular work of every core: it drops old snapshots, tells the writer about ended
     /// connections, and wakes connections whose deadline has passed.
-    pub(crate) fn sweep(&mut self) {
+    pub fn sweep(&mut self) {
         self.finish_turns();
         let is_impatient = self.setup.fault == Some(Fault::SlowSenderClosed);
         let is_short = is_impatient || self.cores.iter().any(|core| core.frames.waiting() > 0);
@@ -420,27 +420,27 @@ impl Server {
     }
 
     /// Whether the server may still answer on the connection.
-    pub(crate) fn is_open(&self, conn: u64) -> bool {
+    pub fn is_open(&self, conn: u64) -> bool {
         self.conns.contains_key(&conn) && !self.sockets[&conn].is_finished()
     }
 
-    pub(crate) fn connections(&self) -> Vec<u64> {
+    pub fn connections(&self) -> Vec<u64> {
         self.conns.keys().copied().collect()
     }
 
     /// The published tables.
-    pub(crate) fn snapshot(&self) -> &Arc<Snapshot> {
+    pub fn snapshot(&self) -> &Arc<Snapshot> {
         &self.published.0
     }
 
     /// Number of old snapshots that are still in use.
-    pub(crate) fn old_snapshots(&self) -> usize {
+    pub fn old_snapshots(&self) -> usize {
         self.past.iter().filter(|s| s.strong_count() > 0).count()
     }
 
     /// Number of commands that wait for the writer, and of ended connections that it does not know
     /// yet.
-    pub(crate) fn waiting(&self) -> usize {
+    pub fn waiting(&self) -> usize {
         let gone: usize = self.cores.iter().map(|c| c.gone.len()).sum();
         self.mailbox.len() + gone
     }

@@ -8,7 +8,7 @@ use super::Server;
 
 impl Server {
     /// The server is killed, and starts again with what it had saved at that moment.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         let file = Saved::of(&self.published.0, self.now()).encode();
         let mut new = Self::new(self.setup.clone());
         new.now_ms = self.now_ms;

@@ -7,7 +7,7 @@ use namesrv::settings::limits::Limits;
 
 /// A deliberate error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// Answers are sent before their batch is published.
     AnswerBeforePublish,
     /// A core keeps its snapshot over several receives.
@@ -35,28 +35,28 @@ pub(crate) enum Fault {
 
 /// How a server is made.
 #[derive(Clone)]
-pub(crate) struct Setup {
-    pub(crate) cores: usize,
+pub struct Setup {
+    pub cores: usize,
     /// Whether unchanged registrations are recognised.
-    pub(crate) rule: bool,
+    pub rule: bool,
     /// Commands that may wait for the writer.
-    pub(crate) mailbox: usize,
-    pub(crate) settings: Settings,
-    pub(crate) limits: Limits,
+    pub mailbox: usize,
+    pub settings: Settings,
+    pub limits: Limits,
     /// Time after which silent connections are closed.
-    pub(crate) idle_ms: u64,
+    pub idle_ms: u64,
     /// Largest number of bytes in one receive.
-    pub(crate) receive_bytes: usize,
+    pub receive_bytes: usize,
     /// Seed for the keys of hashes and digests. Answers must not depend on it.
-    pub(crate) keys: u64,
-    pub(crate) fault: Option<Fault>,
+    pub keys: u64,
+    pub fault: Option<Fault>,
 }
 
 impl Setup {
     /// The most that a connection may keep between two turns: unsent answers and those of the next
     /// batch, each with one answer more than its limit, and requests that were received before and
     /// after it stopped reading.
-    pub(crate) fn most_kept_bytes(&self) -> usize {
+    pub fn most_kept_bytes(&self) -> usize {
         const ANSWER_BYTES: usize = 4096;
         let answers = self.limits.unsent_bytes + self.limits.turn_bytes + 2 * ANSWER_BYTES;
         answers + 2 * self.receive_bytes + self.limits.large_frame_bytes
@@ -81,7 +81,7 @@ impl Default for Setup {
 
 /// An event in the server.
 #[derive(Debug)]
-pub(crate) enum Fact {
+pub enum Fact {
     /// The core of the connection has loaded the snapshot that holds all changes up to `seq`.
     Loaded { conn: u64, seq: u64 },
     /// Number of bytes that the connection has handled so far. If it `is_parsing`, the last request
@@ -112,7 +112,7 @@ pub(crate) enum Fact {
 
 /// Something that must happen at some time: see [`super::Server::work`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Want {
+pub enum Want {
     /// The connection receives.
     Receive(u64),
     /// A batch of the connection is reported, or it can send again.

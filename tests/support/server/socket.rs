@@ -4,12 +4,12 @@ use namesrv::connection::Batch;
 
 /// The server's socket, with everything that is on its way.
 #[derive(Debug)]
-pub(crate) struct Socket {
+pub struct Socket {
     /// Bytes that the kernel accepts before the peer reads.
-    pub(crate) capacity: usize,
+    pub capacity: usize,
     /// Whether operations complete later, as with io_uring: sends are reported afterwards, and a
     /// receive that has begun may still return bytes that the connection does not want.
-    pub(crate) completes: bool,
+    pub completes: bool,
     /// Sent by the peer, but not received by the server.
     arrived: Vec<u8>,
     peer_finished: bool,
@@ -42,7 +42,7 @@ impl Default for Socket {
 impl Socket {
     /// Bytes of the peer reach the kernel. If the server has closed the socket, they cause a reset,
     /// and the peer loses what it has not read.
-    pub(crate) fn arrive(&mut self, bytes: &[u8]) {
+    pub fn arrive(&mut self, bytes: &[u8]) {
         if self.is_closed && !bytes.is_empty() {
             self.leaving.clear();
         } else {
@@ -51,18 +51,18 @@ impl Socket {
     }
 
     /// The peer's FIN reaches the kernel.
-    pub(crate) fn arrive_end(&mut self) {
+    pub fn arrive_end(&mut self) {
         self.peer_finished = true;
     }
 
     /// Whether there are bytes or FIN to receive.
-    pub(crate) fn is_readable(&self) -> bool {
+    pub fn is_readable(&self) -> bool {
         !self.arrived.is_empty() || self.peer_finished
     }
 
     /// The server receives up to `most` bytes, or none at the end of the stream. If the connection
     /// does not want bytes, it gets at most `unwanted` more, and only with [`Socket::completes`].
-    pub(crate) fn receive(&mut self, most: usize, wants: bool, unwanted: usize) -> Option<Vec<u8>> {
+    pub fn receive(&mut self, most: usize, wants: bool, unwanted: usize) -> Option<Vec<u8>> {
         let most = if wants {
             self.unwanted = 0;
             most
@@ -81,7 +81,7 @@ impl Socket {
 
     /// The server sends a batch, and the kernel accepts as much as it has room for. Returns the
     /// batch, unless it is reported later.
-    pub(crate) fn send(&mut self, batch: Batch) -> Option<(Batch, usize)> {
+    pub fn send(&mut self, batch: Batch) -> Option<(Batch, usize)> {
         let taken = self.take(&batch);
         if self.completes {
             self.batch = Some((batch, taken));
@@ -91,12 +91,12 @@ impl Socket {
     }
 
     /// The report of a batch, once the kernel has accepted any of it.
-    pub(crate) fn report(&mut self) -> Option<(Batch, usize)> {
+    pub fn report(&mut self) -> Option<(Batch, usize)> {
         self.batch.take_if(|(_, taken)| *taken > 0)
     }
 
     /// Whether the server may send more, or has a report to come.
-    pub(crate) fn is_writable(&self) -> bool {
+    pub fn is_writable(&self) -> bool {
         match &self.batch {
             Some((_, taken)) => *taken > 0,
             None => self.leaving.len() < self.capacity,
@@ -104,7 +104,7 @@ impl Socket {
     }
 
     /// The peer reads up to `most` bytes.
-    pub(crate) fn read(&mut self, most: usize) -> Vec<u8> {
+    pub fn read(&mut self, most: usize) -> Vec<u8> {
         let read = self.leaving.drain(..most.min(self.leaving.len())).collect();
         if let Some((batch, 0)) = self.batch.take_if(|(_, taken)| *taken == 0) {
             let taken = self.take(&batch);
@@ -113,28 +113,28 @@ impl Socket {
         read
     }
 
-    pub(crate) fn unread_bytes(&self) -> usize {
+    pub fn unread_bytes(&self) -> usize {
         self.leaving.len()
     }
 
     /// The server will send no more.
-    pub(crate) fn finish(&mut self) {
+    pub fn finish(&mut self) {
         self.is_finished = true;
     }
 
-    pub(crate) fn is_finished(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.is_finished
     }
 
     /// The server closes the socket. Bytes that it has not received cause a reset.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.is_closed = true;
         self.batch = None;
         let unreceived = std::mem::take(&mut self.arrived);
         self.arrive(&unreceived);
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.is_closed
     }
 

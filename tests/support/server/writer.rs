@@ -11,7 +11,7 @@ use super::{Batch, Server};
 
 impl Server {
     /// The writer applies up to `most` commands that wait.
-    pub(crate) fn apply(&mut self, most: usize) {
+    pub fn apply(&mut self, most: usize) {
         if self.mailbox.is_empty() {
             return;
         }
@@ -34,7 +34,7 @@ impl Server {
     }
 
     /// The batch becomes visible, then its outcomes leave.
-    pub(crate) fn publish(&mut self) {
+    pub fn publish(&mut self) {
         let Some(batch) = &mut self.batch else {
             return;
         };
@@ -47,7 +47,7 @@ impl Server {
 
     /// The writer's tick, `late_ms` later than planned. Removed brokers are dead at once, but stay
     /// visible until the next [`Server::publish`].
-    pub(crate) fn tick(&mut self, late_ms: u64) {
+    pub fn tick(&mut self, late_ms: u64) {
         self.publish();
         self.seq += 1;
         let told_ms = match self.setup.fault {
@@ -124,7 +124,7 @@ impl Server {
         refused.pop().map_or(Outcome::Done, |(_, outcome)| outcome)
     }
 
-    pub(crate) fn store(&mut self) {
+    pub fn store(&mut self) {
         if let Some(snapshot) = self.table.publish() {
             self.past.retain(|s| s.strong_count() > 0);
             self.past.push(Arc::downgrade(&self.published.0));

@@ -1,0 +1,244 @@
+//! The server with real brokers, clients and admin tools of RocketMQ.
+//!
+//! Goal: everything that they do in production works with our binary, with the right content and
+//! within a time limit. Method: one test each for
+//! - the life of a cluster with a broker of each release, and every mqadmin command of each
+//!   release (`cluster.rs`, `cluster/commands.rs`);
+//! - Java's files and ours, read by the other program (`files.rs`);
+//! - a slave that stays a slave, or acts as master, when its master dies (`standby.rs`);
+//! - peers that sign their requests, and a server that refuses all others (`signed.rs`);
+//! - two of our servers that restart while brokers and clients work (`restarts.rs`);
+//! - TLS with certificates on both sides (`secure.rs`);
+//! - a day in production, only if asked for (`day.rs`);
+//! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
+//! - clients in other languages (`languages.rs`, only in the full matrix).
+//!
+//! A client that sends single requests reads the tables between the steps. The tests run in
+//! parallel and start in the order of their names, so the longest test has the first name. The full
+//! matrix, which also has peers of 5.5.0, needs root and `iptables`:
+//!
+//! ```text
+//! INTEROP=all cargo test --test interop -- --nocapture
+//! ```
+//!
+//! If a tool is missing, a test prints `skipped: <why>` and passes; with `INTEROP=required` (or
+//! `all,required`) it fails instead. All tests need a JDK and Maven; the other languages need Go,
+//! Node with npm, and Python on x86-64. `INTEROP_RELEASES=all` adds only the peers of 5.5.0.
+//!
+//! `INTEROP_SERVER=java` tests the Java NameServer of 5.3.3 instead of ours. If a step fails with
+//! both, the step is wrong. `INTEROP_SERVER=container` runs our server in a container with podman's
+//! default profile, which forbids io_uring (Debian's packages `podman` and `runc`). Both work only
+//! for `cluster.rs`, `standby.rs` and `languages.rs`.
+
+mod admin;
+pub(crate) mod broker;
+pub(crate) mod client;
+mod cluster;
+mod day;
+mod files;
+mod languages;
+mod network;
+pub(crate) mod peers;
+pub(crate) mod probe;
+mod restarts;
+pub(crate) mod route;
+mod secure;
+mod server;
+mod shell;
+mod signed;
+mod standby;
+mod twins;
+
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Instant;
+
+use crate::interop::cluster::Cluster;
+use crate::interop::peers::{Peers, RELEASES, Release};
+use crate::interop::server::{Kind, binary};
+use testkit::harness::target;
+use testkit::java::is_installed;
+use testkit::process::say;
+use testkit::rundir::RunDir;
+
+/// The cluster of all brokers here; it is also the name of a topic that each of them registers.
+const CLUSTER: &str = "interop";
+
+#[test]
+fn a_cluster_of_real_peers_lives() {
+    with_peers(live);
+}
+
+#[test]
+fn files_go_from_java_to_us_and_back() {
+    if server_kind() == Kind::Ours {
+        with_peers(files::run);
+    }
+}
+
+#[test]
+fn a_slave_stays_and_stands_in() {
+    with_peers(standby::run);
+}
+
+#[test]
+fn nobody_notices_restarts() {
+    if server_kind() == Kind::Ours {
+        with_peers(restarts::run);
+    }
+}
+
+#[test]
+fn nobody_notices_restarts_with_a_firewall_rule() {
+    if is_wanted("all") && server_kind() == Kind::Ours {
+        with_peers(restarts::run_with_firewall);
+    }
+}
+
+#[test]
+fn peers_use_tls_with_certificates_on_both_sides() {
+    if server_kind() == Kind::Ours {
+        with_peers(secure::run);
+    }
+}
+
+#[test]
+fn peers_with_accounts_are_served() {
+    if server_kind() == Kind::Ours {
+        with_peers(signed::run);
+    }
+}
+
+#[test]
+fn two_name_servers_answer_the_same() {
+    if is_wanted("all") && server_kind() == Kind::Ours {
+        with_peers(twins::run);
+    }
+}
+
+#[test]
+fn clients_in_other_languages_send_and_receive() {
+    if is_wanted("all") {
+        with_peers(languages::run);
+    }
+}
+
+#[test]
+fn a_day_in_production_passes() {
+    match std::env::var("DAY") {
+        Ok(length) => with_peers(|_, peers, _| day::run(peers, &length)),
+        Err(_) => say("skipped: a day in production runs with DAY=24h"),
+    }
+}
+
+/// Runs a test with the Java peers and a directory of its own. Skips it if they cannot be prepared.
+fn with_peers(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
+    static PEERS: OnceLock<Result<Vec<Peers>, String>> = OnceLock::new();
+    let kind = server_kind();
+    match PEERS.get_or_init(|| prepare(kind)) {
+        Ok(peers) => {
+            let directory = RunDir::new(&target());
+            run(kind, peers, directory.path());
+            directory.remove();
+        }
+        Err(why) => skip(why),
+    }
+}
+
+/// Prints why a test is skipped. With `INTEROP=required` that is a failure.
+fn skip(why: &str) {
+    assert!(!is_wanted("required"), "{why}");
+    say(&format!("skipped: {why}"));
+}
+
+/// Whether the environment variable `INTEROP` contains this word.
+fn is_wanted(word: &str) -> bool {
+    let words = std::env::var("INTEROP").unwrap_or_default();
+    words.split(',').any(|wanted| wanted == word)
+}
+
+fn live(kind: Kind, peers: &[Peers], directory: &Path) {
+    let total = Instant::now();
+    let mut cluster = Cluster::start(kind, peers, directory);
+    step("brokers register", || cluster.brokers_register());
+    step("new brokers have their system topics", || {
+        cluster.system_topics_are_there()
+    });
+    step("created topics are seen at once", || {
+        cluster.topics_are_created()
+    });
+    step("messages pass", || cluster.messages_pass());
+    step("brokers create unknown topics", || {
+        cluster.unknown_topics_are_created()
+    });
+    let releases = || peers.iter().map(|peers| peers.release.number).enumerate();
+    for (index, release) in releases() {
+        step(&format!("admin commands of {release} work"), || {
+            cluster.admin_commands(index)
+        });
+    }
+    for (index, release) in releases() {
+        step(&format!("broker {release} is killed"), || {
+            cluster.broker_is_killed(index)
+        });
+        step(&format!("broker {release} comes back"), || {
+            cluster.broker_comes_back(index)
+        });
+    }
+    step("messages pass again", || cluster.messages_pass());
+    step("name server restarts under load", || {
+        cluster.server_restarts()
+    });
+    for (index, release) in releases() {
+        step(&format!("broker {release} leaves"), || {
+            cluster.broker_leaves(index)
+        });
+    }
+    step("all processes end, and no broker or topic is left", || {
+        cluster.everything_ends()
+    });
+    say(&format!("{:>9.2} s in all", total.elapsed().as_secs_f64()));
+}
+
+/// Runs a step. Prints its name before, and how long it took after.
+fn step(name: &str, run: impl FnOnce()) {
+    say(&format!("   {name}"));
+    let start = Instant::now();
+    run();
+    say(&format!("{:>9.2} s {name}", start.elapsed().as_secs_f64()));
+}
+
+fn server_kind() -> Kind {
+    let wanted = std::env::var("INTEROP_SERVER").unwrap_or_default();
+    match wanted.as_str() {
+        "" | "ours" => Kind::Ours,
+        "container" => Kind::Contained,
+        // Not 4.9.4: if a 5.x broker creates two topics at once, both registrations may have the
+        // same DataVersion, and a 4.9 server then ignores the second.
+        "java" => Kind::Java(peers::V5_3_3),
+        _ => panic!("INTEROP_SERVER={wanted}: neither ours, container nor java"),
+    }
+}
+
+/// Prepares the Java peers, or returns the reason why the test cannot run.
+fn prepare(kind: Kind) -> Result<Vec<Peers>, String> {
+    if !matches!(kind, Kind::Java(_)) && binary().is_none() {
+        return Err("built without the server".to_owned());
+    }
+    if let Some(program) = ["java", "javac"]
+        .into_iter()
+        .find(|program| !is_installed(program))
+    {
+        return Err(format!("{program} is missing"));
+    }
+    let cache = target().join("interop");
+    releases()
+        .iter()
+        .map(|release| Peers::prepare(*release, &cache))
+        .collect()
+}
+
+fn releases() -> &'static [Release] {
+    let all = std::env::var("INTEROP_RELEASES").as_deref() == Ok("all") || is_wanted("all");
+    if all { &RELEASES } else { &RELEASES[..2] }
+}

@@ -1,0 +1,7 @@
+//! Tests with programs of other projects: RocketMQ itself, package managers, container runtimes.
+#![cfg(feature = "server")]
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+mod differential;
+mod interop;
+mod packaging;

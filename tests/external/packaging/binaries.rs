@@ -1,0 +1,55 @@
+//! The binaries of a release, for both architectures. Building them takes a quarter of an hour, so
+//! this runs only with `BINARIES=all`. It needs the tools that `packaging/build` names, and Debian's
+//! `qemu-user-static` and `libc6-arm64-cross`.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::interop::probe::{Probe, SUCCESS};
+use crate::packaging::target;
+use testkit::ports::free_ports;
+use testkit::process::{Process, say};
+use testkit::rundir::RunDir;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+#[test]
+fn binaries_run_and_need_only_an_old_c_library() {
+    if std::env::var("BINARIES").as_deref() != Ok("all") {
+        return say("skipped: the binaries of a release are built with BINARIES=all");
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/build");
+    for (arch, cpu) in [("amd64", "x86_64"), ("arm64", "aarch64")] {
+        assert!(Command::new(script).arg(arch).status().unwrap().success());
+        let binary = target().join(format!("dist/namesrv-{arch}"));
+        assert!(needed_glibc_minor(&binary) <= 17, "{arch}");
+
+        let home = RunDir::new(&target());
+        let [port] = free_ports();
+        let mut command = Command::new(format!("qemu-{cpu}-static"));
+        command
+            .args(["-L", &format!("/usr/{cpu}-linux-gnu")])
+            .arg(binary)
+            .args([&format!("-DlistenPort={port}"), "-DbindAddress=127.0.0.1"])
+            .arg(format!("-Duser.home={}", home.path().display()));
+        let mut server = Process::start(arch, command, &home.path().join("output.log"));
+        server.wait_for_line("The Name Server boot success.", LIMIT);
+        let mut probe = Probe::connect(SocketAddr::from(([127, 0, 0, 1], port)));
+        assert_eq!(probe.put_kv("binaries", "key", arch).code, SUCCESS);
+        assert_eq!(probe.kv("binaries", "key").ext["value"], arch);
+        server.terminate();
+        assert!(server.wait_for_end(LIMIT).success());
+        home.remove();
+    }
+}
+
+/// 17 for a binary that needs glibc 2.17.
+fn needed_glibc_minor(binary: &Path) -> u32 {
+    let output = Command::new("readelf").arg("-V").arg(binary).output();
+    let text = String::from_utf8(output.unwrap().stdout).unwrap();
+    let versions = text.split("Name: GLIBC_2.").skip(1);
+    let minor = |version: &str| version.split(['.', ' ']).next().unwrap().parse().unwrap();
+    versions.map(minor).max().unwrap()
+}

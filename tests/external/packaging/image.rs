@@ -1,0 +1,215 @@
+//! The image replaces Apache's. It is started in each of the usual ways, with only the name of the
+//! image changed. Settings that any user may add choose the port.
+
+use std::fs::{self, Permissions};
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::interop::broker::{Broker, REGISTER_LIMIT};
+use crate::interop::peers::{Peers, V5_3_3};
+use crate::interop::probe::Probe;
+use crate::interop::route::ClusterInfo;
+use crate::packaging::podman::{Container, copy_program, debian, podman, podman_succeeds};
+use crate::packaging::{skip, target};
+use testkit::ports::free_ports;
+use testkit::process::wait_for;
+use testkit::rundir::RunDir;
+
+const START_LIMIT: Duration = Duration::from_secs(30);
+/// A server that begins with empty tables is ready after 30 s.
+const READY_LIMIT: Duration = Duration::from_secs(60);
+/// The shortest time that a chart gives a container to stop.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// A community chart starts Java itself, without Apache's scripts.
+const CHART_SCRIPT: &str = r#"
+java -version || exit 1
+cd "$ROCKETMQ_HOME/bin" && ls -l "$(readlink -f "$(which java)")"
+java $JAVA_OPT -server -XX:+UseG1GC -Xms600M -Xmx600M -cp ".:$ROCKETMQ_HOME/lib/*:" \
+  org.apache.rocketmq.namesrv.NamesrvStartup
+"#;
+
+/// One way to start the image.
+struct Way {
+    name: &'static str,
+    /// Where the volume for the logs is mounted.
+    logs: &'static str,
+    /// Options for `podman run`.
+    options: Vec<String>,
+    command: &'static [&'static str],
+    /// The command that stops it, if not SIGTERM.
+    stop: Option<&'static str>,
+}
+
+#[test]
+fn image_takes_the_place_of_apaches() {
+    let peers = Peers::prepare(V5_3_3, &target().join("interop"));
+    match debian().and_then(|base| Ok((base, peers?))) {
+        Ok((base, peers)) => run(base, &peers),
+        Err(why) => skip(&why),
+    }
+}
+
+fn run(base: &str, peers: &Peers) {
+    let directory = RunDir::new(&target());
+    let image = build(base, directory.path());
+    let ports = free_ports::<5>();
+    let ways = ways(ports, directory.path());
+    let mut servers = Vec::new();
+    for (way, port) in ways.iter().zip(ports) {
+        let server = start(way, &image, directory.path());
+        servers.push((way, port, server));
+    }
+    for (_, port, server) in &mut servers {
+        let line = "The Name Server boot success. serializeType=JSON, address 127.0.0.1";
+        server.wait_for_line(&format!("{line}:{port}"), START_LIMIT);
+    }
+
+    let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
+    let [port] = free_ports();
+    let first = SocketAddr::from(([127, 0, 0, 1], ports[0]));
+    let mut broker = Broker::new(peers, &directory.path().join("broker"), port, first);
+    broker.configure(&[&format!("namesrvAddr={}", addresses.join(";"))]);
+    broker.start(peers);
+    for (way, port, server) in servers {
+        let mut probe = Probe::connect(SocketAddr::from(([127, 0, 0, 1], port)));
+        wait_for(
+            &format!("the broker is known: {}", way.name),
+            REGISTER_LIMIT,
+            || {
+                let info = ClusterInfo::parse(&probe.cluster_info().body);
+                (info.brokers.get(&broker.name) == Some(&broker.group())).then_some(())
+            },
+        );
+        wait_for("the health check passes", READY_LIMIT, || {
+            server.is_healthy().then_some(())
+        });
+        // The tables outlive the container.
+        server.shell("mountpoint /home/rocketmq/namesrv && test -w /home/rocketmq/namesrv");
+        server.shell(&format!("bash -c 'echo >/dev/tcp/localhost/{port}'"));
+        match way.stop {
+            // Fails if the server has ended when the first command returns.
+            Some(command) => assert!(server.try_shell(command).is_err(), "it still runs"),
+            None => server.terminate(),
+        }
+        let status = server.wait_for_end(GRACE);
+        assert_eq!(status.code(), Some(0), "{}", way.name);
+        let log = directory
+            .path()
+            .join(way.name)
+            .join("rocketmqlogs/namesrv.log");
+        let log = fs::read_to_string(log).unwrap();
+        assert!(log.contains(&broker.name), "{}: {log}", way.name);
+    }
+    broker.kill();
+    podman(&["rmi", &image]);
+    directory.remove();
+}
+
+/// Builds the image from the file in `packaging`.
+pub(crate) fn build(base: &str, directory: &Path) -> String {
+    let tag = directory.file_name().unwrap().display();
+    let image = format!("localhost/namesrv-test:{tag}");
+    let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
+    let copy = Command::new("cp")
+        .args(["-r", sources])
+        .arg(directory)
+        .status();
+    assert!(copy.unwrap().success());
+    copy_program(&directory.join("namesrv"));
+    podman_succeeds(&[
+        "build",
+        "--format=docker",
+        "--layers=false",
+        "--network=host",
+        &format!("--tag={image}"),
+        &format!("--build-arg=base={base}"),
+        "--build-arg=binary=namesrv",
+        &format!("--file={sources}/Containerfile"),
+        directory.to_str().unwrap(),
+    ]);
+    image
+}
+
+fn ways(ports: [u16; 5], directory: &Path) -> [Way; 5] {
+    let chart_script = directory.join("start.sh");
+    fs::write(&chart_script, CHART_SCRIPT).unwrap();
+    let settings = directory.join("namesrv.p");
+    fs::write(
+        &settings,
+        format!("listenPort={}\nbindAddress=127.0.0.1\n", ports[1]),
+    )
+    .unwrap();
+    // The stop takes a second, so a command that does not wait for its end is noticed.
+    let options = "-Xms1g -Dcom.sun.management.jmxremote -DbindAddress=127.0.0.1 \
+                   -DenableShutdownGracefully=true -DshutdownWaitTimeSeconds=1";
+    let variable = |name: &str, port| format!("--env={name}={options} -DlistenPort={port}");
+    let file = |file: &Path, inside: &str| format!("--volume={}:{inside}:ro", file.display());
+    [
+        Way {
+            name: "compose",
+            logs: "/home/rocketmq/logs",
+            options: vec![variable("JAVA_OPT", ports[0])],
+            command: &["sh", "mqnamesrv"],
+            stop: None,
+        },
+        Way {
+            name: "helm",
+            logs: "/home/rocketmq/logs",
+            options: vec![
+                "--entrypoint=/bin/sh".to_owned(),
+                file(&settings, "/home/rocketmq/config/namesrv.p"),
+            ],
+            command: &["-c", "./mqnamesrv -c /home/rocketmq/config/namesrv.p"],
+            stop: None,
+        },
+        Way {
+            name: "operator",
+            logs: "/root/logs",
+            options: vec![variable("JAVA_OPT_EXT", ports[2])],
+            command: &[],
+            stop: None,
+        },
+        Way {
+            name: "community-chart",
+            logs: "/home/rocketmq/logs",
+            options: vec![
+                "--entrypoint=sh".to_owned(),
+                file(&chart_script, "/start.sh"),
+                variable("JAVA_OPT", ports[3]),
+            ],
+            command: &["/start.sh"],
+            stop: Some("./mqshutdown namesrv && pidof namesrv"),
+        },
+        Way {
+            name: "openshift",
+            logs: "/home/rocketmq/logs",
+            options: vec![
+                "--read-only".to_owned(),
+                "--user=1000650000:0".to_owned(),
+                variable("JAVA_OPT", ports[4]),
+            ],
+            command: &["-DbindAddress=127.0.0.1"],
+            stop: None,
+        },
+    ]
+}
+
+fn start(way: &Way, image: &str, directory: &Path) -> Container {
+    let logs = directory.join(way.name);
+    fs::create_dir(&logs).unwrap();
+    // The user of the container does not exist on this machine.
+    fs::set_permissions(&logs, Permissions::from_mode(0o777)).unwrap();
+    let mut args = way.options.clone();
+    args.push(format!("--volume={}:{}", logs.display(), way.logs));
+    args.push(image.to_owned());
+    args.extend(way.command.iter().map(|&word| word.to_owned()));
+    Container::start(
+        way.name,
+        &directory.join(format!("{}.log", way.name)),
+        &args,
+    )
+}

@@ -1,0 +1,182 @@
+//! Follows `docs/kubernetes.md` in a real cluster of one node, with a real broker and real clients.
+//!
+//! Runs only with `KUBERNETES=all`. It needs Debian's `containerd`, `containernetworking-plugins` and
+//! `iptables`, and Kubernetes in the `PATH`. This command installs it in `DIR/bin`:
+//!
+//! ```text
+//! micromamba create -p DIR -c conda-forge kubernetes-{client,node,server} etcd coredns
+//! ```
+
+use std::fs;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use nix::sched::{CloneFlags, unshare};
+
+use crate::interop::broker::{Broker, REGISTER_LIMIT};
+use crate::interop::client::{Client, Headers};
+use crate::interop::peers::{Peers, V5_3_3};
+use crate::interop::probe::Probe;
+use crate::packaging::podman::{debian, podman_succeeds};
+use crate::packaging::{image, target};
+use testkit::process::{Process, say, wait_for};
+use testkit::rundir::RunDir;
+
+const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
+const LIMIT: Duration = Duration::from_secs(300);
+
+#[test]
+fn guide_installs_and_upgrades_without_a_failed_send() {
+    if std::env::var("KUBERNETES").as_deref() != Ok("all") {
+        return say("skipped: the guide for Kubernetes is followed with KUBERNETES=all");
+    }
+    let peers = Peers::prepare(V5_3_3, &target().join("interop")).unwrap();
+    let directory = RunDir::new(&target());
+    let cluster = Cluster::start(directory.path());
+    follow_guide(&cluster, &peers);
+    drop(cluster);
+    directory.remove();
+}
+
+fn follow_guide(cluster: &Cluster, peers: &Peers) {
+    cluster.shell(commands("Install"));
+    let servers = addresses("brokers, `mqadmin`");
+    let resolve = |server: &str| server.to_socket_addrs().unwrap().next().unwrap();
+    let each: Vec<SocketAddr> = servers.split(';').map(resolve).collect();
+    let mut broker = Broker::new(peers, &cluster.folder.join("broker"), 10911, each[0]);
+    broker.configure(&[&format!("namesrvAddr={servers}")]);
+    broker.start(peers);
+    for &server in &each {
+        let mut probe = Probe::connect(server);
+        wait_for("the broker is known", REGISTER_LIMIT, || {
+            let brokers = probe.cluster_info().body;
+            brokers.contains(&broker.name).then_some(())
+        });
+        probe.put_kv("ORDER_TOPIC_CONFIG", "ordered", "broker:4");
+    }
+
+    let start = |headers| {
+        Client::start(
+            peers,
+            headers,
+            &cluster.folder,
+            addresses("producers, consumers"),
+        )
+    };
+    let [mut running, mut starting] = [Headers::Json, Headers::Binary].map(start);
+    running.start_stream();
+    let mut producers = 0;
+    thread::scope(|scope| {
+        let upgrade = scope.spawn(|| cluster.shell(commands("Upgrade")));
+        while !upgrade.is_finished() {
+            starting.send(1);
+            producers += 1;
+        }
+    });
+    say(&format!("      {producers} new producers, none failed"));
+    running.stop_stream();
+    running.consume_everything();
+    starting.consume_everything();
+
+    for (pod, server) in each.iter().enumerate() {
+        cluster.shell(&format!(
+            "kubectl logs nameserver-{pod} | grep 'copied the tables'"
+        ));
+        let order = Probe::connect(*server).kv("ORDER_TOPIC_CONFIG", "ordered");
+        assert_eq!(order.ext["value"], "broker:4");
+    }
+    // The broker has found both new pods.
+    starting.send_first(1);
+    for server in each {
+        let mut probe = Probe::connect(server);
+        wait_for("a new topic is known", REGISTER_LIMIT, || {
+            let topics = probe.all_topics().body;
+            topics.contains(&starting.own_topic).then_some(())
+        });
+    }
+}
+
+/// The first block of commands below this heading of the guide.
+fn commands(heading: &str) -> &'static str {
+    let (_, section) = GUIDE.split_once(&format!("## {heading}\n")).unwrap();
+    between(section, "```sh\n", "```")
+}
+
+/// The value of `namesrvAddr` that the guide gives to these peers.
+fn addresses(peers: &str) -> &'static str {
+    between(GUIDE, &format!("| {peers} | `"), "`")
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text.split_once(start).unwrap();
+    rest.split_once(end).unwrap().0
+}
+
+struct Cluster {
+    folder: PathBuf,
+    process: Option<Process>,
+}
+
+impl Cluster {
+    /// Also moves this thread into the network of the cluster.
+    fn start(folder: &Path) -> Self {
+        let images = save_images(folder);
+        unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
+        let script = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/external/packaging/cluster"
+        );
+        let mut command = Command::new(script);
+        command.arg(folder).arg(images);
+        let mut process = Process::start("cluster", command, &folder.join("cluster.log"));
+        process.also_log(folder.join("retry.log"));
+        process.wait_for_line("The cluster is ready.", LIMIT);
+        Self {
+            folder: folder.to_owned(),
+            process: Some(process),
+        }
+    }
+
+    /// Runs lines of shell, and panics if one fails.
+    fn shell(&self, lines: &str) {
+        let mut command = Command::new("sh");
+        command
+            .args(["-exc", lines])
+            .env("HOME", &self.folder)
+            .env("KUBECONFIG", self.folder.join("kubeconfig"))
+            .current_dir(env!("CARGO_MANIFEST_DIR"));
+        let log = self.folder.join("kubectl.log");
+        let status = Process::start("kubectl", command, &log).wait_for_end(LIMIT);
+        assert!(status.success(), "{}", fs::read_to_string(log).unwrap());
+    }
+}
+
+impl Drop for Cluster {
+    /// Sends SIGTERM, so that the script can remove its cgroups.
+    fn drop(&mut self) {
+        if let Some(process) = self.process.take() {
+            process.terminate();
+            process.end_within(LIMIT);
+        }
+    }
+}
+
+/// Writes an archive with our image under two versions, and the image that holds a pod's namespaces.
+fn save_images(folder: &Path) -> PathBuf {
+    let pause = "localhost/namesrv-test-pause:1";
+    let (old, new) = ("localhost/namesrv:VERSION", "localhost/namesrv:NEW_VERSION");
+    let base = debian().unwrap();
+    let image = image::build(base, folder);
+    podman_succeeds(&["tag", &image, old, new]);
+    let recipe = format!("FROM {base}\nCMD exec sleep infinity");
+    fs::write(folder.join("Containerfile"), recipe).unwrap();
+    podman_succeeds(&["build", "--tag", pause, folder.to_str().unwrap()]);
+    let archive = folder.join("images.tar");
+    let output = format!("--output={}", archive.display());
+    podman_succeeds(&["save", "--multi-image-archive", &output, pause, old, new]);
+    podman_succeeds(&["rmi", &image, pause, old, new]);
+    archive
+}

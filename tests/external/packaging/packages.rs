@@ -1,0 +1,176 @@
+//! The files of a release. The Debian and the RPM package are installed, started, upgraded and removed
+//! below systemd.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::interop::probe::{Probe, STANDARD, SUCCESS};
+use crate::interop::route::ClusterInfo;
+use crate::packaging::podman::{Container, copy_program, debian};
+use crate::packaging::{skip, target};
+use testkit::ports::free_ports;
+use testkit::process::wait_for;
+use testkit::rundir::RunDir;
+
+const BOOT_LIMIT: Duration = Duration::from_secs(60);
+const REGISTER_BROKER: i64 = 103;
+
+/// The commands of one kind of package.
+struct Format {
+    name: &'static str,
+    install: &'static str,
+    remove: &'static str,
+}
+
+/// rpm does not know Debian's own packages, so it cannot check dependencies there.
+const FORMATS: [Format; 2] = [
+    Format {
+        name: "deb",
+        install: "dpkg -i",
+        remove: "dpkg -r namesrv",
+    },
+    Format {
+        name: "rpm",
+        install: "rpm -U --nodeps",
+        remove: "rpm -e --nodeps namesrv",
+    },
+];
+
+#[test]
+fn releases_are_installed_upgraded_and_removed() {
+    match debian() {
+        Ok(base) => run(base),
+        Err(why) => skip(&why),
+    }
+}
+
+fn run(base: &str) {
+    let directory = RunDir::new(&target());
+    let key = directory.path().join("key");
+    succeeds(
+        Command::new("ssh-keygen")
+            .args(["-q", "-N", "", "-f"])
+            .arg(key),
+    );
+    release(directory.path(), "1.0.0");
+    release(directory.path(), "1.1.0");
+    let machine = boot(base, directory.path());
+    for format in FORMATS {
+        check(&format, &machine);
+    }
+    machine.stop();
+    machine.wait_for_end(BOOT_LIMIT);
+    directory.remove();
+}
+
+/// The commands by which people verify a release that they install by hand.
+const VERIFY: &str = r#"
+echo "release $(cat ../key.pub)" >allowed_signers
+ssh-keygen -Y verify -f allowed_signers -I release -n file -s SHA256SUMS.sig <SHA256SUMS &&
+sha256sum --check SHA256SUMS
+"#;
+
+/// Fails if an archive would be unpacked outside of a folder of its own.
+const UNPACK: &str = "! tar -tf namesrv-*.tar.gz | grep -v ^namesrv-";
+
+/// Makes all files of a release in a folder named after it.
+fn release(directory: &Path, version: &str) {
+    let folder = directory.join(version);
+    fs::create_dir(&folder).unwrap();
+    let arch = match std::env::consts::ARCH {
+        "aarch64" => "arm64",
+        _ => "amd64",
+    };
+    copy_program(&folder.join(format!("namesrv-{arch}")));
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/release");
+    let mut command = Command::new(script);
+    // Both paths are relative, as in the workflow.
+    command.args([version, version]).current_dir(directory);
+    succeeds(command.env("SIGNING_KEY", "key"));
+    for script in [VERIFY, UNPACK] {
+        succeeds(Command::new("sh").args(["-c", script]).current_dir(&folder));
+    }
+    let bill = fs::read_to_string(folder.join(format!("namesrv-{version}.cdx.json"))).unwrap();
+    assert!(bill.contains("pkg:cargo/rustls@"), "{bill}");
+}
+
+fn succeeds(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+}
+
+/// Starts a container with Debian and systemd.
+fn boot(base: &str, packages: &Path) -> Container {
+    let args = [
+        "--systemd=always".to_owned(),
+        // systemd needs this to mount folders for a service that may not see most others.
+        "--cap-add=SYS_ADMIN".to_owned(),
+        "--security-opt=seccomp=unconfined".to_owned(),
+        format!("--volume={}:/packages:ro", packages.display()),
+        base.to_owned(),
+        "/sbin/init".to_owned(),
+    ];
+    let machine = Container::start("systemd", &packages.join("systemd.log"), &args);
+    wait_for("systemd runs", BOOT_LIMIT, || {
+        let state = machine.try_shell("systemctl is-system-running").ok()?;
+        ["running", "degraded"]
+            .contains(&state.trim())
+            .then_some(())
+    });
+    machine
+}
+
+fn check(format: &Format, machine: &Container) {
+    let [port] = free_ports();
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    let install = |version: &str| {
+        machine.shell(&format!(
+            "{} /packages/{version}/*.{}",
+            format.install, format.name
+        ));
+    };
+    install("1.0.0");
+    machine.shell("! systemctl is-enabled namesrv && ! systemctl is-active namesrv");
+    machine.shell(&format!(
+        "printf 'listenPort={port}\\nbindAddress=127.0.0.1\\n' >>/etc/rocketmq/namesrv.properties"
+    ));
+    // This returns once the server accepts connections.
+    machine.shell("systemctl enable --now namesrv");
+    let mut probe = Probe::connect(address);
+    let broker = [
+        ("brokerName", "kept"),
+        ("brokerAddr", "10.0.0.1:10911"),
+        ("clusterName", "packages"),
+        ("brokerId", "0"),
+        ("haServerAddr", "10.0.0.1:10912"),
+    ];
+    assert_eq!(probe.ask(REGISTER_BROKER, STANDARD, &broker).code, SUCCESS);
+    assert_eq!(probe.put_kv("packages", "key", "kept").code, SUCCESS);
+    assert_eq!(
+        probe
+            .set_config("deleteTopicWithBrokerRegistration=true")
+            .code,
+        SUCCESS
+    );
+    let user = machine.shell("ps -o user= -C namesrv");
+    assert_eq!(user.trim(), "namesrv");
+
+    install("1.1.0");
+    let mut probe = Probe::connect(address);
+    let info = ClusterInfo::parse(&probe.cluster_info().body);
+    assert!(info.brokers.contains_key("kept"), "{info:?}");
+    assert_eq!(probe.kv("packages", "key").ext["value"], "kept");
+    assert!(
+        probe
+            .config()
+            .body
+            .contains("deleteTopicWithBrokerRegistration=true")
+    );
+    machine.shell("systemctl is-active namesrv");
+
+    machine.shell(format.remove);
+    machine.shell("! systemctl is-active namesrv && ! test -e /usr/bin/namesrv");
+}

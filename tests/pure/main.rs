@@ -1,0 +1,10 @@
+//! Tests that need no socket and no process: the layers below `server`, and the sources themselves.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+mod field;
+mod fuzz;
+mod golden;
+mod ledger;
+mod model;
+mod sim;
+mod tidy;

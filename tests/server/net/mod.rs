@@ -1,0 +1,9 @@
+//! The real binary in cases that loopback does not show: on a slow link, and as the process of an
+//! ordinary user.
+
+mod brokers;
+mod large_answers;
+mod link;
+mod slow_links;
+mod starts;
+mod stops;

@@ -1,0 +1,108 @@
+//! Links that are too slow for what the brokers send. Everything takes longer, but no broker is
+//! refused or lost.
+
+use std::io::Write as _;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::net::brokers::{at_once, count_brokers, register, with_broker};
+use crate::net::link::Link;
+use testkit::harness::{PATIENCE, Server};
+use testkit::request::{Body, Request};
+use testkit::requests::{CLUSTER_INFO, accepted};
+
+const ROUND_TRIP: Duration = Duration::from_millis(5);
+
+/// Registers `brokers` brokers at the same time, each with a body of `kilobytes` KB.
+fn register_at_once(server: &Server, brokers: usize, kilobytes: usize) {
+    // Long names, because the number of bytes matters here, not that of topics.
+    let topics: Vec<String> = (0..kilobytes).map(|i| format!("{i:0430}")).collect();
+    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+    let body = with_broker(0, |broker| broker.register(1, &topics).body_bytes());
+    let answers = at_once(0..brokers, |number| {
+        let body = Body::Raw(body.clone());
+        let request = with_broker(number, |broker| broker.register_body(body));
+        let mut peer = server.connect();
+        peer.stream.set_read_timeout(Some(PATIENCE * 4)).unwrap();
+        peer.stream.write_all(&request.json_frame()).ok()?;
+        peer.answer_or_end()
+    });
+    let accepted = answers
+        .iter()
+        .filter(|answer| **answer == Some((1, accepted())));
+    assert_eq!(accepted.count(), brokers);
+}
+
+#[test]
+fn large_registrations_over_a_shared_link_are_accepted() {
+    let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(20);
+    link.run(&[], |server, _| register_at_once(&server, 20, 2000));
+}
+
+#[test]
+fn large_registration_over_a_slow_link_is_accepted() {
+    let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(1);
+    link.run(&[], |server, _| register_at_once(&server, 1, 2000));
+}
+
+/// Together the registrations are larger than the memory for large frames.
+#[test]
+fn cold_start_refuses_nobody() {
+    let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(300);
+    link.run(&[], |server, _| register_at_once(&server, 800, 400));
+}
+
+/// A Java broker waits three seconds for an answer. Then it closes the connection, on which it has
+/// also registered.
+#[test]
+fn polls_that_the_link_cannot_carry_cost_no_broker() {
+    const NAMES: usize = 5000;
+    const LIVING: usize = 100;
+    const PERIOD: Duration = Duration::from_secs(5);
+    const PATIENCE: Duration = Duration::from_secs(3);
+    let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(20);
+    link.run(&[], |server, _| {
+        let mut others = server.connect();
+        register(&mut others, 0..NAMES);
+        let ends = at_once(NAMES..NAMES + LIVING, |number| {
+            let mut peer = server.connect();
+            register(&mut peer, number..number + 1);
+            peer.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            thread::sleep(PERIOD.mul_f64((number - NAMES) as f64 / LIVING as f64));
+            for _ in 0..4 {
+                let start = Instant::now();
+                peer.send(&Request::new(CLUSTER_INFO).json_frame());
+                peer.answer_or_end()?;
+                if start.elapsed() > PATIENCE {
+                    return None;
+                }
+                thread::sleep(PERIOD);
+            }
+            Some(peer)
+        });
+        let living = ends.iter().flatten().count();
+        // The threads that carry packets may have to wait for a CPU. If the server answered each
+        // poll, no broker at all would be left.
+        assert!(
+            living >= LIVING * 9 / 10,
+            "only {living} were answered in time"
+        );
+        assert_eq!(count_brokers(&mut others), NAMES + living);
+    });
+}
+
+#[test]
+fn lost_packets_and_a_cut_only_take_time() {
+    let link = Link::with_round_trip(ROUND_TRIP).losing_one_in(50);
+    link.run(&[], |server, cut| {
+        let mut peer = server.connect();
+        register(&mut peer, 0..3000);
+        peer.send(&Request::new(CLUSTER_INFO).json_frame());
+        peer.stream.peek(&mut [0]).unwrap();
+        cut.set(true);
+        thread::sleep(Duration::from_secs(1));
+        cut.set(false);
+        assert_eq!(peer.answer().1.code, 0);
+        assert_eq!(count_brokers(&mut peer), 3000);
+    });
+}

@@ -1,0 +1,297 @@
+//! Tests that each metric counts the right events.
+
+use crate::observe::site::Site;
+use testkit::harness::{PATIENCE, cores, wait_until};
+use testkit::peer::Peer;
+use testkit::request::{Body, Request};
+use testkit::requests::{BROKER, Broker, oneway, put_kv, route, update_settings};
+
+impl Site {
+    /// The sum of all samples of a metric that have these labels; 0 when there are none.
+    fn metric(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
+        let (status, text) = self.get("/metrics");
+        assert_eq!(status, 200, "{text}");
+        let has_all = |line: &str| {
+            let has = |(name, value): &(&str, &str)| line.contains(&format!("{name}=\"{value}\""));
+            labels.iter().all(has)
+        };
+        let samples = text.lines().filter_map(|line| {
+            let end = line.find(['{', ' '])?;
+            let value = line.rsplit(' ').next()?;
+            (line[..end] == *name && has_all(line)).then(|| value.parse::<f64>().unwrap())
+        });
+        samples.sum()
+    }
+
+    /// Waits for a metric, because a request is counted after its peer has received the answer.
+    fn reaches(&self, name: &str, labels: &[(&str, &str)], value: f64) {
+        let what = format!("{name} {labels:?} is {value}");
+        wait_until(&what, PATIENCE, || self.metric(name, labels) >= value);
+        assert!((self.metric(name, labels) - value).abs() < 1e-9, "{what}");
+    }
+}
+
+fn with_state(mut register: Request, state: i64) -> Request {
+    if let Body::Register(spec) = &mut register.body {
+        spec.data_version.as_mut().unwrap().state = state;
+    }
+    register
+}
+
+#[test]
+fn requests_are_counted_by_code_and_result_with_their_time() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    for _ in 0..3 {
+        peer.ask(&route("nobody"));
+    }
+    peer.send(&oneway(route("nobody")).json_frame());
+    peer.ask(&Request::new(12345));
+    let request = |code| [("request_code", code), ("node_type", "nameserver")];
+    for unit in ["milliseconds", "microseconds"] {
+        let count = format!("rocketmq_rpc_latency_{unit}_count");
+        site.reaches(&count, &request("get_routeinfo_by_topic"), 4.0);
+        site.reaches(&count, &[("response_code", "topic_not_exist")], 3.0);
+        site.reaches(&count, &[("result", "oneway")], 1.0);
+        site.reaches(&count, &request("unknown"), 1.0);
+        assert!(site.metric(&format!("rocketmq_rpc_latency_{unit}_sum"), &[]) > 0.0);
+    }
+    // Both histograms count everything below 100 ms in their buckets.
+    let within = |unit, bound| {
+        let name = format!("rocketmq_rpc_latency_{unit}_bucket");
+        site.metric(&name, &[("le", bound)])
+    };
+    let fast = within("milliseconds", "100");
+    assert!((fast - within("microseconds", "100000")).abs() < 1e-9 && fast > 0.0);
+}
+
+/// The time of a change includes the write to the file, not only that of the answer.
+#[test]
+fn time_of_a_change_includes_its_wait_for_the_writer() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    peer.ask(&put_kv("n", "k", "v"));
+    site.reaches(
+        "rocketmq_nameserver_file_writes_total",
+        &[("file", "kv")],
+        1.0,
+    );
+    let put = [("request_code", "put_kv_config")];
+    // Two synced writes to a disk take longer than this.
+    let at_once = site.metric(
+        "rocketmq_rpc_latency_microseconds_bucket",
+        &[put[0], ("le", "10")],
+    );
+    assert!(at_once < 0.5);
+    site.reaches("rocketmq_rpc_latency_microseconds_count", &put, 1.0);
+}
+
+#[test]
+fn bytes_are_counted_both_ways() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    let request = route("t");
+    peer.ask(&request);
+    let received = request.json_frame().len() as f64;
+    site.reaches("rocketmq_nameserver_received_bytes_total", &[], received);
+    let sent = site.metric("rocketmq_nameserver_sent_bytes_total", &[]);
+    assert!(sent > 200.0, "{sent}");
+}
+
+#[test]
+fn registrations_are_counted_by_result() {
+    let site = Site::start();
+    let registrations = |result, count| {
+        let name = "rocketmq_nameserver_registrations_total";
+        site.reaches(name, &[("result", result)], count);
+    };
+    let mut peer = site.server.connect();
+    peer.ask(&BROKER.register(1, &["one"]));
+    registrations("single_topic", 1.0);
+    let register = with_state(BROKER.register(2, &["t", "u"]), 2);
+    peer.ask(&register);
+    registrations("applied", 1.0);
+    peer.ask(&register);
+    registrations("unchanged", 1.0);
+    let twin = Broker {
+        addr: "10.0.0.2:10911",
+        ..BROKER
+    };
+    peer.ask(&with_state(twin.register(3, &["t", "u"]), 1));
+    registrations("conflict", 1.0);
+    peer.ask(&BROKER.register_body(Body::Raw(b"{".to_vec())));
+    registrations("malformed", 1.0);
+    peer.ask(&Request::new(103));
+    registrations("malformed", 2.0);
+}
+
+#[test]
+fn tables_are_counted_by_cluster() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    peer.ask(&BROKER.register(1, &["t", "u"]));
+    let slave = Broker {
+        name: "bb",
+        addr: "10.0.0.2:10911",
+    };
+    let slave = slave.register(1, &["u", "v"]).with("brokerId", "1");
+    peer.ask(&slave.with("clusterName", "d"));
+    let gauge = |name: &str, cluster, value| {
+        let name = format!("rocketmq_nameserver_{name}");
+        site.reaches(&name, &[("cluster", cluster)], value);
+    };
+    gauge("brokers", "c", 1.0);
+    gauge("broker_groups", "d", 1.0);
+    gauge("broker_groups_without_master", "c", 0.0);
+    gauge("broker_groups_without_master", "d", 1.0);
+    gauge("topics", "c", 2.0);
+    let age = "rocketmq_nameserver_oldest_heartbeat_age_seconds";
+    wait_until("the heartbeat ages", PATIENCE, || {
+        site.metric(age, &[]) > 0.1
+    });
+    let publications = "rocketmq_nameserver_publication_seconds_count";
+    site.reaches(publications, &[], 2.0);
+}
+
+#[test]
+fn removed_brokers_are_counted_by_reason() {
+    let site = Site::with(&[("scanNotActiveBrokerInterval", "50")]);
+    let removed = |reason| {
+        let name = "rocketmq_nameserver_brokers_removed_total";
+        site.reaches(name, &[("reason", reason)], 1.0);
+    };
+    let register = BROKER.register(1, &["t", "u"]);
+    let mut peer = site.server.connect();
+    peer.ask(&register);
+    peer.ask(&BROKER.unregister());
+    removed("unregistered");
+    peer.ask(&register);
+    drop(peer);
+    removed("connection_closed");
+    let mut peer = site.server.connect();
+    peer.ask(&register.with("heartbeatTimeoutMillis", "200"));
+    removed("expired");
+}
+
+#[test]
+fn connections_are_counted_until_their_end() {
+    let site = Site::with(&[("namesrv.cores", &cores(2))]);
+    let metric = |name: &str, labels: &[(&str, &str)], value| {
+        site.reaches(
+            &format!("rocketmq_nameserver_connections{name}"),
+            labels,
+            value,
+        );
+    };
+    let mut peers: Vec<Peer> = (0..60).map(|_| site.server.connect()).collect();
+    metric("", &[], 60.0);
+    metric("_accepted_total", &[], 60.0);
+    assert!(site.metric("rocketmq_nameserver_connections_limit", &[]) >= 256.0);
+    peers.truncate(1);
+    metric("_closed_total", &[("reason", "closed_by_peer")], 59.0);
+    peers[0].send(b"GET / HTTP/1.1\r\n\r\n");
+    metric("_closed_total", &[("reason", "malformed")], 1.0);
+    metric("", &[], 0.0);
+}
+
+#[test]
+fn files_and_refusals_are_counted() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    peer.ask(&put_kv("n", "k", "v"));
+    peer.ask(&update_settings("orderMessageEnable=true"));
+    let writes = "rocketmq_nameserver_file_writes_total";
+    site.reaches(writes, &[("file", "kv")], 1.0);
+    site.reaches(writes, &[("file", "settings")], 1.0);
+    site.reaches("rocketmq_nameserver_kv_entries", &[], 1.0);
+    let folder = site.server.home.path("kv");
+    std::fs::remove_dir_all(&folder).unwrap();
+    std::fs::write(&folder, "in the way").unwrap();
+    assert_eq!(peer.ask(&put_kv("n", "k", "w")).code, 1);
+    let refused = "rocketmq_nameserver_refused_total";
+    site.reaches(refused, &[("what", "file_write")], 1.0);
+}
+
+#[test]
+fn routes_of_the_production_environment_are_counted() {
+    // Nobody listens there.
+    let production = [
+        ("clusterTest", "true"),
+        ("rocketmq.namesrv.addr", "127.0.0.1:9"),
+    ];
+    let site = Site::with(&production);
+    site.server.connect().ask(&route("t"));
+    site.reaches("rocketmq_nameserver_upstream_queries_total", &[], 1.0);
+}
+
+#[test]
+fn memory_of_a_large_request_is_in_use_until_it_has_come() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    let budget = |name: &str| {
+        site.metric(
+            &format!("rocketmq_nameserver_memory_{name}_bytes"),
+            &[("budget", "large_frames")],
+        )
+    };
+    assert!(budget("used") < 1.0 && budget("limit") > 1e6);
+    let mut request = put_kv("n", "k", "v");
+    request.body = Body::Raw(vec![b' '; 1_000_000]);
+    let frame = request.json_frame();
+    peer.send(&frame[..500_000]);
+    wait_until("memory is in use", PATIENCE, || budget("used") > 400_000.0);
+    peer.send(&frame[500_000..]);
+    wait_until("memory is free", PATIENCE, || budget("used") < 1.0);
+}
+
+/// Metrics that the tests above check, and those that need no test.
+const KNOWN: [&str; 31] = [
+    "rocketmq_rpc_latency_milliseconds",
+    "rocketmq_rpc_latency_microseconds",
+    "rocketmq_nameserver_received_bytes_total",
+    "rocketmq_nameserver_sent_bytes_total",
+    "rocketmq_nameserver_registrations_total",
+    "rocketmq_nameserver_connections",
+    "rocketmq_nameserver_connections_limit",
+    "rocketmq_nameserver_connections_accepted_total",
+    "rocketmq_nameserver_connections_moved_total",
+    "rocketmq_nameserver_connections_closed_total",
+    "rocketmq_nameserver_brokers",
+    "rocketmq_nameserver_broker_groups",
+    "rocketmq_nameserver_broker_groups_without_master",
+    "rocketmq_nameserver_topics",
+    "rocketmq_nameserver_oldest_heartbeat_age_seconds",
+    "rocketmq_nameserver_kv_entries",
+    "rocketmq_nameserver_brokers_removed_total",
+    "rocketmq_nameserver_publication_seconds",
+    "rocketmq_nameserver_file_writes_total",
+    "rocketmq_nameserver_upstream_queries_total",
+    "rocketmq_nameserver_refused_total",
+    "rocketmq_nameserver_memory_used_bytes",
+    "rocketmq_nameserver_memory_limit_bytes",
+    "rocketmq_nameserver_writer_queue_length",
+    "rocketmq_nameserver_writer_queue_limit",
+    "rocketmq_nameserver_up",
+    "rocketmq_nameserver_build_info",
+    "process_cpu_seconds_total",
+    "process_resident_memory_bytes",
+    "process_open_fds",
+    "process_max_fds",
+];
+
+#[test]
+fn no_metric_is_without_a_test() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    peer.ask(&BROKER.register(1, &["t", "u"]));
+    let (_, text) = site.get("/metrics");
+    let names = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+    let names = names.filter_map(|line| line.split(' ').next());
+    let unknown: Vec<_> = names
+        .filter(|name| !KNOWN.contains(name) && !name.starts_with("process_"))
+        .collect();
+    assert!(unknown.is_empty(), "{unknown:?}");
+    // Only a server with restored tables is ready at once.
+    assert_eq!(site.metric("rocketmq_nameserver_up", &[]), 0.0);
+    assert_eq!(site.restart().metric("rocketmq_nameserver_up", &[]), 1.0);
+}

@@ -1,0 +1,9 @@
+//! What an operator sees of a running server: health, metrics, tables, log.
+
+mod health;
+mod http;
+mod log;
+mod metrics;
+mod prometheus;
+mod site;
+mod tables;

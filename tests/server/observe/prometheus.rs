@@ -1,0 +1,168 @@
+//! A real Prometheus server reads the metrics, the alert rules and the queries of the dashboard.
+//! Without the programs `prometheus` and `promtool` (Debian: package `prometheus`) these tests are
+//! skipped, unless `PROMETHEUS=required`.
+
+use std::fs;
+use std::io::Write;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+
+use crate::observe::site::{Site, get};
+use testkit::harness::{Home, PATIENCE, skipped, wait_until};
+use testkit::requests::{BROKER, route};
+
+fn is_installed() -> bool {
+    let found = Command::new("promtool").arg("--version").output().is_ok();
+    let required = std::env::var_os("PROMETHEUS").is_some();
+    assert!(found || !required, "promtool is missing");
+    if !found {
+        skipped("promtool is missing");
+    }
+    found
+}
+
+fn tuning(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tuning")
+        .join(file)
+}
+
+/// Runs promtool, and returns the problems that it reports.
+fn promtool(args: &[&str], input: &str) -> String {
+    let mut tool = Command::new("promtool")
+        .args(args)
+        .current_dir(tuning("prometheus"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    tool.stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
+    let output = tool.wait_with_output().unwrap();
+    if output.status.success() {
+        return String::new();
+    }
+    let text = [output.stdout, output.stderr].concat();
+    String::from_utf8(text).unwrap()
+}
+
+#[test]
+fn alerts_fire_when_they_should() {
+    if is_installed() {
+        assert_eq!(promtool(&["check", "rules", "alerts.yml"], ""), "");
+        assert_eq!(promtool(&["test", "rules", "alerts_test.yml"], ""), "");
+    }
+}
+
+struct Prometheus {
+    process: Child,
+    url: String,
+}
+
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+impl Prometheus {
+    /// Reads the metrics of `site` each second.
+    fn start(site: &Site, home: &Home) -> Self {
+        let target = site.url.trim_start_matches("http://");
+        let rules = tuning("prometheus/alerts.yml").display().to_string();
+        let config = format!(
+            "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\n\
+             rule_files: [{rules}]\n\
+             scrape_configs: [{{ job_name: n, static_configs: [{{ targets: [\"{target}\"] }}] }}]\n"
+        );
+        fs::write(home.path("prometheus.yml"), config).unwrap();
+        let free = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
+        let process = Command::new("prometheus")
+            .arg(format!("--web.listen-address={free}"))
+            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
+            .current_dir(home.path(""))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let url = format!("http://{free}");
+        let ready = format!("{url}/-/ready");
+        wait_until("Prometheus is ready", PATIENCE, || {
+            std::net::TcpStream::connect(free).is_ok() && get(&ready).0 == 200
+        });
+        Self { process, url }
+    }
+
+    /// The result of a query.
+    fn query(&self, query: &str) -> Vec<Value> {
+        let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let (status, text) = get(&format!("{}/api/v1/query?query={query}", self.url));
+        assert_eq!(status, 200, "{text}");
+        let answer: Value = serde_json::from_str(&text).unwrap();
+        answer["data"]["result"].as_array().unwrap().clone()
+    }
+}
+
+#[test]
+fn real_prometheus_understands_metrics_rules_and_dashboard() {
+    if !is_installed() {
+        return;
+    }
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    peer.ask(&BROKER.register(1, &["t", "u"]));
+    peer.ask(&route("t"));
+    let complaints = promtool(&["check", "metrics"], &site.get("/metrics").1);
+    // One of them has the unit that Java has chosen, and the other one matches it.
+    let is_known =
+        |line: &str| line.starts_with("rocketmq_rpc_latency_m") && line.contains("base unit");
+    assert!(complaints.lines().all(is_known), "{complaints}");
+
+    let home = Home::new();
+    let prometheus = Prometheus::start(&site, &home);
+    wait_until("a broker is seen", PATIENCE, || {
+        let brokers = prometheus.query("rocketmq_nameserver_brokers{cluster=\"c\"}");
+        brokers
+            .first()
+            .is_some_and(|sample| sample["value"][1] == "1")
+    });
+    let (_, rules) = get(&format!("{}/api/v1/rules", prometheus.url));
+    assert!(rules.contains("NameServerNotReady"), "{rules}");
+    // Rates need two samples and some requests between them.
+    let mut without_data = dashboard_queries();
+    assert!(without_data.len() > 15);
+    // These are empty while all is well.
+    without_data.retain(|query| !query.contains("success|") && !query.contains("brokers_removed"));
+    wait_until("every panel has data", PATIENCE, || {
+        peer.ask(&route("t"));
+        without_data.retain(|query| prometheus.query(query).is_empty());
+        without_data.is_empty()
+    });
+}
+
+/// The queries of all panels, with values for Grafana's variables.
+fn dashboard_queries() -> Vec<String> {
+    let text = fs::read_to_string(tuning("grafana/nameserver.json")).unwrap();
+    let dashboard: Value = serde_json::from_str(&text).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+    let targets = panels
+        .iter()
+        .flat_map(|panel| panel["targets"].as_array().unwrap());
+    let query = |target: &Value| {
+        let query = target["expr"].as_str().unwrap();
+        let query = query.replace("$job", ".*").replace("$instance", ".*");
+        query.replace("$__rate_interval", "1m")
+    };
+    targets.map(query).collect()
+}

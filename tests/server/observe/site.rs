@@ -1,0 +1,76 @@
+//! A server with its HTTP pages.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use testkit::harness::{PATIENCE, Server, wait_until};
+
+pub(crate) struct Site {
+    pub(crate) server: Server,
+    /// `http://127.0.0.1:PORT`
+    pub(crate) url: String,
+}
+
+impl Site {
+    pub(crate) fn start() -> Self {
+        Self::with(&[])
+    }
+
+    pub(crate) fn with(settings: &[(&str, &str)]) -> Self {
+        let admin = [("namesrv.adminAddress", "127.0.0.1:0")];
+        Self::of(Server::with(&[&admin, settings].concat()))
+    }
+
+    fn of(server: Server) -> Self {
+        let url = url_in_log(&server, "status page: ");
+        Self { server, url }
+    }
+
+    /// Stops the server and starts it again with its tables.
+    pub(crate) fn restart(mut self) -> Self {
+        self.server.signal("TERM");
+        self.server.wait_for_end(PATIENCE);
+        let home = self.server.kill();
+        fs::remove_file(home.path("namesrv.log")).unwrap();
+        Self::of(Server::in_home(home))
+    }
+
+    /// Status and text of a page.
+    pub(crate) fn get(&self, path: &str) -> (u16, String) {
+        get(&format!("{}{path}", self.url))
+    }
+
+    pub(crate) fn json(&self, path: &str) -> Value {
+        let (status, text) = self.get(path);
+        assert_eq!(status, 200, "{path}: {text}");
+        serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}: {text}"))
+    }
+}
+
+/// The address in a line of the log.
+pub(crate) fn url_in_log(server: &Server, before: &str) -> String {
+    let mut url = String::new();
+    wait_until(&format!("{before:?} in the log"), PATIENCE, || {
+        let log = server.log();
+        let line = log.lines().find_map(|line| line.split_once(before));
+        url = line
+            .map_or("", |(_, url)| url)
+            .trim_end_matches('/')
+            .to_owned();
+        !url.is_empty()
+    });
+    url
+}
+
+pub(crate) fn get(url: &str) -> (u16, String) {
+    let config = ureq::Agent::config_builder()
+        .timeout_global(Some(Duration::from_secs(60)))
+        .http_status_as_error(false)
+        .proxy(None)
+        .build();
+    let mut response = ureq::Agent::from(config).get(url).call().unwrap();
+    let text = response.body_mut().read_to_string().unwrap();
+    (response.status().as_u16(), text)
+}
