@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::io;
+use std::io::{self, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Identity, Request, read_info};
 use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::server::complain;
 use crate::wire::answers::{self, BrokerData, RouteData};
 use crate::wire::codes::{request, response};
 
@@ -33,25 +34,44 @@ enum Item {
 
 /// Runs the command; returns the status of the process.
 pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
-    match compare(servers, identity) {
-        Ok(Comparison {
-            items, differences, ..
-        }) if differences.is_empty() => {
-            println!("no differences in {items} broker names, topics and order configurations");
-            0
-        }
-        Ok(Comparison {
-            views, differences, ..
-        }) => {
-            let most = if all { usize::MAX } else { SHOWN };
-            print!("{}", report(servers, &views, &differences, most));
-            1
-        }
-        Err(problem) => {
-            eprintln!("namesrv: {problem}");
-            2
+    let status = compare(servers, identity).and_then(
+        |Comparison {
+             items,
+             views,
+             differences,
+         }| {
+            let text = if differences.is_empty() {
+                format!("no differences in {items} broker names, topics and order configurations\n")
+            } else {
+                let most = if all { usize::MAX } else { SHOWN };
+                report(servers, &views, &differences, most)
+            };
+            match io::stdout().write_all(text.as_bytes()) {
+                // A reader that has seen enough (`| head`) does not change the result.
+                Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                    Err(format!("the result cannot be written: {error}"))
+                }
+                _ => Ok(i32::from(!differences.is_empty())),
+            }
+        },
+    );
+    status.unwrap_or_else(|problem| {
+        complain(&printable(&problem));
+        2
+    })
+}
+
+/// Escapes control characters and invisible ones, so that text from a peer can neither command the
+/// terminal nor forge a line.
+fn printable(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        match character {
+            '"' | '\'' => escaped.push(character),
+            _ => escaped.extend(character.escape_debug()),
         }
     }
+    escaped
 }
 
 struct Comparison {
@@ -231,10 +251,10 @@ fn report(servers: &[String], views: &[View], differences: &BTreeSet<Item>, most
         if *count > most {
             continue;
         }
-        let _ = writeln!(text, "{kind} {name}");
+        let _ = writeln!(text, "{kind} {}", printable(name));
         for (server, view) in servers.iter().zip(views) {
             let value = view.get(item).map_or("missing", String::as_str);
-            let _ = writeln!(text, "  {server}: {value}");
+            let _ = writeln!(text, "  {server}: {}", printable(value));
         }
     }
     for (kind, count) in counts {
