@@ -5,6 +5,7 @@ mod backlog;
 mod beat;
 mod change;
 mod clock;
+mod log_queue;
 pub mod mailbox;
 mod numbers;
 mod observe;
@@ -14,27 +15,13 @@ mod serve;
 mod shared;
 mod slices;
 mod start;
+mod threads;
 mod tls;
+mod watchdog;
 
 use std::io::{self, Write};
-use std::process::exit;
-
-use crate::rt::Panicked;
 
 pub use start::{cli, main};
-
-/// Ends the process after a panic in a task that every connection needs. If the process went on,
-/// its connections would hang, and the kernel would keep giving it new ones.
-fn die(what: &str, panic: &Panicked) {
-    fail(&format!("{what} {panic}"));
-}
-
-/// Logs and prints `message`, and exits with status 1.
-fn fail(message: &str) {
-    tracing::error!("{message}");
-    complain(message);
-    exit(1)
-}
 
 /// Writes a line to standard output. A reader that has gone (`namesrv | head -1`) is no reason to
 /// end.

@@ -11,11 +11,11 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::thread;
 
 use rustix::fs::{Access, access};
 
 use crate::server::mailbox::Mailbox;
+use crate::server::threads;
 use crate::settings::{Settings, properties};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,9 +70,7 @@ impl Files {
         let (requests, receiver) = sync_channel(PLACES);
         let written = Arc::new(Mailbox::new(PLACES));
         let results = Arc::clone(&written);
-        thread::Builder::new()
-            .name("namesrv-files".to_owned())
-            .spawn(move || serve(&receiver, &results))?;
+        threads::spawn("namesrv-files", move || serve(&receiver, &results))?;
         Ok(Self { requests, written })
     }
 

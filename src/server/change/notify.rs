@@ -8,7 +8,6 @@ use std::collections::{HashMap, VecDeque};
 use std::io::{self, Write};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 use crate::route::Name;
@@ -16,6 +15,7 @@ use crate::route::command::MinBrokerIdNotice;
 use crate::server::observe::log;
 use crate::server::outgoing::{ClientTls, Outgoing};
 use crate::server::shared::SharedRef;
+use crate::server::threads;
 use crate::session::notice::notice_frame;
 use crate::settings::Settings;
 
@@ -55,9 +55,7 @@ impl Notifier {
                 }
             }
         };
-        thread::Builder::new()
-            .name("namesrv-notify".to_owned())
-            .spawn(distribute)?;
+        threads::spawn("namesrv-notify", distribute)?;
         Ok(Self {
             queue,
             shared: Arc::clone(shared),
@@ -102,8 +100,7 @@ impl Sender {
             return;
         }
         let (sender, name) = (Arc::clone(self), Name::clone(&broker));
-        let thread = thread::Builder::new().name("namesrv-notice".to_owned());
-        match thread.spawn(move || sender.send_all(&name)) {
+        match threads::spawn("namesrv-notice", move || sender.send_all(&name)) {
             Ok(_) => drop(waiting.insert(broker, Frames::from([frame]))),
             Err(error) => self.failed(&broker, &error),
         }

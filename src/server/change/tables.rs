@@ -9,7 +9,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
@@ -22,6 +22,7 @@ use crate::route::snapshot::Snapshot;
 use crate::route::table::Table;
 use crate::rt;
 use crate::server::shared::SharedRef;
+use crate::server::threads;
 use crate::settings::Settings;
 
 /// How often the tables are compared with the file. Changes since then may be lost in a crash;
@@ -104,12 +105,10 @@ impl Saver {
             has_failed: false,
         };
         let shared = Arc::clone(shared);
-        let thread = thread::Builder::new()
-            .name("namesrv-tables".to_owned())
-            .spawn(move || {
-                rt::lower_priority();
-                file.keep(&shared, &stopped);
-            })?;
+        let thread = threads::spawn("namesrv-tables", move || {
+            rt::lower_priority();
+            file.keep(&shared, &stopped);
+        })?;
         Ok(Self { last, thread })
     }
 

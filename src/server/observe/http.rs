@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 
 use axum::{Router, middleware};
@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpStream;
 use tokio::runtime;
-use tokio::task::{AbortHandle, LocalSet, spawn_local};
+use tokio::task::{AbortHandle, JoinSet, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -22,8 +22,9 @@ use super::history::{History, SAMPLE_INTERVAL, lock};
 use super::pages;
 use crate::rt;
 use crate::server::shared::SharedRef;
+use crate::server::threads;
 
-/// Connections to one address. One more closes the oldest, so that a flood cannot keep out the
+/// Open connections to one address. One more closes the oldest, so that a flood cannot keep out the
 /// probes of Kubernetes.
 const MAX_CONNECTIONS: usize = 64;
 /// Time limit for the header of a request, and for the pause before the next request of the
@@ -66,9 +67,9 @@ pub(crate) fn start(shared: &SharedRef) -> io::Result<Option<SocketAddr>> {
     let sites: Vec<_> = admin.into_iter().chain(metrics).collect();
     if !sites.is_empty() {
         let shared = Arc::clone(shared);
-        thread::Builder::new()
-            .name("namesrv-http".to_owned())
-            .spawn(move || run(sites, remember(Arc::clone(&shared), history)))?;
+        threads::spawn("namesrv-http", move || {
+            run(sites, remember(Arc::clone(&shared), history))
+        })?;
     }
     Ok(page)
 }
@@ -81,12 +82,19 @@ fn run(sites: Vec<Site>, remember: impl Future<Output = ()> + 'static) {
             return warn!(%error, "no status page and no metrics: the HTTP thread cannot start");
         }
     };
-    let tasks = LocalSet::new();
-    tasks.spawn_local(remember);
-    for site in sites {
-        tasks.spawn_local(site.serve());
-    }
-    runtime.block_on(tasks);
+    LocalSet::new().block_on(&runtime, async {
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(remember);
+        for site in sites {
+            tasks.spawn_local(site.serve());
+        }
+        // Tokio catches the panics of tasks. That is right only for the task of a connection.
+        while let Some(result) = tasks.join_next().await {
+            if let Err(error) = result {
+                resume_unwind(error.into_panic());
+            }
+        }
+    });
 }
 
 async fn remember(shared: SharedRef, history: Arc<Mutex<History>>) {
@@ -145,6 +153,7 @@ impl Site {
                 sleep(RETRY).await;
                 continue;
             };
+            connections.retain(|connection| !connection.is_finished());
             if connections.len() == MAX_CONNECTIONS
                 && let Some(oldest) = connections.pop_front()
             {
@@ -164,4 +173,13 @@ async fn serve_connection(stream: TcpStream, router: Router) {
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     // Errors concern only the peer, which notices them itself.
     let _ = timeout(CONNECTION_TIME, connection).await;
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn panic_of_a_permanent_task_reaches_the_thread() {
+        let thread = std::thread::spawn(|| super::run(Vec::new(), async { panic!("planted") }));
+        assert!(thread.join().is_err());
+    }
 }

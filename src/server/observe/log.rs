@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::{info, warn};
-use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -18,6 +17,8 @@ use crate::connection::EndReason;
 use crate::route::command::{BrokerRef, Event, RemovalReason};
 use crate::route::kv::Kv;
 use crate::rt::Panicked;
+use crate::server::log_queue::LOG_QUEUE;
+use crate::server::threads;
 use crate::session::tally::AuditRecord;
 use crate::settings::Settings;
 use crate::settings::accounts::SignedRequests;
@@ -28,30 +29,36 @@ use crate::wire::codes::request;
 /// Size at which the file is rotated, and number of old files, as in Java.
 const ROTATE_BYTES: u64 = 100 * 1024 * 1024;
 const KEEP_FILES: u32 = 5;
-/// Lines that may wait for the disk; more are dropped and counted.
-const WAITING_LINES: usize = 16 * 1024;
 
-/// Starts the log. Lines are written as long as the returned guard lives. If the file cannot be
-/// written, the log goes to standard error.
-pub(crate) fn start(target: &LogTarget) -> WorkerGuard {
-    let (writer, problem) = match target {
+/// Flushes the log when it is dropped.
+pub(crate) struct FlushGuard;
+
+impl Drop for FlushGuard {
+    fn drop(&mut self) {
+        LOG_QUEUE.wait_until_written();
+    }
+}
+
+/// Starts the log. If the file cannot be written, the log goes to standard error.
+pub(crate) fn start(target: &LogTarget) -> io::Result<FlushGuard> {
+    let (mut file, problem) = match target {
         LogTarget::Stderr => (None, None),
         LogTarget::File(path) => match LogFile::open(Path::new(path)) {
             Ok(file) => (Some(file), None),
             Err(error) => (None, Some(format!("{path} cannot be written: {error}"))),
         },
     };
-    let builder = NonBlockingBuilder::default()
-        .lossy(true)
-        .buffered_lines_limit(WAITING_LINES)
-        .thread_name("namesrv-log");
-    let (lines, guard) = match writer {
-        Some(file) => builder.finish(file),
-        None => builder.finish(io::stderr()),
-    };
+    threads::spawn("namesrv-log", move || {
+        loop {
+            match &mut file {
+                Some(file) => LOG_QUEUE.write_batch(file),
+                None => LOG_QUEUE.write_batch(&mut io::stderr()),
+            }
+        }
+    })?;
     // This fails only if a log exists already, which happens only in tests.
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(lines)
+        .with_writer(|| &*LOG_QUEUE)
         .with_ansi(false)
         .with_target(false);
     let _ = tracing_subscriber::registry()
@@ -62,7 +69,8 @@ pub(crate) fn start(target: &LogTarget) -> WorkerGuard {
     if let Some(problem) = problem {
         warn!(problem, "the log goes to standard error");
     }
-    guard
+    threads::log_panics();
+    Ok(FlushGuard)
 }
 
 /// Set after the file was moved away, so that a new one must be created.

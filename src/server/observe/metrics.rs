@@ -13,6 +13,7 @@ use super::{health, removal_word};
 use crate::connection::memory::Budget;
 use crate::route::command::RemovalReason;
 use crate::route::overview::ClusterSize;
+use crate::server::log_queue::LOG_QUEUE;
 use crate::server::numbers::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::tally::RegistrationResult;
@@ -210,6 +211,12 @@ impl Page {
              overload.",
             "what",
             counters.refused.all(),
+        );
+        self.counter(
+            "rocketmq_nameserver_log_lines_dropped_total",
+            "Log lines, audit lines included, that were dropped because the log was blocked or \
+             could not be written.",
+            single(LOG_QUEUE.dropped_lines()),
         );
     }
 

@@ -1,5 +1,4 @@
-//! Information for operators: the log, the HTTP pages, and notices to systemd. Also the watchdog,
-//! which ends a stuck process.
+//! Information for operators: the log, the HTTP pages, and notices to systemd.
 
 pub(super) mod health;
 mod history;
@@ -9,10 +8,9 @@ mod metrics;
 mod pages;
 mod recent;
 mod status;
-mod summary;
+pub(super) mod summary;
 pub(super) mod systemd;
 mod tables;
-pub(super) mod watch;
 
 use crate::route::command::{Event, RemovalReason};
 use crate::server::shared::Shared;

@@ -12,7 +12,7 @@ const REFUSED_MS: u64 = 60_000;
 /// Time between two listings of the key-value tables, as in Java.
 const KV_MS: u64 = 600_000;
 
-pub(super) struct Summary {
+pub(in crate::server) struct Summary {
     refused: BTreeMap<&'static str, u64>,
     next_refused_ms: u64,
     kv: Arc<Kv>,
@@ -20,7 +20,7 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn new() -> Self {
+    pub(in crate::server) fn new() -> Self {
         Self {
             refused: BTreeMap::new(),
             next_refused_ms: REFUSED_MS,
@@ -30,7 +30,7 @@ impl Summary {
     }
 
     /// Logs what is due.
-    pub(super) fn log_changes(&mut self, shared: &Shared) {
+    pub(in crate::server) fn log_changes(&mut self, shared: &Shared) {
         let now_ms = shared.clock.mono_ms();
         if now_ms >= self.next_refused_ms {
             self.next_refused_ms = now_ms + REFUSED_MS;

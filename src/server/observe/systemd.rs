@@ -11,7 +11,7 @@ pub(crate) const READY: &str = "READY=1";
 /// Finishes requests, and then ends.
 pub(crate) const STOPPING: &str = "STOPPING=1";
 /// Still runs. systemd kills a service that does not say so within `WatchdogSec`.
-pub(super) const ALIVE: &str = "WATCHDOG=1";
+pub(crate) const ALIVE: &str = "WATCHDOG=1";
 
 /// Does nothing if the server was not started by systemd. Errors are ignored: systemd then reports
 /// that it heard nothing.

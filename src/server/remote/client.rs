@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
+use crate::server::threads;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign};
 use crate::settings::accounts::{Account, Accounts};
 use crate::settings::limits::Limits;
@@ -221,8 +222,7 @@ fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
     }
     let (sender, result) = sync_channel(1);
     let addr = addr.to_owned();
-    let work = move || sender.send(addr.to_socket_addrs().map(Iterator::collect));
-    let thread = thread::Builder::new().name("namesrv-resolve".to_owned());
-    thread.spawn(work)?;
+    let work = move || drop(sender.send(addr.to_socket_addrs().map(Iterator::collect)));
+    threads::spawn("namesrv-resolve", work)?;
     result.recv_timeout(limit).unwrap_or_else(|_| Err(late()))
 }

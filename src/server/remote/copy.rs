@@ -26,6 +26,7 @@ use crate::route::topic::Pair;
 use crate::server::change::files::{self, Content};
 use crate::server::clock::Clock;
 use crate::server::shared::SharedRef;
+use crate::server::threads;
 use crate::settings::limits::Limits;
 use crate::wire::answers::{self, BrokerData, ClusterInfo, RouteData};
 use crate::wire::codes::{request, response};
@@ -294,8 +295,7 @@ pub(crate) fn keep_listed(mut client: Client, shared: &SharedRef) -> io::Result<
             thread::sleep(PERIOD);
         }
     };
-    let thread = thread::Builder::new().name("namesrv-copied".to_owned());
-    thread.spawn(work).map(drop)
+    threads::spawn("namesrv-copied", work).map(drop)
 }
 
 fn refresh(shared: &SharedRef, info: &ClusterInfo) {

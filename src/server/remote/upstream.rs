@@ -7,7 +7,6 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -16,6 +15,7 @@ use tracing::warn;
 use super::client::{Client, Identity, Request};
 use crate::server::outgoing::ClientTls;
 use crate::server::shared::{SharedRef, count};
+use crate::server::threads;
 use crate::session::upstream::{FROM_CLUSTER_TEST, UpstreamQuery, UpstreamReply};
 use crate::settings::{Production, Settings};
 use crate::wire::codes::{request, response, version};
@@ -70,8 +70,7 @@ pub(crate) fn start(
             upstream.ask(batch);
         }
     };
-    let thread = thread::Builder::new().name("namesrv-upstream".to_owned());
-    thread.spawn(work).map(|_| sender)
+    threads::spawn("namesrv-upstream", work).map(|_| sender)
 }
 
 /// A request that waits for the production environment.

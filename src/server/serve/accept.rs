@@ -20,6 +20,7 @@ use super::socket;
 use crate::connection::Connection;
 use crate::rt::{self, Listener, Queue, Stream};
 use crate::server::shared::{CoreShared, count};
+use crate::server::threads;
 
 /// Pause before another attempt to tell the writer about closed connections, when its queue was
 /// full.
@@ -34,7 +35,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 impl Core {
     /// Serves until the process stops and all connections of all cores have ended.
     pub(crate) async fn serve(self: Rc<Self>, listener: OwnedFd) {
-        let die = |what: &'static str| move |panic: rt::Panicked| crate::server::die(what, &panic);
+        let die = |what: &'static str| move |panic: rt::Panicked| threads::die(what, &panic);
         let core = Rc::clone(&self);
         rt::spawn(
             Queue::Urgent,
@@ -75,9 +76,7 @@ impl Core {
                     die("the task that accepts connections"),
                 );
             }
-            Err(error) => {
-                crate::server::fail(&format!("a listening socket cannot be used: {error}"))
-            }
+            Err(error) => threads::fail(&format!("a listening socket cannot be used: {error}")),
         }
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
         loop {

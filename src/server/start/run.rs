@@ -29,12 +29,12 @@ use crate::server::change::tables::{self, Saver};
 use crate::server::change::writer::Writer;
 use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
-use crate::server::observe::{http, log, systemd, watch};
+use crate::server::observe::{http, log, systemd};
 use crate::server::remote::client::Identity;
 use crate::server::remote::{copy, upstream};
 use crate::server::serve::core::Core;
 use crate::server::shared::{CoreShared, Counters, Reloaded, Shared, SharedRef};
-use crate::server::{complain, die, say};
+use crate::server::{complain, say, threads, watchdog};
 use crate::session::jobs::DigestKeys;
 use crate::settings::Settings;
 use crate::settings::values::Io;
@@ -69,8 +69,16 @@ pub(crate) fn run(
             return FAILED;
         }
     };
-    let _log = log::start(&plan.settings.log);
-    match start_all(plan, &checked, &is_starting) {
+    let _log = match log::start(&plan.settings.log) {
+        Ok(log) => log,
+        Err(error) => {
+            complain(&format!(
+                "cannot start the thread that writes the log: {error}"
+            ));
+            return FAILED;
+        }
+    };
+    threads::exit_on_panic("main", || match start_all(plan, &checked, &is_starting) {
         Ok((shared, cores, saver)) => {
             while signals.forever().next() == Some(SIGHUP) {
                 log::reopen();
@@ -89,7 +97,7 @@ pub(crate) fn run(
             complain(&problem);
             FAILED
         }
-    }
+    })
 }
 
 /// Reads the settings again, and sends them to the writer.
@@ -240,7 +248,8 @@ pub(crate) fn start(
     if let Some(reason) = handles.iter().find_map(CoreHandle::no_io_uring) {
         tracing::warn!("cores run on epoll, which costs more CPU time: {reason}");
     }
-    watch::start(&shared).map_err(|error| format!("cannot start the watchdog thread: {error}"))?;
+    watchdog::start(&shared)
+        .map_err(|error| format!("cannot start the watchdog thread: {error}"))?;
     let watched = checked.tls.watch(&plan.settings, &shared);
     watched.map_err(|error| {
         format!("cannot start the thread that checks the certificates: {error}")
@@ -305,12 +314,11 @@ fn start_cores(
                 .serve(socket)
                 .await;
         };
-        let started = rt::spawn_core(
+        let started = threads::spawn_core(
+            &format!("namesrv-{index}"),
             cpus.are_fixed.then_some(*cpu),
             engine(plan.settings.io),
-            &format!("namesrv-{index}"),
             main,
-            |panic| die("a core", panic),
         );
         handles.push(started.map_err(|e| format!("core {index} cannot start: {e}"))?);
     }
@@ -319,7 +327,7 @@ fn start_cores(
 
 fn spawn_writer(writer: Writer) {
     rt::spawn(Queue::Urgent, writer.run(), |panic| {
-        die("the writer", &panic)
+        threads::die("the writer", &panic)
     });
 }
 
@@ -337,11 +345,9 @@ fn start_writer_core(cpu: Option<usize>, engine: Engine, writer: Writer) -> Resu
         std::future::pending::<()>().await;
     };
     // The writer's core never ends; the process waits only for the serving cores.
-    rt::spawn_core(cpu, engine, "namesrv-writer", main, |panic| {
-        die("the writer's core", panic)
-    })
-    .map(drop)
-    .map_err(|error| format!("the core of the writer cannot start: {error}"))
+    threads::spawn_core("namesrv-writer", cpu, engine, main)
+        .map(drop)
+        .map_err(|error| format!("the core of the writer cannot start: {error}"))
 }
 
 fn listener(plan: &Plan, checked: &Checked) -> Result<OwnedFd, String> {

@@ -13,9 +13,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use super::summary::Summary;
-use super::systemd;
-use crate::server::shared::SharedRef;
+use super::observe::summary::Summary;
+use super::observe::systemd;
+use super::shared::SharedRef;
+use super::threads;
 
 /// Time between two checks.
 const CHECK_PERIOD: Duration = Duration::from_millis(500);
@@ -45,15 +46,12 @@ pub(crate) fn start(shared: &SharedRef) -> io::Result<()> {
             thread::sleep(CHECK_PERIOD);
         }
     };
-    thread::Builder::new()
-        .name("namesrv-watch".to_owned())
-        .spawn(watch)
-        .map(drop)
+    threads::spawn("namesrv-watch", watch).map(drop)
 }
 
 fn exit_stuck(what: &str) {
     let seconds = (CHECK_PERIOD * STUCK_CHECKS).as_secs();
-    crate::server::fail(&format!(
+    threads::fail(&format!(
         "{what} is stuck and ends the process: no progress for {seconds} s"
     ));
 }
