@@ -4,7 +4,7 @@
 use super::command::{Change, KvChange, Origin, Outcome};
 use super::kv::Kv;
 use crate::settings::Settings;
-use crate::settings::keys::{self, Effect};
+use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
 use crate::settings::update::update;
 use crate::wire::codes::response::SYSTEM_ERROR;
@@ -56,8 +56,18 @@ pub async fn stage_kv(
 /// The new settings, and the keys and values to write into the properties file.
 pub type NewSettings = (Settings, Vec<(String, String)>);
 
-/// Checks the bodies of requests that change settings (318).
+/// [`stage_settings_for`] a server that was started with `-c` alone.
 pub async fn stage_settings(
+    current: &Settings,
+    bodies: impl IntoIterator<Item = (Origin, bytes::Bytes)>,
+    pace: &Pace,
+) -> Staged<NewSettings> {
+    stage_settings_for(&Launch::default(), current, bodies, pace).await
+}
+
+/// Checks the bodies of requests that change settings (318).
+pub async fn stage_settings_for(
+    launch: &Launch,
     current: &Settings,
     bodies: impl IntoIterator<Item = (Origin, bytes::Bytes)>,
     pace: &Pace,
@@ -75,9 +85,10 @@ pub async fn stage_settings(
             .map_or(current, |(settings, _)| settings);
         match update(base, &body) {
             Ok(update) => {
-                let outcome = match restart_remark(&update.persist) {
-                    Some(remark) => Outcome::DoneWithRemark(remark),
-                    None => Outcome::Done,
+                let remarks = launch.remarks(base, &update.persist);
+                let outcome = match remarks.is_empty() {
+                    true => Outcome::Done,
+                    false => Outcome::DoneWithRemark(remarks.join("; ")),
                 };
                 staged.waiting.push((origin, outcome));
                 if update.persist.is_empty() {
@@ -96,19 +107,6 @@ pub async fn stage_settings(
         }
     }
     staged
-}
-
-/// Names the changed keys that take effect only after a restart.
-fn restart_remark(changes: &[(String, String)]) -> Option<String> {
-    let needs_restart = |(name, _): &&(String, String)| {
-        keys::find(name).is_some_and(|key| key.effect == Effect::AtRestart)
-    };
-    let names = changes
-        .iter()
-        .filter(needs_restart)
-        .map(|(name, _)| &**name);
-    let names: Vec<_> = names.collect();
-    (!names.is_empty()).then(|| format!("restart the server to apply {}", names.join(", ")))
 }
 
 /// Separates changes by file: `Ok` for the key-value tables, `Err` for the settings.

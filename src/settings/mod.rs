@@ -16,11 +16,13 @@
 
 pub mod accounts;
 pub mod keys;
+pub mod launch;
 pub mod limits;
 pub mod listing;
 pub mod load;
 pub mod print;
 pub mod properties;
+pub mod text;
 pub mod update;
 pub mod values;
 
@@ -149,7 +151,8 @@ pub struct Settings {
     pub trusted_proxies: AddressRanges,
     pub warm_from: Servers,
 
-    /// Keys without effect here that were set, with their values in Java's format.
+    /// Keys without a field that were set, with their values in Java's format: those without effect
+    /// here, `tls.protocols` and `tls.ciphers`.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that 319 shows: unknown ones, and known ones
     /// that are not fields of Java's classes. Values are not trimmed, as in Java. Passwords are never stored here.
@@ -209,6 +212,20 @@ pub struct ClientTls {
 }
 
 impl Settings {
+    /// `tls.protocols`: Java's names of the allowed TLS versions. Empty means all.
+    pub fn tls_protocols(&self) -> Vec<&str> {
+        self.names("tls.protocols")
+    }
+
+    /// `tls.ciphers`: names of the allowed cipher suites. Empty means all.
+    pub fn tls_ciphers(&self) -> Vec<&str> {
+        self.names("tls.ciphers")
+    }
+
+    fn names(&self, key: &str) -> Vec<&str> {
+        text::list_items(self.inert.get(key).map_or("", String::as_str)).collect()
+    }
+
     /// Host and port of the status page; `None` if it is off.
     pub fn admin_host_port(&self) -> Option<String> {
         match &self.admin_address {

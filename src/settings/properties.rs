@@ -17,6 +17,8 @@ use std::ops::Range;
 
 use thiserror::Error;
 
+use super::text;
+
 /// One entry of the text, without escapes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -95,6 +97,13 @@ pub fn update(text: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, Vec<
         out.push(b'\n');
     }
     Ok(out)
+}
+
+/// [`update`] for a file as an editor has saved it. The file keeps its encoding.
+pub fn update_file(file: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, String> {
+    let old = text::decode(file).map_err(|error| error.to_string())?;
+    let new = update(&old, changes).map_err(|bad| bad[0].to_string())?;
+    Ok(text::encode_like(file, &new))
 }
 
 /// Splits a text into logical lines, as `Properties.LineReader` does.

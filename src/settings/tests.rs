@@ -54,6 +54,7 @@ pub(super) fn good(key: &keys::Key) -> (String, String) {
         (_, "tls.server.mode") => same("enforcing"),
         (_, "tls.server.need.client.auth") => ("Require".to_owned(), "require".to_owned()),
         (_, "namesrv.cores") => ("3,0-1".to_owned(), "3-3,0-1".to_owned()),
+        (_, "tls.protocols" | "tls.ciphers") => ("a.1; B_2:c".to_owned(), "a.1,B_2,c".to_owned()),
         (_, "namesrv.writerCore") => same("3"),
         (_, "namesrv.io") => same("epoll"),
         (_, "namesrv.log") => same("stderr"),
@@ -526,9 +527,7 @@ fn the_listing_omits_null_and_keeps_one_line_per_key() {
 #[test]
 fn every_key_has_a_row_in_the_ledger() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/COMPAT.md");
-    let Ok(ledger) = std::fs::read_to_string(path) else {
-        return;
-    };
+    let ledger = std::fs::read_to_string(path).expect(path);
     for key in KEYS {
         assert!(
             ledger.contains(&format!("| `{}` |", key.name)),

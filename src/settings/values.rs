@@ -10,6 +10,8 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use strum::{Display, EnumString};
 
+use super::text::list_items;
+
 /// The text does not have the required format, which the table of keys describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidFormat;
@@ -291,6 +293,19 @@ pub enum ClientAuth {
     Require,
     /// Apache's examples have this. Java takes it for `none`.
     Required,
+}
+
+/// Checks a list of names of TLS versions or cipher suites, and joins them with commas. OpenSSL
+/// separates them with colons.
+pub(super) fn name_list(text: &str) -> Option<String> {
+    let names: Vec<_> = text.split(':').flat_map(list_items).collect();
+    let is_name = |name: &&str| {
+        name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
+    (names.iter().all(is_name) && names.is_empty() == text.is_empty()).then(|| names.join(","))
 }
 
 fn cpu(text: &str) -> Result<u16, InvalidFormat> {

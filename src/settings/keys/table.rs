@@ -3,7 +3,7 @@
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
 use crate::settings::limits::MAX_FRAME_BYTES;
-use crate::settings::values::AdminAddress;
+use crate::settings::values::{AdminAddress, name_list};
 
 use Effect::{AtOnce, AtRestart, Never};
 use Group::{Jvm, Namesrv, NettyClient, NettyServer, Own};
@@ -42,6 +42,20 @@ macro_rules! form {
             get: |s| s.$($path).+.to_string(),
             set: |s, text| {
                 s.$($path).+ = text.parse().ok()?;
+                Some(())
+            },
+        }
+    };
+}
+
+/// A list of names, stored under the name of its key.
+macro_rules! names {
+    ($key:literal, $form:literal) => {
+        Kind::Formatted {
+            form: $form,
+            get: |s| s.names($key).join(","),
+            set: |s, text| {
+                s.inert.insert($key, name_list(text)?);
                 Some(())
             },
         }
@@ -276,6 +290,10 @@ pub static KEYS: &[Key] = &[
         "verify the certificates of clients"),
     key("tls.server.trustCertPath", Jvm, Kind::Optional(field!(tls.trust_cert_path)), AtRestart,
         "PEM certificates of the authorities for clients"),
+    key("tls.protocols", Jvm, names!("tls.protocols", "names like TLSv1.3,TLSv1.2"), AtRestart,
+        "allowed versions of TLS; empty means 1.2 and 1.3"),
+    key("tls.ciphers", Jvm, names!("tls.ciphers", "names like TLS_AES_256_GCM_SHA384"), AtRestart,
+        "allowed cipher suites; empty means all that this server has"),
     jvm_default("tls.enable", &["useTLS"]),
     key("tls.client.keyPath", Jvm, Kind::Optional(field!(client_tls.key_path)), AtRestart,
         "PEM key for brokers that ask for a certificate"),
