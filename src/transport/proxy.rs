@@ -1,5 +1,5 @@
 //! The header of the PROXY protocol, versions 1 and 2
-//! (<https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt>), as Netty reads it.
+//! (<https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt>).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -78,29 +78,33 @@ fn read_v2(input: &[u8]) -> Option<Start> {
     let [.., command, family, high, low] = *head else {
         return None;
     };
-    let address_bytes = match family {
-        0x00 => 0,
-        0x11 | 0x12 => 12,
-        0x21 | 0x22 => 36,
-        0x31 | 0x32 => 216,
+    let address_bytes = match (command, family) {
+        // The family of LOCAL is ignored. UNSPEC is 0, for the family or for the protocol.
+        (LOCAL, _) | (PROXIED, 0x00..=0x02 | 0x10 | 0x20 | 0x30) => 0,
+        (PROXIED, 0x11 | 0x12) => 12,
+        (PROXIED, 0x21 | 0x22) => 36,
+        (PROXIED, 0x31 | 0x32) => 216,
         _ => return None,
     };
     let length = usize::from(u16::from_be_bytes([high, low]));
-    if !matches!(command, LOCAL | PROXIED) || length < address_bytes {
+    if length < address_bytes {
         return None;
     }
     let Some(block) = rest.get(..length) else {
         return Some(Start::Incomplete);
     };
     let (addresses, extensions) = block.split_at(address_bytes);
-    check_extensions(extensions)?;
+    // Without a known family, the whole block is skipped, whatever it contains.
+    if address_bytes > 0 {
+        check_extensions(extensions)?;
+    }
     let port = |at: usize| u16::from_be_bytes([addresses[at], addresses[at + 1]]);
-    let client = match (command, address_bytes) {
-        (PROXIED, 12) => {
+    let client = match address_bytes {
+        12 => {
             let ip: [u8; 4] = *addresses.first_chunk()?;
             Some(SocketAddr::from((ip, port(8))))
         }
-        (PROXIED, 36) => {
+        36 => {
             let ip: [u8; 16] = *addresses.first_chunk()?;
             Some(SocketAddr::new(IpAddr::from(ip).to_canonical(), port(32)))
         }

@@ -288,6 +288,12 @@ fn proxy_headers_are_read_however_they_are_cut() {
         (v2(0x21, 0, &[]), None),
         (v2(0x20, 0, &[]), None),
         (v2(0x20, 0x11, &V4_BLOCK), None),
+        (v2(0x20, 0x11, &[]), None),
+        (v2(0x20, 0xff, &[1]), None),
+        (v2(0x20, 0, &V4_BLOCK), None),
+        (v2(0x21, 0, &V4_BLOCK), None),
+        (v2(0x21, 0x01, &V4_BLOCK), None),
+        (v2(0x21, 0x10, &V4_BLOCK), None),
     ];
     for (header, client) in headers {
         for (rest, protocol) in [

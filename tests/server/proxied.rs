@@ -66,6 +66,27 @@ fn header_may_come_before_tls_and_in_single_bytes() {
 }
 
 #[test]
+fn addresses_in_local_and_unspec_headers_are_skipped() {
+    let server = Server::with(&[
+        ("namesrv.trustedProxies", "127.0.0.1"),
+        ("namesrv.adminAllow", "10.0.0.0/8"),
+    ]);
+    for (command, family, code) in [
+        (0x21, 0x11, 0),
+        (0x20, 0, 16),
+        (0x20, 0x21, 16),
+        (0x21, 0, 16),
+    ] {
+        let mut header = b"\r\n\r\n\0\r\nQUIT\n".to_vec();
+        header.extend([
+            command, family, 0, 12, 10, 1, 2, 3, 10, 0, 0, 1, 0, 80, 0, 81,
+        ]);
+        let answer = connect(&server, &header).ask(&put_kv("n", "k", "v"));
+        assert_eq!(answer.code, code, "{command:#x} {family:#x}");
+    }
+}
+
+#[test]
 fn malformed_and_repeated_headers_close() {
     let server = Server::start();
     let twice = [INSIDE, INSIDE].concat();
