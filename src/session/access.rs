@@ -25,6 +25,9 @@ pub const ACCESS_KEY: &str = "AccessKey";
 /// Ext field with the signature.
 pub const SIGNATURE: &str = "Signature";
 
+/// Java clients with `-Drocketmq.zone` add these after they have signed (`DynamicalExtFieldRPCHook`).
+const ZONE_FIELDS: [&str; 2] = ["__ZONE_NAME", "__ZONE_MODE"];
+
 const UNSIGNED: &str =
     "this request must be signed: its sender needs an access key and a secret key";
 const UNKNOWN_ACCOUNT: &str = "the NameServer knows no account with this access key";
@@ -91,7 +94,7 @@ impl Session {
         let is_right = match is_verified {
             Some(is_right) => is_right,
             None => {
-                let signature = Signature::read(&header.ext, role, &settings.accounts)?;
+                let signature = Signature::read(&header.ext, header.code, &settings.accounts)?;
                 if let Some(frame) = body.large_frame {
                     return Ok(Some(Box::new(VerifyJob {
                         signature,
@@ -154,37 +157,56 @@ fn authenticate<'a>(
 struct Signature {
     /// Includes the ext fields, but not the body yet.
     mac: Hmac<Sha1>,
+    /// The same without [`ZONE_FIELDS`], for a read that has any. A change must sign them, because a
+    /// registration stores its zone.
+    mac_without_zone: Option<Hmac<Sha1>>,
     expected: Vec<u8>,
 }
 
 impl Signature {
-    /// Reads the signature of a request that needs `role`. The error is the remark of the answer.
+    /// Reads the signature of a request with this code. The error is the remark of the answer.
     fn read(
         ext: &ExtFields<'_>,
-        role: Role,
+        code: i32,
         accounts: &Accounts,
     ) -> Result<Self, Cow<'static, str>> {
         let (Some(access_key), Some(signature)) = (ext.get(ACCESS_KEY), ext.get(SIGNATURE)) else {
             return Err(UNSIGNED.into());
         };
         let account = accounts.get(access_key).ok_or(UNKNOWN_ACCOUNT)?;
+        let role = needed_role(code);
         if account.role < role {
             return Err(format!("this request needs an account with the role {role}").into());
         }
         let expected = STANDARD.decode(signature).map_err(|_| WRONG_SIGNATURE)?;
         let signed = ext.fields.iter().filter(|(name, _)| name != SIGNATURE);
         let signed = signed.map(|(name, value)| (&**name, &**value));
-        let mac = authenticate(signed, &account.secret_key);
-        Ok(Self { mac, expected })
+        let is_read = role == Role::Client || code == request::GET_NAMESRV_CONFIG;
+        let is_zone = |(name, _): &(&str, &str)| ZONE_FIELDS.contains(name);
+        let mac_without_zone =
+            (is_read && signed.clone().any(|field| is_zone(&field))).then(|| {
+                let others = signed.clone().filter(|field| !is_zone(field));
+                authenticate(others, &account.secret_key)
+            });
+        Ok(Self {
+            mac: authenticate(signed, &account.secret_key),
+            mac_without_zone,
+            expected,
+        })
     }
 
     /// Whether the request was signed with this body.
-    async fn fits(mut self, body: &[u8], pace: &Pace) -> bool {
-        for chunk in body.chunks(SLICE_UNITS) {
-            self.mac.update(chunk);
-            pace.step(chunk.len() / HASHED_BYTES_PER_UNIT).await;
+    async fn fits(self, body: &[u8], pace: &Pace) -> bool {
+        for mut mac in self.mac_without_zone.into_iter().chain([self.mac]) {
+            for chunk in body.chunks(SLICE_UNITS) {
+                mac.update(chunk);
+                pace.step(chunk.len() / HASHED_BYTES_PER_UNIT).await;
+            }
+            if mac.verify_slice(&self.expected).is_ok() {
+                return true;
+            }
         }
-        self.mac.verify_slice(&self.expected).is_ok()
+        false
     }
 }
 
@@ -200,7 +222,7 @@ mod tests {
             fields: fields.collect(),
         };
         let accounts = Accounts::parse("rocketmq2 12345678 broker").unwrap_or_default();
-        let signature = Signature::read(&ext, Role::Broker, &accounts)?;
+        let signature = Signature::read(&ext, request::REGISTER_BROKER, &accounts)?;
         Ok(run_to_end(signature.fits(body, &Pace::default())))
     }
 

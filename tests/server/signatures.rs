@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use testkit::answer::Answer;
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
@@ -79,6 +78,30 @@ fn reads_can_need_an_account_too() {
     }
     for request in [by_app(route("t")), by_ops(route("t"))] {
         assert_eq!(peer.ask(&request).code, 0, "{request:?}");
+    }
+}
+
+#[test]
+fn reads_may_leave_their_zone_unsigned() {
+    let server = server("all");
+    let mut peer = server.connect();
+    let zoned = |request: Request| request.with("__ZONE_NAME", "z").with("__ZONE_MODE", "true");
+    let registration = || BROKER.register(1, &["t", "u"]);
+    for (request, code) in [
+        (by_mq(zoned(registration())), 0),
+        (zoned(by_app(route("t"))), 0),
+        (by_app(route("t")).with("__ZONE_NAME", "z"), 0),
+        (by_app(zoned(route("t"))), 0),
+        (zoned(by_ops(Request::new(319))), 0),
+        (zoned(by_mq(registration())), 16),
+        (zoned(by_mq(BROKER.heartbeat())), 16),
+        (zoned(by_ops(put_kv("n", "k", "v"))), 16),
+        (zoned(by_app(route("u"))).with("topic", "t"), 16),
+        (zoned(by_app(route("t"))).with("__ZONE_OTHER", "z"), 16),
+        (by_app(zoned(route("t"))).with("__ZONE_NAME", "y"), 16),
+        (zoned(signed(route("t"), "app", "wrong")), 16),
+    ] {
+        assert_eq!(peer.ask(&request).code, code, "{request:?}");
     }
 }
 
@@ -182,16 +205,16 @@ fn changed_accounts_count_during_a_stream_of_changes() {
         let streams: Vec<_> = (0..2)
             .map(|_| {
                 scope.spawn(|| {
-                    let (mut peer, start) = (server.connect(), Instant::now());
+                    let mut peer = server.connect();
                     peer.send(&frame.repeat(20));
-                    while peer.answer().1.code != 16 {
-                        assert!(start.elapsed() < PATIENCE, "the old account still counts");
-                        peer.send(&frame);
-                    }
+                    wait_until("the old account is refused", PATIENCE, || {
+                        peer.send(&frame.repeat(20));
+                        peer.answers(20).iter().any(|(_, answer)| answer.code == 16)
+                    });
                 })
             })
             .collect();
-        thread::sleep(Duration::from_millis(200));
+        server.wait_for_log(&["change made", "UPDATE_NAMESRV_CONFIG"]);
         fs::write(server.home.path("accounts"), "ops s3cret-d admin\n").unwrap();
         server.signal("HUP");
         streams
