@@ -1,54 +1,94 @@
 //! Certificates and keys: from files to what TLS connections use, at the start and whenever the
 //! files change.
 
-mod anyone;
+mod encrypted;
+mod peers;
 mod pem;
-mod servers;
+mod sections;
+mod stand_in;
+mod suites;
 mod watch;
 
+use std::error::Error;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use pkcs8::EncodePrivateKey;
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::ring::kx_group::{SECP256R1, X25519};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::ring;
 use rustls::pki_types::PrivatePkcs8KeyDer;
-use rustls::server::{NoServerSessionStorage, WantsServerCert, WebPkiClientVerifier};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
+use rustls::{ClientConfig, ServerConfig};
 
 use crate::server::outgoing::ClientTls;
 use crate::settings::values::{ClientAuth, TlsMode};
 use crate::settings::{self, Settings};
-use anyone::Anyone;
-use pem::PemFile;
-use servers::AnyName;
+use peers::{Trust, Verifier};
+use pem::{PemFile, both};
+use suites::Suites;
 
 /// Certificates and keys, read from the files that the settings name.
 pub(super) struct Tls {
     files: Files,
+    suites: Suites,
     /// For connections of clients; `None` when TLS is disabled.
     pub(super) server: Option<Arc<ServerConfig>>,
     /// For connections that this server opens itself; `None` when they are plain.
     pub(super) client: Option<ClientTls>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Tls {
+    /// The error has a line for each problem.
     pub(super) fn load(settings: &Settings) -> Result<Self, String> {
         let files = Files::read(settings);
+        let mut warnings = Vec::new();
+        let allowed = match settings.tls.mode == TlsMode::Disabled && !settings.use_tls {
+            true => Ok(Suites::all()),
+            false => Suites::allowed(settings, &mut warnings).map_err(|problem| vec![problem]),
+        };
+        // The files are checked even if the lists are wrong.
+        let suites = allowed.clone().unwrap_or_else(|_| Suites::all());
+        let server = server_config(&settings.tls, &files.server, &suites);
+        let client = match client_config(settings, &files.client, &suites) {
+            Err(problems) if !opens_connections(settings) => {
+                let reason = problems.join("; ");
+                warnings.push(format!(
+                    "notifyMinBrokerIdChanged, clusterTest and namesrv.warmFrom are off, and cannot \
+                     work until this is corrected: {reason}"
+                ));
+                // A request can turn notices on. They must not go to unverified brokers then.
+                build_client(Trust::Nobody(reason), None, &suites).map(Some)
+            }
+            result => result,
+        };
+        let (suites, (server, client)) =
+            both(allowed, both(server, client)).map_err(|problems| problems.join("\n"))?;
         Ok(Self {
-            server: server_config(&settings.tls, &files.server)?,
-            client: client_tls(settings)?,
             files,
+            suites,
+            server,
+            client: client.map(ArcSwap::new).map(Arc::new),
+            warnings,
         })
     }
 }
 
+fn opens_connections(settings: &Settings) -> bool {
+    settings.notify_min_broker_id_changed
+        || settings.cluster_test
+        || !settings.warm_from.0.is_empty()
+}
+
 /// For connections that this program opens itself; `None` when they are plain.
 pub(super) fn client_tls(settings: &Settings) -> Result<Option<ClientTls>, String> {
-    let config = client_config(settings, &Files::read(settings).client)?;
+    if !settings.use_tls {
+        return Ok(None);
+    }
+    let suites = Suites::allowed(settings, &mut Vec::new())?;
+    let config = client_config(settings, &Files::read(settings).client, &suites);
+    let config = config.map_err(|problems| problems.join("; "))?;
     Ok(config.map(ArcSwap::new).map(Arc::new))
 }
 
@@ -85,129 +125,128 @@ impl Files {
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    #[allow(
-        deprecated,
-        reason = "it is deprecated only because it has no post-quantum key exchange"
-    )]
-    let default = ring::default_provider();
-    Arc::new(CryptoProvider {
-        // rustls prefers P-384 wherever it is allowed. That takes ten times the CPU time, and most
-        // clients have to begin again, because they offer one of these two first.
-        kx_groups: vec![X25519, SECP256R1],
-        ..default
-    })
-}
-
 fn server_config(
     settings: &settings::Tls,
     files: &PemFiles,
-) -> Result<Option<Arc<ServerConfig>>, String> {
+    suites: &Suites,
+) -> Result<Option<Arc<ServerConfig>>, Vec<String>> {
     if settings.mode == TlsMode::Disabled {
         return Ok(None);
     }
-    let provider = provider();
     let key = if settings.test_mode {
-        test_key(&provider)?
+        test_key(suites).map_err(|error| vec![format!("cannot create a certificate: {error}")])
     } else {
         let password = settings.key_password.as_deref();
-        pem::certified_key(&files.chain, &files.key, password, &provider)?
+        pem::certified_key(&files.chain, &files.key, password, &suites.provider)
     };
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    let builder = authenticate_clients(settings, files, builder, &provider)?;
+    let (key, trust) = both(key, trust_in_clients(settings, files))?;
+    let kind = key.key.algorithm();
+    if !suites.work_with(kind) {
+        return Err(vec![format!(
+            "tls.ciphers allows no suite for the {kind:?} key of tls.server.keyPath"
+        )]);
+    }
+    let builder = ServerConfig::builder_with_provider(Arc::clone(&suites.provider))
+        .with_protocol_versions(&suites.versions())
+        .map_err(|error| vec![error.to_string()])?;
+    let builder = match trust {
+        None => builder.with_no_client_auth(),
+        Some(trust) => builder.with_client_cert_verifier(Arc::new(Verifier {
+            trust,
+            is_optional: settings.need_client_auth == ClientAuth::Optional,
+            algorithms: suites.provider.signature_verification_algorithms,
+        })),
+    };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     // Clients keep their sessions in tickets. A store here would make cores wait for each other.
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
+    config.ticketer = ring::Ticketer::new().map_err(|error| vec![error.to_string()])?;
     config.send_tls13_tickets = 1;
     Ok(Some(Arc::new(config)))
 }
 
-fn authenticate_clients(
+/// `None` if clients are not asked for a certificate.
+fn trust_in_clients(
     settings: &settings::Tls,
     files: &PemFiles,
-    builder: ConfigBuilder<ServerConfig, WantsVerifier>,
-    provider: &Arc<CryptoProvider>,
-) -> Result<ConfigBuilder<ServerConfig, WantsServerCert>, String> {
-    let (wanted, verifies) = (settings.need_client_auth, settings.auth_client);
+) -> Result<Option<Trust>, Vec<String>> {
     // Nobody looks at a certificate that is neither required nor verified. `required` means `none`,
     // as in Java.
-    let is_unused = match wanted {
+    let is_unused = match settings.need_client_auth {
         ClientAuth::None | ClientAuth::Required => true,
-        ClientAuth::Optional => !verifies,
+        ClientAuth::Optional => !settings.auth_client,
         ClientAuth::Require => false,
     };
     if settings.test_mode || is_unused {
-        return Ok(builder.with_no_client_auth());
+        return Ok(None);
     }
-    if !verifies {
-        return Ok(builder.with_client_cert_verifier(Arc::new(Anyone::new(provider))));
+    trust(settings.auth_client, files).map(Some)
+}
+
+fn trust(should_verify: bool, files: &PemFiles) -> Result<Trust, Vec<String>> {
+    match should_verify {
+        true => pem::authorities(&files.authorities).map(Trust::SignedBy),
+        false => Ok(Trust::Anyone),
     }
-    let authorities = pem::authorities(&files.authorities)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(provider));
-    let verifier = match wanted {
-        ClientAuth::Optional => verifier.allow_unauthenticated(),
-        _ => verifier,
-    };
-    let verifier = verifier.build().map_err(|error| error.to_string())?;
-    Ok(builder.with_client_cert_verifier(verifier))
 }
 
 /// For connections that this server opens itself; `None` when they are plain.
 fn client_config(
     settings: &Settings,
     files: &PemFiles,
-) -> Result<Option<Arc<ClientConfig>>, String> {
+    suites: &Suites,
+) -> Result<Option<Arc<ClientConfig>>, Vec<String>> {
     let tls = &settings.client_tls;
     if !settings.use_tls {
         return Ok(None);
     }
-    let provider = provider();
-    let is_test = settings.tls.test_mode;
-    let verifier: Arc<dyn ServerCertVerifier> = if is_test || !tls.auth_server {
-        Arc::new(Anyone::new(&provider))
-    } else {
-        let authorities = pem::authorities(&files.authorities)?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(authorities, provider.clone());
-        Arc::new(AnyName(
-            verifier.build().map_err(|error| error.to_string())?,
-        ))
-    };
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier);
-    if is_test || tls.cert_path.is_none() {
-        return Ok(Some(Arc::new(builder.with_no_client_auth())));
+    if settings.tls.test_mode {
+        return build_client(Trust::Anyone, None, suites).map(Some);
     }
-    let key = pem::certified_key(
-        &files.chain,
-        &files.key,
-        tls.key_password.as_deref(),
-        &provider,
-    )?;
-    let resolver = Arc::new(SingleCertAndKey::from(key));
-    Ok(Some(Arc::new(builder.with_client_cert_resolver(resolver))))
+    let key = tls.cert_path.is_some().then(|| {
+        let password = tls.key_password.as_deref();
+        pem::certified_key(&files.chain, &files.key, password, &suites.provider)
+    });
+    let (trust, key) = both(trust(tls.auth_server, files), key.transpose())?;
+    build_client(trust, key, suites).map(Some)
+}
+
+fn build_client(
+    trust: Trust,
+    key: Option<CertifiedKey>,
+    suites: &Suites,
+) -> Result<Arc<ClientConfig>, Vec<String>> {
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&suites.provider))
+        .with_protocol_versions(&suites.versions())
+        .map_err(|error| vec![error.to_string()])?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Verifier {
+            trust,
+            is_optional: false,
+            algorithms: suites.provider.signature_verification_algorithms,
+        }));
+    Ok(Arc::new(match key {
+        None => builder.with_no_client_auth(),
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+    }))
 }
 
 /// A new certificate for `localhost`, as Java makes one (`tls.test.mode.enable`).
-fn test_key(provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-    // Nobody can verify it, so the fastest kind will do.
-    let make = || {
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let mut params = CertificateParams::new(["localhost".to_owned()])?;
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "localhost");
-        Ok((params.self_signed(&key)?, key))
+fn test_key(suites: &Suites) -> Result<CertifiedKey, Box<dyn Error>> {
+    // Nobody can verify it, so the fastest kind will do. But Java's has an RSA key, and
+    // `tls.ciphers` may rely on that.
+    let key = if suites.need_rsa() {
+        let key = rsa::PrivateKey::new(&mut getrandom::SysRng, 2048)?;
+        KeyPair::try_from(key.to_pkcs8_der()?.as_bytes())?
+    } else {
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?
     };
-    let (certificate, key) =
-        make().map_err(|error: rcgen::Error| format!("cannot create a certificate: {error}"))?;
+    let mut params = CertificateParams::new(["localhost".to_owned()])?;
+    params
+        .distinguished_name
+        .push(DnType::CommonName, "localhost");
+    let certificate = params.self_signed(&key)?;
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-    let key = provider.key_provider.load_private_key(key.into());
-    let key = key.map_err(|error| error.to_string())?;
+    let key = suites.provider.key_provider.load_private_key(key.into())?;
     Ok(CertifiedKey::new(vec![certificate.der().clone()], key))
 }

@@ -1,16 +1,21 @@
 //! PEM files. Each error names the setting, the file, and what to do.
 
-use std::fmt::Display;
 use std::fs;
-use std::sync::Arc;
 
 use memchr::memmem;
-use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
-use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+
+use super::encrypted;
+use super::peers::Authorities;
+use super::sections::{self, Section};
+use crate::settings::text::trimmed_lines;
+
+const UNSUPPORTED_KEY: &str = "this key is damaged or of an unsupported kind, such as RSA-1024 or \
+    P-521. These work: RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, Ed25519. Make a \
+    new key, and a request for your authority to sign: \
+    openssl req -newkey rsa:2048 -nodes -subj /CN=namesrv -keyout new.key -out new.csr";
 
 /// A file that a setting names, as it was read.
 #[derive(Clone, PartialEq, Eq)]
@@ -34,22 +39,28 @@ impl PemFile {
         }
     }
 
-    /// Calls with the text, and puts the name before an error.
-    fn parse<T>(&self, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, String> {
-        let text = self.text.as_ref().map_err(String::clone);
-        text.and_then(|text| parse(text))
-            .map_err(|error| format!("{}: {error}", self.name))
+    /// Calls with the sections, and puts the name before an error.
+    fn parse<T>(
+        &self,
+        parse: impl FnOnce(&[Section]) -> Result<T, String>,
+    ) -> Result<T, Vec<String>> {
+        let read = || {
+            let lines = trimmed_lines(self.text.as_ref()?).map_err(|error| error.to_string())?;
+            parse(&sections::find(&lines)?)
+        };
+        read().map_err(|error| vec![format!("{}: {error}", self.name)])
     }
+}
 
-    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        self.parse(|text| {
-            let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-            let found = found.map_err(|error| error.to_string())?;
-            match found.is_empty() {
-                true => Err("holds no certificate in PEM form".to_owned()),
-                false => Ok(found),
-            }
-        })
+/// Both values, or the problems of both.
+pub(super) fn both<A, B>(
+    first: Result<A, Vec<String>>,
+    second: Result<B, Vec<String>>,
+) -> Result<(A, B), Vec<String>> {
+    match (first, second) {
+        (Ok(first), Ok(second)) => Ok((first, second)),
+        (Err(first), Err(second)) => Err([first, second].concat()),
+        (Err(problems), _) | (_, Err(problems)) => Err(problems),
     }
 }
 
@@ -59,55 +70,62 @@ pub(super) fn certified_key(
     key: &PemFile,
     password: Option<&str>,
     provider: &CryptoProvider,
-) -> Result<CertifiedKey, String> {
-    let certificates = chain.certificates()?;
-    key.parse(|text| {
-        let private = private_key(text, password)?;
+) -> Result<CertifiedKey, Vec<String>> {
+    let signing = key.parse(|sections| {
+        let private = private_key(sections, password)?;
         let loaded = provider.key_provider.load_private_key(private);
-        let signing = loaded.map_err(|error| error.to_string())?;
-        // Not `CertifiedKey::keys_match`: that refuses certificates of version 1, which OpenSSL
-        // makes unless it is given extensions.
-        let belongs = signing
-            .public_key()
-            .is_none_or(|public| memmem::find(&certificates[0], &public).is_some());
-        match belongs {
-            true => Ok(CertifiedKey::new(certificates, signing)),
-            false => Err(format!(
-                "this key does not belong to the first certificate of {}",
-                chain.name
-            )),
-        }
-    })
+        loaded.map_err(|_| UNSUPPORTED_KEY.to_owned())
+    });
+    let (certificates, signing) = both(chain.parse(certificates), signing)?;
+    // Not `CertifiedKey::keys_match`: that refuses certificates of version 1, which OpenSSL
+    // makes unless it is given extensions.
+    let belongs = signing
+        .public_key()
+        .is_none_or(|public| memmem::find(&certificates[0], &public).is_some());
+    match belongs {
+        true => Ok(CertifiedKey::new(certificates, signing)),
+        false => Err(vec![format!(
+            "{}: this key does not belong to the first certificate of {}",
+            key.name, chain.name
+        )]),
+    }
 }
 
 /// The authorities that sign certificates of others.
-pub(super) fn authorities(file: &PemFile) -> Result<Arc<RootCertStore>, String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in file.certificates()? {
-        let added = roots.add(certificate);
-        added.map_err(|error| format!("{}: {error}", file.name))?;
-    }
-    Ok(Arc::new(roots))
+pub(super) fn authorities(file: &PemFile) -> Result<Authorities, Vec<String>> {
+    file.parse(|sections| {
+        Authorities::new(certificates(sections)?).map_err(|error| error.to_string())
+    })
 }
 
-fn private_key(text: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
-    if memmem::find(text, b"ENCRYPTED").is_none() {
-        return PrivateKeyDer::from_pem_slice(text)
-            .map_err(|error| format!("holds no private key in PEM form: {error}"));
+fn certificates(sections: &[Section]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut found = Vec::new();
+    for section in sections {
+        if section.label == "CERTIFICATE" {
+            found.push(section.decode()?.into());
+        }
     }
-    let password = password.ok_or("the key is encrypted, and no password is set")?;
-    let unreadable = |error: &dyn Display| {
-        format!(
-            "the encrypted key cannot be read ({error}); convert it: \
-             openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD -out NEW"
-        )
-    };
-    let text = str::from_utf8(text).map_err(|error| unreadable(&error))?;
-    let (_, document) = SecretDocument::from_pem(text).map_err(|error| unreadable(&error))?;
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes())
-        .map_err(|error| unreadable(&error))?;
-    let key = encrypted
-        .decrypt(password)
-        .map_err(|error| format!("the password does not decrypt the key: {error}"))?;
-    Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
+    match found.is_empty() {
+        true => Err("holds no certificate in PEM form".to_owned()),
+        false => Ok(found),
+    }
+}
+
+fn private_key(
+    sections: &[Section],
+    password: Option<&str>,
+) -> Result<PrivateKeyDer<'static>, String> {
+    let section = sections
+        .iter()
+        .find(|section| section.label.ends_with("PRIVATE KEY"))
+        .ok_or("holds no private key in PEM form")?;
+    if section.has_encryption_header() {
+        return Err(encrypted::Error::Scheme.to_string());
+    }
+    let mut key = section.decode()?;
+    if section.label == "ENCRYPTED PRIVATE KEY" {
+        let password = password.ok_or("the key is encrypted, and no password is set")?;
+        key = encrypted::decrypt(&key, password).map_err(|error| error.to_string())?;
+    }
+    PrivateKeyDer::try_from(key).map_err(|_| UNSUPPORTED_KEY.to_owned())
 }

@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 
 use super::{Files, Tls, client_config, server_config};
 use crate::server::shared::SharedRef;
+use crate::server::threads;
 use crate::settings::Settings;
 
 /// Time between two checks of the files. New files are used once two checks in a row have found the
@@ -26,7 +27,7 @@ impl Tls {
             return Ok(());
         }
         let (settings, shared) = (settings.clone(), Arc::clone(shared));
-        let client = self.client.clone();
+        let (client, suites) = (self.client.clone(), self.suites.clone());
         let mut in_use = self.files.clone();
         let mut seen = in_use.clone();
         let look = move || loop {
@@ -34,11 +35,11 @@ impl Tls {
             let files = Files::read(&settings);
             if files == seen && files != in_use {
                 if files.server != in_use.server {
-                    let config = server_config(&settings.tls, &files.server);
+                    let config = server_config(&settings.tls, &files.server, &suites);
                     replace(shared.tls.as_ref(), config);
                 }
                 if files.client != in_use.client {
-                    let config = client_config(&settings, &files.client);
+                    let config = client_config(&settings, &files.client, &suites);
                     replace(client.as_deref(), config);
                 }
                 in_use = files;
@@ -46,20 +47,19 @@ impl Tls {
                 seen = files;
             }
         };
-        let thread = thread::Builder::new().name("namesrv-tls".to_owned());
-        thread.spawn(look).map(drop)
+        threads::spawn("namesrv-tls", look).map(drop)
     }
 }
 
-fn replace<T>(in_use: Option<&ArcSwap<T>>, new: Result<Option<Arc<T>>, String>) {
+fn replace<T>(in_use: Option<&ArcSwap<T>>, new: Result<Option<Arc<T>>, Vec<String>>) {
     match (in_use, new) {
         (Some(in_use), Ok(Some(new))) => {
             in_use.store(new);
             tracing::info!("new TLS connections use the certificates that were replaced");
         }
         (_, Ok(_)) => {}
-        (_, Err(problem)) => {
-            tracing::error!("the old certificates stay in use: {problem}");
+        (_, Err(problems)) => {
+            tracing::error!("the old certificates stay in use: {}", problems.join("; "));
         }
     }
 }
