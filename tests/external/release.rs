@@ -1,0 +1,124 @@
+//! Both programs can be installed, and a program that was written against the released library
+//! still builds.
+//!
+//! All builds use the debug profile and the workspace's compiled dependencies. Their programs go
+//! to other folders, so that they replace none that is under test.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use testkit::harness::{Home, binary, target};
+
+const RELEASE: &str = "34c2380";
+const INSTALL: &str = "cargo install --debug --locked --root .";
+
+/// A folder outside the checkout.
+fn outside() -> Home {
+    Home::below(&std::env::temp_dir())
+}
+
+/// Runs lines of bash and returns their output.
+fn run(home: &Home, script: &str) -> String {
+    let mut bash = Command::new("bash");
+    // Build scripts run again if they see the variables that cargo has set for this test.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            bash.env_remove(name);
+        }
+    }
+    let output = bash
+        .args(["-euxo", "pipefail", "-c", script])
+        .current_dir(home.path(""))
+        .env("checkout", env!("CARGO_MANIFEST_DIR"))
+        .env("version", env!("CARGO_PKG_VERSION"))
+        .env("CARGO_BUILD_BUILD_DIR", target())
+        .env("CARGO_TARGET_DIR", home.path("target"))
+        .env("CARGO_PROFILE_DEV_DEBUG", "line-tables-only")
+        .env("CARGO_INCREMENTAL", "0")
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn assert_small_load_is_answered(home: &Home, loadgen: &str, server: &Path) {
+    let output = Command::new(home.path(loadgen))
+        .args("--brokers=4 --clients=4 --poll=100ms --warmup=0 --duration=2s".split(' '))
+        .args(["--json=run.json", "--server"])
+        .arg(server)
+        .current_dir(home.path(""))
+        .output()
+        .unwrap();
+    // 3 and 5 judge the speed, which depends on the machine. Wrong answers are 4.
+    assert!(
+        matches!(output.status.code(), Some(0 | 3 | 5)),
+        "{output:?}"
+    );
+    let result: serde_json::Value = serde_json::from_str(&home.read("run.json")).unwrap();
+    let rate = result["requests"]["route"]["answered_per_s"].as_f64();
+    assert!(rate > Some(0.0), "{result}");
+}
+
+#[test]
+#[ignore = "release: builds both programs"]
+fn programs_install_from_their_packages() {
+    let home = outside();
+    // The installation verifies the packages. Without `--touch`, cargo would take their files for
+    // older than its last build.
+    let files = run(
+        &home,
+        r#"cargo package --manifest-path "$checkout/Cargo.toml" --workspace --locked \
+             --allow-dirty --no-verify
+           for name in namesrv loadgen; do
+             tar --touch -xvf "target/package/$name-$version.crate"
+             mv "$name-$version" $name
+           done"#,
+    );
+    for file in files.lines() {
+        let is_source = [".rs", ".html"].iter().any(|end| file.ends_with(end));
+        let is_at_top = file.matches('/').count() == 1;
+        assert!(is_source || is_at_top, "{file} is in a package");
+    }
+    let library = r#"--config 'patch.crates-io.namesrv.path="namesrv"'"#;
+    run(&home, &format!("{INSTALL} --offline --path namesrv"));
+    run(
+        &home,
+        &format!("{INSTALL} --offline --path loadgen {library}"),
+    );
+    assert_small_load_is_answered(&home, "bin/loadgen", &home.path("bin/namesrv"));
+}
+
+/// Installs the last commit, without uncommitted changes.
+#[test]
+#[ignore = "release: builds both programs"]
+fn programs_install_from_git() {
+    let home = outside();
+    run(
+        &home,
+        &format!(r#"{INSTALL} --git "file://$checkout" namesrv loadgen"#),
+    );
+    assert_small_load_is_answered(&home, "bin/loadgen", &home.path("bin/namesrv"));
+}
+
+#[test]
+#[ignore = "release: builds an old loadgen, from the history of the repository"]
+fn released_loadgen_builds_with_todays_library() {
+    let home = outside();
+    run(
+        &home,
+        &format!(
+            r#"git -C "$checkout" archive {RELEASE} loadgen Cargo.toml | tar --touch -x
+                    cp "$checkout/Cargo.lock" ."#
+        ),
+    );
+    let root = home.read("Cargo.toml");
+    let (workspace, _) = root.split_once("[package]").unwrap();
+    fs::write(home.path("Cargo.toml"), workspace).unwrap();
+    let today = format!("{:?}", env!("CARGO_MANIFEST_DIR"));
+    let manifest = home.read("loadgen/Cargo.toml").replace(r#""..""#, &today);
+    fs::write(home.path("loadgen/Cargo.toml"), manifest).unwrap();
+    run(&home, "cargo build");
+    assert_small_load_is_answered(&home, "target/debug/loadgen", Path::new(binary()));
+}
