@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use crate::tidy::rust_files;
+
 /// Test suites that a row may name as a whole, with their files.
 const SUITES: [(&str, &str); 8] = [
     ("model", "tests/pure/model.rs"),
@@ -204,6 +206,10 @@ fn test_names() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for path in ["src", "tests"].into_iter().flat_map(rust_files) {
         let text = fs::read_to_string(path).unwrap();
+        for list in text.split("\non_each_engine!(").skip(1) {
+            let (list, _) = list.split_once(')').unwrap();
+            names.extend(list.split(',').map(|name| name.trim().to_owned()));
+        }
         // Also those that proptest! makes.
         for (_, rest) in text
             .match_indices("#[test]")
@@ -223,17 +229,4 @@ fn words_with<'a>(text: &'a str, before: &'a str) -> impl Iterator<Item = String
         let word = |c: &char| c.is_ascii_alphabetic() || *c == '-' || *c == '_';
         rest.chars().take_while(word).collect()
     })
-}
-
-fn rust_files(folder: &str) -> Vec<std::path::PathBuf> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files.extend(rust_files(path.to_str().unwrap()));
-        } else if path.extension().is_some_and(|ext| ext == "rs") {
-            files.push(path);
-        }
-    }
-    files
 }

@@ -61,7 +61,7 @@ fn pure_layers_touch_nothing_outside() {
     ];
     let files: Vec<_> = PURE_LAYERS
         .iter()
-        .flat_map(|layer| rust_files(&Path::new("src").join(layer)))
+        .flat_map(|layer| rust_files(Path::new("src").join(layer)))
         .collect();
     assert!(files.len() > 30, "the layers were not found");
     let code = files
@@ -84,7 +84,7 @@ fn layers_import_downwards() {
     let layers = [&PURE_LAYERS[..], &["server"]].concat();
     let mut wrong = Vec::new();
     for (level, layer) in layers.iter().enumerate() {
-        for path in rust_files(&Path::new("src").join(layer)) {
+        for path in rust_files(Path::new("src").join(layer)) {
             for above in &layers[level + 1..] {
                 if read(&path).contains(&format!("crate::{above}")) {
                     wrong.push(format!("{} imports {above}", path.display()));
@@ -225,7 +225,7 @@ fn sources() -> Vec<PathBuf> {
         .collect()
 }
 
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn rust_files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
     };

@@ -6,39 +6,53 @@ use std::io;
 use std::net::TcpStream;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::task::Poll;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use namesrv::rt::{
-    Listener, Panicked, Queue, Stream, sleep, spawn, spawn_core, usable_cpus, yield_if_needed,
-    yield_now, yield_to_io,
+    Engine, Listener, Panicked, Queue, Stream, sleep, spawn, spawn_core, usable_cpus,
+    yield_if_needed, yield_now, yield_to_io,
 };
 
-use super::ENGINE;
 use super::support::{
-    PATIENCE, bound, bound_fd, core, echo, mailbox, on_core, recv, send_all, task, wait,
+    PATIENCE, bound, bound_fd, core, echo, mailbox, on_core, on_each_engine, recv, send_all, task,
+    wait, wait_while,
 };
 
-#[test]
-fn a_core_runs_on_its_cpu_under_its_name() {
+on_each_engine!(
+    a_core_runs_on_its_cpu_under_its_name,
+    a_core_ends_however_long_its_last_step_was,
+    a_cpu_that_does_not_exist_is_an_error,
+    a_panic_of_the_main_future_ends_the_core_and_is_told_first,
+    a_panic_in_a_task_is_told_and_the_core_goes_on,
+    a_panicking_task_closes_its_connection_and_the_core_serves_others,
+    mailboxes_go_round_between_two_cores,
+    a_busy_core_hears_an_urgent_wake_soon,
+    work_in_slices_lets_sockets_be_heard_in_between,
+    a_task_that_never_waits_lets_sockets_be_heard_each_millisecond,
+    an_urgent_task_woken_on_its_own_core_goes_first_soon,
+    yield_to_io_waits_once_and_comes_back,
+    a_hundred_idle_connections_are_told_to_end_and_see_fin,
+);
+
+fn a_core_runs_on_its_cpu_under_its_name(engine: Engine) {
     let cpu = *usable_cpus().unwrap().last().unwrap();
     let (send, seen) = channel();
     let main = move || async move {
         let comm = std::fs::read_to_string("/proc/thread-self/comm").unwrap();
         send.send((comm, usable_cpus().unwrap())).unwrap();
     };
-    let handle = spawn_core(Some(cpu), ENGINE, "core-of-test", main, |_| {}).unwrap();
+    let handle = spawn_core(Some(cpu), engine, "core-of-test", main, |_| {}).unwrap();
     assert_eq!(wait(&seen), ("core-of-test\n".to_owned(), vec![cpu]));
     assert_eq!(handle.join(), Ok(()));
 }
 
-#[test]
-fn a_core_ends_however_long_its_last_step_was() {
+fn a_core_ends_however_long_its_last_step_was(engine: Engine) {
     for steps in 0..40 {
-        on_core(move || async move {
+        on_core(engine, move || async move {
             for _ in 0..steps {
                 yield_now().await;
             }
@@ -48,14 +62,12 @@ fn a_core_ends_however_long_its_last_step_was() {
     }
 }
 
-#[test]
-fn a_cpu_that_does_not_exist_is_an_error() {
-    let refused = spawn_core(Some(8_000), ENGINE, "nowhere", pending::<()>, |_| {});
+fn a_cpu_that_does_not_exist_is_an_error(engine: Engine) {
+    let refused = spawn_core(Some(8_000), engine, "nowhere", pending::<()>, |_| {});
     assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::InvalidInput);
 }
 
-#[test]
-fn a_panic_of_the_main_future_ends_the_core_and_is_told_first() {
+fn a_panic_of_the_main_future_ends_the_core_and_is_told_first(engine: Engine) {
     let (send, told) = channel();
     let cpu = usable_cpus().unwrap()[0];
     let main = || async {
@@ -63,7 +75,7 @@ fn a_panic_of_the_main_future_ends_the_core_and_is_told_first() {
         panic!("main gave up after {} ms", 1);
     };
     let on_panic = move |panicked: &Panicked| send.send(panicked.clone()).unwrap();
-    let handle = spawn_core(Some(cpu), ENGINE, "doomed", main, on_panic).unwrap();
+    let handle = spawn_core(Some(cpu), engine, "doomed", main, on_panic).unwrap();
     let expected = Panicked {
         message: "main gave up after 1 ms".to_owned(),
     };
@@ -79,9 +91,8 @@ impl Drop for PanicsWhenDropped {
     }
 }
 
-#[test]
-fn a_panic_in_a_task_is_told_and_the_core_goes_on() {
-    let messages = on_core(|| async {
+fn a_panic_in_a_task_is_told_and_the_core_goes_on(engine: Engine) {
+    let messages = on_core(engine, || async {
         let told = Rc::new(RefCell::new(Vec::new()));
         let tell = |told: &Rc<RefCell<Vec<String>>>| {
             let told = Rc::clone(told);
@@ -101,9 +112,7 @@ fn a_panic_in_a_task_is_told_and_the_core_goes_on() {
         spawn(Queue::Urgent, later, tell(&told));
         spawn(Queue::Background, in_drop, tell(&told));
         spawn(Queue::Default, async {}, tell(&told));
-        while told.borrow().len() < 3 {
-            sleep(Duration::from_millis(1)).await;
-        }
+        wait_while(|| told.borrow().len() < 3).await;
         let mut messages = told.take();
         messages.sort();
         messages
@@ -111,11 +120,10 @@ fn a_panic_in_a_task_is_told_and_the_core_goes_on() {
     assert_eq!(messages, ["at once", "in drop", "without a message"]);
 }
 
-#[test]
-fn a_panicking_task_closes_its_connection_and_the_core_serves_others() {
+fn a_panicking_task_closes_its_connection_and_the_core_serves_others(engine: Engine) {
     let (addr, listener) = bound_fd();
     let (send, told) = channel();
-    let server = core(0, move || async move {
+    let server = core(engine, 0, move || async move {
         let listener = Listener::from_fd(listener).unwrap();
         let mut first = Stream::from_fd(listener.accept().await.unwrap());
         let task = async move {
@@ -145,19 +153,18 @@ fn a_panicking_task_closes_its_connection_and_the_core_serves_others() {
 }
 
 /// Two cores send a number to each other, and each adds one.
-#[test]
-fn mailboxes_go_round_between_two_cores() {
+fn mailboxes_go_round_between_two_cores(engine: Engine) {
     const ROUNDS: u64 = 2_000;
     const AHEAD: u64 = 8;
     let (to_writer, commands) = mailbox::<u64>(AHEAD as usize);
     let (to_reader, answers) = mailbox::<u64>(AHEAD as usize);
-    let writer = core(1, move || async move {
+    let writer = core(engine, 1, move || async move {
         for _ in 0..ROUNDS {
             let number = poll_fn(|cx| commands.poll_pop(cx)).await;
             assert_eq!(to_reader.push(number + 1), Ok(()));
         }
     });
-    let sum = on_core(move || async move {
+    let sum = on_core(engine, move || async move {
         let (mut asked, mut sum) = (0, 0);
         for answered in 0..ROUNDS {
             while asked < ROUNDS.min(answered + AHEAD) {
@@ -173,51 +180,52 @@ fn mailboxes_go_round_between_two_cores() {
 }
 
 /// A plain thread wakes an urgent task while another task keeps the core busy.
-#[test]
-fn a_busy_core_hears_an_urgent_wake_soon() {
+fn a_busy_core_hears_an_urgent_wake_soon(engine: Engine) {
     const PINGS: usize = 20;
-    let (to_core, reader) = mailbox::<Instant>(1);
+    let (to_core, reader) = mailbox::<()>(1);
+    let steps = Arc::new(AtomicUsize::new(0));
+    let (taken, heard_at) = (Arc::clone(&steps), Arc::clone(&steps));
     let stop = Arc::new(AtomicBool::new(false));
-    let (send, delays) = channel();
+    let (send, heard) = channel();
     let busy = Arc::clone(&stop);
-    let handle = core(0, move || async move {
+    let handle = core(engine, 0, move || async move {
         let listen = async move {
             for _ in 0..PINGS {
-                let sent = poll_fn(|cx| reader.poll_pop(cx)).await;
-                send.send(sent.elapsed()).unwrap();
+                poll_fn(|cx| reader.poll_pop(cx)).await;
+                send.send(heard_at.load(Ordering::SeqCst)).unwrap();
             }
         };
         spawn(Queue::Urgent, listen, |panicked: Panicked| {
             panic!("{panicked}")
         });
         while !busy.load(Ordering::Relaxed) {
+            work_for(200);
+            taken.fetch_add(1, Ordering::SeqCst);
             yield_if_needed().await;
         }
     });
     let mut seen = Vec::new();
     for _ in 0..PINGS {
-        assert!(to_core.push(Instant::now()).is_ok());
-        seen.push(wait(&delays));
+        assert!(to_core.push(()).is_ok());
+        let sent_at = steps.load(Ordering::SeqCst);
+        seen.push(wait(&heard).saturating_sub(sent_at));
     }
     stop.store(true, Ordering::Relaxed);
     assert_eq!(handle.join(), Ok(()));
     seen.sort();
-    // 1.1 ms on a quiet machine; with glommio's own preempt timer it would be 100 to 200 ms
-    assert!(
-        seen[PINGS / 2] < Duration::from_millis(50),
-        "median of {seen:?}"
-    );
+    // 1 ms is 5 steps; with glommio's own preempt timer it would be 500 to 1,000.
+    assert!(seen[PINGS / 2] < 100, "median of {seen:?}");
 }
 
 /// Sends messages over a connection between two tasks of one core, beside a task of `queue` that
 /// never waits. That task works for 200 µs at a time, and then waits for `step`. Returns how many
 /// of its steps each message took, ascending.
-fn steps_per_message<F>(queue: Queue, step: fn() -> F) -> Vec<usize>
+fn steps_per_message<F>(engine: Engine, queue: Queue, step: fn() -> F) -> Vec<usize>
 where
     F: Future<Output = ()> + 'static,
 {
     const ROUNDS: usize = 50;
-    let mut steps = on_core(move || async move {
+    let mut steps = on_core(engine, move || async move {
         let (addr, listener) = bound();
         let mut near = namesrv::rt::connect(addr, None).await.unwrap();
         let mut far = Stream::from_fd(listener.accept().await.unwrap());
@@ -226,8 +234,7 @@ where
         let (count, end) = (Rc::clone(&taken), Rc::clone(&done));
         let work = async move {
             while !end.get() {
-                let start = Instant::now();
-                while start.elapsed() < Duration::from_micros(200) {}
+                work_for(200);
                 count.set(count.get() + 1);
                 step().await;
             }
@@ -247,19 +254,17 @@ where
     steps
 }
 
-#[test]
-fn work_in_slices_lets_sockets_be_heard_in_between() {
-    let steps = steps_per_message(Queue::Background, yield_to_io);
+fn work_in_slices_lets_sockets_be_heard_in_between(engine: Engine) {
+    let steps = steps_per_message(engine, Queue::Background, yield_to_io);
     assert!(steps[steps.len() / 2] <= 3, "{steps:?}");
 }
 
 /// 1 ms is 5 steps. One more may have begun, and each yield may add one.
-#[test]
-fn a_task_that_never_waits_lets_sockets_be_heard_each_millisecond() {
+fn a_task_that_never_waits_lets_sockets_be_heard_each_millisecond(engine: Engine) {
     for steps in [
-        steps_per_message(Queue::Default, yield_if_needed),
-        steps_per_message(Queue::Default, yield_now),
-        steps_per_message(Queue::Background, yield_if_needed),
+        steps_per_message(engine, Queue::Default, yield_if_needed),
+        steps_per_message(engine, Queue::Default, yield_now),
+        steps_per_message(engine, Queue::Background, yield_if_needed),
     ] {
         assert!(steps[steps.len() / 2] <= 10, "{steps:?}");
     }
@@ -267,10 +272,9 @@ fn a_task_that_never_waits_lets_sockets_be_heard_each_millisecond() {
 
 /// Three tasks that never wait keep the default queue full; one of the urgent queue is woken on
 /// the same core, and must run after no more than 16 of their calls.
-#[test]
-fn an_urgent_task_woken_on_its_own_core_goes_first_soon() {
+fn an_urgent_task_woken_on_its_own_core_goes_first_soon(engine: Engine) {
     const WAKES: usize = 30;
-    let mut calls = on_core(|| async {
+    let mut calls = on_core(engine, || async {
         let (to_urgent, reader) = mailbox::<usize>(1);
         let taken = Rc::new(Cell::new(0_usize));
         let seen = Rc::new(RefCell::new(Vec::new()));
@@ -290,26 +294,22 @@ fn an_urgent_task_woken_on_its_own_core_goes_first_soon() {
             let to_urgent = Arc::clone(&to_urgent);
             task(async move {
                 while seen.borrow().len() < WAKES {
-                    let start = Instant::now();
-                    while start.elapsed() < Duration::from_micros(10) {}
+                    work_for(10);
                     taken.set(taken.get() + 1);
                     let _ = to_urgent.push(taken.get());
                     yield_if_needed().await;
                 }
             });
         }
-        while seen.borrow().len() < WAKES {
-            sleep(Duration::from_millis(1)).await;
-        }
+        wait_while(|| seen.borrow().len() < WAKES).await;
         seen.take()
     });
     calls.sort_unstable();
     assert!(calls[WAKES / 2] <= 18, "{calls:?}");
 }
 
-#[test]
-fn yield_to_io_waits_once_and_comes_back() {
-    let polls = on_core(|| async {
+fn yield_to_io_waits_once_and_comes_back(engine: Engine) {
+    let polls = on_core(engine, || async {
         let mut yielded = std::pin::pin!(yield_to_io());
         let mut polls = 0;
         poll_fn(|cx| {
@@ -326,13 +326,12 @@ fn yield_to_io_waits_once_and_comes_back() {
 
 /// Stops connections as the server does: a flag is set for each, and its waker is called. The tasks
 /// end by themselves, and only then the core does.
-#[test]
-fn a_hundred_idle_connections_are_told_to_end_and_see_fin() {
+fn a_hundred_idle_connections_are_told_to_end_and_see_fin(engine: Engine) {
     const CONNECTIONS: usize = 100;
     let (addr, listener) = bound_fd();
     let stop = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&stop);
-    let server = core(0, move || async move {
+    let server = core(engine, 0, move || async move {
         let listener = Listener::from_fd(listener).unwrap();
         let open = Rc::new(Cell::new(CONNECTIONS));
         let wakers = Rc::new(RefCell::new(Vec::new()));
@@ -353,13 +352,9 @@ fn a_hundred_idle_connections_are_told_to_end_and_see_fin() {
                 open.set(open.get() - 1);
             });
         }
-        while !told.load(Ordering::Relaxed) {
-            sleep(Duration::from_millis(1)).await;
-        }
+        wait_while(|| !told.load(Ordering::Relaxed)).await;
         wakers.take().into_iter().for_each(std::task::Waker::wake);
-        while open.get() > 0 {
-            sleep(Duration::from_millis(1)).await;
-        }
+        wait_while(|| open.get() > 0).await;
     });
     let mut clients: Vec<_> = (0..CONNECTIONS)
         .map(|_| TcpStream::connect(addr).unwrap())
@@ -370,4 +365,9 @@ fn a_hundred_idle_connections_are_told_to_end_and_see_fin() {
         assert_eq!(io::Read::read(client, &mut [0; 8]).unwrap(), 0);
     }
     assert_eq!(server.join(), Ok(()));
+}
+
+fn work_for(micros: u64) {
+    let end = Instant::now() + Duration::from_micros(micros);
+    while Instant::now() < end {}
 }

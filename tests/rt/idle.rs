@@ -2,14 +2,20 @@
 
 use std::sync::mpsc::{Receiver, channel};
 
-use namesrv::rt::{IdleThread, usable_cpus};
+use namesrv::rt::{Engine, IdleThread, usable_cpus};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use super::support::{on_core, task, wait};
+use super::support::{on_core, on_each_engine, task, wait};
 
-#[test]
-fn core_goes_on_while_a_job_runs() {
-    on_core(|| async {
+on_each_engine!(
+    core_goes_on_while_a_job_runs,
+    thread_has_the_lowest_priority,
+    thread_follows_its_core,
+    end_of_the_thread_is_an_error,
+);
+
+fn core_goes_on_while_a_job_runs(engine: Engine) {
+    on_core(engine, || async {
         let thread = IdleThread::start("idle".into(), |job: &mut Receiver<()>| wait(job)).unwrap();
         let (finish, job) = channel();
         task(async move { finish.send(()).unwrap() });
@@ -18,9 +24,8 @@ fn core_goes_on_while_a_job_runs() {
     });
 }
 
-#[test]
-fn thread_has_the_lowest_priority() {
-    let stat = on_core(|| async {
+fn thread_has_the_lowest_priority(engine: Engine) {
+    let stat = on_core(engine, || async {
         let read =
             |stat: &mut _| *stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
         let thread = IdleThread::start("idle".into(), read).unwrap();
@@ -30,10 +35,9 @@ fn thread_has_the_lowest_priority() {
     assert_eq!(policy.parse(), Ok(libc::SCHED_IDLE));
 }
 
-#[test]
-fn thread_follows_its_core() {
+fn thread_follows_its_core(engine: Engine) {
     let cpus = usable_cpus().unwrap();
-    on_core(|| async {
+    on_core(engine, || async {
         let read = |cpus: &mut _| *cpus = sched_getaffinity(None).unwrap();
         let thread = IdleThread::start("idle".into(), read).unwrap();
         for cpu in cpus.into_iter().take(2) {
@@ -45,9 +49,8 @@ fn thread_follows_its_core() {
     });
 }
 
-#[test]
-fn end_of_the_thread_is_an_error() {
-    on_core(|| async {
+fn end_of_the_thread_is_an_error(engine: Engine) {
+    on_core(engine, || async {
         let thread = IdleThread::start("idle".into(), |_: &mut ()| panic!("on purpose")).unwrap();
         assert!(thread.run(Box::new(())).await.is_err());
     });

@@ -6,12 +6,12 @@ use std::iter;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::{Arc, Barrier};
-use std::thread;
 use std::time::Duration;
 
 use io_uring::IoUring;
 use namesrv::rt::{CoreHandle, Engine, NoIoUring, sleep, spawn_core};
 use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit};
+use testkit::harness::{PATIENCE, wait_until};
 
 /// The usual limit of locked memory.
 const USUAL_KIB: u64 = 8192;
@@ -23,7 +23,12 @@ const ORDER: &str = "START_CORES";
 const NOBODY: u32 = 65534;
 
 #[test]
+#[ignore = "alone: uses up the locked memory of a user"]
 fn cores_start_with_any_limit() {
+    // `start_cores` runs this test again as its child process.
+    if let Ok(order) = env::var(ORDER) {
+        return obey(&order);
+    }
     for kib in [0, 512, USUAL_KIB] {
         for cores in [1, 2, 128, 128] {
             let on_epoll = start_cores(&format!("{kib} {cores}"));
@@ -33,19 +38,16 @@ fn cores_start_with_any_limit() {
 }
 
 #[test]
+#[ignore = "alone: uses up the locked memory of a user"]
 fn the_usual_limit_has_room_for_128_rings() {
-    let attempts = 100;
-    for _ in 0..attempts {
-        if start_cores(&format!("{USUAL_KIB} 128")) == 0 {
-            return;
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
-    panic!("none of {attempts} starts got all rings");
+    wait_until("a start gets all rings", PATIENCE, || {
+        start_cores(&format!("{USUAL_KIB} 128")) == 0
+    });
 }
 
 /// A core opens several rings, and memory can run out at each of them.
 #[test]
+#[ignore = "alone: uses up the locked memory of a user"]
 fn a_core_starts_however_much_memory_is_left() {
     for room_kib in (0..=64).step_by(4) {
         start_cores(&format!("512 1 {room_kib}"));
@@ -56,7 +58,12 @@ fn a_core_starts_however_much_memory_is_left() {
 fn start_cores(order: &str) -> usize {
     let mut command = Command::new(env::current_exe().unwrap());
     command
-        .args(["memory::obey", "--exact", "--ignored", "--nocapture"])
+        .args([
+            "memory::cores_start_with_any_limit",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ])
         .env(ORDER, order);
     // The limit does not bind root.
     if geteuid().is_root() {
@@ -73,12 +80,7 @@ fn start_cores(order: &str) -> usize {
     }
 }
 
-#[test]
-#[ignore = "a part of the other tests, which they run as another user"]
-fn obey() {
-    let Ok(order) = env::var(ORDER) else {
-        return;
-    };
+fn obey(order: &str) {
     let order: Vec<u64> = order.split(' ').map(|n| n.parse().unwrap()).collect();
     let (kib, cores) = (order[0], order[1]);
     limit_locked_memory(kib);

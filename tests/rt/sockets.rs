@@ -12,14 +12,31 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use namesrv::rt::{
-    ListenOptions, Listener, Stream, connect, connect_within, listen, probe_bind, sleep,
+    Engine, ListenOptions, Listener, Stream, connect, connect_within, listen, probe_bind, sleep,
     yield_to_io,
 };
 
 use super::support::{
     PATIENCE, any_port, bound, bound_fd, core, echo, free_port, listener, mailbox, on_core,
-    pattern, recv, send_all, task, wait,
+    on_each_engine, pattern, recv, send_all, task, wait, wait_while,
 };
+
+on_each_engine!(
+    many_connections_echo_on_two_cores_that_share_a_port,
+    a_peer_that_has_ended_its_half_still_gets_the_answer,
+    our_half_can_end_first,
+    a_full_socket_waits_and_every_byte_arrives,
+    thousands_of_slices_are_sent_in_part,
+    a_waiting_receiver_keeps_a_shared_buffer_untouched,
+    a_broken_connection_is_an_error_and_no_signal,
+    shutdown_wakes_the_owner_and_tells_the_peer,
+    dropping_a_stream_sends_fin_at_once,
+    accepted_sockets_are_close_on_exec,
+    a_dropped_accept_loses_no_connection,
+    the_wildcard_listens_on_both_families_and_shows_plain_addresses,
+    a_connect_can_choose_its_source_and_is_told_of_a_refusal,
+    a_connect_gives_up_after_its_limit,
+);
 
 fn client(addr: SocketAddr) -> TcpStream {
     let client = TcpStream::connect(addr).unwrap();
@@ -28,8 +45,7 @@ fn client(addr: SocketAddr) -> TcpStream {
     client
 }
 
-#[test]
-fn many_connections_echo_on_two_cores_that_share_a_port() {
+fn many_connections_echo_on_two_cores_that_share_a_port(engine: Engine) {
     const CLIENTS: usize = 128;
     const ROUNDS: usize = 20;
     let (addr, _probe) = free_port();
@@ -37,7 +53,7 @@ fn many_connections_echo_on_two_cores_that_share_a_port() {
         .map(|n| {
             let (to_core, reader) = mailbox::<()>(1);
             let (up, ready) = channel();
-            let handle = core(n, move || async move {
+            let handle = core(engine, n, move || async move {
                 let listener = listener(addr);
                 up.send(()).unwrap();
                 let accepting = async move {
@@ -56,7 +72,7 @@ fn many_connections_echo_on_two_cores_that_share_a_port() {
             (handle, to_core)
         })
         .collect();
-    let bytes = on_core(move || async move {
+    let bytes = on_core(engine, move || async move {
         let (done, results) = channel();
         for n in 0..CLIENTS {
             let done = done.clone();
@@ -76,15 +92,13 @@ fn many_connections_echo_on_two_cores_that_share_a_port() {
                 done.send(question.len() * ROUNDS).unwrap();
             });
         }
-        let mut bytes = 0;
-        let mut left = CLIENTS;
-        while left > 0 {
-            match results.try_recv() {
-                Ok(sent) => (bytes, left) = (bytes + sent, left - 1),
-                Err(_) => sleep(Duration::from_millis(1)).await,
-            }
-        }
-        bytes
+        let mut sizes = Vec::new();
+        wait_while(|| {
+            sizes.extend(results.try_iter());
+            sizes.len() < CLIENTS
+        })
+        .await;
+        sizes.iter().sum::<usize>()
     });
     assert_eq!(bytes, ROUNDS * (CLIENTS + 37 * CLIENTS * (CLIENTS - 1) / 2));
     for (handle, to_core) in servers {
@@ -93,10 +107,9 @@ fn many_connections_echo_on_two_cores_that_share_a_port() {
     }
 }
 
-#[test]
-fn a_peer_that_has_ended_its_half_still_gets_the_answer() {
+fn a_peer_that_has_ended_its_half_still_gets_the_answer(engine: Engine) {
     let (addr, listener) = bound_fd();
-    let server = core(0, move || async move {
+    let server = core(engine, 0, move || async move {
         let listener = Listener::from_fd(listener).unwrap();
         let mut stream = Stream::from_fd(listener.accept().await.unwrap());
         let mut buf = [0; 64];
@@ -119,11 +132,10 @@ fn a_peer_that_has_ended_its_half_still_gets_the_answer() {
     assert_eq!(server.join(), Ok(()));
 }
 
-#[test]
-fn our_half_can_end_first() {
+fn our_half_can_end_first(engine: Engine) {
     let (addr, listener) = bound_fd();
     let (send, heard) = channel();
-    let server = core(0, move || async move {
+    let server = core(engine, 0, move || async move {
         let listener = Listener::from_fd(listener).unwrap();
         let mut stream = Stream::from_fd(listener.accept().await.unwrap());
         stream.shutdown_send().unwrap();
@@ -140,8 +152,7 @@ fn our_half_can_end_first() {
 
 /// The peer reads nothing until the socket is full and the task waits. Then the task must be woken,
 /// and every byte must arrive in order. Each send takes a part of three slices.
-#[test]
-fn a_full_socket_waits_and_every_byte_arrives() {
+fn a_full_socket_waits_and_every_byte_arrives(engine: Engine) {
     const BYTES: usize = 2 << 20;
     let (addr, _probe) = free_port();
     let options = ListenOptions {
@@ -150,7 +161,7 @@ fn a_full_socket_waits_and_every_byte_arrives() {
     };
     let listener = listen(addr, &options).unwrap();
     let (send, full) = channel();
-    let server = core(0, move || async move {
+    let server = core(engine, 0, move || async move {
         let listener = Listener::from_fd(listener).unwrap();
         let mut stream = Stream::from_fd(listener.accept().await.unwrap());
         let bytes = pattern(BYTES);
@@ -196,9 +207,8 @@ fn slices(bytes: &[u8]) -> [IoSlice<'_>; 3] {
 }
 
 /// A system call accepts only a limited number of slices. The next call sends the rest.
-#[test]
-fn thousands_of_slices_are_sent_in_part() {
-    let sent = on_core(|| async {
+fn thousands_of_slices_are_sent_in_part(engine: Engine) {
+    let sent = on_core(engine, || async {
         let (addr, listener) = bound();
         let near = connect(addr, None).await.unwrap();
         let _far = listener.accept().await.unwrap();
@@ -208,9 +218,8 @@ fn thousands_of_slices_are_sent_in_part() {
     assert_eq!(sent, (1024, 0));
 }
 
-#[test]
-fn a_waiting_receiver_keeps_a_shared_buffer_untouched() {
-    on_core(|| async {
+fn a_waiting_receiver_keeps_a_shared_buffer_untouched(engine: Engine) {
+    on_core(engine, || async {
         let (addr, listener) = bound();
         let mut near = connect(addr, None).await.unwrap();
         let mut far = Stream::from_fd(listener.accept().await.unwrap());
@@ -227,9 +236,8 @@ fn a_waiting_receiver_keeps_a_shared_buffer_untouched() {
     });
 }
 
-#[test]
-fn a_broken_connection_is_an_error_and_no_signal() {
-    let kinds = on_core(|| async {
+fn a_broken_connection_is_an_error_and_no_signal(engine: Engine) {
+    let kinds = on_core(engine, || async {
         let (addr, listener) = bound();
         let near = connect(addr, None).await.unwrap();
         drop(listener.accept().await.unwrap());
@@ -250,9 +258,8 @@ fn a_broken_connection_is_an_error_and_no_signal() {
     assert_eq!(kinds[1], io::ErrorKind::BrokenPipe);
 }
 
-#[test]
-fn shutdown_wakes_the_owner_and_tells_the_peer() {
-    let (seen, by_peer) = on_core(|| async {
+fn shutdown_wakes_the_owner_and_tells_the_peer(engine: Engine) {
+    let (seen, by_peer) = on_core(engine, || async {
         let (addr, listener) = bound();
         let mut near = connect(addr, None).await.unwrap();
         let mut far = Stream::from_fd(listener.accept().await.unwrap());
@@ -274,18 +281,17 @@ fn shutdown_wakes_the_owner_and_tells_the_peer() {
 }
 
 /// The peer must see FIN although the core still runs.
-#[test]
-fn dropping_a_stream_sends_fin_at_once() {
+fn dropping_a_stream_sends_fin_at_once(engine: Engine) {
     let (addr, listener) = bound_fd();
     let (send, seen) = channel();
-    let server = core(0, move || async move {
+    let server = core(engine, 0, move || async move {
         let listener = Listener::from_fd(listener).unwrap();
         let mut stream = Stream::from_fd(listener.accept().await.unwrap());
         let waits = poll_fn(|cx| Poll::Ready(stream.poll_recv(cx, &mut [0; 8]).is_pending())).await;
         assert!(waits);
         sleep(Duration::from_millis(5)).await; // so that the ring holds the socket
         drop(stream);
-        seen.recv_timeout(Duration::from_secs(5)).unwrap();
+        seen.recv_timeout(PATIENCE).unwrap();
     });
     let mut client = client(addr);
     assert_eq!(client.read(&mut [0; 1]).unwrap(), 0);
@@ -293,9 +299,8 @@ fn dropping_a_stream_sends_fin_at_once() {
     assert_eq!(server.join(), Ok(()));
 }
 
-#[test]
-fn accepted_sockets_are_close_on_exec() {
-    on_core(|| async {
+fn accepted_sockets_are_close_on_exec(engine: Engine) {
+    on_core(engine, || async {
         let (addr, listener) = bound();
         let listener = Rc::new(listener);
         // one connection waits in the queue already, the other comes while `accept` waits
@@ -309,7 +314,7 @@ fn accepted_sockets_are_close_on_exec() {
         });
         sleep(Duration::from_millis(5)).await;
         let _near = connect(addr, None).await.unwrap();
-        sleep(Duration::from_millis(20)).await;
+        wait_while(|| Rc::strong_count(&listener) > 1).await;
         assert!(result.try_recv().unwrap());
     });
 }
@@ -324,9 +329,8 @@ fn is_close_on_exec(fd: &impl AsRawFd) -> bool {
     u32::from_str_radix(flags.trim(), 8).unwrap() & O_CLOEXEC != 0
 }
 
-#[test]
-fn a_dropped_accept_loses_no_connection() {
-    on_core(|| async {
+fn a_dropped_accept_loses_no_connection(engine: Engine) {
+    on_core(engine, || async {
         let (addr, listener) = bound();
         {
             let mut accept = pin!(listener.accept());
@@ -395,9 +399,8 @@ fn a_probe_passes_over_connections_of_an_ended_server() {
     assert_eq!(probe_bind(addr).unwrap().port, addr.port());
 }
 
-#[test]
-fn the_wildcard_listens_on_both_families_and_shows_plain_addresses() {
-    let peers = on_core(|| async {
+fn the_wildcard_listens_on_both_families_and_shows_plain_addresses(engine: Engine) {
+    let peers = on_core(engine, || async {
         let probe = probe_bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))).unwrap();
         let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, probe.port));
         let listener = listener(everywhere);
@@ -420,9 +423,8 @@ fn the_wildcard_listens_on_both_families_and_shows_plain_addresses() {
     assert!(peers.len() == 1 || peers[1] == "::1");
 }
 
-#[test]
-fn a_connect_can_choose_its_source_and_is_told_of_a_refusal() {
-    on_core(|| async {
+fn a_connect_can_choose_its_source_and_is_told_of_a_refusal(engine: Engine) {
+    on_core(engine, || async {
         let (addr, _probe) = free_port();
         let refused = connect(addr, None).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
@@ -440,9 +442,8 @@ fn a_connect_can_choose_its_source_and_is_told_of_a_refusal() {
 }
 
 /// A listener whose queue is full answers nothing, like a host that is not there.
-#[test]
-fn a_connect_gives_up_after_its_limit() {
-    on_core(|| async {
+fn a_connect_gives_up_after_its_limit(engine: Engine) {
+    on_core(engine, || async {
         let (addr, _probe) = free_port();
         let options = ListenOptions {
             backlog: 0,

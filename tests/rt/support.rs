@@ -9,13 +9,39 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use namesrv::rt::{
-    CoreHandle, ListenOptions, Listener, Panicked, PortProbe, Queue, Stream, listen, probe_bind,
-    spawn, spawn_core, usable_cpus,
+    CoreHandle, Engine, ListenOptions, Listener, Panicked, PortProbe, Queue, Stream, listen,
+    probe_bind, sleep, spawn, spawn_core, usable_cpus,
 };
 use namesrv::server::mailbox::Mailbox;
 
-/// Longer than any step takes on a loaded machine: beyond it something hangs.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) use testkit::harness::PATIENCE;
+
+/// Makes two tests of each function, one for each engine. The compiler reports a function that is
+/// not listed as unused.
+macro_rules! on_each_engine {
+    ($($name:ident),+ $(,)?) => {$(
+        mod $name {
+            #[test]
+            fn on_epoll() {
+                super::$name(namesrv::rt::Engine::Epoll);
+            }
+
+            #[test]
+            #[ignore = "tools: needs io_uring, which most containers forbid"]
+            fn on_io_uring() {
+                super::$name(namesrv::rt::Engine::IoUring);
+            }
+        }
+    )+};
+}
+pub(super) use on_each_engine;
+
+/// Lets the other tasks of the core run as long as `condition` holds.
+pub(super) async fn wait_while(mut condition: impl FnMut() -> bool) {
+    while condition() {
+        sleep(Duration::from_millis(1)).await;
+    }
+}
 
 /// Both ends of a mailbox.
 pub(super) fn mailbox<T>(capacity: usize) -> (Arc<Mailbox<T>>, Arc<Mailbox<T>>) {
@@ -51,31 +77,24 @@ pub(super) fn listener(addr: SocketAddr) -> Listener {
 }
 
 /// A core on the `n`th usable CPU, counted round.
-pub(super) fn core<M, F>(n: usize, main: M) -> CoreHandle
+pub(super) fn core<M, F>(engine: Engine, n: usize, main: M) -> CoreHandle
 where
     M: FnOnce() -> F + Send + 'static,
     F: Future<Output = ()> + 'static,
 {
     let cpus = usable_cpus().unwrap();
-    spawn_core(
-        Some(cpus[n % cpus.len()]),
-        super::ENGINE,
-        "test",
-        main,
-        |_| {},
-    )
-    .unwrap()
+    spawn_core(Some(cpus[n % cpus.len()]), engine, "test", main, |_| {}).unwrap()
 }
 
 /// Runs `main` on a core of its own and returns its result, failing when it takes too long.
-pub(super) fn on_core<M, F, T>(main: M) -> T
+pub(super) fn on_core<M, F, T>(engine: Engine, main: M) -> T
 where
     M: FnOnce() -> F + Send + 'static,
     F: Future<Output = T> + 'static,
     T: Send + 'static,
 {
     let (send, result) = channel();
-    let handle = core(0, move || async move {
+    let handle = core(engine, 0, move || async move {
         let _ = send.send(main().await);
     });
     let result = wait(&result);
