@@ -140,7 +140,7 @@ impl Case {
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if let [mode, port, answer_bytes] = args.as_slice()
+    if let [mode, port, answer_bytes, ..] = args.as_slice()
         && mode == raw::MODE
     {
         raw::serve(port.parse().unwrap(), answer_bytes.parse().unwrap());

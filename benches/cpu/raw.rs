@@ -30,6 +30,7 @@ pub(crate) fn serve(port: u16, answer_bytes: usize) -> ! {
         .to_vec();
     answer.resize(answer_bytes, b' ');
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+    println!("{}JSON", testkit::harness::BOOT);
     listener.set_nonblocking(true).unwrap();
     let epoll = epoll::create(CreateFlags::CLOEXEC).unwrap();
     epoll::add(

@@ -1,20 +1,19 @@
 //! The servers, each a process on CPU 0, killed when it is dropped.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use rustix::thread::{CpuSet, sched_setaffinity};
 
 use crate::raw;
+use testkit::harness::{self, Home, binary, target};
 use testkit::java::{Jars, is_installed};
 
 const SERVER_CPU: &str = "0";
 const LOAD_CPU: usize = 1;
-const START_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -27,7 +26,7 @@ pub(crate) enum Kind {
 pub(crate) struct Server {
     pub(crate) kind: Kind,
     pub(crate) port: u16,
-    child: Child,
+    process: harness::Server,
 }
 
 impl Server {
@@ -38,7 +37,7 @@ impl Server {
         drop(unused);
         let program = match kind {
             Kind::This => vec![
-                env!("CARGO_BIN_EXE_namesrv").to_owned(),
+                binary().to_owned(),
                 format!("-Duser.home={}", home.display()),
             ],
             Kind::Java => java(home)?,
@@ -54,50 +53,25 @@ impl Server {
         };
         let mut command = Command::new("taskset");
         command.args(["-c", SERVER_CPU]).args(program);
-        if !matches!(kind, Kind::Raw(_)) {
-            command.arg("-c").arg(settings(port, home));
-        }
-        let child = command
-            .current_dir(home)
-            .env("ROCKETMQ_HOME", home)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let server = Self { kind, port, child };
-        let start = Instant::now();
-        while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-            assert!(start.elapsed() < START_LIMIT, "{kind:?} does not listen");
-            thread::sleep(Duration::from_millis(20));
-        }
-        Some(server)
+        command.current_dir(home).env("ROCKETMQ_HOME", home);
+        let own = Home::below(home);
+        fs::write(own.path("namesrv.properties"), settings(port, home)).unwrap();
+        let process = harness::Server::run(own, command);
+        Some(Self {
+            kind,
+            port,
+            process,
+        })
     }
 
     /// Physical memory of the server.
     pub(crate) fn memory_kib(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let number = line.unwrap().trim().trim_end_matches(" kB");
-        number.parse().unwrap()
+        self.process.resident_kib()
     }
 
     /// CPU time of all threads of the server.
     pub(crate) fn cpu(&self) -> Duration {
-        let tasks = fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
-        let nanos = tasks.filter_map(|task| {
-            let text = fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
-            text.split(' ').next()?.parse::<u64>().ok()
-        });
-        Duration::from_nanos(nanos.sum())
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Both fail if the server has already ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.thread_times().values().sum()
     }
 }
 
@@ -110,24 +84,20 @@ pub(crate) fn pin_this_process() {
 
 /// The heartbeat timeout is long, so that no broker expires while another server is measured.
 fn settings(port: u16, home: &Path) -> String {
-    let path = home.join(format!("{port}.properties"));
-    let text = format!(
-        "listenPort={port}\nkvConfigPath={0}/kv.json\nserverChannelMaxIdleTimeSeconds=3600\n\
+    format!(
+        "listenPort={port}\nbindAddress=127.0.0.1\n\
+         kvConfigPath={0}/kv.json\nserverChannelMaxIdleTimeSeconds=3600\n\
          scanNotActiveBrokerInterval=3600000\ntls.test.mode.enable=false\n\
          tls.server.certPath={0}/server.pem\ntls.server.keyPath={0}/server.key\n",
         home.display()
-    );
-    fs::write(&path, text).unwrap();
-    path.display().to_string()
+    )
 }
 
 fn java(home: &Path) -> Option<Vec<String>> {
     if !is_installed("java") {
         return None;
     }
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .parent()?
-        .join("interop");
+    let cache = target().join("interop");
     let jars = match Jars::prepare("5.3.3", &cache) {
         Ok(jars) => jars,
         Err(problem) => {

@@ -5,6 +5,7 @@ mod field;
 mod fuzz;
 mod golden;
 mod ledger;
+mod limits;
 mod model;
 mod sim;
 mod tidy;

@@ -5,9 +5,9 @@
 //! changed. Some steps compare the answers to all read requests. Each sequence runs with and
 //! without the rule for unchanged registrations, which must change no answer.
 //!
-//! `MODEL_OPS=1000000 cargo test --release --test pure model::` runs longer, `MODEL_SEED=7` uses other
-//! random numbers. A failing sequence is shortened and printed as a list of steps, which can be
-//! pasted into `support/kept.rs`.
+//! `MODEL_OPS=1000000 cargo test --release --test pure model:: -- --ignored` runs longer,
+//! `MODEL_SEED=7` uses other random numbers. A failing sequence is shortened and printed as a list
+//! of steps, which can be pasted into `support/kept.rs`.
 
 use std::fmt::Write as _;
 
@@ -22,15 +22,24 @@ use testkit::workload::sequences;
 
 /// Largest number of steps in a sequence: enough to fill the tables, and few enough to shrink.
 const SEQUENCE: usize = 250;
+const QUICK_OPS: u64 = 500;
 
 #[test]
 fn answers_of_the_oracle() {
-    check(false);
+    check(false, QUICK_OPS);
 }
 
 #[test]
 fn answers_of_the_oracle_with_the_unchanged_rule() {
-    check(true);
+    check(true, QUICK_OPS);
+}
+
+#[test]
+#[ignore = "heavy: 20,000 operations, or `MODEL_OPS`"]
+fn answers_of_the_oracle_in_a_long_run() {
+    for rule in [false, true] {
+        check(rule, number("MODEL_OPS", 20_000));
+    }
 }
 
 #[test]
@@ -46,15 +55,9 @@ fn kept_sequences() {
     assert!(failures.is_empty(), "{failures}");
 }
 
-fn check(rule: bool) {
-    let number = |name, default| {
-        std::env::var(name)
-            .ok()
-            .and_then(|text: String| text.parse().ok())
-            .unwrap_or(default)
-    };
+fn check(rule: bool, ops: u64) {
     // on average a sequence has half of the largest number of steps
-    let cases = number("MODEL_OPS", 20_000_u64).div_ceil(SEQUENCE as u64 / 2);
+    let cases = ops.div_ceil(SEQUENCE as u64 / 2);
     let regressions = FileFailurePersistence::Direct("tests/model.proptest-regressions");
     let mut runner = TestRunner::new(Config {
         cases: u32::try_from(cases).unwrap_or(u32::MAX),
@@ -80,4 +83,8 @@ fn check(rule: bool) {
         }
         Err(abort) => panic!("{abort}"),
     }
+}
+
+fn number(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().expect(name))
 }

@@ -9,7 +9,7 @@ use namesrv::rt::usable_cpus;
 use crate::memory::send_16_mib_at_once;
 use crate::secure::{Authority, SecurePeer};
 use crate::tls::HELLO;
-use testkit::harness::{Home, Server, skipped};
+use testkit::harness::{Home, Server};
 use testkit::requests::{no_route, route};
 
 /// Control groups of one test, with one CPU and little memory.
@@ -59,11 +59,9 @@ impl Drop for Groups {
 }
 
 #[test]
+#[ignore = "root: makes control groups"]
 fn limits_of_a_container_are_followed() {
-    let groups = match Groups::new(300 << 20) {
-        Ok(groups) => groups,
-        Err(error) => return skipped(&format!("no control group can be made: {error}")),
-    };
+    let groups = Groups::new(300 << 20).expect("no control group can be made");
     let home = Home::new();
     home.write_settings(&[("namesrv.cores", "auto")]);
     let server = groups.serve(home);
@@ -75,13 +73,11 @@ fn limits_of_a_container_are_followed() {
 }
 
 #[test]
+#[ignore = "root: makes control groups"]
 fn strangers_cannot_use_up_the_memory_with_tls() {
     /// Half of the memory has room for so many connections of 20 KiB.
     const CONNECTIONS: usize = 1638;
-    let groups = match Groups::new(64 << 20) {
-        Ok(groups) => groups,
-        Err(error) => return skipped(&format!("no control group can be made: {error}")),
-    };
+    let groups = Groups::new(64 << 20).expect("no control group can be made");
     let authority = Authority::new();
     let identity = authority.sign();
     let client = authority.client(None);

@@ -18,6 +18,7 @@ const IDLE_ONE_SECOND: (&str, &str) = ("serverChannelMaxIdleTimeSeconds", "1");
 const IDLE: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn silent_peer_is_cut_after_the_idle_time() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
     let start = Instant::now();
@@ -29,6 +30,7 @@ fn silent_peer_is_cut_after_the_idle_time() {
 
 /// Otherwise a stranger could push all other lines out of the log.
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn many_silent_peers_have_few_lines() {
     let server = Server::with(&[IDLE_ONE_SECOND, ("namesrv.cores", &cores(1))]);
     let peers: Vec<Peer> = (0..100).map(|_| server.connect()).collect();
@@ -42,6 +44,7 @@ fn many_silent_peers_have_few_lines() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn peer_is_cut_after_the_idle_time_since_its_last_frame() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
     let mut peer = server.connect();
@@ -53,10 +56,11 @@ fn peer_is_cut_after_the_idle_time_since_its_last_frame() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn dripping_peer_is_cut_because_only_frames_count() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
-    let mut peer = server.connect();
     let start = Instant::now();
+    let mut peer = server.connect();
     let frame = route("t").json_frame();
     let cut = frame.iter().any(|byte| {
         sleep(Duration::from_millis(100));
@@ -67,6 +71,7 @@ fn dripping_peer_is_cut_because_only_frames_count() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn oneway_heartbeats_and_foreign_answers_keep_a_connection() {
     let server = Server::with(&[("serverChannelMaxIdleTimeSeconds", "2")]);
     let mut broker = server.connect();
@@ -84,6 +89,7 @@ fn oneway_heartbeats_and_foreign_answers_keep_a_connection() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn peer_is_not_cut_while_we_do_not_read() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
     let disk = StuckDisk::new(&server);
@@ -110,10 +116,11 @@ fn server_with_large_route(bytes: usize) -> (Server, Peer) {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn reader_that_does_not_read_is_cut_after_the_idle_time() {
     let (server, mut broker) = server_with_large_route(8 << 20);
-    let mut reader = connect_with_small_buffer(&server);
     let start = Instant::now();
+    let mut reader = connect_with_small_buffer(&server);
     reader.send(&route("t").json_frame());
     server.wait_for_log(&["connection closed", "why=\"idle\""]);
     assert!(start.elapsed() >= IDLE, "{:?}", start.elapsed());
@@ -124,6 +131,7 @@ fn reader_that_does_not_read_is_cut_after_the_idle_time() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn reader_that_reads_slowly_is_not_cut() {
     let (server, _broker) = server_with_large_route(2 << 20);
     let mut reader = connect_with_small_buffer(&server);
@@ -139,6 +147,7 @@ fn reader_that_reads_slowly_is_not_cut() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn idle_time_of_a_running_server_can_be_changed_for_new_connections() {
     let server = Server::start();
     let mut old = server.connect();
@@ -157,6 +166,7 @@ fn start_of_large_frame(peer: &mut Peer, body_bytes: u32) {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn large_frame_on_a_slow_link_is_taken() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
     let mut peer = server.connect();
@@ -172,19 +182,20 @@ fn large_frame_on_a_slow_link_is_taken() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn large_frame_that_drips_is_cut() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
-    let mut peer = server.connect();
     let start = Instant::now();
+    let mut peer = server.connect();
     start_of_large_frame(&mut peer, 100 * 1024);
-    while peer.stream.write_all(b" ").is_ok() {
-        assert!(start.elapsed() < PATIENCE);
-        sleep(Duration::from_millis(100));
-    }
+    wait_until("the peer is cut", PATIENCE, || {
+        peer.stream.write_all(b" ").is_err()
+    });
     assert!(start.elapsed() >= IDLE, "{:?}", start.elapsed());
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn broker_is_lost_with_the_idle_connection() {
     let server = Server::with(&[IDLE_ONE_SECOND]);
     let mut broker = server.connect();

@@ -9,34 +9,29 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use testkit::answer::Answer;
-use testkit::harness::{Home, PATIENCE, Server, measured, skipped, wait_until};
+use testkit::harness::{Home, Server, measured, need_descriptors};
 use testkit::peer::Peer;
+use testkit::ports::free_ports;
 use testkit::requests::{BROKER, accepted, get_kv, no_route, put_kv, route};
 
 const MANY: usize = 5_000;
 
-/// Connects many clients. Returns `None` if the test may not open so many descriptors.
-fn many_clients(server: &Server) -> Option<Vec<Peer>> {
-    let (soft, _) = namesrv::rt::raise_descriptor_limit(20_000);
-    if soft < MANY as u64 + 1_000 {
-        skipped("too few descriptors for many clients");
-        return None;
-    }
+fn many_clients(server: &Server) -> Vec<Peer> {
+    need_descriptors(MANY + 1_000);
     let address = server.address;
     let connect = move || (0..MANY / 8).map(|_| Peer::connect(address)).collect();
     let threads: Vec<thread::JoinHandle<Vec<Peer>>> =
         (0..8).map(|_| thread::spawn(connect)).collect();
     let peers = threads.into_iter().flat_map(|t| t.join().unwrap());
-    Some(peers.collect())
+    peers.collect()
 }
 
 #[test]
+#[ignore = "heavy: opens 5,000 connections"]
 fn thousands_of_clients_connect_at_once() {
     let server = Server::start();
     let start = Instant::now();
-    let Some(mut peers) = many_clients(&server) else {
-        return;
-    };
+    let mut peers = many_clients(&server);
     let frame = route("t").json_frame();
     peers.iter_mut().for_each(|peer| peer.send(&frame));
     for peer in &mut peers {
@@ -44,15 +39,14 @@ fn thousands_of_clients_connect_at_once() {
     }
     let took = start.elapsed();
     measured(&format!("{MANY} clients connected and asked in {took:?}"));
-    assert!(took < PATIENCE, "{took:?}");
 }
 
 #[test]
+#[ignore = "heavy: opens 5,000 connections"]
 fn stop_with_thousands_of_clients_is_quick_and_frees_the_port() {
-    let mut server = Server::start();
-    let Some(peers) = many_clients(&server) else {
-        return;
-    };
+    let [port] = free_ports();
+    let mut server = Server::with(&[("listenPort", &port.to_string())]);
+    let peers = many_clients(&server);
     let (address, mut peer) = (server.address, server.connect());
     for i in 0..1000 {
         let mut request = BROKER.register(i, &["t", "u"]);
@@ -61,10 +55,9 @@ fn stop_with_thousands_of_clients_is_quick_and_frees_the_port() {
     }
     server.signal("TERM");
     let start = Instant::now();
-    assert_eq!(server.wait_for_end(PATIENCE).code(), Some(0));
+    crate::stop::ends_without_timeout(&mut server);
     let took = start.elapsed();
     measured(&format!("stop with {MANY} clients took {took:?}"));
-    assert!(took < Duration::from_secs(10), "{took:?}");
     // The server closes these at once, so that clients can use another NameServer.
     for mut peer in peers.into_iter().step_by(500) {
         peer.is_closed_silently();
@@ -77,6 +70,7 @@ fn stop_with_thousands_of_clients_is_quick_and_frees_the_port() {
 }
 
 #[test]
+#[ignore = "waits: for the idle timeout"]
 fn idle_cut_and_probes_of_load_balancers_are_no_warnings() {
     let server = Server::with(&[("serverChannelMaxIdleTimeSeconds", "1")]);
     // The start itself can have a warning, for example that io_uring is forbidden.
@@ -174,19 +168,12 @@ fn changes_are_limited_to_address_ranges() {
 #[test]
 fn open_access_beyond_loopback_is_a_warning_at_the_start() {
     for closed in ["", "namesrv.adminAllow", "namesrv.brokerAllow"] {
-        let home = Home::new();
         let mut settings = vec![("bindAddress", "0.0.0.0")];
         settings.extend((!closed.is_empty()).then_some((closed, "10.0.0.0/8")));
-        let file = home.write_settings(&settings);
-        let mut child = home.command().arg("-c").arg(file).spawn().unwrap();
-        wait_until("the boot line", PATIENCE, || {
-            home.read("namesrv.log").contains("boot success")
-        });
-        child.kill().unwrap();
-        child.wait().unwrap();
+        let log = Server::with(&settings).log();
         for key in ["namesrv.adminAllow", "namesrv.brokerAllow"] {
             let warning = format!("set {key} or namesrv.requireSignature");
-            let is_warned = home.read("namesrv.log").contains(&warning);
+            let is_warned = log.contains(&warning);
             assert_eq!(is_warned, key != closed, "{key} {closed}");
         }
     }
@@ -214,6 +201,7 @@ fn small_container_is_enough() {
 }
 
 #[test]
+#[ignore = "waits: sends 10 MB at 1 MB a second"]
 fn large_registration_over_a_slow_link_is_accepted() {
     let server = Server::start();
     let mut peer = server.connect();

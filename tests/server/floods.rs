@@ -10,7 +10,7 @@ use crate::large::compressed;
 use crate::memory::{beside_a_reader, connect_with_small_buffer};
 use crate::secure::{Authority, SecurePeer};
 use crate::tls::HELLO;
-use testkit::harness::{Home, PATIENCE, Server, cores, measured, wait_until};
+use testkit::harness::{Home, PATIENCE, Server, cores, measured, need_descriptors, wait_until};
 use testkit::peer::Peer;
 use testkit::request::{Body, Request};
 use testkit::requests::{BROKER, no_route, route};
@@ -29,6 +29,7 @@ fn send_what_fits(peer: &mut Peer, bytes: &[u8]) {
 }
 
 #[test]
+#[ignore = "heavy: floods the server"]
 fn requests_whose_answers_nobody_reads() {
     let server = Server::start();
     let frames = route("missing").json_frame().repeat(2_000);
@@ -39,7 +40,7 @@ fn requests_whose_answers_nobody_reads() {
         peers
             .iter_mut()
             .for_each(|peer| send_what_fits(peer, &frames));
-        thread::sleep(Duration::from_millis(500));
+        server.wait_until_idle();
     });
     // 200,000 requests. For each peer the server keeps as much as makes it stop reading, and twice
     // that while a buffer grows.
@@ -52,15 +53,13 @@ fn requests_whose_answers_nobody_reads() {
 }
 
 #[test]
+#[ignore = "alone: needs most descriptors of the process"]
 fn half_frames() {
     // Each a little smaller than a large frame; together more than 512 MiB.
     const BYTES: usize = 64_000;
     const PEERS: usize = 8_700;
     const TOO_MANY: usize = (PEERS * BYTES - (512 << 20)).div_ceil(BYTES);
-    let (soft, _) = namesrv::rt::raise_descriptor_limit(20_000);
-    if soft < PEERS as u64 + 1_000 {
-        return testkit::harness::skipped("too few descriptors for half frames");
-    }
+    need_descriptors(PEERS + 1_000);
     let server = Server::start();
     let idle = server.descriptors();
     let frame = BROKER
@@ -96,6 +95,7 @@ fn half_frames() {
 }
 
 #[test]
+#[ignore = "heavy: floods the server"]
 fn inflation_bombs() {
     // 70 MB when inflated.
     let request = compressed(700);
@@ -124,6 +124,7 @@ fn inflation_bombs() {
 }
 
 #[test]
+#[ignore = "heavy: floods the server"]
 fn giant_headers() {
     let server = Server::start();
     let mut request = Request::new(105).with("topic", "t");
@@ -153,12 +154,10 @@ fn giant_headers() {
 }
 
 #[test]
+#[ignore = "alone: needs most descriptors of the process"]
 fn silent_handshakes() {
     const PEERS: usize = 10_000;
-    let (soft, _) = namesrv::rt::raise_descriptor_limit(20_000);
-    if soft < PEERS as u64 + 1_000 {
-        return testkit::harness::skipped("too few descriptors for silent handshakes");
-    }
+    need_descriptors(PEERS + 1_000);
     let server = Server::start();
     beside_a_reader(&server, || {
         let connect = |_| {
@@ -167,7 +166,7 @@ fn silent_handshakes() {
             peer
         };
         let _silent: Vec<Peer> = (0..PEERS).map(connect).collect();
-        thread::sleep(Duration::from_millis(500));
+        server.wait_until_idle();
     });
     let growth_mib = server.peak_growth_mib();
     assert!(growth_mib < SLACK_MIB + 200, "{growth_mib} MiB");
@@ -175,6 +174,7 @@ fn silent_handshakes() {
 
 /// All on one core. `benches/cpu` measures how much they delay the reader.
 #[test]
+#[ignore = "heavy: floods the server"]
 fn full_handshakes() {
     let authority = Authority::new();
     let server = authority

@@ -1,6 +1,5 @@
 //! Well-formed frames, however they are cut, gathered, and ended.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use testkit::answer::Answer;
@@ -192,7 +191,7 @@ fn no_half_frame_is_ever_applied() {
     peer.send(&frame[..frame.len() - 1]);
     peer.finish_sending();
     peer.is_closed_silently();
-    sleep(Duration::from_millis(20));
+    server.wait_until_idle();
     assert_eq!(other.ask(&get_kv("n", "k")).code, 22);
 }
 

@@ -1,7 +1,7 @@
 //! A server that is killed again and again while brokers come and go and topics change.
 //!
-//! `KILLS=1000 cargo test --test server kills` runs a long series. It also waits until deleted topics
-//! that a kill has brought back are gone for good, which takes two minutes.
+//! `KILLS=1000 cargo test --test server kills -- --ignored` runs a long series. It also waits until
+//! deleted topics that a kill has brought back are gone for good, which takes two minutes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -42,6 +42,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 const TABLES: &str = "kv/tables-0";
 
 #[test]
+#[ignore = "waits: for saves and for brokers to expire"]
 fn no_kill_is_noticed() {
     let kills = env::var(KILLS).map(|text| text.parse().unwrap());
     thread::scope(|scope| {

@@ -1,8 +1,6 @@
 //! Large and inflated bodies through the socket.
 
 use std::io::Write as _;
-use std::thread::sleep;
-use std::time::Duration;
 
 use crate::memory::{connect_with_small_buffer, register_large_route, with_filters};
 use testkit::answer::Answer;
@@ -11,6 +9,7 @@ use testkit::request::{Body, Request};
 use testkit::requests::{BROKER, Broker, accepted, get_kv, no_route, put_kv, route, value};
 
 #[test]
+#[ignore = "heavy: moves tens of megabytes"]
 fn registration_of_10_mib_is_accepted_again_and_again() {
     let server = Server::start();
     let mut peer = server.connect();
@@ -37,6 +36,7 @@ fn registration_of_10_mib_is_accepted_again_and_again() {
 }
 
 #[test]
+#[ignore = "heavy: moves tens of megabytes"]
 fn answer_over_16_mib_is_replaced() {
     let server = Server::start();
     let mut peer = server.connect();
@@ -64,7 +64,8 @@ fn connection_answers_on_after_a_large_answer_sent_in_parts() {
     let mut client = connect_with_small_buffer(&server);
     for _ in 0..3 {
         client.send(&route("t").json_frame());
-        sleep(Duration::from_millis(100));
+        client.wait_for_bytes();
+        server.wait_until_idle();
         assert_eq!(client.answer().1.code, 0);
         assert_eq!(client.ask(&route("missing")), no_route("missing"));
     }

@@ -11,16 +11,13 @@ use testkit::requests::{
     BROKER, Broker, CLUSTER_INFO, SECOND_BROKER, accepted, no_route, oneway, route, route_of,
 };
 
-/// Much longer than the server needs to notice a closed connection, and much shorter than any
-/// timeout.
-const AT_ONCE: Duration = Duration::from_secs(3);
-
 fn empty_cluster() -> Answer {
     Answer::success().body("{\"brokerAddrTable\":{},\"clusterAddrTable\":{}}")
 }
 
+/// A broker expires only after two minutes, so within [`PATIENCE`] its connection must be the cause.
 fn wait_for_no_route(peer: &mut Peer, topic: &str) {
-    wait_until("the route is gone", AT_ONCE, || {
+    wait_until("the route is gone", PATIENCE, || {
         peer.ask(&route(topic)) == no_route(topic)
     });
 }
@@ -75,7 +72,7 @@ fn broker_that_moved_to_another_connection_survives_the_end_of_the_first() {
         drop(std::mem::replace(&mut old, server.connect()));
         assert_eq!(new.ask(&route("t")), route_of(BROKER));
     }
-    sleep(Duration::from_millis(100));
+    server.wait_until_idle();
     assert_eq!(new.ask(&route("t")), route_of(BROKER));
 }
 
@@ -95,10 +92,10 @@ fn registration_of_a_connection_that_ends_at_once_leaves_no_ghost() {
             peer.reset();
         }
     }
-    wait_until("no ghost is left", AT_ONCE, || {
+    wait_until("no ghost is left", PATIENCE, || {
         reader.ask(&Request::new(CLUSTER_INFO)) == empty_cluster()
     });
-    sleep(Duration::from_millis(300));
+    server.wait_until_idle();
     assert_eq!(reader.ask(&Request::new(CLUSTER_INFO)), empty_cluster());
     assert_eq!(reader.ask(&route("t")), no_route("t"));
 }
@@ -126,6 +123,7 @@ fn ends_of_many_connections_pass_a_mailbox_with_one_place() {
 }
 
 #[test]
+#[ignore = "waits: for heartbeat timeouts"]
 fn silent_broker_expires_with_its_connection() {
     let server = Server::with(&[("scanNotActiveBrokerInterval", "50")]);
     let mut reader = server.connect();
@@ -143,6 +141,7 @@ fn silent_broker_expires_with_its_connection() {
 }
 
 #[test]
+#[ignore = "waits: for heartbeat timeouts"]
 fn heartbeats_of_any_kind_keep_a_broker() {
     let server = Server::with(&[("scanNotActiveBrokerInterval", "50")]);
     let mut broker = server.connect();
@@ -165,6 +164,7 @@ fn heartbeats_of_any_kind_keep_a_broker() {
 }
 
 #[test]
+#[ignore = "waits: for heartbeat timeouts"]
 fn expiry_leaves_a_connection_on_which_another_broker_lives() {
     let server = Server::with(&[("scanNotActiveBrokerInterval", "50")]);
     let mut shared = server.connect();

@@ -1,8 +1,7 @@
 //! Black-box tests: the real binary, started with a file of settings, and raw bytes on sockets.
 //!
 //! Each test starts a server of its own on a port that the kernel picks, with all files below a
-//! directory of its own. Names say what might go wrong. A behaviour that needs something from the
-//! host (mounting, say) is skipped with a line on stderr where the host does not give it.
+//! directory of its own. Names say what might go wrong.
 #![cfg(feature = "server")]
 #![allow(
     clippy::unwrap_used,
@@ -11,6 +10,7 @@
 
 mod broken_bytes;
 mod cluster_test;
+mod codes;
 mod container;
 mod cut_off;
 mod field;
@@ -19,7 +19,6 @@ mod floods;
 mod frames;
 mod kills;
 mod large;
-mod limits;
 mod log;
 mod lost;
 mod memory;

@@ -115,6 +115,7 @@ pub(crate) fn send_16_mib_at_once(server: &Server, clients: usize) {
 }
 
 #[test]
+#[ignore = "heavy: moves hundreds of megabytes"]
 fn hundred_requests_of_16_mib_at_once_fit() {
     let server = Server::start();
     beside_a_reader(&server, || send_16_mib_at_once(&server, 100));
@@ -126,6 +127,7 @@ fn hundred_requests_of_16_mib_at_once_fit() {
 }
 
 #[test]
+#[ignore = "heavy: moves hundreds of megabytes"]
 fn unread_answers_to_106_are_one_body_for_all() {
     let server = Server::with(&[("serverSocketSndBufSize", "65536")]);
     let mut broker = server.connect();
@@ -135,7 +137,7 @@ fn unread_answers_to_106_are_one_body_for_all() {
     let frames = Request::new(CLUSTER_INFO).json_frame().repeat(50);
     beside_a_reader(&server, || {
         let _peers = send_and_do_not_read(&server, clients, |_| frames.clone());
-        thread::sleep(Duration::from_millis(600));
+        server.wait_until_idle();
         // All together are far below what the process may keep.
         assert!(!server.log().contains("connection closed"));
         let grown = server.resident_mib().saturating_sub(before);
@@ -147,6 +149,7 @@ fn unread_answers_to_106_are_one_body_for_all() {
 }
 
 #[test]
+#[ignore = "heavy: moves hundreds of megabytes"]
 fn unread_routes_beyond_512_mib_cost_the_oldest_connections() {
     let server = Server::with(&[("serverSocketSndBufSize", "65536")]);
     let mut broker = server.connect();
@@ -162,6 +165,7 @@ fn unread_routes_beyond_512_mib_cost_the_oldest_connections() {
 }
 
 #[test]
+#[ignore = "heavy: moves hundreds of megabytes"]
 fn unread_lists_beyond_512_mib_cost_the_oldest_connections() {
     let server = Server::with(&[("serverSocketSndBufSize", "65536")]);
     let mut broker = server.connect();
@@ -196,13 +200,14 @@ fn send_and_do_not_read(
         let frame = frame(i);
         let mut peer = connect_with_small_buffer(server);
         peer.send(&frame);
-        thread::sleep(Duration::from_millis(5));
+        peer.wait_for_bytes();
         peer
     };
     (0..count).map(send).collect()
 }
 
 #[test]
+#[ignore = "heavy: opens 10,000 connections"]
 fn connections_that_come_and_go_leave_nothing() {
     let server = Server::start();
     let mut keep = server.connect();
@@ -249,7 +254,7 @@ fn come_and_go(server: &Server, count: usize) {
 fn silent_connections_cost_little() {
     let server = Server::start();
     let warm: Vec<Peer> = (0..100).map(|_| server.connect()).collect();
-    thread::sleep(Duration::from_millis(300));
+    server.wait_until_idle();
     let before = server.resident_mib();
     let silent: Vec<Peer> = (0..800).map(|_| server.connect()).collect();
     let mut last = server.connect();

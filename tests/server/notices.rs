@@ -1,47 +1,23 @@
 //! 905: brokers are notified of a new lowest id in their group.
 
 use std::io::Read;
-use std::net::{SocketAddr, TcpListener, TcpStream};
-
-use socket2::{Domain, Socket, Type};
+use std::net::{TcpListener, TcpStream};
 
 use crate::secure::Authority;
-use testkit::harness::{Home, PATIENCE, Server};
+use testkit::harness::{Home, Server};
 use testkit::peer::Peer;
+use testkit::ports::Unreachable;
 use testkit::requests::Broker;
 
 /// An address where nobody listens.
 const MASTER: &str = "127.0.0.1:1";
 
-/// A broker that accepts no connections for now. Its queue is full, so the kernel ignores new
-/// connections, which try again.
-struct Unreachable {
-    listener: TcpListener,
-    _queued: TcpStream,
-}
-
-impl Unreachable {
-    fn new() -> Self {
-        let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
-        listener.bind(&any_port.into()).unwrap();
-        listener.listen(0).unwrap();
-        let listener = TcpListener::from(listener);
-        let _queued = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        Self { listener, _queued }
-    }
-}
-
 fn brings_notice(stream: TcpStream) {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    reads_notice(stream);
+    reads_notice(Peer::from_stream(stream));
 }
 
-fn reads_notice(mut stream: impl Read) {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).unwrap();
-    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut frame).unwrap();
+fn reads_notice(mut peer: Peer<impl Read>) {
+    let frame = peer.read_frame().unwrap();
     let text = String::from_utf8_lossy(&frame);
     let offline = format!("\"offlineBrokerAddr\":\"{MASTER}\"");
     assert!(text.contains("\"code\":905"), "{text}");
@@ -49,7 +25,7 @@ fn reads_notice(mut stream: impl Read) {
 }
 
 /// Registers a master and these slaves, and lets the master go.
-fn lose_master(server: &Server, slaves: impl IntoIterator<Item = String>) -> Vec<Peer> {
+pub(crate) fn lose_master(server: &Server, slaves: impl IntoIterator<Item = String>) -> Vec<Peer> {
     let members = [MASTER.to_owned()].into_iter().chain(slaves);
     let mut connections = Vec::new();
     for (id, addr) in members.enumerate() {
@@ -71,6 +47,7 @@ fn lose_master(server: &Server, slaves: impl IntoIterator<Item = String>) -> Vec
 }
 
 #[test]
+#[ignore = "waits: for the check of replaced certificates"]
 fn notices_use_tls_where_that_is_set() {
     let (brokers, servers) = (Authority::new(), Authority::new());
     let home = Home::new();
@@ -94,7 +71,7 @@ fn notices_use_tls_where_that_is_set() {
     let address = listener.local_addr().unwrap().to_string();
     let _connections = lose_master(&server, [address]);
     let (stream, _) = listener.accept().unwrap();
-    reads_notice(brokers.sign().accept(stream, &servers));
+    reads_notice(Peer::over(brokers.sign().accept(stream, &servers)));
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Overload: the server refuses some requests with code 2, and serves everything else.
 
 use std::fs;
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Barrier;
@@ -67,6 +66,7 @@ fn full_queue_is_answered_and_reads_go_on() {
     let mut waiting = server.connect();
     // This change fills the queue until it is written.
     waiting.send(&put_kv("n", "k", "v").json_frame());
+    server.wait_until_idle();
     is_silent(&mut waiting);
     let mut peer = server.connect();
     for request in [
@@ -166,6 +166,7 @@ fn announced_frames_take_no_memory_from_others() {
 
 /// Before any frame is complete, all together are larger than the memory for them.
 #[test]
+#[ignore = "heavy: moves hundreds of megabytes"]
 fn large_frames_that_arrive_side_by_side_do_not_block_each_other() {
     let server = Server::start();
     let frame = filled(route("t"), FRAME_BYTES);
@@ -192,6 +193,7 @@ fn large_frames_that_arrive_side_by_side_do_not_block_each_other() {
 }
 
 #[test]
+#[ignore = "heavy: moves hundreds of megabytes"]
 fn largest_frame_that_settings_allow_is_served() {
     const LARGEST: usize = 192 << 20;
     let largest = LARGEST.to_string();
@@ -233,9 +235,7 @@ fn connections_beyond_the_descriptors_are_refused_and_counted_out() {
     peers.truncate(most - 10);
     wait_until("all places are taken again", PATIENCE, || {
         let mut peer = server.connect();
-        // This fails if the server has already closed the connection.
-        let _ = peer.stream.write_all(&route("t").json_frame());
-        if peer.answer_or_end().is_some() {
+        if peer.try_ask(&route("t")).is_ok() {
             peers.push(peer);
         }
         peers.len() == most

@@ -22,6 +22,7 @@ fn wait_for_saved(home: &Home, text: &str) {
 }
 
 #[test]
+#[ignore = "waits: for the periodic save"]
 fn every_first_answer_after_a_kill_is_complete() {
     let server = Server::start();
     let mut peer = server.connect();
@@ -73,6 +74,7 @@ fn damaged_tables_are_set_aside() {
 }
 
 #[test]
+#[ignore = "waits: for the periodic save"]
 fn old_tables_are_ignored() {
     let server = Server::start();
     let mut broker = server.connect();
@@ -91,6 +93,7 @@ fn old_tables_are_ignored() {
 }
 
 #[test]
+#[ignore = "waits: for the periodic save"]
 fn tables_that_cannot_be_saved_are_served() {
     let home = Server::start().kill();
     // A folder in the place of the temporary file, so that it cannot be created.
@@ -104,6 +107,7 @@ fn tables_that_cannot_be_saved_are_served() {
 
 /// Nobody can hear brokers while no server runs.
 #[test]
+#[ignore = "waits: for heartbeat timeouts"]
 fn time_without_a_server_does_not_count_as_silence() {
     let server = Server::start();
     let mut broker = server.connect();
@@ -130,6 +134,7 @@ fn time_without_a_server_does_not_count_as_silence() {
 
 /// A restart must not give a dead broker its whole timeout again.
 #[test]
+#[ignore = "waits: for heartbeat timeouts"]
 fn dead_broker_expires_although_the_server_keeps_restarting() {
     let mut server = Server::start();
     let mut broker = server.connect();

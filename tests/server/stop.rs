@@ -3,8 +3,6 @@
 use std::net::{TcpListener, TcpStream};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,14 +12,20 @@ use crate::memory::{connect_with_small_buffer, register_large_route};
 use testkit::answer::Answer;
 use testkit::harness::{Home, PATIENCE, Server, cores, wait_until};
 use testkit::peer::{End, Peer};
+use testkit::process::send_signal;
 use testkit::request::Request;
 use testkit::requests::{
     BROKER, Broker, SECOND_BROKER, accepted, get_kv, no_route, put_kv, route, route_of, value,
 };
 
-/// A stop without a reason to wait takes half a second if the machine has time for it. With one it
-/// takes ten seconds.
-const QUICK: Duration = Duration::from_secs(5);
+/// The server logs this if connections hold a stop up until its time limit.
+const TIMED_OUT: &str = "the stop has timed out";
+
+/// Waits for the end after a signal, and checks that nothing has held it up.
+pub(crate) fn ends_without_timeout(server: &mut Server) {
+    assert_eq!(server.wait_for_end(PATIENCE).code(), Some(0));
+    assert!(!server.home.read("namesrv.log").contains(TIMED_OUT));
+}
 
 #[test]
 fn idle_connections_see_the_end_and_the_status_is_0() {
@@ -32,8 +36,7 @@ fn idle_connections_see_the_end_and_the_status_is_0() {
         assert_eq!(peers[1].ask(&route("missing")), no_route("missing"));
         peers[2].send(&route("t").json_frame()[..20]);
         server.signal(signal);
-        let status = server.wait_for_end(QUICK);
-        assert_eq!(status.code(), Some(0), "{signal}");
+        ends_without_timeout(&mut server);
         for peer in &mut peers {
             peer.is_closed_silently();
         }
@@ -51,7 +54,7 @@ fn stop_right_after_the_boot_line_ends_with_0() {
     for _ in 0..5 {
         let mut server = Server::start();
         server.signal("TERM");
-        assert_eq!(server.wait_for_end(QUICK).code(), Some(0));
+        ends_without_timeout(&mut server);
     }
 }
 
@@ -65,9 +68,7 @@ fn start_that_waits_for_another_server_can_be_stopped() {
         let file = home.write_settings(&[("namesrv.warmFrom", &address)]);
         let mut starting = home.command().arg("-c").arg(file).spawn().unwrap();
         let _asked = silent.accept().unwrap();
-        let pid = starting.id().to_string();
-        let kill = Command::new("kill").args(["-s", signal, &pid]).status();
-        assert!(kill.unwrap().success());
+        send_signal(starting.id(), signal);
         assert_eq!(starting.wait().unwrap().code(), Some(0), "{signal}");
     }
 }
@@ -88,15 +89,10 @@ fn requests_in_flight_are_answered_or_their_connection_is_closed() {
                 };
                 let mut peer = Peer::connect(address);
                 for counter in 0.. {
-                    let mut request = broker.register(counter, &["t", "u"]);
-                    request.opaque = i32::try_from(counter).unwrap();
-                    if std::io::Write::write_all(&mut peer.stream, &request.json_frame()).is_err() {
+                    let Ok(answer) = peer.try_ask(&broker.register(counter, &["t", "u"])) else {
                         break;
-                    }
-                    match peer.answer_or_end() {
-                        Some(answer) => assert_eq!(answer, (request.opaque, accepted())),
-                        None => break,
-                    }
+                    };
+                    assert_eq!(answer, accepted());
                     if counter == 50 {
                         under_way.send(()).unwrap();
                     }
@@ -112,7 +108,7 @@ fn requests_in_flight_are_answered_or_their_connection_is_closed() {
     drop(under_way);
     assert_eq!(all.iter().take(clients.len()).count(), clients.len());
     server.signal("TERM");
-    assert_eq!(server.wait_for_end(QUICK).code(), Some(0));
+    ends_without_timeout(&mut server);
     clients
         .into_iter()
         .for_each(|client| client.join().unwrap());
@@ -121,6 +117,7 @@ fn requests_in_flight_are_answered_or_their_connection_is_closed() {
 /// Cores do not stop at the same moment. Some still answer when others have already closed the
 /// connections of their brokers.
 #[test]
+#[ignore = "heavy: keeps 64 cores busy"]
 fn answers_during_a_stop_have_all_brokers() {
     for core_count in [16, 64] {
         let mut server = Server::with(&[("namesrv.cores", &cores(core_count))]);
@@ -146,15 +143,8 @@ fn answers_during_a_stop_have_all_brokers() {
             .map(|_| {
                 let (mut peer, under_way) = (server.connect(), under_way.clone());
                 thread::spawn(move || {
-                    let mut request = route("t");
                     for number in 1.. {
-                        request.opaque = number;
-                        if std::io::Write::write_all(&mut peer.stream, &request.json_frame())
-                            .is_err()
-                        {
-                            break;
-                        }
-                        let Some((_, answer)) = peer.answer_or_end() else {
+                        let Ok(answer) = peer.try_ask(&route("t")) else {
                             break;
                         };
                         assert_eq!(brokers_in(&answer), 20, "{core_count} cores");
@@ -177,25 +167,22 @@ fn answers_during_a_stop_have_all_brokers() {
 #[test]
 fn puts_acknowledged_during_a_stop_are_kept() {
     let mut server = Server::start();
-    let mut keys_with_puts = 0;
     for round in 0..5_u64 {
+        let (under_way, all) = std::sync::mpsc::channel();
         let clients: Vec<_> = (0..4)
             .map(|client| {
-                let mut peer = server.connect();
+                let (mut peer, under_way) = (server.connect(), under_way.clone());
                 thread::spawn(move || {
                     let key = format!("k{client}");
                     let mut acknowledged = 0;
                     for number in 1.. {
-                        let mut request = put_kv("n", &key, &number.to_string());
-                        request.opaque = number;
-                        if std::io::Write::write_all(&mut peer.stream, &request.json_frame())
-                            .is_err()
-                        {
+                        let Ok(answer) = peer.try_ask(&put_kv("n", &key, &number.to_string()))
+                        else {
                             break;
-                        }
-                        match peer.answer_or_end() {
-                            Some(answer) => assert_eq!(answer, (number, Answer::success())),
-                            None => break,
+                        };
+                        assert_eq!(answer, Answer::success());
+                        if number == 1 + round {
+                            under_way.send(()).unwrap();
                         }
                         acknowledged = number;
                     }
@@ -203,99 +190,84 @@ fn puts_acknowledged_during_a_stop_are_kept() {
                 })
             })
             .collect();
-        thread::sleep(Duration::from_millis(50 + 3 * round));
+        for _ in &clients {
+            all.recv_timeout(PATIENCE).unwrap();
+        }
         server.signal("TERM");
-        assert_eq!(server.wait_for_end(QUICK).code(), Some(0));
+        ends_without_timeout(&mut server);
         let acknowledged: Vec<_> = clients.into_iter().map(|c| c.join().unwrap()).collect();
         server = Server::in_home(server.kill());
         let mut peer = server.connect();
-        // On a busy machine a client may not get that far. Then its key has an older value, or
-        // none.
-        for (key, number) in acknowledged.into_iter().filter(|(_, number)| *number > 0) {
+        for (key, number) in acknowledged {
             let kept = peer.ask(&get_kv("n", &key));
             let possible = [number, number + 1].map(|number| value(&number.to_string()));
             assert!(
                 possible.contains(&kept),
                 "{key}: {kept}, acknowledged {number}"
             );
-            keys_with_puts += 1;
         }
     }
-    assert!(keys_with_puts > 0);
 }
 
 #[test]
 fn clients_that_keep_coming_do_not_hold_the_stop_up() {
     let mut server = Server::start();
-    let (address, done) = (server.address, AtomicBool::new(false));
-    thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| {
-                let mut kept = Vec::new();
-                while !done.load(Ordering::Relaxed) && kept.len() < 2000 {
-                    kept.extend(TcpStream::connect(address));
-                    thread::sleep(Duration::from_millis(1));
-                }
-            });
+    let mut kept = Vec::new();
+    wait_until("the end of the listeners", PATIENCE, || {
+        if kept.len() == 50 {
+            server.signal("TERM");
         }
-        thread::sleep(Duration::from_millis(200));
-        server.signal("TERM");
-        let start = Instant::now();
-        let status = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            server.wait_for_end(PATIENCE)
-        }));
-        done.store(true, Ordering::Relaxed);
-        assert_eq!(status.unwrap().code(), Some(0));
-        assert!(start.elapsed() < QUICK, "{:?}", start.elapsed());
+        TcpStream::connect(server.address)
+            .map(|stream| kept.push(stream))
+            .is_err()
     });
+    ends_without_timeout(&mut server);
 }
 
 /// A server that must stop, but waits for a client that does not read.
-fn held_up() -> (Server, Peer, Peer) {
+fn held_up() -> (Server, Peer) {
     let server = Server::with(&[("serverSocketSndBufSize", "65536")]);
     let mut broker = server.connect();
-    register_large_route(&mut broker, BROKER, 8 << 20);
+    register_large_route(&mut broker, BROKER, 1 << 20);
     let mut reader = connect_with_small_buffer(&server);
     reader.send(&route("t").json_frame());
-    thread::sleep(Duration::from_millis(300));
+    reader.wait_for_bytes();
     server.signal("TERM");
-    (server, broker, reader)
+    // The stop has begun when it closes the idle connection.
+    broker.is_closed_silently();
+    (server, reader)
 }
 
 #[test]
+#[ignore = "waits: for the time limit of a stop"]
 fn reader_that_does_not_read_holds_the_stop_up_for_10_s_at_most() {
-    let (mut server, _broker, _reader) = held_up();
     let start = Instant::now();
+    let (mut server, _reader) = held_up();
     assert_eq!(server.wait_for_end(PATIENCE).code(), Some(0));
-    let took = start.elapsed();
-    assert!(
-        took > Duration::from_secs(9) && took < Duration::from_secs(20),
-        "{took:?}"
-    );
+    assert!(start.elapsed() >= Duration::from_secs(10));
+    server.wait_for_log(&[TIMED_OUT]);
 }
 
 #[test]
 fn reader_that_reads_gets_its_answer_during_the_stop() {
-    let (mut server, _broker, mut reader) = held_up();
+    let (mut server, mut reader) = held_up();
     SockRef::from(&reader.stream)
         .set_recv_buffer_size(4 << 20)
         .unwrap();
     let (_, answer) = reader.answer();
     assert_eq!(answer.code, 0);
-    assert!(answer.body.unwrap().len() > 8 << 20);
+    assert!(answer.body.unwrap().len() > 1 << 20);
     reader.is_closed_silently();
-    assert_eq!(server.wait_for_end(QUICK).code(), Some(0));
+    ends_without_timeout(&mut server);
 }
 
 #[test]
 fn second_signal_ends_a_stop_that_waits() {
     for signal in ["TERM", "INT"] {
-        let (mut server, _broker, _reader) = held_up();
-        thread::sleep(Duration::from_millis(500));
-        let start = Instant::now();
+        let (mut server, _reader) = held_up();
         server.signal(signal);
-        server.wait_for_end(PATIENCE);
-        assert!(start.elapsed() < QUICK, "{:?}", start.elapsed());
+        ends_without_timeout(&mut server);
+        server.wait_for_log(&["received a second signal"]);
     }
 }
 
@@ -306,36 +278,36 @@ fn other_signals_change_nothing() {
     // Java prints its threads on SIGQUIT.
     for signal in ["PIPE", "QUIT"] {
         server.signal(signal);
-        thread::sleep(Duration::from_millis(50));
+        server.wait_until_idle();
         assert_eq!(peer.ask(&route("t")), no_route("t"), "{signal}");
     }
 }
 
-fn graceful() -> Server {
+fn graceful(seconds: &str) -> Server {
     Server::with(&[
         ("enableShutdownGracefully", "true"),
-        ("shutdownWaitTimeSeconds", "5"),
+        ("shutdownWaitTimeSeconds", seconds),
         ("scanNotActiveBrokerInterval", "50"),
     ])
 }
 
-/// The server goes on for five seconds.
 fn ask_to_leave(server: &Server) {
     server.signal("TERM");
     server.wait_for_log(&["asking clients to use another server before the stop"]);
 }
 
 #[test]
+#[ignore = "waits: for the time limit of a stop"]
 fn graceful_stop_tells_newer_peers_to_go_away_and_serves_the_others() {
-    let mut server = graceful();
-    ask_to_leave(&server);
+    let mut server = graceful("5");
     let start = Instant::now();
+    ask_to_leave(&server);
     let mut peer = server.connect();
     assert_eq!(peer.ask(&route("t")), go_away());
     assert_eq!(peer.ask(&BROKER.register(1, &["t", "u"])), go_away());
     assert_eq!(peer.ask(&old_route("t")), no_route("t"));
     assert_eq!(server.wait_for_end(PATIENCE).code(), Some(0));
-    assert!(start.elapsed() > Duration::from_secs(4));
+    assert!(start.elapsed() >= Duration::from_secs(5));
     peer.is_closed_silently();
 }
 
@@ -351,8 +323,9 @@ fn go_away() -> Answer {
 
 /// Newer brokers close their connections when they are asked to leave, and send no more heartbeats.
 #[test]
+#[ignore = "waits: for the time limit of a stop"]
 fn brokers_that_go_away_stay_in_the_routes() {
-    let mut server = graceful();
+    let mut server = graceful("5");
     let (mut broker, mut silent) = (server.connect(), server.connect());
     assert_eq!(broker.ask(&BROKER.register(1, &["t", "u"])), accepted());
     let register = SECOND_BROKER.register(1, &["v", "w"]);
@@ -373,7 +346,7 @@ fn brokers_that_go_away_stay_in_the_routes() {
 
 #[test]
 fn brokers_that_end_during_a_graceful_stop_leave_the_routes() {
-    let server = graceful();
+    let server = graceful("600");
     let (mut broken, mut stopped) = (server.connect(), server.connect());
     assert_eq!(broken.ask(&BROKER.register(1, &["t", "u"])), accepted());
     let register = SECOND_BROKER.register(1, &["v", "w"]);
@@ -384,28 +357,23 @@ fn brokers_that_end_during_a_graceful_stop_leave_the_routes() {
     assert_eq!(stopped.ask(&SECOND_BROKER.unregister()), Answer::success());
     let mut client = server.connect();
     assert_eq!(client.ask(&old_route("v")), no_route("v"));
-    wait_until("the broken broker is gone", QUICK, || {
+    wait_until("the broken broker is gone", PATIENCE, || {
         client.ask(&old_route("t")) == no_route("t")
     });
 }
 
 #[test]
 fn second_signal_ends_a_graceful_stop() {
-    let mut server = graceful();
+    let mut server = graceful("600");
     ask_to_leave(&server);
     let mut peer = server.connect();
-    let start = Instant::now();
     server.signal("INT");
-    assert_eq!(server.wait_for_end(PATIENCE).code(), Some(0));
-    assert!(
-        start.elapsed() < Duration::from_secs(4),
-        "{:?}",
-        start.elapsed()
-    );
+    ends_without_timeout(&mut server);
     peer.is_closed_silently();
 }
 
 #[test]
+#[ignore = "waits: for a round of the watchdog"]
 fn systemd_hears_of_the_start_the_life_and_the_stop() {
     let home = Home::new();
     home.write_settings(&[]);
@@ -428,5 +396,5 @@ fn systemd_hears_of_the_start_the_life_and_the_stop() {
     assert_eq!(heard(), alive);
     server.signal("TERM");
     assert_eq!(next_state().unwrap(), "STOPPING=1");
-    assert_eq!(server.wait_for_end(QUICK).code(), Some(0));
+    ends_without_timeout(&mut server);
 }

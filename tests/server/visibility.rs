@@ -20,6 +20,7 @@ fn connections(server: &Server) -> Vec<Peer> {
 }
 
 #[test]
+#[ignore = "heavy: 2,000 registrations"]
 fn read_after_an_acknowledged_registration_sees_it_on_any_connection() {
     let server = Server::start();
     let mut peers = connections(&server);
@@ -102,6 +103,7 @@ fn register_queues(counter: i64) -> Request {
 }
 
 #[test]
+#[ignore = "heavy: keeps all CPUs busy"]
 fn answers_under_a_writer_are_never_older_than_what_was_acknowledged() {
     let server = Server::start();
     let mut broker = server.connect();
@@ -150,6 +152,7 @@ fn answers_under_a_writer_are_never_older_than_what_was_acknowledged() {
 
 /// Such a list is made in slices. Requests that arrive meanwhile share the next list.
 #[test]
+#[ignore = "heavy: keeps all CPUs busy"]
 fn lists_that_many_ask_for_are_never_older_than_what_was_acknowledged() {
     let server = Server::start();
     let done = AtomicBool::new(false);

@@ -14,19 +14,25 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity};
 
 use crate::peer::Peer;
+use crate::process::{poll, send_signal, show_tail};
 
 /// Time limit for things that normally happen at once. The machine may be busy.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(2);
+/// Enough for a JVM on a busy machine.
+const START_LIMIT: Duration = Duration::from_secs(90);
+/// Where our server logs, below its home, unless its settings name a file.
+pub const DEFAULT_LOG: &str = "logs/rocketmqlogs/namesrv.log";
 /// Environment variable with the number of cores for all servers whose test does not set it.
 /// Without it, the server decides.
 const CORES: &str = "SERVER_CORES";
-const BOOT: &str = "The Name Server boot success. serializeType=";
+/// The start of the line that a NameServer prints when it serves.
+pub const BOOT: &str = "The Name Server boot success. serializeType=";
 
 /// The path of the program under test.
 pub fn binary() -> &'static str {
@@ -63,20 +69,29 @@ pub fn skipped(why: &str) {
 
 /// Prints a measurement, which `--nocapture` shows.
 pub fn measured(what: &str) {
-    let _ = writeln!(io::stderr().lock(), "measured: {what}");
+    eprintln!("measured: {what}");
 }
 
 /// Calls `look` until it returns true.
 pub fn wait_until(what: &str, limit: Duration, mut look: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !look() {
-        assert!(start.elapsed() < limit, "not within {limit:?}: {what}");
-        thread::sleep(POLL);
-    }
+    let found = poll(limit, || look().then_some(()));
+    assert!(found.is_some(), "not within {limit:?}: {what}");
+}
+
+/// Raises this process's limit of open files as far as it may, and fails if that is below `count`.
+pub fn need_descriptors(count: usize) {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).unwrap();
+    let is_enough = limit.maximum.is_none_or(|most| most >= count as u64);
+    assert!(is_enough, "this test needs `ulimit -Hn {count}` or more");
 }
 
 /// The files of one test.
-pub struct Home(PathBuf);
+pub struct Home {
+    root: PathBuf,
+    is_temporary: bool,
+}
 
 impl Home {
     pub fn new() -> Self {
@@ -87,13 +102,25 @@ impl Home {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("server-{}-{number}", std::process::id());
-        let path = parent.join(name);
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
+        let root = parent.join(name);
+        // A failed run with the same process id may have left it.
+        let _ = fs::remove_dir_all(&root);
+        let mut home = Self::at(&root);
+        home.is_temporary = true;
+        home
+    }
+
+    /// A directory that the caller removes.
+    pub fn at(root: &Path) -> Self {
+        fs::create_dir_all(root).unwrap();
+        Self {
+            root: root.to_owned(),
+            is_temporary: false,
+        }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.root.join(name)
     }
 
     pub fn read(&self, name: &str) -> String {
@@ -140,8 +167,9 @@ impl Home {
         let mut command = Command::new("sh");
         command
             .args(["-c", shell, binary()])
-            .arg(format!("-Duser.home={}", self.0.display()))
-            .current_dir(&self.0)
+            .arg(format!("-Duser.home={}", self.root.display()))
+            .current_dir(&self.root)
+            .env_remove("NAMESRV_ADDR")
             .env_remove("ROCKETMQ_HOME")
             .env_remove("ROCKETMQ_SERIALIZE_TYPE")
             .stdin(Stdio::null());
@@ -156,8 +184,8 @@ impl Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
-        if !thread::panicking() {
-            let _ = fs::remove_dir_all(&self.0);
+        if self.is_temporary && !thread::panicking() {
+            let _ = fs::remove_dir_all(&self.root);
         }
     }
 }
@@ -214,12 +242,16 @@ impl Server {
         Self::run(home, command)
     }
 
-    /// With a command that [`Home::command_in`] made.
+    /// Starts any NameServer, ours or Java's, with the properties file of `home`, and waits until it
+    /// serves. [`Home::command`] makes the command for ours.
     pub fn run(home: Home, mut command: Command) -> Self {
+        // Tests that run side by side share the descriptors of this process.
+        need_descriptors(1024);
         let output = |name: &str| File::create(home.path(name)).unwrap();
         let child = command
             .arg("-c")
             .arg(home.path("namesrv.properties"))
+            .stdin(Stdio::null())
             .stdout(output("stdout"))
             .stderr(output("stderr"))
             .spawn()
@@ -231,7 +263,7 @@ impl Server {
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             idle_mib: 0,
         };
-        wait_until("the boot line", PATIENCE, || server.is_booted());
+        wait_until("the boot line", START_LIMIT, || server.is_booted());
         server.idle_mib = server.resident_mib();
         server
     }
@@ -243,8 +275,17 @@ impl Server {
             .split_once(BOOT)
             .and_then(|(_, rest)| rest.split_once('\n'));
         if let Some((line, _)) = line {
-            let (_, address) = line.split_once(", address ").unwrap();
-            self.address = address.parse().unwrap();
+            match line.split_once(", address ") {
+                Some((_, address)) => self.address = address.parse().unwrap(),
+                // Java 4.9 prints no address.
+                None => {
+                    let settings = self.home.read("namesrv.properties");
+                    let port = settings
+                        .lines()
+                        .find_map(|line| line.strip_prefix("listenPort="));
+                    self.address.set_port(port.unwrap().parse().unwrap());
+                }
+            }
             return true;
         }
         assert!(ended.is_none(), "the server ended at its start: {ended:?}");
@@ -276,7 +317,11 @@ impl Server {
 
     /// Physical memory of the process.
     pub fn resident_mib(&self) -> u64 {
-        self.status_kib("VmRSS:") / 1024
+        self.resident_kib() / 1024
+    }
+
+    pub fn resident_kib(&self) -> u64 {
+        self.status_kib("VmRSS:")
     }
 
     /// Largest growth of the physical memory since the start of the process.
@@ -330,12 +375,21 @@ impl Server {
 
     /// Sends a signal, named as `kill` names it.
     pub fn signal(&self, name: &str) {
-        let pid = self.pid().to_string();
-        let status = Command::new("kill")
-            .args(["-s", name, &pid])
-            .status()
-            .unwrap();
-        assert!(status.success(), "kill -s {name} {pid}");
+        send_signal(self.pid(), name);
+    }
+
+    /// Waits until all threads of the server sleep at the same moment. It has then handled the bytes
+    /// and signals that reached it before, as far as it can without a timer or a peer.
+    pub fn wait_until_idle(&self) {
+        let sleeps = |task: &String| {
+            let status = fs::read_to_string(format!("{task}/status"));
+            status.is_ok_and(|status| status.contains("State:\tS"))
+        };
+        wait_until("the server is idle", PATIENCE, || {
+            // A thread may wake one that was already checked. So none may run between two checks.
+            let before = self.thread_times();
+            (0..2).all(|_| before.keys().all(sleeps)) && before == self.thread_times()
+        });
     }
 
     /// Waits until the server has ended, after a signal.
@@ -357,7 +411,10 @@ impl Server {
     pub fn kill(mut self) -> Home {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        std::mem::replace(&mut self.home, Home(PathBuf::new()))
+        Home {
+            root: self.home.root.clone(),
+            is_temporary: std::mem::take(&mut self.home.is_temporary),
+        }
     }
 }
 
@@ -367,9 +424,14 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {
-            for name in ["stdout", "stderr", "namesrv.log"] {
-                let text = self.home.read(name);
-                let _ = write!(io::stderr().lock(), "---- {name}:\n{text}");
+            for name in [
+                "stdout",
+                "stderr",
+                "namesrv.log",
+                DEFAULT_LOG,
+                "program.log",
+            ] {
+                show_tail("name server", &self.home.path(name));
             }
         }
     }

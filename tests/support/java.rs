@@ -133,6 +133,13 @@ pub fn make_once(
     made_from: &str,
     make: impl FnOnce(&Path) -> Result<(), String>,
 ) -> Result<(), String> {
+    let text = |error: std::io::Error| format!("{}: {error}", directory.display());
+    fs::create_dir_all(directory.parent().unwrap()).map_err(text)?;
+    // Tests that run side by side need the same folders.
+    let lock = fs::File::create(directory.with_extension("lock"));
+    let _lock = lock
+        .and_then(|file| file.lock().map(|()| file))
+        .map_err(text)?;
     let origin = directory.join("made-from");
     if fs::read_to_string(&origin).is_ok_and(|text| text == made_from) {
         return Ok(());
@@ -140,7 +147,6 @@ pub fn make_once(
     let new = directory.with_extension(format!("new-{}", std::process::id()));
     remove(&new)?;
     remove(directory)?;
-    let text = |error: std::io::Error| format!("{}: {error}", directory.display());
     fs::create_dir_all(&new).map_err(text)?;
     make(&new)?;
     fs::write(new.join("made-from"), made_from).map_err(text)?;

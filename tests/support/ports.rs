@@ -1,12 +1,14 @@
-//! Free ports below those that the kernel gives to outgoing connections, so that a server which
-//! restarts finds its port free.
+//! Ports for servers, and ports at which no server answers.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU16, Ordering};
 
+use socket2::{Domain, Socket, Type};
+
 /// Ports that each server reserves, because it also uses a few neighbours of its port.
 const BLOCK: u16 = 16;
+/// Below the ports of outgoing connections, so that a server which restarts finds its port free.
 const PORTS: Range<u16> = 20_000..32_000;
 /// A prime number, larger than the number of blocks in one run.
 const STRIDE: u64 = 61;
@@ -34,4 +36,36 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 /// Checks all addresses, because brokers listen on all.
 fn is_free(block: u16) -> bool {
     (block..block + BLOCK).all(|port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok())
+}
+
+/// An address that refuses connections. Its port stays bound, so no other test gets it.
+pub fn refusing_address() -> SocketAddr {
+    let socket = bound_socket();
+    let address = socket.local_addr().unwrap().as_socket().unwrap();
+    std::mem::forget(socket);
+    address
+}
+
+/// A listener whose queue is full, so the kernel ignores new connections, which try again.
+pub struct Unreachable {
+    pub listener: TcpListener,
+    _queued: TcpStream,
+}
+
+impl Unreachable {
+    pub fn new() -> Self {
+        let socket = bound_socket();
+        socket.listen(0).unwrap();
+        let listener = TcpListener::from(socket);
+        let _queued = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        Self { listener, _queued }
+    }
+}
+
+fn bound_socket() -> Socket {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket
+        .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())
+        .unwrap();
+    socket
 }

@@ -11,7 +11,11 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(10);
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+const LONGEST_PAUSE: Duration = Duration::from_millis(10);
 /// Number of lines that a failing test shows of each log.
 const TAIL_LINES: usize = 40;
 
@@ -34,7 +38,14 @@ pub fn wait_for<T>(what: &str, limit: Duration, look: impl FnMut() -> Option<T>)
     found
 }
 
-fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+/// Sends a signal, named as `kill -s` names it.
+pub fn send_signal(pid: u32, name: &str) {
+    let signal: Signal = format!("SIG{name}").parse().unwrap();
+    kill(Pid::from_raw(pid.try_into().unwrap()), signal).unwrap();
+}
+
+/// Calls `look` until it returns a value, or until `limit` has passed.
+pub fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();
     loop {
         if let Some(found) = look() {
@@ -43,7 +54,7 @@ fn poll<T>(limit: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
         if start.elapsed() > limit {
             return None;
         }
-        thread::sleep(POLL);
+        thread::sleep((start.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     }
 }
 
@@ -121,9 +132,7 @@ impl Process {
 
     /// Sends SIGTERM, and does not wait.
     pub fn terminate(&self) {
-        let pid = self.child.id().to_string();
-        let status = Command::new("kill").args(["-TERM", &pid]).status().unwrap();
-        assert!(status.success(), "kill -TERM {pid} ({})", self.name);
+        send_signal(self.child.id(), "TERM");
     }
 
     /// Sends SIGKILL, and waits for the end.
@@ -173,7 +182,7 @@ fn read_from(log: &Path, start: u64) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn show_tail(name: &str, log: &Path) {
+pub(crate) fn show_tail(name: &str, log: &Path) {
     let Ok(bytes) = fs::read(log) else {
         return;
     };

@@ -151,7 +151,7 @@ pub fn busy() -> Answer {
 }
 
 /// Many brokers. `LARGE_BROKERS=5000` makes it a cluster of 48,000 topics:
-/// `LARGE_BROKERS=5000 cargo test --release --test server -- large_tables first_answer --nocapture`.
+/// `LARGE_BROKERS=5000 cargo test --release --test server -- --ignored large_tables first_answer --nocapture`.
 pub struct Large {
     pub topics: Vec<String>,
     pub last_broker: String,

@@ -3,7 +3,7 @@
 //!
 //! `answers_of_java` sends random sequences of operations to both servers over several connections,
 //! one request at a time. It compares every answer, and after every operation all tables. Each
-//! accepted difference is a rule of `oracle/rules.rs`, and the run prints how often each rule was
+//! accepted difference is a rule of `support/oracle/rules.rs`, and the run prints how often each rule was
 //! needed. After any other difference, the test removes operations as long as the difference
 //! remains, and prints the rest as steps that can be pasted into `support/kept.rs`. The sequences
 //! of that file run first. `odd_requests` sends malformed and unusual requests, one at a time;
@@ -12,10 +12,8 @@
 //! - `DIFF_OPS=100000` and `DIFF_CASES=30000` make the tests longer.
 //! - `DIFF_SEED=7` makes other random requests. The same seed makes the same ones.
 //! - `DIFF_VERSION=5.5.0` or `4.9.4` compares with another release. `old.rs` says what cannot be
-//!   compared with 4.9.4.
+//!   compared with 4.9.4. Only `answers_of_java` works with them.
 //! - `DIFF_FROM=114` leaves out the sequences or cases before number 114.
-//! - `DIFF=required` makes the tests fail if Java, Maven or the jars are missing. Otherwise they
-//!   print why they are skipped, and pass.
 //!
 //! Deliberately absent: notifications to brokers (905), because no broker listens here; concurrent
 //! requests; limits.
@@ -37,7 +35,6 @@ mod servers;
 mod tables;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use proptest::strategy::{Strategy, ValueTree};
@@ -45,7 +42,7 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 
 use crate::differential::dialect::Dialect;
 use crate::differential::sequence::{End, Sequence, Tally};
-use crate::differential::servers::{Servers, binary};
+use crate::differential::servers::Servers;
 use testkit::harness::target;
 use testkit::java::{Jars, is_installed};
 use testkit::kept;
@@ -61,16 +58,9 @@ const SEQUENCE: usize = 80;
 const MOST_SHOWN: usize = 60;
 
 #[test]
+#[ignore = "java: compares with the Java NameServer"]
 fn answers_of_java() {
-    let _alone = alone();
-    match prepare() {
-        Ok((jars, dialect)) => run(jars, dialect),
-        Err(why) if std::env::var("DIFF").as_deref() == Ok("required") => panic!("{why}"),
-        Err(why) => say(&format!("skipped: {why}")),
-    }
-}
-
-fn run(jars: Jars, dialect: Dialect) {
+    let (jars, dialect) = prepare();
     let (ops, seed) = (number("DIFF_OPS", 2_000), number("DIFF_SEED", 1));
     let directory = RunDir::new(&target());
     let start = Instant::now();
@@ -121,18 +111,15 @@ fn run(jars: Jars, dialect: Dialect) {
 }
 
 #[test]
+#[ignore = "java: compares with the Java NameServer"]
 fn odd_requests() {
-    let _alone = alone();
-    match prepare() {
-        Ok((_, Dialect::V4_9_4)) => say("skipped: 4.9.4 mends odd text, and registers nulls"),
-        Ok((_, Dialect::V5_5_0)) => say("skipped: 5.5.0 reads odd JSON by other rules"),
-        Ok((jars, dialect)) => run_odd(jars, dialect),
-        Err(why) if std::env::var("DIFF").as_deref() == Ok("required") => panic!("{why}"),
-        Err(why) => say(&format!("skipped: {why}")),
-    }
-}
-
-fn run_odd(jars: Jars, dialect: Dialect) {
+    let (jars, dialect) = prepare();
+    // 4.9.4 mends odd text and registers nulls, and 5.5.0 reads odd JSON by other rules.
+    assert_eq!(
+        dialect.number(),
+        "5.3.3",
+        "only one release can be compared"
+    );
     let (cases, seed) = (number("DIFF_CASES", 600), number("DIFF_SEED", 1));
     let from = number("DIFF_FROM", 1);
     let directory = RunDir::new(&target());
@@ -226,24 +213,12 @@ fn report(tally: &Tally, count: u64, seed: u64, dialect: Dialect, start: Instant
     ));
 }
 
-/// Runs one test at a time, because the tests share the jars and look for free ports.
-fn alone() -> MutexGuard<'static, ()> {
-    static LOCK: Mutex<()> = Mutex::new(());
-    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Everything that the run needs from outside, or the reason why there is no run.
-fn prepare() -> Result<(Jars, Dialect), String> {
-    if binary().is_none() {
-        return Err("built without the server".to_owned());
-    }
-    if !is_installed("java") {
-        return Err("java is missing".to_owned());
-    }
+fn prepare() -> (Jars, Dialect) {
+    assert!(is_installed("java"), "java is missing");
     let number = std::env::var("DIFF_VERSION").unwrap_or_else(|_| "5.3.3".to_owned());
-    let dialect = Dialect::of(&number).ok_or_else(|| format!("release {number} is not known"))?;
-    let jars = Jars::prepare(dialect.number(), &target().join("interop"))?;
-    Ok((jars, dialect))
+    let dialect = Dialect::of(&number).unwrap_or_else(|| panic!("release {number} is not known"));
+    let jars = Jars::prepare(dialect.number(), &target().join("interop"));
+    (jars.unwrap(), dialect)
 }
 
 fn number(name: &str, default: u64) -> u64 {

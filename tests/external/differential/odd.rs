@@ -12,9 +12,11 @@ use crate::differential::cases::{Case, case, who};
 use crate::differential::dialect::Dialect;
 use crate::differential::dice::Dice;
 use crate::differential::excuse::{Evidence, excuse};
-use crate::differential::link::{LIMIT, Link, Received};
 use crate::differential::servers::Servers;
 use testkit::answer::{Answer, Remark, read_answers};
+use testkit::harness::PATIENCE;
+use testkit::peer::{Peer, Received};
+use testkit::process::poll;
 use testkit::request::Request;
 
 /// How much later than the next answer an answer may come, because Java reorders them.
@@ -47,9 +49,9 @@ pub(crate) fn run(
     case.notes = std::mem::take(&mut dice.notes);
     let mut seen = Vec::new();
     for (name, address) in [("Java", servers.java), ("namesrv", servers.ours)] {
-        let mut link = Link::open(address);
+        let mut link = Peer::connect(address);
         let mut outcomes = Vec::new();
-        link.send(&probe());
+        link.offer(&probe());
         expect(name, &mut link, dialect);
         for frame in &case.frames {
             outcomes.push(ask(name, &mut link, frame, case.code, dialect));
@@ -110,24 +112,24 @@ fn probe() -> Vec<u8> {
     .json_frame()
 }
 
-fn expect(name: &str, link: &mut Link, dialect: Dialect) -> Answer {
-    match link.receive(LIMIT) {
+fn expect(name: &str, link: &mut Peer, dialect: Dialect) -> Answer {
+    match link.receive(PATIENCE) {
         Received::Frame(bytes) => read(name, &bytes, dialect).1,
         received => panic!("{name}: {received:?}"),
     }
 }
 
 /// Sends a frame, and then a probe. The answer to the probe shows that no other answer will come.
-fn ask(name: &str, link: &mut Link, frame: &[u8], code: i32, dialect: Dialect) -> Outcome {
-    link.send(frame);
-    link.send(&probe());
+fn ask(name: &str, link: &mut Peer, frame: &[u8], code: i32, dialect: Dialect) -> Outcome {
+    link.offer(frame);
+    link.offer(&probe());
     let (mut found, mut probed) = (Outcome::Silence, false);
     loop {
         let limit = match (&found, probed) {
             (Outcome::Silence, true) => REORDER,
             (Outcome::Silence, false) => SILENCE,
             (_, true) => return found,
-            (_, false) => LIMIT,
+            (_, false) => PATIENCE,
         };
         match link.receive(limit) {
             Received::Frame(bytes) => match read(name, &bytes, dialect) {
@@ -178,10 +180,10 @@ fn tables(
     dialect: Dialect,
     tag: &str,
 ) -> BTreeMap<String, Answer> {
-    let mut link = Link::open(address);
+    let mut link = Peer::connect(address);
     let mut tables = BTreeMap::new();
     let mut ask = |what: &str, req: &Request| {
-        link.send(&req.json_frame());
+        link.offer(&req.json_frame());
         let mut answer = expect(name, &mut link, dialect);
         answer.body = answer
             .body
@@ -226,12 +228,12 @@ fn clean(
         .into_iter()
         .enumerate()
     {
-        let mut link = Link::open(address);
+        let mut link = Peer::connect(address);
         let info = tables[i]
             .get("106")
             .and_then(|answer| answer.body.clone())
             .unwrap_or_default();
-        link.send(&who(104, tag).json_frame());
+        link.offer(&who(104, tag).json_frame());
         expect(name, &mut link, dialect);
         // 106 has ids without quotes, which is not valid JSON, so `brokers` searches its text
         let info = String::from_utf8_lossy(&info).into_owned();
@@ -241,19 +243,16 @@ fn clean(
                 .with("brokerName", &broker)
                 .with("brokerAddr", &addr)
                 .with("brokerId", "0");
-            link.send(&req.json_frame());
+            link.offer(&req.json_frame());
             expect(name, &mut link, dialect);
         }
-        let mut empty = false;
-        for _ in 0..200 {
-            link.send(&Request::new(106).json_frame());
-            empty = expect(name, &mut link, dialect).body.as_deref() == Some(EMPTY);
-            if empty {
-                break;
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        clean &= empty;
+        let empty = poll(Duration::from_millis(300), || {
+            link.offer(&Request::new(106).json_frame());
+            expect(name, &mut link, dialect)
+                .body
+                .filter(|body| body == EMPTY)
+        });
+        clean &= empty.is_some();
     }
     clean
 }

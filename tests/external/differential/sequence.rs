@@ -14,11 +14,12 @@ use std::time::{Duration, Instant};
 
 use crate::differential::compare::{Expected, START_MS, check, read, read_any, same, settled};
 use crate::differential::dialect::Dialect;
-use crate::differential::link::{LIMIT, Link, Received};
 use crate::differential::servers::Servers;
 use crate::differential::tables;
 use testkit::answer::Answer;
+use testkit::harness::PATIENCE;
 use testkit::oracle::{Oracle, Rule, Rules};
+use testkit::peer::{Peer, Received};
 use testkit::process::say;
 use testkit::request::Request;
 use testkit::workload::{Ask, CONNS, Op, Send};
@@ -79,8 +80,8 @@ struct Side {
     name: &'static str,
     address: std::net::SocketAddr,
     oracle: Oracle,
-    links: BTreeMap<u64, Link>,
-    observer: Link,
+    links: BTreeMap<u64, Peer>,
+    observer: Peer,
 }
 
 /// An event that both oracles have handled, to replay it on others.
@@ -106,7 +107,7 @@ impl<'a> Sequence<'a> {
             address,
             oracle,
             links: BTreeMap::new(),
-            observer: Link::open(address),
+            observer: Peer::connect(address),
         };
         let mut sequence = Self {
             java: side("Java", servers.java, dialect.oracle(Rules::ALL)),
@@ -273,13 +274,13 @@ impl<'a> Sequence<'a> {
         }
         for (side, expected) in [&mut self.java, &mut self.ours].into_iter().zip(&expected) {
             let link = side.links.get_mut(&conn).ok_or("no link")?;
-            link.send(&frame);
+            link.offer(&frame);
             let Some(expected) = expected else {
                 continue;
             };
             self.tally.answers += 1;
             let start = Instant::now();
-            let received = link.receive(LIMIT);
+            let received = link.receive(PATIENCE);
             if start.elapsed() > SLOW {
                 say(&format!(
                     "{} took {:?} for {}",
@@ -347,8 +348,8 @@ impl<'a> Sequence<'a> {
     fn observe_java(&mut self, mut req: Request) -> Result<Answer, String> {
         self.opaque += 1;
         req.opaque = self.opaque;
-        self.java.observer.send(&req.json_frame());
-        match self.java.observer.receive(LIMIT) {
+        self.java.observer.offer(&req.json_frame());
+        match self.java.observer.receive(PATIENCE) {
             Received::Frame(bytes) => read(&bytes, req.opaque, true, self.dialect),
             received => Err(format!("Java: {received:?} for {req:?}")),
         }
@@ -471,7 +472,7 @@ impl<'a> Sequence<'a> {
         let mut conn = 0;
         for side in [&mut self.java, &mut self.ours] {
             conn = side.oracle.connect();
-            side.links.insert(conn, Link::open(side.address));
+            side.links.insert(conn, Peer::connect(side.address));
         }
         conn
     }
@@ -524,7 +525,7 @@ impl Side {
     fn expect_end(&mut self, conn: u64, closed: bool) -> Result<(), String> {
         let link = self.links.get_mut(&conn).ok_or("no link")?;
         let limit = if closed {
-            LIMIT
+            PATIENCE
         } else {
             Duration::from_millis(1)
         };
@@ -546,10 +547,10 @@ impl Side {
         count: usize,
         dialect: Dialect,
     ) -> Result<Vec<Answer>, String> {
-        self.observer.send(frames);
+        self.observer.offer(frames);
         let mut answers = BTreeMap::new();
         while answers.len() < count {
-            let Received::Frame(bytes) = self.observer.receive(LIMIT) else {
+            let Received::Frame(bytes) = self.observer.receive(PATIENCE) else {
                 return Err(format!(
                     "{}: {} of {count} answers",
                     self.name,

@@ -3,16 +3,13 @@
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
-use testkit::java::{Jars, program_log};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
+use testkit::java::Jars;
 use testkit::ports::free_ports;
-use testkit::process::Process;
 
 const JAVA_MAIN: &str = "org.apache.rocketmq.namesrv.NamesrvStartup";
 const HEAP_MIB: u32 = 192;
-const START_LIMIT: Duration = Duration::from_secs(90);
 /// Time between two scans for expired brokers on both servers.
 pub(crate) const SCAN_MS: u64 = 100;
 
@@ -25,7 +22,7 @@ pub(crate) struct Servers {
     pub(crate) fresh: bool,
     pub(crate) java: SocketAddr,
     pub(crate) ours: SocketAddr,
-    processes: Vec<Process>,
+    processes: Vec<Server>,
 }
 
 impl Servers {
@@ -46,15 +43,13 @@ impl Servers {
 
     /// Starts two new, empty servers on the same ports.
     pub(crate) fn restart(&mut self) {
-        for process in self.processes.drain(..) {
-            process.kill();
-        }
+        self.processes.clear();
         for address in [self.java, self.ours] {
             // The kernel frees the rings of an ended process a moment later, and with them its
             // listener
-            while TcpListener::bind(address).is_err() {
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            wait_until("the port is free", PATIENCE, || {
+                TcpListener::bind(address).is_ok()
+            });
         }
         self.starts += 1;
         self.fresh = true;
@@ -72,32 +67,13 @@ impl Servers {
         }
         self.jars.make_home(&java);
         let command = self.jars.java(None, JAVA_MAIN, HEAP_MIB, &java, &[]);
-        let mut first = spawn("Java", command, &java);
-        first.also_log(program_log(&java));
-        let mut command = Command::new(binary().unwrap());
-        command
-            .current_dir(&ours)
-            .arg(format!("-Duser.home={}", ours.display()))
-            .env_remove("ROCKETMQ_HOME");
-        let mut second = spawn("namesrv", command, &ours);
-        second.also_log(ours.join("logs/rocketmqlogs/namesrv.log"));
-        for process in [&mut first, &mut second] {
-            process.wait_for_line("The Name Server boot success.", START_LIMIT);
-        }
-        self.processes = vec![first, second];
+        self.processes = vec![
+            Server::run(Home::at(&java), command),
+            Server::in_home(Home::at(&ours)),
+        ];
         if self.starts > 1 {
             // Only needed if a failure refers to it
             let _ = fs::remove_dir_all(self.home.join(format!("start-{}", self.starts - 1)));
         }
     }
-}
-
-/// The path of our server; `None` if the package is built without it.
-pub(crate) fn binary() -> Option<&'static str> {
-    option_env!("CARGO_BIN_EXE_namesrv")
-}
-
-fn spawn(name: &str, mut command: Command, home: &Path) -> Process {
-    command.arg("-c").arg(home.join("namesrv.properties"));
-    Process::start(name, command, &home.join("output.log"))
 }

@@ -11,7 +11,7 @@
 //!
 //! ```text
 //! cargo build --release --workspace
-//! DAY=24h cargo test --test interop day -- --nocapture
+//! DAY=24h cargo test --test external a_day -- --ignored
 //! ```
 //!
 //! All files stay in `target/day`; `day.csv` has a line for each minute.

@@ -3,7 +3,7 @@
 //! Goal: each finds the brokers through our server and gets back what it sent. Method: one small
 //! program for each, all at once against one broker; what they print is compared with what they
 //! were to send. Libraries come from the languages' own registries, by name and version, and are
-//! kept below the target directory; a language whose tools are missing is skipped with the reason.
+//! kept below the target directory.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::interop::peers::Peers;
 use crate::interop::probe::SUCCESS;
 use crate::interop::route::{ClusterInfo, Queues};
 use crate::interop::server::{Kind, Server};
-use crate::interop::{skip, step, target};
+use crate::interop::{step, target};
 use testkit::java::{make_once, run_tool};
 use testkit::ports::free_ports;
 use testkit::process::{Process, say, wait_for};
@@ -107,9 +107,6 @@ const LANGUAGES: [Language; 3] = [
 
 pub(crate) fn run(kind: Kind, peers: &'static [Peers], directory: &Path) {
     let ready = prepare_all();
-    if ready.is_empty() {
-        return;
-    }
     let [server_port, broker_port] = free_ports();
     let server = Server::start(kind, peers, &directory.join("server"), server_port);
     let address = server.address();
@@ -145,17 +142,17 @@ pub(crate) struct SigningGo<'a> {
 }
 
 impl<'a> SigningGo<'a> {
-    /// Builds the client and creates its topic. Returns `None` if Go is skipped.
+    /// Builds the client and creates its topic.
     pub(crate) fn prepare(
         broker: &Broker,
         admin: &mut Admin,
         directory: &'a Path,
         server: SocketAddr,
     ) -> Option<Self> {
-        let files = prepare(&GO).map_err(|why| skip(&format!("go: {why}")));
+        let files = prepare(&GO).unwrap();
         admin.create_topic(&topic_of(&GO), QUEUES, &[broker.address]);
         Some(Self {
-            files: files.ok()?,
+            files,
             directory,
             server: server.to_string(),
         })
@@ -166,16 +163,12 @@ impl<'a> SigningGo<'a> {
     }
 }
 
-/// The languages that are installed, with a folder for each.
+/// All languages, with a folder for each.
 fn prepare_all() -> Vec<(&'static Language, PathBuf)> {
-    let mut ready = Vec::new();
-    for language in &LANGUAGES {
-        match prepare(language) {
-            Ok(directory) => ready.push((language, directory)),
-            Err(why) => skip(&format!("{}: {why}", language.name)),
-        }
-    }
-    ready
+    LANGUAGES
+        .iter()
+        .map(|language| (language, prepare(language).unwrap()))
+        .collect()
 }
 
 /// Errors: what is missing, in one line.

@@ -18,12 +18,11 @@
 //! matrix, which also has peers of 5.5.0, needs root and `iptables`:
 //!
 //! ```text
-//! INTEROP=all cargo test --test interop -- --nocapture
+//! INTEROP=all cargo test --test external -- --ignored interop:: --skip a_day
 //! ```
 //!
-//! If a tool is missing, a test prints `skipped: <why>` and passes; with `INTEROP=required` (or
-//! `all,required`) it fails instead. All tests need a JDK and Maven; the other languages need Go,
-//! Node with npm, and Python on x86-64. `INTEROP_RELEASES=all` adds only the peers of 5.5.0.
+//! All tests need a JDK and Maven; the other languages need Go, Node with npm, and Python on
+//! x86-64. `INTEROP_RELEASES=all` adds only the peers of 5.5.0.
 //!
 //! `INTEROP_SERVER=java` tests the Java NameServer of 5.3.3 instead of ours. If a step fails with
 //! both, the step is wrong. `INTEROP_SERVER=container` runs our server in a container with podman's
@@ -55,7 +54,7 @@ use std::time::Instant;
 
 use crate::interop::cluster::Cluster;
 use crate::interop::peers::{Peers, RELEASES, Release};
-use crate::interop::server::{Kind, binary};
+use crate::interop::server::Kind;
 use testkit::harness::target;
 use testkit::java::is_installed;
 use testkit::process::say;
@@ -65,90 +64,83 @@ use testkit::rundir::RunDir;
 const CLUSTER: &str = "interop";
 
 #[test]
+#[ignore = "java: runs real brokers and clients"]
 fn a_cluster_of_real_peers_lives() {
     with_peers(live);
 }
 
 #[test]
+#[ignore = "java: runs the Java NameServer"]
 fn files_go_from_java_to_us_and_back() {
-    if server_kind() == Kind::Ours {
-        with_peers(files::run);
-    }
+    with_ours(files::run);
 }
 
 #[test]
+#[ignore = "java: runs real brokers and clients"]
 fn a_slave_stays_and_stands_in() {
     with_peers(standby::run);
 }
 
 #[test]
+#[ignore = "java: runs real brokers and clients"]
 fn nobody_notices_restarts() {
-    if server_kind() == Kind::Ours {
-        with_peers(restarts::run);
-    }
+    with_ours(restarts::run);
 }
 
 #[test]
+#[ignore = "manual: needs Java, root and iptables"]
 fn nobody_notices_restarts_with_a_firewall_rule() {
-    if is_wanted("all") && server_kind() == Kind::Ours {
-        with_peers(restarts::run_with_firewall);
-    }
+    with_ours(restarts::run_with_firewall);
 }
 
 #[test]
+#[ignore = "java: runs real brokers and clients"]
 fn peers_use_tls_with_certificates_on_both_sides() {
-    if server_kind() == Kind::Ours {
-        with_peers(secure::run);
-    }
+    with_ours(secure::run);
 }
 
 #[test]
+#[ignore = "java: runs real brokers and clients"]
 fn peers_with_accounts_are_served() {
-    if server_kind() == Kind::Ours {
-        with_peers(signed::run);
-    }
+    with_ours(signed::run);
 }
 
 #[test]
+#[ignore = "manual: needs Java and minutes"]
 fn two_name_servers_answer_the_same() {
-    if is_wanted("all") && server_kind() == Kind::Ours {
-        with_peers(twins::run);
-    }
+    with_ours(twins::run);
 }
 
 #[test]
+#[ignore = "manual: needs Java, Go, Node and Python"]
 fn clients_in_other_languages_send_and_receive() {
-    if is_wanted("all") {
-        with_peers(languages::run);
-    }
+    with_peers(languages::run);
 }
 
 #[test]
+#[ignore = "manual: needs Java, root and a day"]
 fn a_day_in_production_passes() {
-    match std::env::var("DAY") {
-        Ok(length) => with_peers(|_, peers, _| day::run(peers, &length)),
-        Err(_) => say("skipped: a day in production runs with DAY=24h"),
-    }
+    let length = std::env::var("DAY").expect("set the length, such as DAY=24h");
+    with_peers(|_, peers, _| day::run(peers, &length));
 }
 
-/// Runs a test with the Java peers and a directory of its own. Skips it if they cannot be prepared.
+/// Runs a test with the Java peers and a directory of its own.
 fn with_peers(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
     static PEERS: OnceLock<Result<Vec<Peers>, String>> = OnceLock::new();
-    let kind = server_kind();
-    match PEERS.get_or_init(|| prepare(kind)) {
-        Ok(peers) => {
-            let directory = RunDir::new(&target());
-            run(kind, peers, directory.path());
-            directory.remove();
-        }
-        Err(why) => skip(why),
-    }
+    let peers = PEERS.get_or_init(prepare).as_ref().unwrap();
+    let directory = RunDir::new(&target());
+    run(server_kind(), peers, directory.path());
+    directory.remove();
 }
 
-/// Prints why a test is skipped. With `INTEROP=required` that is a failure.
-fn skip(why: &str) {
-    assert!(!is_wanted("required"), "{why}");
-    say(&format!("skipped: {why}"));
+/// The same for a test of something that only our server does.
+fn with_ours(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
+    assert_eq!(
+        server_kind(),
+        Kind::Ours,
+        "unset INTEROP_SERVER for this test"
+    );
+    with_peers(run);
 }
 
 /// Whether the environment variable `INTEROP` contains this word.
@@ -221,10 +213,7 @@ fn server_kind() -> Kind {
 }
 
 /// Prepares the Java peers, or returns the reason why the test cannot run.
-fn prepare(kind: Kind) -> Result<Vec<Peers>, String> {
-    if !matches!(kind, Kind::Java(_)) && binary().is_none() {
-        return Err("built without the server".to_owned());
-    }
+fn prepare() -> Result<Vec<Peers>, String> {
     if let Some(program) = ["java", "javac"]
         .into_iter()
         .find(|program| !is_installed(program))

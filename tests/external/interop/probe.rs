@@ -1,12 +1,11 @@
-//! A client of the raw protocol: JSON headers, one request at a time, nothing shared with the
-//! server under test, so that an error in its codec cannot hide here.
+//! The requests with which these tests read the tables between their steps, with answers as text.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use serde_json::{Value, json};
+use testkit::answer::Remark;
+use testkit::peer::Peer;
+use testkit::request::{Body, Request};
 
 pub(crate) const SUCCESS: i64 = 0;
 pub(crate) const QUERY_NOT_FOUND: i64 = 22;
@@ -25,13 +24,7 @@ const GET_CONFIG: i64 = 319;
 pub(crate) const STANDARD: i64 = 479;
 pub(crate) const LEGACY: i64 = 317;
 
-const LIMIT: Duration = Duration::from_secs(5);
-
-/// One connection.
-pub(crate) struct Probe {
-    stream: TcpStream,
-    opaque: i64,
-}
+pub(crate) struct Probe(Peer);
 
 /// A decoded answer.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,11 +37,7 @@ pub(crate) struct Answer {
 
 impl Probe {
     pub(crate) fn connect(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect_timeout(&address, LIMIT).unwrap();
-        stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
-        stream.set_write_timeout(Some(LIMIT)).unwrap();
-        Self { stream, opaque: 0 }
+        Self(Peer::connect(address))
     }
 
     /// GET_ROUTEINFO_BY_TOPIC (105) of a client with this version.
@@ -104,62 +93,21 @@ impl Probe {
         ext: &[(&str, &str)],
         body: &str,
     ) -> Answer {
-        self.opaque += 1;
-        let ext: BTreeMap<&str, &str> = ext.iter().copied().collect();
-        let header = json!({
-            "code": code, "extFields": ext, "flag": 0, "language": "JAVA", "opaque": self.opaque,
-            "serializeTypeCurrentRPC": "JSON", "version": version,
-        });
-        let header = header.to_string();
-        let header_len = u32::try_from(header.len()).unwrap();
-        // The serialize type of JSON is 0, so the second word is the header's length alone.
-        let body_len = u32::try_from(body.len()).unwrap();
-        let mut frame = (4 + header_len + body_len).to_be_bytes().to_vec();
-        frame.extend(header_len.to_be_bytes());
-        frame.extend(header.as_bytes());
-        frame.extend(body.as_bytes());
-        self.stream.write_all(&frame).unwrap();
-        self.read_answer()
-    }
-
-    fn read_answer(&mut self) -> Answer {
-        let length = self.read_word();
-        let kind_and_header_len = self.read_word();
-        assert_eq!(
-            kind_and_header_len >> 24,
-            0,
-            "the answer to a JSON header has one too"
-        );
-        let header = self.read_text(kind_and_header_len);
-        let body = self.read_text(length - 4 - kind_and_header_len);
-        let header: Value = serde_json::from_str(&header).unwrap();
-        assert_eq!(header["opaque"], self.opaque);
-        assert_eq!(header["flag"], 1);
-        assert_eq!(header["language"], "JAVA");
-        assert_eq!(header["serializeTypeCurrentRPC"], "JSON");
-        let ext = header["extFields"].as_object().map(|fields| {
-            fields
-                .iter()
-                .map(|(k, v)| (k.clone(), v.as_str().unwrap().to_owned()))
-                .collect()
-        });
-        Answer {
-            code: header["code"].as_i64().unwrap(),
-            remark: header["remark"].as_str().map(str::to_owned),
-            ext: ext.unwrap_or_default(),
-            body,
+        let mut request = Request::new(code.try_into().unwrap());
+        request.version = version.try_into().unwrap();
+        request.body = Body::Raw(body.into());
+        for (key, value) in ext {
+            request = request.with(key, value);
         }
-    }
-
-    fn read_word(&mut self) -> u32 {
-        let mut word = [0; 4];
-        self.stream.read_exact(&mut word).unwrap();
-        u32::from_be_bytes(word)
-    }
-
-    fn read_text(&mut self, len: u32) -> String {
-        let mut bytes = vec![0; len as usize];
-        self.stream.read_exact(&mut bytes).unwrap();
-        String::from_utf8(bytes).unwrap()
+        let answer = self.0.ask(&request);
+        Answer {
+            code: answer.code.into(),
+            remark: match answer.remark {
+                Remark::Text(text) => Some(text),
+                Remark::Absent | Remark::Any => None,
+            },
+            ext: answer.ext.into_iter().flatten().collect(),
+            body: String::from_utf8(answer.body.unwrap_or_default()).unwrap(),
+        }
     }
 }

@@ -4,21 +4,13 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use crate::interop::peers::{Peers, Release};
 use crate::interop::probe::Probe;
-use testkit::java::program_log;
-use testkit::process::Process;
+use testkit::harness::{self, DEFAULT_LOG, Home, PATIENCE, binary};
 
 const JAVA_MAIN: &str = "org.apache.rocketmq.namesrv.NamesrvStartup";
-/// The log of our server, below its home.
-const LOG: &str = "logs/rocketmqlogs/namesrv.log";
 const HEAP_MIB: u32 = 128;
-/// A JVM on a busy machine.
-const JAVA_START_LIMIT: Duration = Duration::from_secs(60);
-const START_LIMIT: Duration = Duration::from_secs(10);
-const END_LIMIT: Duration = Duration::from_secs(15);
 
 /// Which program is the NameServer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +26,7 @@ pub(crate) struct Server {
     kind: Kind,
     home: PathBuf,
     address: SocketAddr,
-    process: Process,
+    process: harness::Server,
 }
 
 impl Server {
@@ -68,7 +60,7 @@ impl Server {
     }
 
     pub(crate) fn has_logged(&self, text: &str) -> bool {
-        let log = fs::read_to_string(self.home.join(LOG));
+        let log = fs::read_to_string(self.home.join(DEFAULT_LOG));
         log.unwrap().contains(text)
     }
 
@@ -101,9 +93,9 @@ impl Server {
     }
 }
 
-fn end(kind: Kind, process: Process) {
-    process.terminate();
-    let status = process.wait_for_end(END_LIMIT);
+fn end(kind: Kind, mut process: harness::Server) {
+    process.signal("TERM");
+    let status = process.wait_for_end(PATIENCE);
     assert_eq!(
         status.code(),
         Some(expected_status(kind)),
@@ -131,35 +123,20 @@ fn write_files(kind: Kind, peers: &[Peers], home: &Path, port: u16) {
     fs::write(home.join("namesrv.properties"), settings).unwrap();
 }
 
-fn start_process(kind: Kind, peers: &[Peers], home: &Path, port: u16) -> Process {
-    let (mut command, limit) = match kind {
-        Kind::Ours => (ours(home), START_LIMIT),
-        Kind::Contained => (contained(home), START_LIMIT),
-        Kind::Java(release) => {
-            let java = jars(peers, release).java(JAVA_MAIN, HEAP_MIB, home, &[]);
-            (java, JAVA_START_LIMIT)
-        }
+fn start_process(kind: Kind, peers: &[Peers], home: &Path, port: u16) -> harness::Server {
+    let files = Home::at(home);
+    let command = match kind {
+        Kind::Ours => files.command(),
+        Kind::Contained => contained(home),
+        Kind::Java(release) => jars(peers, release).java(JAVA_MAIN, HEAP_MIB, home, &[]),
     };
-    command.arg("-c").arg(home.join("namesrv.properties"));
-    let mut process = Process::start("name server", command, &home.join("output.log"));
-    process.also_log(match kind {
-        Kind::Ours | Kind::Contained => home.join(LOG),
-        Kind::Java(_) => program_log(home),
-    });
+    let server = harness::Server::run(files, command);
     // Start scripts wait for exactly this line.
-    let boot = "The Name Server boot success. serializeType=JSON, address 127.0.0.1";
-    process.wait_for_line(&format!("{boot}:{port}"), limit);
-    process
-}
-
-fn ours(home: &Path) -> Command {
-    // Like Java, it writes its logs below the user's home.
-    let mut command = Command::new(binary().unwrap());
-    command
-        .current_dir(home)
-        .arg(format!("-Duser.home={}", home.display()))
-        .env_remove("ROCKETMQ_HOME");
-    command
+    let boot =
+        format!("The Name Server boot success. serializeType=JSON, address 127.0.0.1:{port}");
+    let stdout = server.home.read("stdout");
+    assert!(stdout.lines().any(|line| line == boot), "{stdout}");
+    server
 }
 
 /// Runs the server in a container on the files of this machine, so no image is needed. Changes go
@@ -179,14 +156,9 @@ fn contained(home: &Path) -> Command {
         .args(["--timeout", "900"])
         .arg(format!("--volume={0}:{0}", home.display()))
         .arg(format!("--workdir={}", home.display()))
-        .args(["--rootfs", "/:O", binary().unwrap()])
+        .args(["--rootfs", "/:O", binary()])
         .arg(format!("-Duser.home={}", home.display()));
     command
-}
-
-/// Our program; none where the package is built without its server.
-pub(crate) fn binary() -> Option<&'static str> {
-    option_env!("CARGO_BIN_EXE_namesrv")
 }
 
 fn jars(peers: &[Peers], release: Release) -> &Peers {

@@ -22,8 +22,9 @@ use crate::interop::probe::{
     SUCCESS,
 };
 use crate::interop::route::{Group, Queues, Route, is_standard_json, parse_json, parse_topics};
-use crate::interop::server::{Kind, Server, binary};
+use crate::interop::server::{Kind, Server};
 use crate::interop::step;
+use testkit::harness::binary;
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
 
@@ -158,7 +159,7 @@ impl<'a> Twins<'a> {
         let [ours, java] = self.servers.each_ref().map(Server::address);
         let settings = format!("namesrv.warmFrom={java}\n");
         let copy = Server::start_with(self.peers, &home, port, &settings);
-        let mut diff = Command::new(binary().unwrap());
+        let mut diff = Command::new(binary());
         diff.arg("diff");
         diff.args([ours, java, copy.address()].map(|address| address.to_string()));
         let output = diff.output().unwrap();

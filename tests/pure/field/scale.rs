@@ -4,7 +4,6 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
-use std::time::{Duration, Instant};
 
 use namesrv::route::Now;
 use namesrv::route::command::{
@@ -15,7 +14,7 @@ use namesrv::route::table::Table;
 
 use namesrv::settings::limits::Limits;
 use namesrv::wire::model::{DataVersion, QueueShape};
-use namesrv::wire::pace::{Pace, run_to_end};
+use namesrv::wire::pace::Pace;
 use namesrv::wire::register::{RegisterBody, TopicConfig};
 
 use super::world::{
@@ -112,18 +111,20 @@ fn f05_routes_are_answered_while_registrations_wait() {
     assert_eq!(world.queues("t1"), ["b-1 6"]);
 }
 
-/// If the time grew with the square of the topics, this would take minutes.
+/// Counts the steps that the work reports; `benches/icount` counts its instructions.
 #[test]
 fn f06_all_topics_are_listed_in_less_than_a_clients_patience() {
     let mut writer = Writer::new();
-    for n in 0..5 {
+    let [(_, first_steps), .., (list, steps)] = [0, 1, 2, 3, 4].map(|n| {
         let topics = names(&format!("t{n}"), 10_000);
         writer.register_topics(n, topics.iter().map(|name| (name.as_str(), 8)), 1);
-    }
-    let snapshot = writer.table.snapshot();
-    let start = Instant::now();
-    let list = run_to_end(topic_list(&snapshot, &Pace::default()));
-    assert!(start.elapsed() < Duration::from_secs(3));
+        counted(topic_list(&writer.table.snapshot(), &Pace::new(1)))
+    });
+    // Quadratic work would take 25 times as many.
+    assert!(
+        first_steps >= 10_000 && steps < 8 * first_steps,
+        "{first_steps}, then {steps}"
+    );
     assert!(list.starts_with(br#"{"topicList":["t000000","t000001","#));
     assert!(list.ends_with(br#","t409999"]}"#));
     assert_eq!(

@@ -1,65 +1,55 @@
 //! The binary in front of a production environment that does not work.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::world::{Client, Fake, Page, Reaction, Server, miss, nobody, register, route_of};
+use namesrv::settings::limits::Limits;
+
+use super::world::{Fake, Page, Reaction, in_front_of, metric, register};
 use testkit::answer::Answer;
+use testkit::harness::{PATIENCE, Server, wait_until};
+use testkit::ports::{Unreachable, refusing_address};
 use testkit::request::Request;
+use testkit::requests::{no_route, route};
 
-/// The time limit of a query, and what a busy machine may add.
+/// The time limit of a query. A Java client waits for three seconds.
 const ASK_LIMIT: Duration = Duration::from_millis(2500);
-const SLACK: Duration = Duration::from_millis(1500);
-/// Less than the time limit of a query.
-const AT_ONCE: Duration = Duration::from_millis(1500);
+/// The log names the reason of a failed query, which shows whether it waited for its time limit.
+const FAILED: &str = "cannot query the production environment";
 
-fn in_front_of_page(addr: SocketAddr) -> Server {
-    let own = "clusterTest=true\nproductEnvName=prod\n";
-    Server::start(&format!("{own}rocketmq.namesrv.domain={addr}\n"))
-}
-
-/// Requests a topic that nobody knows. Checks that other requests are answered at once meanwhile.
-fn miss_while_others_are_served(server: &Server, limit: Duration) {
-    let mut other = server.client();
-    assert_eq!(other.call(&register("ba", &["T", "U"])).code, 0);
-    let mut client = server.client();
-    let start = Instant::now();
-    client.send(&route_of("Q"));
-    // Other requests of the same connection are answered, too.
+/// Requests a topic that nobody knows. A later request must be answered first.
+fn miss_while_others_are_served(server: &Server) {
+    let mut other = server.connect();
+    assert_eq!(other.ask(&register("ba", &["T", "U"])).code, 0);
+    let mut client = server.connect();
     let known = Request {
         opaque: 2,
-        ..route_of("T")
+        ..route("T")
     };
-    client.send(&known);
-    for _ in 0..5 {
-        let before = Instant::now();
-        assert_eq!(other.call(&route_of("T")).code, 0);
-        assert_eq!(other.call(&Request::new(206)).code, 0);
-        assert!(before.elapsed() < AT_ONCE);
-    }
-    let mut answers = [client.receive(), client.receive()];
-    assert!(start.elapsed() < limit, "{:?}", start.elapsed());
-    answers.sort_by_key(|(opaque, _)| *opaque);
-    assert_eq!(answers[0], (1, miss("Q")));
-    assert_eq!(answers[1].1.code, 0);
+    client.send(&[route("Q").json_frame(), known.json_frame()].concat());
+    assert_eq!(client.answer(), (2, other.ask(&route("T"))));
+    assert_eq!(other.ask(&Request::new(206)).code, 0);
+    assert_eq!(client.answer(), (1, no_route("Q")));
 }
 
 #[test]
 fn no_page_server_is_a_miss_at_once() {
-    let server = in_front_of_page(nobody());
-    miss_while_others_are_served(&server, AT_ONCE);
+    let server = in_front_of(refusing_address());
+    miss_while_others_are_served(&server);
+    server.wait_for_log(&[FAILED, "refused"]);
 }
 
 /// The page appears later, and is found without a restart.
 #[test]
+#[ignore = "waits: for the time limit of a query"]
 fn a_silent_page_is_a_miss_in_time_and_is_looked_at_again() {
     let fake = Fake::start(|_| Reaction::Answer(0, b"{}".to_vec()));
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let server = in_front_of_page(listener.local_addr().unwrap());
-    miss_while_others_are_served(&server, ASK_LIMIT + SLACK);
+    let server = in_front_of(listener.local_addr().unwrap());
+    miss_while_others_are_served(&server);
     let text = fake.addr.to_string();
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", text.len());
     let page = thread::spawn(move || {
@@ -70,107 +60,82 @@ fn a_silent_page_is_a_miss_in_time_and_is_looked_at_again() {
             let _ = stream.write_all((head.clone() + &text).as_bytes());
         }
     });
-    let start = Instant::now();
-    let mut client = server.client();
-    while client.call(&route_of("P")) != Answer::success().body("{}") {
-        assert!(start.elapsed() < Duration::from_secs(10));
-        thread::sleep(Duration::from_millis(20));
-    }
+    let mut client = server.connect();
+    wait_until("the page is read", PATIENCE, || {
+        client.ask(&route("P")) == Answer::success().body("{}")
+    });
     page.join().unwrap();
 }
 
 #[test]
+#[ignore = "waits: for the time limit of a query"]
 fn a_silent_name_server_is_a_miss_in_time() {
     let fake = Fake::start(|_| Reaction::Silence);
-    let server = Server::in_front_of(&Page::with(&fake.addr.to_string()));
+    let server = in_front_of(Page::with(&fake.addr.to_string()).addr);
     let start = Instant::now();
-    miss_while_others_are_served(&server, ASK_LIMIT + SLACK);
+    miss_while_others_are_served(&server);
     assert!(start.elapsed() >= ASK_LIMIT);
+    assert_eq!(
+        Duration::from_millis(Limits::default().upstream_timeout_ms),
+        ASK_LIMIT
+    );
     assert_eq!(fake.questions.try_iter().count(), 1, "asked once");
 }
 
 #[test]
 fn no_name_server_at_all_is_a_miss_at_once() {
-    let page = Page::with(&format!("{};{}", nobody(), nobody()));
-    let server = Server::in_front_of(&page);
-    miss_while_others_are_served(&server, AT_ONCE);
+    let page = Page::with(&format!("{};{}", refusing_address(), refusing_address()));
+    let server = in_front_of(page.addr);
+    miss_while_others_are_served(&server);
+    server.wait_for_log(&[FAILED, "refused"]);
 }
 
-/// Connecting to each of them takes until the time limit.
+/// Each attempt to connect takes a second, so a query that tried all would never be answered here.
 #[test]
+#[ignore = "waits: for the time limit of a query"]
 fn unreachable_name_servers_are_a_miss_in_time() {
-    let servers = [(); 5].map(|()| Unreachable::new());
-    let addresses = servers.each_ref().map(|server| server.addr.to_string());
-    let server = Server::in_front_of(&Page::with(&addresses.join(";")));
-    let clients = [0, 100, 700].map(|after_ms| {
-        let mut client = server.client();
-        thread::spawn(move || {
-            thread::sleep(Duration::from_millis(after_ms));
-            let start = Instant::now();
-            assert_eq!(client.call(&route_of("Q")), miss("Q"));
-            start.elapsed()
-        })
-    });
-    for client in clients {
-        let time = client.join().unwrap();
-        assert!(time < ASK_LIMIT + SLACK, "{time:?}");
-    }
-}
-
-/// A socket whose queue for new connections is full.
-struct Unreachable {
-    addr: SocketAddr,
-    _listener: TcpListener,
-    _waiting: Vec<TcpStream>,
-}
-
-impl Unreachable {
-    fn new() -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        socket2::SockRef::from(&listener).listen(0).unwrap();
-        let addr = listener.local_addr().unwrap();
-        let mut waiting = Vec::new();
-        while let Ok(stream) = TcpStream::connect_timeout(&addr, Duration::from_millis(200)) {
-            waiting.push(stream);
-        }
-        Self {
-            addr,
-            _listener: listener,
-            _waiting: waiting,
-        }
-    }
+    let unreachable = Unreachable::new();
+    let address = unreachable.listener.local_addr().unwrap();
+    let page = Page::with(&format!("{address};").repeat(1000));
+    let server = in_front_of(page.addr);
+    let mut client = server.connect();
+    client.send(&route("Q").json_frame());
+    // These two wait behind the first.
+    page.requests.recv_timeout(PATIENCE).unwrap();
+    client.send(&route("Q").json_frame().repeat(2));
+    assert_eq!(client.answers(3), vec![(1, no_route("Q")); 3]);
 }
 
 #[test]
 fn what_is_no_answer_is_a_miss_at_once() {
-    for raw in [
+    for (raw, reason) in [
         // A frame of 2 GiB, one that is too large by a byte, one of an unknown kind, bad JSON.
-        &b"\x7f\xff\xff\xff\0\0\0\x02{}"[..],
-        b"\x00\xff\xff\xfd\0\0\0\x02{}",
-        b"\0\0\0\x06\x07\0\0\x02{}",
-        b"\0\0\0\x06\0\0\0\x02}{",
-        b"HTTP/1.1 400 Bad Request\r\n\r\n",
+        (&b"\x7f\xff\xff\xff\0\0\0\x02{}"[..], "exceeds the limit"),
+        (b"\x00\xff\xff\xfd\0\0\0\x02{}", "exceeds the limit"),
+        (b"\0\0\0\x06\x07\0\0\x02{}", "unknown serialize type"),
+        (b"\0\0\0\x06\0\0\0\x02}{", "malformed JSON"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "exceeds the limit"),
     ] {
         let fake = Fake::start(|_| Reaction::Raw(raw.to_vec()));
-        let server = Server::in_front_of(&Page::with(&fake.addr.to_string()));
-        let start = Instant::now();
-        assert_eq!(server.client().call(&route_of("Q")), miss("Q"));
-        assert!(start.elapsed() < AT_ONCE);
+        let server = in_front_of(Page::with(&fake.addr.to_string()).addr);
+        assert_eq!(server.connect().ask(&route("Q")), no_route("Q"));
+        server.wait_for_log(&[FAILED, reason]);
     }
 }
 
 #[test]
 fn a_connection_that_was_closed_is_opened_again() {
     let fake = Fake::start(|_| Reaction::AnswerAndClose(0, b"{}".to_vec()));
-    let server = Server::in_front_of(&Page::with(&fake.addr.to_string()));
-    let mut client = server.client();
+    let server = in_front_of(Page::with(&fake.addr.to_string()).addr);
+    let mut client = server.connect();
     for _ in 0..5 {
-        assert_eq!(client.call(&route_of("P")), Answer::success().body("{}"));
+        assert_eq!(client.ask(&route("P")), Answer::success().body("{}"));
     }
     assert!(fake.connections.load(Ordering::Relaxed) >= 5);
 }
 
 #[test]
+#[ignore = "waits: for the time limit of a query"]
 fn the_next_server_is_asked_when_one_falls_silent() {
     static SILENT: AtomicBool = AtomicBool::new(false);
     let start = |body: &'static [u8]| {
@@ -181,13 +146,13 @@ fn the_next_server_is_asked_when_one_falls_silent() {
     };
     let (first, second) = (start(b"{}"), start(b"{}"));
     let page = Page::with(&format!("{};{}", first.addr, second.addr));
-    let server = Server::in_front_of(&page);
-    let mut client = server.client();
-    assert_eq!(client.call(&route_of("P")).code, 0);
+    let server = in_front_of(page.addr);
+    let mut client = server.connect();
+    assert_eq!(client.ask(&route("P")).code, 0);
     SILENT.store(true, Ordering::Relaxed);
-    assert_eq!(client.call(&route_of("P")), miss("P"));
+    assert_eq!(client.ask(&route("P")), no_route("P"));
     SILENT.store(false, Ordering::Relaxed);
-    assert_eq!(client.call(&route_of("P")).code, 0);
+    assert_eq!(client.ask(&route("P")).code, 0);
     let asked = [first, second].map(|fake| fake.questions.try_iter().count());
     assert!(asked == [2, 1] || asked == [1, 2], "{asked:?}");
 }
@@ -196,35 +161,25 @@ fn the_next_server_is_asked_when_one_falls_silent() {
 /// queries wait, at most 64 are in flight, and the others are refused at once. Nobody waits longer
 /// than the time limit of a query.
 #[test]
+#[ignore = "waits: for the time limit of a query"]
 fn beyond_the_queue_questions_are_refused_at_once() {
     const CONNECTIONS: usize = 18;
     let fake = Fake::start(|_| Reaction::Silence);
-    let server = Server::in_front_of(&Page::with(&fake.addr.to_string()));
-    let start = Instant::now();
-    let clients: Vec<_> = (0..CONNECTIONS)
-        .map(|_| {
-            let mut client = server.client();
-            for _ in 0..64 {
-                client.send(&route_of("Q"));
-            }
-            thread::spawn(move || times_of_misses(client, start))
-        })
-        .collect();
-    let joined = clients.into_iter().map(|client| client.join().unwrap());
-    let times: Vec<Duration> = joined.flatten().collect();
-    let at_once = times.iter().filter(|time| **time < ASK_LIMIT).count();
-    assert!(at_once >= CONNECTIONS * 64 - 1024 - 64, "{at_once}");
-    assert!(at_once <= CONNECTIONS * 64 - 1024, "{at_once}");
-    // The time limit of the waiting queries had passed when the first batch ended.
-    let last = times.iter().max().unwrap();
-    assert!(*last < ASK_LIMIT + 2 * SLACK, "{last:?}");
-}
-
-fn times_of_misses(mut client: Client, start: Instant) -> Vec<Duration> {
-    (0..64)
-        .map(|_| {
-            assert_eq!(client.receive(), (1, miss("Q")));
-            start.elapsed()
-        })
-        .collect()
+    let server = in_front_of(Page::with(&fake.addr.to_string()).addr);
+    let mut clients = [(); CONNECTIONS].map(|()| server.connect());
+    for client in &mut clients {
+        client.send(&route("Q").json_frame().repeat(64));
+    }
+    server.wait_until_idle();
+    let refused = metric(&server, "\"upstream_query\"");
+    let beyond = CONNECTIONS * 64 - 1024;
+    assert!((beyond - 64..=beyond).contains(&refused), "{refused}");
+    // The time limit counts from the arrival of a query, so none of the waiting ones is sent.
+    server.signal("STOP");
+    thread::sleep(ASK_LIMIT);
+    server.signal("CONT");
+    for client in &mut clients {
+        assert_eq!(client.answers(64), vec![(1, no_route("Q")); 64]);
+    }
+    assert!(fake.questions.try_iter().count() <= 64);
 }

@@ -1,37 +1,19 @@
-//! The binary as a test environment's server, the production environment around it, and clients.
+//! The binary as a test environment's server, and the production environment around it.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
-use std::time::Duration;
 
 use namesrv::settings::limits::Limits;
-use namesrv::wire::codes::remark::{ROUTE_MISS_PREFIX, ROUTE_MISS_SUFFIX};
 use namesrv::wire::frame::{self, SerializeType};
 use namesrv::wire::header::Header;
 use namesrv::wire::reply::{Output, ReplyExt};
 
-use testkit::answer::{Answer, read_answers};
+use testkit::harness::Server;
 use testkit::request::{Body, RegisterSpec, Request};
-
-/// No answer may take longer.
-const PATIENCE: Duration = Duration::from_secs(20);
-
-/// GET_ROUTEINFO_BY_TOPIC (105) of a 5.3.3 client.
-pub(crate) fn route_of(topic: &str) -> Request {
-    Request::new(105).with("topic", topic)
-}
-
-/// The answer of 5.3.3 for a topic without a route (code 17).
-pub(crate) fn miss(topic: &str) -> Answer {
-    Answer::failure(17, &[ROUTE_MISS_PREFIX, topic, ROUTE_MISS_SUFFIX].concat())
-}
 
 /// REGISTER_BROKER (103) of a master with these topics.
 pub(crate) fn register(broker: &str, topics: &[&str]) -> Request {
@@ -55,97 +37,34 @@ pub(crate) fn order_conf(topic: &str, conf: &str) -> Request {
         .with("value", conf)
 }
 
-/// A running server, which ends with this value.
-pub(crate) struct Server {
-    child: Child,
-    home: PathBuf,
-    pub(crate) addr: SocketAddr,
+/// The server of a test environment whose production environment the page at `page` lists.
+pub(crate) fn in_front_of(page: SocketAddr) -> Server {
+    Server::with(&[
+        ("clusterTest", "true"),
+        ("productEnvName", "prod"),
+        ("rocketmq.namesrv.domain", &page.to_string()),
+        ("namesrv.cores", "1"),
+        ("namesrv.adminAddress", "127.0.0.1:0"),
+    ])
 }
 
-impl Server {
-    /// Any NameServer.
-    pub(crate) fn start(settings: &str) -> Self {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let home = format!("namesrv-cluster-{}-{number}", std::process::id());
-        let home = std::env::temp_dir().join(home);
-        fs::create_dir_all(&home).unwrap();
-        let file = home.join("namesrv.properties");
-        let own = "bindAddress=127.0.0.1\nlistenPort=0\nnamesrv.cores=1\nnamesrv.log=stderr\n\
-                   namesrv.adminAddress=off\n";
-        fs::write(&file, format!("{own}{settings}")).unwrap();
-        let mut child = Command::new(env!("CARGO_BIN_EXE_namesrv"))
-            .arg("-c")
-            .arg(&file)
-            .arg(format!("-Duser.home={}", home.display()))
-            .env_remove("NAMESRV_ADDR")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let addr = lines.find_map(|line| {
-            let line = line.unwrap();
-            let (_, addr) = line.split_once("boot success. serializeType=JSON, address ")?;
-            addr.parse().ok()
-        });
-        let addr = addr.expect("the server does not start");
-        Self { child, home, addr }
-    }
-
-    /// The server of a test environment whose production environment `page` lists.
-    pub(crate) fn in_front_of(page: &Page) -> Self {
-        Self::start(&format!(
-            "clusterTest=true\nproductEnvName=prod\nrocketmq.namesrv.domain={}\n",
-            page.addr
-        ))
-    }
-
-    pub(crate) fn client(&self) -> Client {
-        Client::connect(self.addr)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = fs::remove_dir_all(&self.home);
-    }
-}
-
-/// A connection to any NameServer.
-pub(crate) struct Client {
-    stream: TcpStream,
-}
-
-impl Client {
-    pub(crate) fn connect(addr: SocketAddr) -> Self {
-        let stream = TcpStream::connect(addr).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_nodelay(true).unwrap();
-        Self { stream }
-    }
-
-    pub(crate) fn send(&mut self, request: &Request) {
-        self.stream.write_all(&request.json_frame()).unwrap();
-    }
-
-    pub(crate) fn receive(&mut self) -> (i32, Answer) {
-        let mut bytes = vec![0; 4];
-        self.stream.read_exact(&mut bytes).unwrap();
-        let length = u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
-        bytes.resize(4 + length as usize, 0);
-        self.stream.read_exact(&mut bytes[4..]).unwrap();
-        read_answers(&bytes).unwrap().remove(0)
-    }
-
-    pub(crate) fn call(&mut self, request: &Request) -> Answer {
-        self.send(request);
-        let (opaque, answer) = self.receive();
-        assert_eq!(opaque, request.opaque);
-        answer
-    }
+/// The value of the metric whose name and labels contain `part`; 0 if there is none yet.
+pub(crate) fn metric(server: &Server, part: &str) -> usize {
+    server.wait_for_log(&["status page: "]);
+    let log = server.log();
+    let (_, url) = log
+        .lines()
+        .find_map(|line| line.split_once("status page: "))
+        .unwrap();
+    let request = ureq::get(format!("{url}metrics"))
+        .config()
+        .proxy(None)
+        .build();
+    let text = request.call().unwrap().body_mut().read_to_string().unwrap();
+    let line = text
+        .lines()
+        .find(|line| !line.starts_with('#') && line.contains(part));
+    line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
 
 /// A page that lists NameServers: every GET gets the same text.
@@ -226,12 +145,6 @@ impl Fake {
             connections,
         }
     }
-}
-
-/// An address at which nobody listens.
-pub(crate) fn nobody() -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.local_addr().unwrap()
 }
 
 fn serve(mut stream: TcpStream, sender: &Sender<(String, i32)>, react: &dyn Fn(&str) -> Reaction) {

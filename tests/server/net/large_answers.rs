@@ -13,6 +13,7 @@ use testkit::requests::{CLUSTER_INFO, no_route, route};
 const BROKERS: usize = 5000;
 
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn requests_behind_large_answers_are_answered() {
     for round_trip_us in [0, 250, 20_000] {
         let link = Link::with_round_trip(Duration::from_micros(round_trip_us));
@@ -44,6 +45,7 @@ fn ask_behind_large_answers(server: &Server, brokers: usize) {
 
 /// Runs for five minutes with `NET=long`.
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn brokers_that_poll_stay_registered() {
     let is_long = std::env::var("NET").as_deref() == Ok("long");
     let rounds = if is_long { 60 } else { 4 };

@@ -5,13 +5,9 @@
 //! nothing is left behind by a test that fails.
 
 use std::fs::File;
-use std::io::{
-    self,
-    ErrorKind::{NotFound, PermissionDenied},
-};
+use std::io;
 use std::net::Ipv4Addr;
 use std::panic::resume_unwind;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
@@ -20,7 +16,7 @@ use std::time::{Duration, Instant};
 use nix::sched::{CloneFlags, setns, unshare};
 use tun::{Configuration, Device};
 
-use testkit::harness::{Server, skipped};
+use testkit::harness::Server;
 
 const SERVER_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
@@ -65,20 +61,11 @@ impl Link {
         }
     }
 
-    /// Starts a server at one end and runs `test` at the other. Where namespaces are not allowed
-    /// the test is skipped.
+    /// Starts a server at one end and runs `test` at the other.
     pub(crate) fn run(self, settings: &[(&str, &str)], test: impl FnOnce(Server, &Cut) + Send) {
-        // Only one test at a time, because threads that carry packets need CPU time.
-        static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-        let _turn = ONE_AT_A_TIME.lock();
         let ends = End::new(SERVER_IP, CLIENT_IP)
             .and_then(|server| Ok((server, End::new(CLIENT_IP, SERVER_IP)?)));
-        let (server_end, client_end) = match ends {
-            Err(error) if matches!(error.kind(), PermissionDenied | NotFound) => {
-                return skipped(&format!("no network namespace with a TUN device: {error}"));
-            }
-            ends => ends.unwrap(),
-        };
+        let (server_end, client_end) = ends.expect("no network namespace with a TUN device");
         let cut = Cut::default();
         let done = AtomicBool::new(false);
         thread::scope(|scope| {

@@ -34,12 +34,14 @@ fn register_at_once(server: &Server, brokers: usize, kilobytes: usize) {
 }
 
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn large_registrations_over_a_shared_link_are_accepted() {
     let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(20);
     link.run(&[], |server, _| register_at_once(&server, 20, 2000));
 }
 
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn large_registration_over_a_slow_link_is_accepted() {
     let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(1);
     link.run(&[], |server, _| register_at_once(&server, 1, 2000));
@@ -47,6 +49,7 @@ fn large_registration_over_a_slow_link_is_accepted() {
 
 /// Together the registrations are larger than the memory for large frames.
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn cold_start_refuses_nobody() {
     let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(300);
     link.run(&[], |server, _| register_at_once(&server, 800, 400));
@@ -55,6 +58,7 @@ fn cold_start_refuses_nobody() {
 /// A Java broker waits three seconds for an answer. Then it closes the connection, on which it has
 /// also registered.
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn polls_that_the_link_cannot_carry_cost_no_broker() {
     const NAMES: usize = 5000;
     const LIVING: usize = 100;
@@ -92,13 +96,14 @@ fn polls_that_the_link_cannot_carry_cost_no_broker() {
 }
 
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn lost_packets_and_a_cut_only_take_time() {
     let link = Link::with_round_trip(ROUND_TRIP).losing_one_in(50);
     link.run(&[], |server, cut| {
         let mut peer = server.connect();
         register(&mut peer, 0..3000);
         peer.send(&Request::new(CLUSTER_INFO).json_frame());
-        peer.stream.peek(&mut [0]).unwrap();
+        peer.wait_for_bytes();
         cut.set(true);
         thread::sleep(Duration::from_secs(1));
         cut.set(false);

@@ -6,7 +6,7 @@ use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt as _;
 
 use crate::net::link::on_thread;
-use testkit::harness::{Home, PATIENCE, Server, binary, skipped};
+use testkit::harness::{Home, PATIENCE, Server, binary};
 use testkit::no_io_uring::refuse_io_uring;
 use testkit::ports::free_ports;
 use testkit::requests::{Broker, accepted, no_route, route, route_of};
@@ -19,13 +19,12 @@ fn unused_user() -> u32 {
 }
 
 #[test]
+#[ignore = "root: changes the user"]
 fn ordinary_user_starts_again_and_again() {
     let user = unused_user();
     // The target directory may be closed to other users.
     let mut home = Home::below(&std::env::temp_dir());
-    if let Err(error) = chown(home.path(""), Some(user), Some(user)) {
-        return skipped(&format!("no process as another user: {error}"));
-    }
+    chown(home.path(""), Some(user), Some(user)).unwrap();
     fs::copy(binary(), home.path("namesrv")).unwrap();
     home.write_settings(&[("namesrv.cores", "2")]);
     for _ in 0..STARTS {

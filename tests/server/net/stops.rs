@@ -1,17 +1,20 @@
 //! A client gets every answer that the server has made, even if one side has already closed its
 //! sending direction.
 
+use std::fs;
 use std::io::Read as _;
-use std::thread;
 use std::time::Duration;
 
 use crate::net::brokers::register;
 use crate::net::link::Link;
 use testkit::answer::read_answers;
-use testkit::harness::{PATIENCE, Server};
+use testkit::harness::{PATIENCE, Server, wait_until};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{CLUSTER_INFO, route};
+
+/// The state of a listener in `/proc/net/tcp`.
+const LISTENING: &str = " 0A ";
 
 /// An answer of half a megabyte takes half a second on this link.
 fn link() -> Link {
@@ -33,14 +36,18 @@ fn codes_until_end(mut peer: Peer) -> Vec<i32> {
 }
 
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn answers_on_their_way_arrive_although_the_server_stops() {
     link().run(&[], |mut server, _| {
         let _broker = register_brokers(&server);
         let mut client = server.connect();
         client.send(&Request::new(CLUSTER_INFO).json_frame());
-        client.stream.peek(&mut [0]).unwrap();
+        client.wait_for_bytes();
         server.signal("TERM");
-        thread::sleep(Duration::from_millis(100));
+        wait_until("the stop begins", PATIENCE, || {
+            let sockets = fs::read_to_string(format!("/proc/{}/net/tcp", server.pid()));
+            !sockets.unwrap_or_default().contains(LISTENING)
+        });
         // The server has stopped reading.
         client.send(&route("missing").json_frame());
         assert_eq!(codes_until_end(client)[0], 0);
@@ -49,6 +56,7 @@ fn answers_on_their_way_arrive_although_the_server_stops() {
 }
 
 #[test]
+#[ignore = "root: makes network namespaces"]
 fn answers_arrive_after_the_client_has_sent_its_last_request() {
     link().run(&[], |server, _| {
         let _broker = register_brokers(&server);

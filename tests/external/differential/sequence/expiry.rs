@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{End, Event, PAUSE, Sequence};
-use crate::differential::link::Link;
 use crate::differential::tables;
+use testkit::peer::Peer;
 use testkit::request::{Body, FilterSpec, RegisterForm, RegisterSpec, Request, topic, version};
 use testkit::workload::{ADDRS, CLUSTERS, NAMES, TOPICS};
 
@@ -41,7 +41,7 @@ impl Sequence<'_> {
             self.exchange(line, Request::new(101), false)?;
         }
         for side in [&mut self.java, &mut self.ours] {
-            side.observer = Link::open(side.address);
+            side.observer = Peer::connect(side.address);
         }
         self.pass(REST);
         self.events.push(Event::Tick(self.now_ms));
