@@ -30,4 +30,5 @@ pub mod requests;
 pub mod rng;
 pub mod rundir;
 pub mod server;
+pub mod tls_guide;
 pub mod workload;
