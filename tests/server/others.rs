@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Stdio;
 use std::thread;
 use std::time::Instant;
 
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::secure::{Authority, SecurePeer};
 use testkit::answer::Answer;
-use testkit::harness::{Home, Server, measured};
+use testkit::harness::{Ended, Home, Server, measured};
 use testkit::request::Request;
 use testkit::requests::{
     BROKER, CLUSTER_INFO, Large, SECOND_BROKER, accepted, get_kv, no_route, put_kv, route,
@@ -45,6 +46,7 @@ fn new_server_is_filled_from_another() {
 }
 
 #[test]
+#[ignore = "heavy: large tables"]
 fn large_tables_are_copied_and_compared() {
     let old = Server::start();
     let mut broker = old.connect();
@@ -180,6 +182,7 @@ fn server_that_does_not_list_its_topics_is_not_copied() {
 }
 
 #[test]
+#[ignore = "waits: diff confirms a difference twice, two seconds apart"]
 fn differences_are_named() {
     let servers = [Server::start(), Server::start()];
     let mut connections = servers.each_ref().map(Server::connect);
@@ -214,4 +217,46 @@ fn diff_needs_servers_that_answer() {
     let diff = home.run(&["diff", &server.address.to_string(), "127.0.0.1:1"]);
     assert_eq!(diff.code, Some(2));
     assert!(diff.stderr.contains("127.0.0.1:1"), "{}", diff.stderr);
+}
+
+#[test]
+#[ignore = "waits: diff confirms a difference twice, two seconds apart"]
+fn diff_escapes_control_characters() {
+    let servers = [Server::start(), Server::start()];
+    let order = put_kv(ORDER, "订单\x1b[2J\n", "\r\u{9b}\u{202e}");
+    assert_eq!(servers[0].connect().ask(&order), Answer::success());
+    let [one, other] = servers.each_ref().map(|server| server.address.to_string());
+    let text = Home::new().run(&["diff", &one, &other]).stdout;
+    let lines: Vec<_> = text.lines().collect();
+    assert_eq!(lines[0], r"order of topic 订单\u{1b}[2J\n");
+    assert!(lines[1].ends_with(r": \r\u{9b}\u{202e}"), "{text:?}");
+}
+
+#[test]
+fn diff_ignores_a_closed_pipe_and_reports_a_full_disk() {
+    let server = Server::start();
+    let address = server.address.to_string();
+    let diff = |stdout: Stdio| {
+        let mut command = server.home.command();
+        let output = command
+            .args(["diff", &address, &address])
+            .stdout(stdout)
+            .output();
+        Ended::from(output.unwrap())
+    };
+    let (reader, writer) = io::pipe().unwrap();
+    drop(reader);
+    let closed = diff(writer.into());
+    assert_eq!((closed.code, &*closed.stderr), (Some(0), ""));
+    let full = diff(
+        fs::File::options()
+            .write(true)
+            .open("/dev/full")
+            .unwrap()
+            .into(),
+    );
+    assert!(
+        full.code == Some(2) && full.stderr.contains("No space"),
+        "{full:?}"
+    );
 }

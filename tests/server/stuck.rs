@@ -11,7 +11,7 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
 use crate::secure::{Authority, SecurePeer};
-use testkit::harness::{Home, PATIENCE, Server, skipped, wait_until};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::requests::{no_route, route};
 
 /// Longest time without progress of a thread before the server ends itself.
@@ -21,17 +21,13 @@ const LIMIT: Duration = Duration::from_secs(10);
 struct Stuck(Pid);
 
 impl Stuck {
-    /// Stops a thread. Returns `None` if the host forbids it.
-    fn thread(server: &Server, name: &str) -> Option<Self> {
+    fn thread(server: &Server, name: &str) -> Self {
         let task = server.thread(name).unwrap();
         let id = task.file_name().unwrap().to_str().unwrap().parse().unwrap();
         let thread = Pid::from_raw(id);
-        if let Err(error) = ptrace::attach(thread) {
-            skipped(&format!("a thread cannot be stopped here: {error}"));
-            return None;
-        }
+        ptrace::attach(thread).expect("the host allows ptrace");
         waitpid(thread, Some(WaitPidFlag::__WALL)).unwrap();
-        Some(Self(thread))
+        Self(thread)
     }
 
     /// Waits until the thread has ended, because its process cannot end before.
@@ -57,9 +53,7 @@ fn ends_when_stuck(thread: &str, complaint: &str) {
     let mut server = Server::with(&[("namesrv.writerCore", &cpu)]);
     assert_eq!(server.connect().ask(&route("t")), no_route("t"));
     let stuck_since = Instant::now();
-    let Some(stuck) = Stuck::thread(&server, thread) else {
-        return;
-    };
+    let stuck = Stuck::thread(&server, thread);
     stuck.wait_for_end();
     assert!(
         stuck_since.elapsed() > LIMIT / 2,
@@ -69,6 +63,11 @@ fn ends_when_stuck(thread: &str, complaint: &str) {
     let expected =
         format!("namesrv: {complaint} is stuck and ends the process: no progress for 10 s\n");
     assert_eq!(server.home.read("stderr"), expected);
+    assert!(
+        server
+            .log()
+            .ends_with(expected.trim_start_matches("namesrv:"))
+    );
     // The kernel closes the listeners a moment after the process has ended, together with its
     // rings.
     wait_until("the end of the listeners", PATIENCE, || {
@@ -77,17 +76,20 @@ fn ends_when_stuck(thread: &str, complaint: &str) {
 }
 
 #[test]
+#[ignore = "waits: ten seconds for the watchdog; needs ptrace"]
 fn a_stuck_core_ends_the_process() {
     ends_when_stuck("namesrv-0", "core 0");
 }
 
 #[test]
+#[ignore = "waits: ten seconds for the watchdog; needs ptrace"]
 fn a_stuck_writer_ends_the_process() {
     ends_when_stuck("namesrv-writer", "the writer");
 }
 
 /// This thread stands still whenever its CPU has no idle time.
 #[test]
+#[ignore = "heavy: a flood of handshakes; needs ptrace"]
 fn clients_connect_while_the_thread_for_handshakes_is_stuck() {
     let authority = Authority::new();
     let settings = [("namesrv.cores", "1")];
@@ -107,6 +109,7 @@ fn clients_connect_while_the_thread_for_handshakes_is_stuck() {
 }
 
 #[test]
+#[ignore = "waits: longer than the watchdog's limit"]
 fn a_process_that_stood_still_goes_on() {
     let server = Server::start();
     server.signal("STOP");

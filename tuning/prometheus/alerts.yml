@@ -90,3 +90,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of a limit"
           description: "For connections raise LimitNOFILE (ulimit -n). Beyond a limit new connections or large requests are refused."
+
+      - alert: NameServerDropsLogLines
+        expr: increase(rocketmq_nameserver_log_lines_dropped_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} drops log lines, which may include audit lines"
+          description: "Check the disk of the log, or the program that reads standard error."

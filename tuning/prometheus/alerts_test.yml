@@ -125,3 +125,16 @@ tests:
           - { labels: '{alertname="NameServerOverloaded"}', value: 1 }
           - { labels: '{alertname="NameServerSlow"}', value: 1 }
           - { labels: '{alertname="NameServerNearItsLimits"}', value: 1 }
+
+  - name: only new losses of log lines fire
+    interval: 15s
+    input_series:
+      - series: rocketmq_nameserver_log_lines_dropped_total{instance="a"}
+        values: 0x10 788x10
+      - series: rocketmq_nameserver_log_lines_dropped_total{instance="b"}
+        values: 5x21
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="NameServerDropsLogLines", instance="a"}', value: 1 }

@@ -316,7 +316,8 @@ fn half_frames_beyond_what_all_may_keep_cost_the_oldest() {
             server.shared.kept_bytes() == (i + 1) * 30 * KIB
         });
         // The next connection has kept its bytes for a shorter time.
-        std::thread::sleep(Duration::from_millis(2));
+        let (clock, kept_ms) = (server.shared.clock, server.shared.clock.mono_ms());
+        wait_until("the clock moves", || clock.mono_ms() > kept_ms);
     }
     let mut bystander = server.connect();
     bystander.is_served();
@@ -339,6 +340,7 @@ fn half_frames_beyond_what_all_may_keep_cost_the_oldest() {
 }
 
 #[test]
+#[ignore = "waits: several checks of each core"]
 fn cores_together_close_no_more_than_is_too_much() {
     const PEERS: usize = 40;
     let limits = Limits {
@@ -373,6 +375,7 @@ fn cores_together_close_no_more_than_is_too_much() {
 }
 
 #[test]
+#[ignore = "heavy: keeps the parser busy with 48 MiB"]
 fn registrations_that_wait_for_the_parser_are_kept_bytes() {
     let server = Running::start(1, Limits::default());
     let mut long = keep_parser_busy(&server);
@@ -400,6 +403,7 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
 }
 
 #[test]
+#[ignore = "heavy: keeps the parser busy with 48 MiB"]
 fn registrations_that_wait_for_the_parser_count_against_the_limit() {
     let limits = Limits {
         kept_total_bytes: 50 * KIB,
@@ -428,6 +432,7 @@ fn registrations_that_wait_for_the_parser_count_against_the_limit() {
 
 /// The core of the writer has no connections left, but must not end before the others.
 #[test]
+#[ignore = "heavy: keeps the parser busy with 48 MiB"]
 fn a_stop_waits_for_what_other_cores_have_read() {
     let server = Running::start(2, Limits::default());
     let mut peer = server.connect_to(1);

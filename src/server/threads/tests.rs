@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
@@ -68,4 +69,22 @@ fn blocked_stderr_does_not_keep_the_process_alive() {
         drop(spawn("doomed", log_and_panic));
     });
     assert_eq!(stderr, "");
+}
+
+/// Scoped threads are allowed, because they pass a panic on to their parent.
+#[test]
+fn no_other_module_starts_threads() {
+    let mut paths = vec![Path::new("src/server").to_owned()];
+    while let Some(path) = paths.pop() {
+        let name = path.to_str().unwrap();
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if !name.ends_with("tests.rs") && !name.ends_with("/threads.rs") {
+            let text = fs::read_to_string(&path).unwrap();
+            let code = text.split("mod tests {").next().unwrap();
+            for call in ["thread::Builder", "thread::spawn", "rt::spawn_core"] {
+                assert!(!code.contains(call), "{name} uses {call}");
+            }
+        }
+    }
 }

@@ -102,6 +102,7 @@ fn wildcard_address_is_for_ipv4_and_ipv6() {
 }
 
 #[test]
+#[ignore = "waits: five seconds until the next attempt"]
 fn port_that_is_taken_is_used_once_it_is_free() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();

@@ -1,6 +1,6 @@
 //! The HTTP server under strange or many requests.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use crate::observe::site::Site;
@@ -80,4 +80,17 @@ fn silent_connections_lock_nobody_out() {
         site.server.descriptors()
     );
     drop(silent);
+}
+
+#[test]
+fn connection_in_use_outlives_any_number_of_ended_ones() {
+    let site = Site::start();
+    let mut in_use = BufReader::new(connect(&site));
+    for number in 0..100 {
+        let request = b"HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        in_use.get_mut().write_all(request).unwrap();
+        let mut lines = (&mut in_use).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.is_empty()), "cut after {number}");
+        raw(&site, &for_host("GET", "localhost"));
+    }
 }

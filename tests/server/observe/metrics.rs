@@ -1,7 +1,10 @@
 //! Tests that each metric counts the right events.
 
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+
 use crate::observe::site::Site;
-use testkit::harness::{PATIENCE, cores, wait_until};
+use testkit::harness::{Home, PATIENCE, Server, cores, wait_until};
 use testkit::peer::Peer;
 use testkit::request::{Body, Request};
 use testkit::requests::{BROKER, Broker, oneway, put_kv, route, update_settings};
@@ -245,7 +248,7 @@ fn memory_of_a_large_request_is_in_use_until_it_has_come() {
 }
 
 /// Metrics that the tests above check, and those that need no test.
-const KNOWN: [&str; 31] = [
+const KNOWN: [&str; 32] = [
     "rocketmq_rpc_latency_milliseconds",
     "rocketmq_rpc_latency_microseconds",
     "rocketmq_nameserver_received_bytes_total",
@@ -266,6 +269,7 @@ const KNOWN: [&str; 31] = [
     "rocketmq_nameserver_publication_seconds",
     "rocketmq_nameserver_file_writes_total",
     "rocketmq_nameserver_upstream_queries_total",
+    "rocketmq_nameserver_log_lines_dropped_total",
     "rocketmq_nameserver_refused_total",
     "rocketmq_nameserver_memory_used_bytes",
     "rocketmq_nameserver_memory_limit_bytes",
@@ -294,4 +298,58 @@ fn no_metric_is_without_a_test() {
     // Only a server with restored tables is ready at once.
     assert_eq!(site.metric("rocketmq_nameserver_up", &[]), 0.0);
     assert_eq!(site.restart().metric("rocketmq_nameserver_up", &[]), 1.0);
+}
+
+#[test]
+#[ignore = "heavy: overflows the log's queue of 16,384 lines"]
+fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
+    const BATCH: usize = 50;
+    const LINES: usize = 400 * BATCH;
+    let home = Home::new();
+    home.write_settings(&[("namesrv.adminAddress", "127.0.0.1:0")]);
+    let server = Server::in_shell(home, "mkfifo pipe; exec \"$0\" \"$@\" --log stderr 2<>pipe");
+    let pipe = BufReader::new(File::open(server.home.path("pipe")).unwrap());
+    let mut lines = pipe.lines().map(Result::unwrap);
+    let url = lines.find_map(|line| {
+        Some(
+            line.split_once("status page: ")?
+                .1
+                .trim_end_matches('/')
+                .to_owned(),
+        )
+    });
+    let site = Site {
+        server,
+        url: url.unwrap(),
+    };
+    lines.find(|line| line.contains("boot success")).unwrap();
+    let mut peer = site.server.connect();
+    let delete_topic = Request::new(216).with("topic", "t").json_frame();
+    for _ in 0..LINES / BATCH {
+        peer.send(&delete_topic.repeat(BATCH));
+        peer.answers(BATCH);
+    }
+    let metric = "rocketmq_nameserver_log_lines_dropped_total";
+    wait_until("lines are dropped", PATIENCE, || {
+        site.metric(metric, &[]) > 0.0
+    });
+    assert!(site.get("/status").1.contains("log lines were dropped"));
+    // If lines are unaccounted for, the pipe stays silent until the server is killed.
+    let reader = std::thread::spawn(move || {
+        let (mut written, mut dropped) = (0, 0);
+        while written + dropped < LINES {
+            let line = lines.next().unwrap();
+            match line.split_once("could not be written count=") {
+                Some((_, count)) => dropped += count.parse::<usize>().unwrap(),
+                None => written += usize::from(line.contains("change made")),
+            }
+        }
+        (written, dropped)
+    });
+    wait_until("all lines are accounted for", PATIENCE, || {
+        reader.is_finished()
+    });
+    let (written, dropped) = reader.join().unwrap();
+    assert_eq!(written + dropped, LINES);
+    site.reaches(metric, &[], dropped as f64);
 }

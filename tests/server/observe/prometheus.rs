@@ -1,6 +1,5 @@
 //! A real Prometheus server reads the metrics, the alert rules and the queries of the dashboard.
-//! Without the programs `prometheus` and `promtool` (Debian: package `prometheus`) these tests are
-//! skipped, unless `PROMETHEUS=required`.
+//! The tests need the programs `prometheus` and `promtool` (Debian: package `prometheus`).
 
 use std::fs;
 use std::io::Write;
@@ -11,18 +10,8 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 
 use crate::observe::site::{Site, get};
-use testkit::harness::{Home, PATIENCE, skipped, wait_until};
+use testkit::harness::{Home, PATIENCE, wait_until};
 use testkit::requests::{BROKER, route};
-
-fn is_installed() -> bool {
-    let found = Command::new("promtool").arg("--version").output().is_ok();
-    let required = std::env::var_os("PROMETHEUS").is_some();
-    assert!(found || !required, "promtool is missing");
-    if !found {
-        skipped("promtool is missing");
-    }
-    found
-}
 
 fn tuning(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -54,11 +43,10 @@ fn promtool(args: &[&str], input: &str) -> String {
 }
 
 #[test]
+#[ignore = "tools: Prometheus"]
 fn alerts_fire_when_they_should() {
-    if is_installed() {
-        assert_eq!(promtool(&["check", "rules", "alerts.yml"], ""), "");
-        assert_eq!(promtool(&["test", "rules", "alerts_test.yml"], ""), "");
-    }
+    assert_eq!(promtool(&["check", "rules", "alerts.yml"], ""), "");
+    assert_eq!(promtool(&["test", "rules", "alerts_test.yml"], ""), "");
 }
 
 struct Prometheus {
@@ -115,10 +103,8 @@ impl Prometheus {
 }
 
 #[test]
+#[ignore = "tools: Prometheus"]
 fn real_prometheus_understands_metrics_rules_and_dashboard() {
-    if !is_installed() {
-        return;
-    }
     let site = Site::start();
     let mut peer = site.server.connect();
     peer.ask(&BROKER.register(1, &["t", "u"]));

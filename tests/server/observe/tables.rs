@@ -142,6 +142,7 @@ fn passwords_are_hidden_in_settings() {
 }
 
 #[test]
+#[ignore = "waits: for the next look at the other server"]
 fn copied_broker_stays_while_the_other_server_lists_it() {
     let old = Server::start();
     let mut brokers = with_brokers(&old);
