@@ -19,6 +19,7 @@ pub mod group;
 pub mod index;
 pub mod join;
 pub mod kv;
+pub(crate) mod kv_file;
 pub mod liveness;
 pub mod overview;
 pub mod query;
@@ -33,6 +34,9 @@ pub mod table;
 pub mod topic;
 mod topic_commands;
 mod unregister;
+// Public only for the simulation.
+#[doc(hidden)]
+pub mod writer;
 
 use std::sync::{Arc, OnceLock};
 

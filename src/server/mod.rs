@@ -10,6 +10,7 @@ pub mod mailbox;
 mod numbers;
 mod observe;
 mod outgoing;
+mod reload;
 mod remote;
 mod serve;
 mod shared;

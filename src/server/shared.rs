@@ -20,9 +20,9 @@ use crate::server::beat::ProgressCounter;
 use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
 use crate::server::numbers::{CoreNumbers, Latencies, NamedCounters};
+use crate::server::reload::Reloads;
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
-use crate::settings::Settings;
 use crate::settings::limits::Limits;
 
 /// The outcome of a command, with the connection that gets it.
@@ -63,18 +63,9 @@ pub(super) struct Shared {
     /// The process stops: no connection is accepted, and requests that were received are finished.
     pub(super) stopping: AtomicBool,
     pub(super) counters: Counters,
-    /// Settings that were read again from their files, for the writer.
-    pub(super) reloaded_settings: SegQueue<Reloaded>,
+    pub(super) reloads: Reloads,
     /// Brokers that joined and left, with the time, for the status page.
     pub(super) membership: SegQueue<(i64, Event)>,
-}
-
-/// Settings that were read again.
-pub(super) struct Reloaded {
-    /// Those in force when reading began.
-    pub(super) before: Arc<Settings>,
-    /// `None` if a file is invalid.
-    pub(super) read: Option<Settings>,
 }
 
 /// How other threads reach a core.

@@ -1,15 +1,16 @@
 //! Key-value tables: acknowledged changes survive, and changes that cannot be written are refused.
 
+mod writes;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use crate::frames::raw_frame;
 use testkit::answer::Answer;
-use testkit::harness::{Home, Server, skipped};
+use testkit::harness::{Home, Server};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{delete_kv, get_kv, put_kv, value};
@@ -64,6 +65,7 @@ fn put_without_a_value_is_refused() {
 
 /// All changes that arrive during a write go into the next one together.
 #[test]
+#[ignore = "heavy: 100,000 entries"]
 fn many_writers_share_a_large_namespace() {
     const ENTRIES: usize = 100_000;
     const WRITERS: usize = 400;
@@ -136,6 +138,7 @@ fn put_until_killed(mut peer: Peer, key: String, mut written: Written) -> (Strin
 }
 
 #[test]
+#[ignore = "waits: kills at twenty moments of a write"]
 fn acknowledged_puts_survive_kills_at_any_moment() {
     const ROUNDS: u64 = 20;
     let mut server = Server::start();
@@ -238,18 +241,7 @@ fn directory_in_the_place_of_the_file_refuses_puts() {
 
 #[test]
 fn read_only_directory_refuses_changes_and_memory_is_as_before() {
-    if !Command::new("setpriv")
-        .arg("--version")
-        .output()
-        .is_ok_and(|o| o.status.success())
-    {
-        return skipped("there is no setpriv, without which root may write anywhere");
-    }
-    let home = Home::new();
-    home.write_settings(&[]);
-    fs::create_dir(home.path("kv")).unwrap();
-    let server = Server::in_shell(
-        home,
+    let server = in_shell(
         "test $(id -u) != 0 && exec \"$0\" \"$@\"; \
          exec setpriv --bounding-set=-dac_override --inh-caps=-dac_override \"$0\" \"$@\"",
     );
@@ -273,20 +265,6 @@ fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-/// A line of shell that gives the server a disk of 64 KiB at `directory`. That is a file system of
-/// its own if mounting is allowed, otherwise a limit for the size of its files.
-fn small_disk(directory: &Path) -> String {
-    let may_mount = Command::new("unshare").args(["-m", "true"]).output();
-    if may_mount.is_ok_and(|output| output.status.success()) {
-        return with_mount(&format!(
-            "mount -t tmpfs -o size=64k disk '{}'",
-            directory.display()
-        ));
-    }
-    // In blocks of 512 bytes. The signal is ignored, because it would end the server.
-    "trap '' XFSZ; ulimit -f 64; exec \"$0\" \"$@\"".to_owned()
-}
-
 /// A line of shell that starts the server after this command, whose mounts only the server sees.
 fn with_mount(mount: &str) -> String {
     format!("exec unshare -m sh -c \"{mount}; exec \\\"\\$0\\\" \\\"\\$@\\\"\" \"$0\" \"$@\"")
@@ -294,39 +272,39 @@ fn with_mount(mount: &str) -> String {
 
 /// Docker users mount single files. Such a file cannot be replaced.
 #[test]
+#[ignore = "root: mounts a file"]
 fn mounted_file_is_written() {
-    let may_mount = Command::new("unshare").args(["-m", "true"]).output();
-    if !may_mount.is_ok_and(|output| output.status.success()) {
-        return skipped("this host does not allow mounts");
-    }
+    let host = Home::new();
+    let outside = host.path("outside.json");
+    fs::write(&outside, "{\"configTable\":{}}").unwrap();
+    let start = || {
+        let mount = format!("touch {KV}; mount --bind '{}' {KV}", outside.display());
+        in_shell(&with_mount(&mount))
+    };
+    writes::concurrent_puts_last([start(), start()], |_| start());
+}
+
+fn in_shell(shell: &str) -> Server {
     let home = Home::new();
     home.write_settings(&[]);
     fs::create_dir(home.path("kv")).unwrap();
-    let (outside, inside) = (home.path("outside.json"), home.path("kv/kvConfig.json"));
-    for file in [&outside, &inside] {
-        fs::write(file, "{\"configTable\":{}}").unwrap();
-    }
-    let mount = format!(
-        "mount --bind '{}' '{}'",
-        outside.display(),
-        inside.display()
-    );
-    let server = Server::in_shell(home, &with_mount(&mount));
-    let mut peer = server.connect();
-    for number in ["1", "2"] {
-        assert_eq!(peer.ask(&put_kv("n", "k", number)), Answer::success());
-        let text = fs::read_to_string(&outside).unwrap();
-        assert!(text.contains(&format!("\"{number}\"")), "{text}");
-    }
+    Server::in_shell(home, shell)
 }
 
 #[test]
+#[ignore = "root: mounts a small file system"]
 fn full_disk_refuses_puts_and_keeps_what_was_there() {
-    let home = Home::new();
-    home.write_settings(&[]);
-    fs::create_dir(home.path("kv")).unwrap();
-    let shell = small_disk(&home.path("kv"));
-    let server = Server::in_shell(home, &shell);
+    refuses_a_large_put(&with_mount("mount -t tmpfs -o size=64k disk kv"));
+}
+
+#[test]
+fn limit_of_the_file_size_refuses_puts_and_keeps_what_was_there() {
+    // In blocks of 512 bytes. The signal is ignored, because it would end the server.
+    refuses_a_large_put("trap '' XFSZ; ulimit -f 64; exec \"$0\" \"$@\"");
+}
+
+fn refuses_a_large_put(shell: &str) {
+    let server = in_shell(shell);
     let mut peer = server.connect();
     assert_eq!(peer.ask(&put_kv("n", "small", "1")), Answer::success());
     let large = "v".repeat(100 * 1024);

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use namesrv::route::command::{Event, MinBrokerIdNotice};
-use namesrv::route::kv::Kv;
 use namesrv::route::snapshot::Snapshot;
 use namesrv::session::notice::notice_frame;
 use namesrv::settings::Settings;
@@ -48,16 +47,10 @@ impl Node {
         }
     }
 
-    /// Replaces the settings, like a 318.
+    /// Replaces the settings by a reload.
     pub fn set_settings(&mut self, settings: &[(&str, &str)]) {
-        self.server.table.set_settings(Arc::new(make(settings)));
-        self.server.store();
-    }
-
-    /// Replaces the key-value tables.
-    pub fn set_kv(&mut self, kv: Kv) {
-        self.server.table.set_kv(Arc::new(kv));
-        self.server.store();
+        self.server.reload_with(make(settings));
+        self.settle();
     }
 
     /// A new connection.

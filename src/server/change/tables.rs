@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use tracing::{info, warn};
 
-use super::files::{create_parent, replace, with_suffix};
+use super::disk::{store, with_suffix};
 use crate::route::Now;
 use crate::route::saved::Saved;
 use crate::route::snapshot::Snapshot;
@@ -180,8 +180,7 @@ impl SavedFile {
         if self.checksum == checksum {
             return self.renew();
         }
-        create_parent(&self.path)?;
-        replace(&self.path, &bytes, &self.path)?;
+        store(&self.path, &bytes)?;
         self.checksum = checksum;
         Ok(())
     }

@@ -318,6 +318,14 @@ pub(crate) fn settings_changed(changes: &[(String, String)]) {
     }
 }
 
+/// Logs the remark in the answer to a change of the settings (318).
+pub(crate) fn settings_remark(remark: &str) {
+    warn!(
+        remark,
+        "a change of the settings was accepted with a remark"
+    );
+}
+
 /// Lists the key-value tables, as Java does.
 pub(super) fn kv_tables(kv: &Kv) {
     for (namespace, key, value) in kv.entries() {

@@ -19,11 +19,12 @@ use tracing::{info, warn};
 use super::client::{Client, Identity, Request, read_info};
 use crate::route::Now;
 use crate::route::command::KvChange;
-use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
+use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::kv_file::KvWrite;
 use crate::route::saved::{Saved, SavedGroup, SavedMember};
 use crate::route::table::Table;
 use crate::route::topic::Pair;
-use crate::server::change::files::{self, Content};
+use crate::server::change::disk;
 use crate::server::clock::Clock;
 use crate::server::shared::SharedRef;
 use crate::server::threads;
@@ -31,7 +32,6 @@ use crate::settings::limits::Limits;
 use crate::wire::answers::{self, BrokerData, ClusterInfo, RouteData};
 use crate::wire::codes::{request, response};
 use crate::wire::model::QueueShape;
-use crate::wire::pace::{Pace, run_to_end};
 use crate::wire::register::TopicQueueMappingInfo;
 
 /// Time limit for the lists of brokers of all servers, and for all routes. Brokers register within
@@ -201,22 +201,20 @@ impl Copy {
     /// The order configuration also goes into the key-value file, because the next start copies
     /// nothing.
     fn fill_order(&self, table: &mut Table, limits: &Limits) -> io::Result<()> {
-        let mut kv = Kv::clone(table.kv());
+        let mut write = KvWrite::new(table.kv());
         for (topic, order) in &self.order {
             let change = KvChange {
                 namespace: ORDER_TOPIC_CONFIG.to_owned(),
                 key: topic.clone(),
                 value: Some(order.clone()),
             };
-            if let Some(new) = kv.changed(&change, limits).map_err(io::Error::other)? {
-                kv = new;
-            }
+            let changed = write.tables().changed(&change, limits);
+            write.push(change, changed.map_err(io::Error::other)?);
         }
         if !self.order.is_empty() {
-            let text = run_to_end(kv.file_text(&Pace::default()));
             let path = Path::new(&table.settings().kv_config_path);
-            files::perform(path, Content::Whole(text))?;
-            table.set_kv(Arc::new(kv));
+            disk::update(path, |old| write.edit(old, limits))?;
+            table.set_kv(Arc::clone(write.tables()));
         }
         Ok(())
     }

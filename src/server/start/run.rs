@@ -16,24 +16,25 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
-use super::checks::{Checked, Plan, STOP_LIMIT, check, load_kv};
+use super::checks::{Checked, Plan, STOP_LIMIT, check};
 use crate::connection::memory::Budget;
 use crate::route::table::Table;
+use crate::route::writer::Writer;
 use crate::rt::{self, CoreHandle, Engine, ListenOptions, Queue};
 use crate::server::backlog::Backlog;
 use crate::server::beat::ProgressCounter;
-use crate::server::change::files::Files;
+use crate::server::change::files::{Files, load_kv};
 use crate::server::change::notify::Notifier;
-use crate::server::change::persist::Persist;
 use crate::server::change::tables::{self, Saver};
-use crate::server::change::writer::Writer;
+use crate::server::change::writer::WriterTask;
 use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
 use crate::server::observe::{http, log, systemd};
+use crate::server::reload::Reloads;
 use crate::server::remote::client::Identity;
 use crate::server::remote::{copy, upstream};
 use crate::server::serve::core::Core;
-use crate::server::shared::{CoreShared, Counters, Reloaded, Shared, SharedRef};
+use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
 use crate::server::{complain, say, threads, watchdog};
 use crate::session::jobs::DigestKeys;
 use crate::settings::Settings;
@@ -80,10 +81,7 @@ pub(crate) fn run(
     };
     threads::exit_on_panic("main", || match start_all(plan, &checked, &is_starting) {
         Ok((shared, cores, saver)) => {
-            while signals.forever().next() == Some(SIGHUP) {
-                log::reopen();
-                reload(&shared, &read_settings);
-            }
+            reload_until_stop(&shared, &mut signals, read_settings);
             tracing::info!("received a signal, shutting down");
             systemd::notify(systemd::STOPPING);
             leave(&shared, &mut signals);
@@ -100,10 +98,36 @@ pub(crate) fn run(
     })
 }
 
-/// Reads the settings again, and sends them to the writer.
-fn reload(shared: &Shared, read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>) {
-    let before = Arc::clone(&shared.published.load().settings);
-    let read = match read_settings(&before) {
+/// Handles each SIGHUP, and returns at the first other signal.
+fn reload_until_stop(
+    shared: &Shared,
+    signals: &mut Signals,
+    read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
+) {
+    while signals.forever().next() == Some(SIGHUP) {
+        log::reopen();
+        // A further SIGHUP needs no reload of its own, because the files are not read yet.
+        let should_stop = || {
+            signals
+                .pending()
+                .inspect(|_| log::reopen())
+                .any(|signal| signal != SIGHUP)
+        };
+        if !shared
+            .reloads
+            .run(|| read_again(shared, &read_settings), should_stop)
+        {
+            return;
+        }
+    }
+}
+
+fn read_again(
+    shared: &Shared,
+    read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
+) -> Option<Settings> {
+    let current = Arc::clone(&shared.published.load().settings);
+    match read_settings(&current) {
         Ok(read) => {
             tracing::info!("received SIGHUP: reopened the log and read the settings again");
             Some(read)
@@ -114,8 +138,7 @@ fn reload(shared: &Shared, read_settings: impl Fn(&Settings) -> Result<Settings,
             }
             None
         }
-    };
-    shared.reloaded_settings.push(Reloaded { before, read });
+    }
 }
 
 type Running = (SharedRef, Vec<CoreHandle>, Saver);
@@ -193,6 +216,9 @@ fn finish(cores: &[CoreHandle], saver: &Saver, signals: &mut Signals) {
         }
         thread::sleep(Duration::from_millis(5));
     }
+    if !has_ended() {
+        tracing::warn!("the stop has timed out: unsent answers are lost");
+    }
 }
 
 /// Fills the tables and starts all threads.
@@ -233,7 +259,7 @@ pub(crate) fn start(
         leaving: AtomicBool::new(false),
         stopping: AtomicBool::new(false),
         counters: Counters::default(),
-        reloaded_settings: SegQueue::new(),
+        reloads: Reloads::new(),
         membership: SegQueue::new(),
         keys: DigestKeys::new(random_words()?),
         hasher,
@@ -264,7 +290,7 @@ fn empty_table(plan: &Plan, checked: &Checked, hasher: &RandomState) -> Result<T
         ..plan.settings.clone()
     });
     // Read now that the port is reserved: until then the server before this one may have changed it.
-    let kv = Arc::new(load_kv(&plan.settings, &plan.limits)?);
+    let kv = Arc::new(load_kv(&plan.settings, &plan.limits)?.0);
     Ok(Table::new(hasher.clone(), settings, kv, &plan.limits))
 }
 
@@ -275,7 +301,7 @@ fn start_cores(
     table: Table,
     shared: &SharedRef,
 ) -> Result<Vec<CoreHandle>, String> {
-    let files = Files::start()
+    let files = Files::start(shared, |_, _| Ok(()))
         .map_err(|error| format!("cannot start the thread that writes files: {error}"))?;
     let notifier = Notifier::start(&plan.settings, checked.tls.client.clone(), shared)
         .map_err(|error| format!("cannot start the thread that notifies brokers: {error}"))?;
@@ -286,12 +312,13 @@ fn start_cores(
     let upstream = plan.settings.cluster_test.then(start_upstream).transpose();
     let upstream =
         upstream.map_err(|error| format!("cannot start the thread for clusterTest: {error}"))?;
-    let mut writer = Some(Writer {
+    let mut writer = Some(WriterTask {
         shared: Arc::clone(shared),
-        table,
+        writer: Writer::with_launch(table, Default::default()),
         notifier,
         tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
-        persist: Persist::new(files, shared.limits.clone()),
+        files,
+        submitted_us: Vec::new(),
         retired: Vec::new(),
     });
     let cpus = &checked.cpus;
@@ -325,7 +352,7 @@ fn start_cores(
     Ok(handles)
 }
 
-fn spawn_writer(writer: Writer) {
+fn spawn_writer(writer: WriterTask) {
     rt::spawn(Queue::Urgent, writer.run(), |panic| {
         threads::die("the writer", &panic)
     });
@@ -339,7 +366,7 @@ fn engine(io: Io) -> Engine {
     }
 }
 
-fn start_writer_core(cpu: Option<usize>, engine: Engine, writer: Writer) -> Result<(), String> {
+fn start_writer_core(cpu: Option<usize>, engine: Engine, writer: WriterTask) -> Result<(), String> {
     let main = move || async move {
         spawn_writer(writer);
         std::future::pending::<()>().await;

@@ -13,9 +13,11 @@ use std::rc::Rc;
 
 use namesrv::connection::EndReason;
 
+use super::expected::expected_at;
 use super::model::{Model, Place};
-use super::peer::{Ask, Identity, NAMESPACE, Register};
+use super::peer::{Ask, Identity, Register};
 use testkit::answer::{Answer, read_answers};
+use testkit::server::disk::DISK_FULL;
 use testkit::server::setup::Fact;
 
 /// Longer than most requests take to arrive.
@@ -221,6 +223,14 @@ impl Auditor {
             Fact::Applied { origin, gone, seq } => {
                 self.applied(origin.conn, origin.opaque, *gone, now_ms)?;
                 same("number of changes", *seq, self.model.seq)
+            }
+            Fact::NotWritten { origin } => {
+                let asked = self.requests.get_mut(&origin.opaque);
+                let asked = asked.ok_or("an unknown change was written")?;
+                let line = self.lines.entry(origin.conn).or_default();
+                line.pending.remove(&asked.number);
+                asked.applied = Some((self.proven, Answer::failure(1, DISK_FULL)));
+                Ok(())
             }
             Fact::Ticked { late_ms, seq } => {
                 let before = self.model.places().count();
@@ -469,78 +479,27 @@ impl Auditor {
         self.counts.raced += u64::from(moments.len() > 1);
         if let Some(moment) = moments
             .iter()
-            .find(|m| self.expected(ask, **m).admits(answer))
+            .find(|m| expected_at(&self.model, ask, **m).admits(answer))
         {
             return Ok(*moment);
         }
         let mut text = format!("from {floor} to {ceiling} no moment fits:");
         for moment in moments {
-            let _ = write!(text, "\n  {moment}: {}", self.expected(ask, moment));
+            let _ = write!(
+                text,
+                "\n  {moment}: {}",
+                expected_at(&self.model, ask, moment)
+            );
         }
         let earlier = self.model.moments(ask, 0, floor);
         if let Some(old) = earlier
             .iter()
             .rev()
-            .find(|m| self.expected(ask, **m).admits(answer))
+            .find(|m| expected_at(&self.model, ask, **m).admits(answer))
         {
             let _ = write!(text, "\nit would have been right at {old}");
         }
         Err(text)
-    }
-
-    fn expected(&self, ask: &Ask, moment: u64) -> Answer {
-        let model = &self.model;
-        match ask {
-            Ask::Route { topic, legacy } => match model.route_at(topic, *legacy, moment) {
-                Some(body) => Answer::success().body(body),
-                None => Answer::failure(
-                    17,
-                    &format!(
-                        "No topic route info in name server for the topic: {topic}\n\
-                     See https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details."
-                    ),
-                ),
-            },
-            Ask::Members(name) => {
-                let mut body = "{\"brokerMemberGroup\":{\"brokerAddrs\":{".to_owned();
-                let group = model.group_at(name, moment);
-                let members = group.iter().flat_map(|g| &g.members);
-                let members: Vec<_> = members
-                    .map(|(id, addr)| format!("{id}:\"{addr}\""))
-                    .collect();
-                body += &members.join(",");
-                body += &format!("}},\"brokerName\":\"{name}\",\"cluster\":\"C\"}}}}");
-                Answer::failure(0, "not set any response code").body(body)
-            }
-            Ask::ClusterInfo => Answer::success().body(model.cluster_info_at(moment)),
-            Ask::Value(key) => match model.value_at(key, moment) {
-                Some(value) => Answer::success().ext(&[("value", value)]),
-                None => {
-                    let remark = format!("No config item, Namespace: {NAMESPACE} Key: {key}");
-                    Answer::failure(22, &remark).ext(&[])
-                }
-            },
-            Ask::Heartbeat(_) => Answer::success(),
-            Ask::Version(who, asked) => {
-                let live = model.live_at(&who.place(), moment);
-                let same = live.is_some_and(|live| live.version == *asked);
-                let answer =
-                    Answer::success().ext(&[("changed", if same { "false" } else { "true" })]);
-                match live.map(|live| live.version) {
-                    Some((state, counter)) => answer.body(format!(
-                        "{{\"counter\":{counter},\"stateVersion\":{state},\"timestamp\":{}}}",
-                        1000 + counter
-                    )),
-                    None => answer,
-                }
-            }
-            // A registration may be answered without the writer only if it changes nothing.
-            Ask::Register(r) if model.is_in_force(r, moment) => {
-                model.registration_answer_at(&r.who, moment)
-            }
-            Ask::Register(_) => Answer::failure(-1, "must go to the writer"),
-            other => panic!("{other:?} is no read"),
-        }
     }
 
     /// Checks that no broker is shown that was silent for longer than its timeout and a tick. This

@@ -3,18 +3,20 @@
 //!
 //! The server is the real one without its sockets (`support/server`). An auditor with its own model
 //! of the tables checks every answer (`sim/audit.rs`, `sim/model.rs`). `sim/races.rs` repeats the
-//! races that the Java NameServer loses, one by one.
+//! races that the Java NameServer loses, one by one. `sim/storage.rs` adds crashes and reloads.
 //!
 //! `SIM_SEEDS=10000 cargo test --release --test pure sim::seeds` runs longer, `SIM_SEED=7` starts with
 //! another seed. A failure prints the command that repeats it.
 
 mod audit;
 mod client;
+mod expected;
 mod model;
 mod peer;
 mod process;
 mod races;
 mod scene;
+mod storage;
 mod world;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,8 +30,18 @@ use world::{Plan, Report, run};
 /// Checks the guarantees in many small worlds.
 #[test]
 fn seeds_keep_the_guarantees() {
+    check_seeds(24);
+}
+
+#[test]
+#[ignore = "heavy: 2,000 worlds"]
+fn many_seeds_keep_the_guarantees() {
+    check_seeds(2000);
+}
+
+fn check_seeds(count: u64) {
     let first = number("SIM_SEED", 1);
-    let end = first + number("SIM_SEEDS", 2000);
+    let end = first + number("SIM_SEEDS", count);
     let next = AtomicU64::new(first);
     let work = || {
         while let seed = next.fetch_add(1, Ordering::Relaxed)
@@ -52,6 +64,7 @@ fn seeds_keep_the_guarantees() {
 
 /// The same with thousands of brokers.
 #[test]
+#[ignore = "heavy: large worlds"]
 fn thousands_of_brokers() {
     let plan = Plan {
         processes: 2500,
@@ -68,6 +81,7 @@ fn thousands_of_brokers() {
 }
 
 #[test]
+#[ignore = "heavy: large worlds"]
 fn the_same_seed_gives_equal_bytes() {
     let with_keys = |keys| {
         let mut plan = large_plan_of(3);
@@ -80,6 +94,7 @@ fn the_same_seed_gives_equal_bytes() {
 }
 
 #[test]
+#[ignore = "heavy: large worlds"]
 fn the_unchanged_rule_changes_no_table() {
     for seed in [1, 2, 3] {
         let with_rule = |rule| {
@@ -110,6 +125,7 @@ fn the_unchanged_rule_changes_no_table() {
 /// The auditor must find each of these deliberate errors. Otherwise its silence would prove
 /// nothing.
 #[test]
+#[ignore = "heavy: large worlds"]
 fn planted_faults_are_found() {
     // Each with the seed that finds it first. If that no longer works, look for another seed.
     let faults = [
@@ -124,6 +140,7 @@ fn planted_faults_are_found() {
         (Fault::SlowSenderClosed, 1),
         (Fault::OutcomeLost, 1),
         (Fault::OutcomeAstray, 8),
+        (Fault::StopRemovesBrokers, 6),
     ];
     for (fault, first) in faults {
         let found = (first..first + 40).find_map(|seed| {

@@ -35,7 +35,7 @@ pub(crate) struct Plan {
     pub(crate) calm: bool,
     /// Nobody fails in this last part of the run.
     pub(crate) quiet_ms: u64,
-    /// Whether the writer and the machine stand still now and then.
+    /// Whether the writer, the disk and the machine stand still now and then.
     pub(crate) stalls: bool,
     /// Whether links are slow, and peers stop reading.
     pub(crate) bad_links: bool,
@@ -250,6 +250,8 @@ impl<'a> World<'a> {
                 Want::Job(_) | Want::Deliver(_) | Want::Sent(_) | Want::Reply => {
                     self.shell.below(6)
                 }
+                Want::Write if self.plan.stalls && self.shell.percent(30) => self.shell.below(3000),
+                Want::Write | Want::Written | Want::Reloaded => self.shell.below(20),
                 Want::Apply | Want::Publish => self.shell.below(12),
                 Want::Expire(_) => self.shell.below(40),
                 Want::Read(conn) => self.pause_before_read(conn),
@@ -316,6 +318,10 @@ impl<'a> World<'a> {
                 }
                 let most = self.shell.between(1, 40);
                 self.server.apply(most as usize);
+            }
+            Want::Write => {
+                self.server.disk.is_full = self.shell.percent(20);
+                self.server.work(want, 0);
             }
             want => self.server.work(want, 0),
         }
@@ -563,7 +569,9 @@ impl<'a> World<'a> {
         self.work_until(self.server.now_ms + SETTLE_MS)?;
         self.server.sweep();
         let left = self.server.snapshot().counts();
-        if left != (0, 0, 0) || self.auditor.alive() > 0 || self.server.waiting() > 0 {
+        // A stop leaves the tables as they are.
+        let is_left_over = !self.plan.stops && left != (0, 0, 0);
+        if is_left_over || left.2 != self.auditor.alive() || self.server.waiting() > 0 {
             return Err(format!("topics, groups, brokers left: {left:?}"));
         }
         let reserved = self.server.frame_memory.used();

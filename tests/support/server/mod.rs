@@ -1,6 +1,6 @@
 //! The server without sockets, divided into steps wherever the real one can be interrupted.
 //!
-//! Connections and tables are the real ones. This module replaces the cores, the writer's task and
+//! Connections, writer and tables are the real ones. This module replaces the cores, the disk and
 //! the sockets. Each core has a snapshot, which it loads after every receive and every wait. A turn
 //! may stop between receiving and handling. Commands wait in the mailbox, a batch is applied and
 //! later published, and then its outcomes wait in the inboxes of the cores. The caller decides when
@@ -12,11 +12,12 @@
 //! [`Server::facts`] lists for the auditor everything that happened, in order. Deliberate errors in
 //! this module show that the auditor finds them.
 
+pub mod disk;
+mod mailbox;
 mod restart;
 pub mod setup;
 pub mod socket;
 mod turn;
-mod writer;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -25,14 +26,16 @@ use bytes::Bytes;
 use namesrv::connection::memory::{Budget, FrameMemory};
 use namesrv::connection::{Connection, EndReason, Events};
 use namesrv::route::Now;
-use namesrv::route::command::{Effects, Envelope, Event, MinBrokerIdNotice, Origin, Outcome};
+use namesrv::route::command::{Envelope, Event, MinBrokerIdNotice, Origin, Outcome};
 use namesrv::route::snapshot::Snapshot;
 use namesrv::route::table::Table;
+use namesrv::route::writer::{Action, Phase, Writer};
 use namesrv::session::jobs::{DigestKeys, Job};
 use namesrv::session::upstream::{UpstreamQuery, UpstreamReply};
 use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;
 
+use disk::{Disk, Files};
 use setup::{Fact, Fault, Setup, Want};
 use socket::Socket;
 
@@ -51,7 +54,9 @@ pub struct Server {
     /// The most memory that was reserved for a large frame beyond its received bytes.
     pub most_reserved_bytes: usize,
     pub frame_memory: Budget,
-    pub table: Table,
+    pub disk: Disk,
+    writer: Writer,
+    phase: Phase,
     setup: Setup,
     keys: DigestKeys,
     seq: u64,
@@ -67,14 +72,8 @@ pub struct Server {
     spare: Output,
     questions: VecDeque<UpstreamQuery>,
     mailbox: VecDeque<Envelope>,
-    /// The results of a batch or tick that is not published yet.
-    batch: Option<Batch>,
-}
-
-#[derive(Default)]
-struct Batch {
-    answers: Vec<(Origin, Outcome)>,
-    effects: Effects,
+    /// Actions of the writer that are not performed yet.
+    actions: VecDeque<Action>,
 }
 
 struct Core {
@@ -98,10 +97,11 @@ struct Conn {
 
 impl Server {
     pub fn new(setup: Setup) -> Self {
-        let keys = setup.keys;
-        let hasher = ahash::RandomState::with_seeds(keys, keys + 1, keys + 2, keys + 3);
-        let settings = Arc::new(setup.settings.clone());
-        let table = Table::new(hasher, settings, Arc::default(), &setup.limits);
+        let table = setup.table(&Files::default());
+        Self::with_table(setup, table)
+    }
+
+    fn with_table(setup: Setup, table: Table) -> Self {
         let snapshot = Arc::new(table.snapshot());
         let core = |_| Core {
             snapshot: (Arc::clone(&snapshot), 0),
@@ -121,10 +121,12 @@ impl Server {
             most_kept_bytes: 0,
             most_reserved_bytes: 0,
             frame_memory: Budget::new(setup.limits.large_frames_total_bytes),
-            keys: DigestKeys::new([keys; 8]),
+            keys: DigestKeys::new([setup.keys; 8]),
             cores: (0..setup.cores).map(core).collect(),
             setup,
-            table,
+            disk: Disk::default(),
+            writer: Writer::new(table),
+            phase: Phase::Serving,
             seq: 0,
             published: (snapshot, 0),
             past: Vec::new(),
@@ -134,7 +136,7 @@ impl Server {
             spare: Output::default(),
             questions: VecDeque::new(),
             mailbox: VecDeque::new(),
-            batch: None,
+            actions: VecDeque::new(),
         }
     }
 
@@ -214,7 +216,15 @@ impl Server {
             Want::Read(_) => {}
             Want::Job(conn) => self.finish_job(conn),
             Want::Apply => self.apply(most),
-            Want::Publish => self.publish(),
+            Want::Publish => {
+                self.perform_action();
+                if !self.actions.is_empty() {
+                    self.wants.push(Want::Publish);
+                }
+            }
+            Want::Write => self.write(),
+            Want::Written => self.written(),
+            Want::Reloaded => self.reloaded(),
             Want::Deliver(core) => self.deliver(core),
             Want::Reply => self.reply(),
             Want::Grant(core) => self.grant(core),
@@ -372,6 +382,7 @@ impl Server {
 
     /// The server stops. Connections answer the requests that they have received, and then end.
     pub fn stop(&mut self) {
+        self.phase = Phase::Stopping;
         for conn in self.connections() {
             if self.core_of(conn).is_some() {
                 self.turn(conn, |server| server.conn(conn).connection.stop());

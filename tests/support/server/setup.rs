@@ -2,8 +2,12 @@
 
 use namesrv::connection::EndReason;
 use namesrv::route::command::Origin;
+use namesrv::route::kv::Kv;
+use namesrv::route::table::Table;
 use namesrv::settings::Settings;
 use namesrv::settings::limits::Limits;
+
+use super::disk::Files;
 
 /// A deliberate error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +35,16 @@ pub enum Fault {
     OutcomeLost,
     /// An outcome goes to the next connection of the same core.
     OutcomeAstray,
+    /// The writer does not hear that the server stops.
+    StopRemovesBrokers,
+    /// A write is reported before it has reached the disk.
+    WriteNotSynced,
+    /// A failed write is reported as a success.
+    WriteErrorIgnored,
+    /// A write replaces the key-value file with this server's tables.
+    KvFileNotReadAgain,
+    /// A reload reads the settings without the writer's permission.
+    ReloadOutOfTurn,
 }
 
 /// How a server is made.
@@ -53,6 +67,15 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// The tables of a server that starts with these files.
+    pub fn table(&self, files: &Files) -> Table {
+        let keys = self.keys;
+        let hasher = ahash::RandomState::with_seeds(keys, keys + 1, keys + 2, keys + 3);
+        let settings = files.settings_over(&self.settings);
+        let kv = Kv::from_file(&files.kv, &self.limits).expect("the file is valid");
+        Table::new(hasher, settings.into(), kv.into(), &self.limits)
+    }
+
     /// The most that a connection may keep between two turns: unsent answers and those of the next
     /// batch, each with one answer more than its limit, and requests that were received before and
     /// after it stopped reading.
@@ -99,6 +122,8 @@ pub enum Fact {
         gone: bool,
         seq: u64,
     },
+    /// The disk has refused the write of a change.
+    NotWritten { origin: Origin },
     /// The writer's tick, as change number `seq`.
     Ticked { late_ms: u64, seq: u64 },
     /// The writer has ordered the core to close the connection.
@@ -123,7 +148,14 @@ pub enum Want {
     Job(u64),
     /// The writer takes commands.
     Apply,
+    /// The writer's next action is performed.
     Publish,
+    /// The oldest write reaches the disk.
+    Write,
+    /// The result of a write reaches the writer.
+    Written,
+    /// Settings that were read again reach the writer.
+    Reloaded,
     /// The core's next outcome reaches its connection.
     Deliver(usize),
     /// The production environment replies.

@@ -1,0 +1,158 @@
+//! The writer: a state machine that orders all changes of the tables. The server and the simulation
+//! both run it.
+//!
+//! The caller passes in one event (a batch of commands, a tick, the end of a write, a step of a
+//! reload), and then performs each [`Writer::next_action`] until there is none. The order of these
+//! actions makes the guarantees: a change is written, then published, then answered.
+
+mod persist;
+
+use std::mem::take;
+use std::sync::Arc;
+
+use super::Now;
+use super::command::{Command, Effects, Envelope, Origin, Outcome};
+use super::snapshot::Snapshot;
+use super::table::Table;
+use crate::settings::launch::Launch;
+use crate::wire::pace::Pace;
+use persist::Persist;
+pub use persist::{FileWrite, Reload, StoredFile};
+
+/// Commands after which a batch is published.
+const BATCH_COMMANDS: usize = 1024;
+/// Time after which a batch is published.
+const BATCH_MS: u64 = 2;
+
+pub struct Writer {
+    table: Table,
+    persist: Persist,
+    batch: Option<Batch>,
+    answers: Vec<(Origin, Outcome)>,
+    effects: Option<Effects>,
+}
+
+/// Commands that are applied, but not published.
+struct Batch {
+    commands: usize,
+    deadline_ms: u64,
+}
+
+/// How close the process is to its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Serving,
+    /// Peers are asked to use another server. Brokers then send no heartbeats, so none expires.
+    Leaving,
+    /// The server closes all connections itself. That must not remove brokers from the routes that
+    /// other cores still send.
+    Stopping,
+}
+
+pub enum Action {
+    /// Make this snapshot visible to all cores.
+    Publish(Arc<Snapshot>),
+    Answer(Vec<(Origin, Outcome)>),
+    Perform(Effects),
+    /// Begin a write, and pass its result to [`Writer::written`].
+    Write(FileWrite),
+    /// Read the settings from their files, and pass [`Reload::Read`] to [`Writer::reload`]. Until
+    /// then the published settings and their file do not change.
+    ReadSettings,
+}
+
+impl Writer {
+    pub fn new(table: Table) -> Self {
+        Self::with_launch(table, Launch::default())
+    }
+
+    pub(crate) fn with_launch(table: Table, launch: Launch) -> Self {
+        Self {
+            table,
+            persist: Persist::new(launch),
+            batch: None,
+            answers: Vec::new(),
+            effects: None,
+        }
+    }
+
+    /// Whether the current batch takes another command.
+    pub fn has_room(&self, now_ms: u64) -> bool {
+        let has_room =
+            |batch: &Batch| batch.commands < BATCH_COMMANDS && now_ms < batch.deadline_ms;
+        self.batch.as_ref().is_none_or(has_room)
+    }
+
+    /// Adds a command to the current batch.
+    pub async fn apply(&mut self, envelope: Envelope, now: Now, phase: Phase, pace: &Pace) {
+        let deadline_ms = now.mono_ms + BATCH_MS;
+        self.batch
+            .get_or_insert(Batch {
+                commands: 0,
+                deadline_ms,
+            })
+            .commands += 1;
+        let origin = envelope.origin;
+        let outcome = match envelope.command {
+            Command::Persist(change) => self.persist.push(origin, change, &self.table.limits),
+            Command::Gone if phase == Phase::Stopping => None,
+            _ => {
+                let is_request = !matches!(envelope.command, Command::Gone);
+                let effects = self.effects.get_or_insert_default();
+                let outcome = self.table.apply(now, envelope, effects, pace).await;
+                is_request.then_some(outcome)
+            }
+        };
+        self.answers
+            .extend(outcome.map(|outcome| (origin, outcome)));
+    }
+
+    /// Removes expired brokers: see [`Table::tick`].
+    pub async fn tick(&mut self, now: Now, late_ms: u64, phase: Phase, pace: &Pace) {
+        if phase == Phase::Serving {
+            let effects = self.effects.get_or_insert_default();
+            self.table.tick(now, late_ms, effects, pace).await;
+        }
+    }
+
+    /// Applies the changes of a write, or refuses them with the reason why it failed. Returns the
+    /// settings that have changed.
+    pub fn written(&mut self, file: StoredFile, result: Result<(), &str>) -> Vec<(String, String)> {
+        self.persist
+            .written(file, result, &mut self.table, &mut self.answers)
+    }
+
+    /// Takes a step of a reload. Returns the settings that have changed.
+    pub fn reload(&mut self, step: Reload) -> Vec<(String, String)> {
+        self.persist.reload(step, &mut self.table)
+    }
+
+    /// Ends the current batch, and returns what the caller must do next.
+    pub async fn next_action(&mut self, pace: &Pace) -> Option<Action> {
+        self.batch = None;
+        if let Some(snapshot) = self.table.publish() {
+            return Some(Action::Publish(snapshot.into()));
+        }
+        if let Some(answers) = self.take_answers() {
+            return Some(answers);
+        }
+        if let Some(effects) = self.effects.take() {
+            return Some(Action::Perform(effects));
+        }
+        // Before the next write, because requests could otherwise delay a reload for ever.
+        if self.persist.begin_read() {
+            return Some(Action::ReadSettings);
+        }
+        let write = self
+            .persist
+            .begin_write(&self.table, &mut self.answers, pace);
+        write
+            .await
+            .map(Action::Write)
+            .or_else(|| self.take_answers())
+    }
+
+    fn take_answers(&mut self) -> Option<Action> {
+        (!self.answers.is_empty()).then(|| Action::Answer(take(&mut self.answers)))
+    }
+}
