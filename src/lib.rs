@@ -4,10 +4,18 @@
 pub mod rt;
 #[cfg(feature = "server")]
 pub mod server;
-
-pub mod connection;
-pub mod route;
-pub mod session;
-pub mod settings;
-pub mod transport;
 pub mod wire;
+
+// Internals. They are public because tests use them, and because releases have exposed them.
+#[doc(hidden)]
+pub mod connection;
+#[doc(hidden)]
+pub mod route;
+#[doc(hidden)]
+pub mod session;
+#[doc(hidden)]
+pub mod settings;
+#[doc(hidden)]
+pub mod transport;
+
+mod renamed;

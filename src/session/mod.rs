@@ -24,6 +24,12 @@ mod reply;
 pub mod tally;
 pub mod upstream;
 
+#[deprecated = "use `upstream`"]
+pub mod elsewhere {
+    pub type Ask = super::upstream::UpstreamQuery;
+    pub type Asked = super::upstream::UpstreamReply;
+}
+
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;

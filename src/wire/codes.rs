@@ -114,4 +114,8 @@ pub mod remark {
     pub const BODY_TOO_LARGE: &str = "the body is larger than this request needs";
     /// Code 1, the answer would be too large for Java's clients. Java sends it anyway.
     pub const ANSWER_TOO_LARGE: &str = "answer too large";
+    #[deprecated = "`settings::update::UpdateError` displays this text"]
+    pub const BAD_PROPERTIES: &str = "string2Properties error";
+    #[deprecated = "`settings::update::UpdateError` displays this text"]
+    pub const CONFIG_BLACK_LIST: &str = "Can not update config in black list.";
 }
