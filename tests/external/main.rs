@@ -5,3 +5,4 @@
 mod differential;
 mod interop;
 mod packaging;
+mod release;

@@ -1,0 +1,151 @@
+//! What users of the release 34c2380 rely on still works. The files in this folder were written by
+//! that release or recorded from it. A later release may add lines to them, but never remove one.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+use serde_json::Value;
+
+use super::site::{Site, url_in_log};
+use testkit::harness::{Home, PATIENCE, Server, binary, target, wait_until};
+use testkit::ports::free_ports;
+use testkit::requests::{
+    BROKER, SECOND_BROKER, accepted, get_kv, put_kv, route, update_settings, value,
+};
+
+/// A server that starts with the files of the release.
+fn upgraded() -> Site {
+    let (home, [port]) = (Home::new(), free_ports());
+    let write = |name: &str, bytes: &[u8]| fs::write(home.path(name), bytes).unwrap();
+    write("kvConfig.json", include_bytes!("kvConfig.json"));
+    write(&format!("tables-{port}"), include_bytes!("tables-1"));
+    write("namesrv.properties", include_bytes!("namesrv.properties"));
+    let mut command = home.command();
+    command.arg(format!("-DlistenPort={port}"));
+    let server = Server::run(home, command);
+    let url = url_in_log(&server, "status page: ");
+    Site { server, url }
+}
+
+#[test]
+fn files_of_the_release_open_whole() {
+    let site = upgraded();
+    assert_eq!(site.server.connect().ask(&get_kv("n", "k")), value("väl"));
+    assert_eq!(
+        site.get("/route?topic=orders").1,
+        include_str!("route-orders.json")
+    );
+    let settings = site.json("/settings");
+    let value_of = |key: &str| {
+        let mut rows = settings.as_array().unwrap().iter();
+        rows.find(|row| row["key"] == key).unwrap()["value"].clone()
+    };
+    // Request 318 has stored these.
+    assert_eq!(value_of("enableTopicList"), "false");
+    assert_eq!(value_of("productEnvName"), "é中 #1\\a");
+}
+
+#[test]
+fn flags_of_the_release_are_accepted() {
+    for line in include_str!("flags.txt").lines() {
+        let mut words = line.split(' ');
+        let program = Path::new(binary()).with_file_name(words.next().unwrap());
+        // Words are parsed in their order, so a wrong one fails before the help is printed.
+        let output = Command::new(program).args(words).arg("--help").output();
+        let output = output.expect("both programs are built (--workspace)");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{line}: {stderr}");
+    }
+}
+
+#[test]
+fn keys_of_the_release_are_accepted() {
+    let (home, keys) = (Home::new(), include_str!("keys.properties"));
+    fs::write(home.path("tls.properties"), "").unwrap();
+    fs::write(home.path("all.properties"), keys).unwrap();
+    let ended = home.run(&["--check", "-c", "all.properties", "-Dno.such.key=1"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let unknown = ended.stdout.lines().filter(|line| line.contains("unknown"));
+    let unknown: Vec<_> = unknown.collect();
+    assert!(
+        matches!(unknown[..], [line] if line.contains("no.such.key")),
+        "{ended:?}"
+    );
+}
+
+#[test]
+#[ignore = "waits: the status page gets a sample each second"]
+fn pages_have_the_fields_and_metrics_of_the_release() {
+    let site = upgraded();
+    let mut peer = site.server.connect();
+    // Some fields and metrics appear only with a change, a lost broker, or many refusals.
+    assert_eq!(peer.ask(&put_kv("n", "k", "v")).code, 0);
+    assert_eq!(peer.ask(&BROKER.register(1, &["t", "u"])), accepted());
+    let mut lost = site.server.connect();
+    assert_eq!(
+        lost.ask(&SECOND_BROKER.register(1, &["t", "u"])),
+        accepted()
+    );
+    lost.reset();
+    let (mut today, start) = (BTreeSet::new(), Instant::now());
+    let mut missing: Vec<_> = include_str!("pages.txt").lines().collect();
+    wait_until("all fields", 2 * PATIENCE, || {
+        assert_eq!(peer.ask(&route("t")).code, 0);
+        peer.send(&update_settings("kvConfigPath=x").json_frame().repeat(30));
+        peer.answers(30);
+        describe_pages(&site, &mut today);
+        missing.retain(|line| !today.contains(*line));
+        missing.is_empty() || start.elapsed() > PATIENCE
+    });
+    // For the next release.
+    let today: String = today.into_iter().map(|line| line + "\n").collect();
+    fs::write(target().join("tmp/pages.txt"), today).unwrap();
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+fn describe_pages(site: &Site, lines: &mut BTreeSet<String>) {
+    for path in ["/", "/livez", "/readyz"] {
+        lines.insert(format!("{path} {}", site.get(path).0));
+    }
+    for path in ["/status", "/clusters", "/route?topic=orders", "/settings"] {
+        describe_json(&format!("{path} "), &site.json(path), lines);
+    }
+    for path in ["/brokers", "/topics", "/kv"] {
+        let page = site.json(&format!("{path}?search=&offset=0&limit=9"));
+        describe_json(&format!("{path} "), &page, lines);
+    }
+    for line in site.get("/metrics").1.lines() {
+        if let Some(name_and_type) = line.strip_prefix("# TYPE ") {
+            lines.insert(format!("/metrics {name_and_type}"));
+        } else if let Some((name, labels)) = line.split_once('{') {
+            let labels = labels.split("\",").filter_map(|pair| pair.split_once('='));
+            lines.extend(labels.map(|(label, _)| format!("/metrics {name}{{{label}}}")));
+        }
+    }
+}
+
+/// Adds the path and the type of each field.
+fn describe_json(path: &str, value: &Value, lines: &mut BTreeSet<String>) {
+    let kind = match value {
+        Value::Null => "",
+        Value::Bool(_) => " boolean",
+        Value::Number(_) => " number",
+        Value::String(_) => " string",
+        Value::Array(items) => {
+            for item in items {
+                describe_json(&format!("{path}[]"), item, lines);
+            }
+            " array"
+        }
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                describe_json(&format!("{path}.{name}"), field, lines);
+            }
+            " object"
+        }
+    };
+    lines.extend([path.to_owned(), format!("{path}{kind}")]);
+}
