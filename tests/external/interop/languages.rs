@@ -148,14 +148,14 @@ impl<'a> SigningGo<'a> {
         admin: &mut Admin,
         directory: &'a Path,
         server: SocketAddr,
-    ) -> Option<Self> {
+    ) -> Self {
         let files = prepare(&GO).unwrap();
         admin.create_topic(&topic_of(&GO), QUEUES, &[broker.address]);
-        Some(Self {
+        Self {
             files,
             directory,
             server: server.to_string(),
-        })
+        }
     }
 
     pub(crate) fn pass_messages(&self, keys: [&str; 2]) -> Result<(), String> {

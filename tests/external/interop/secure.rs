@@ -2,7 +2,7 @@
 //! verifies.
 //!
 //! Goal: messages pass although nothing else gets in, also while the server's certificate is
-//! replaced. Method: one authority, and the same settings for all JVMs.
+//! replaced. Method: the keys, certificates and settings of RocketMQ's TLS guide, for all programs.
 
 use std::fs;
 use std::path::Path;
@@ -19,6 +19,7 @@ use crate::interop::server::{Kind, Server};
 use crate::interop::step;
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
+use testkit::tls_guide;
 
 /// The server checks its files every second.
 const RELOAD_LIMIT: Duration = Duration::from_secs(10);
@@ -43,33 +44,15 @@ pub(crate) fn run(_: Kind, peers: &'static [Peers], directory: &Path) {
 }
 
 fn use_tls(peers: &Peers, directory: &Path) {
-    let authority = Authority::new(directory);
-    authority.sign("server");
-    authority.sign("peer");
-    let path = |name: &str| directory.join(name).display().to_string();
+    let file = tls_guide::follow(directory).display().to_string();
     let [server_port, broker_port] = free_ports();
-    let settings = format!(
-        "tls.server.mode=enforcing\ntls.test.mode.enable=false\n\
-         tls.server.certPath={}\ntls.server.keyPath={}\n\
-         tls.server.need.client.auth=require\ntls.server.authClient=true\n\
-         tls.server.trustCertPath={}\n",
-        path("server.pem"),
-        path("server.key"),
-        path("authority.pem"),
-    );
+    let settings = format!("tls.server.mode=enforcing\ntls.config.file={file}\n");
     let home = directory.join("name-server");
     let server = Server::start_with(&[], &home, server_port, &settings);
     let anyone = peers.with_flags(vec!["-Dtls.enable=true".to_owned()]);
     let peers = peers.with_flags(vec![
         "-Dtls.enable=true".to_owned(),
-        "-Dtls.test.mode.enable=false".to_owned(),
-        format!("-Dtls.client.certPath={}", path("peer.pem")),
-        format!("-Dtls.client.keyPath={}", path("peer.key")),
-        "-Dtls.client.authServer=true".to_owned(),
-        format!("-Dtls.client.trustCertPath={}", path("authority.pem")),
-        // The broker's certificate for its clients.
-        format!("-Dtls.server.certPath={}", path("peer.pem")),
-        format!("-Dtls.server.keyPath={}", path("peer.key")),
+        format!("-Dtls.config.file={file}"),
     ]);
 
     let address = server.address();
@@ -86,7 +69,7 @@ fn use_tls(peers: &Peers, directory: &Path) {
 
     client.start_stream();
     client.wait_for_stream(MESSAGES);
-    authority.sign("server");
+    tls_guide::issue(directory, "server");
     wait_for("the new certificate is in use", RELOAD_LIMIT, || {
         server.has_logged(REPLACED).then_some(())
     });
@@ -99,7 +82,8 @@ fn use_tls(peers: &Peers, directory: &Path) {
     let mut anyone = Admin::start(&anyone, &directory.join("anyone"), address);
     assert!(!anyone.is_answered(), "without a certificate");
     server.stop();
-    let settings = settings.replace("auth=require", "auth=none");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, text.replace("auth=require", "auth=none")).unwrap();
     let server = Server::start_with(&[], &home, server_port, &settings);
     assert!(anyone.is_answered(), "no certificate is required");
     server.stop();

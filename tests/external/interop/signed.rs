@@ -51,6 +51,9 @@ pub(crate) fn run(_: Kind, peers: &'static [Peers], directory: &Path) {
     let admin_home = directory.join("signed-admin");
     let mut admin = Admin::start(peers, &admin_home, address);
     give_keys(&admin_home, "ops", "ops-secret");
+    // Clients add their zone after they have signed, brokers before.
+    let zone = ["-Drocketmq.zone=east", "-Drocketmq.zone.mode=true"];
+    let peers = &peers.with_flags(zone.map(String::from).into());
     let mut client = Client::start(peers, Headers::Binary, directory, &address.to_string());
     give_keys(client.home(), "apps", "apps-secret");
 
@@ -86,9 +89,7 @@ pub(crate) fn run(_: Kind, peers: &'static [Peers], directory: &Path) {
     });
     if is_wanted("all") {
         step("signed: the Go client passes messages, with TLS", || {
-            let Some(go) = SigningGo::prepare(&broker, &mut admin, directory, address) else {
-                return;
-            };
+            let go = SigningGo::prepare(&broker, &mut admin, directory, address);
             authority.sign("server");
             wait_for("messages with the new certificate", GO_LIMIT, || {
                 let is_new = server.has_logged(REPLACED);
