@@ -6,7 +6,8 @@ use super::kv::Kv;
 use crate::settings::Settings;
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
-use crate::settings::update::update;
+use crate::settings::protection::losses;
+use crate::settings::update::update_with_remark;
 use crate::wire::codes::response::SYSTEM_ERROR;
 use crate::wire::pace::Pace;
 
@@ -83,9 +84,11 @@ pub async fn stage_settings_for(
             .value
             .as_ref()
             .map_or(current, |(settings, _)| settings);
-        match update(base, &body) {
-            Ok(update) => {
-                let remarks = launch.remarks(base, &update.persist);
+        match update_with_remark(base, &body) {
+            Ok((update, dropped)) => {
+                let mut remarks = launch.remarks(base, &update.persist);
+                remarks.extend(dropped);
+                remarks.extend(losses(base, &update.settings));
                 let outcome = match remarks.is_empty() {
                     true => Outcome::Done,
                     false => Outcome::DoneWithRemark(remarks.join("; ")),

@@ -10,6 +10,16 @@ use std::fmt;
 
 use strum::{Display, EnumString};
 
+use super::text::{begins_comment, is_blank, trimmed_lines};
+
+/// The secret keys in `SECURITY.md`, and the one in Apache's `conf/tools.yml`.
+const EXAMPLE_SECRETS: [&str; 4] = [
+    "Zs8kQ2vX0pLr7TfB",
+    "h4YwN9cJ6mGd1RaE",
+    "u7PxK3sV5tWq8ZnC",
+    "12345678",
+];
+
 /// What an account may do. Each role may also do what those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Display, EnumString)]
 #[strum(serialize_all = "lowercase")]
@@ -72,17 +82,49 @@ impl Accounts {
         least.map(|(access_key, account)| (access_key.clone(), account.clone()))
     }
 
-    /// Reads the file. Errors name the line and never a secret key.
+    /// The accounts that had a lower role in `old`.
+    pub(super) fn promoted_since(&self, old: &Self) -> impl Iterator<Item = (&str, Role)> {
+        let roles = self.0.iter().map(|(name, account)| (&**name, account.role));
+        roles.filter(|(name, role)| old.get(name).is_some_and(|before| before.role < *role))
+    }
+
+    /// Names the accounts that are valid, but hardly meant so.
+    pub fn warnings(&self) -> Vec<String> {
+        let warn = |(name, account): (&String, &Account)| {
+            let secret = &*account.secret_key;
+            let cause = if EXAMPLE_SECRETS.contains(&secret) {
+                "has a secret key from a manual, which everyone knows; replace it"
+            } else if [name, secret]
+                .iter()
+                .all(|word| word.ends_with([',', ';', '"', '\'']))
+            {
+                "has punctuation that counts as a part of its keys; separate them by blanks alone"
+            } else {
+                return None;
+            };
+            Some(format!("the account {name:?} {cause}"))
+        };
+        self.0.iter().filter_map(warn).collect()
+    }
+
+    /// [`Self::from_file`] for a text.
     pub fn parse(text: &str) -> Result<Self, Vec<String>> {
+        Self::from_file(text.as_bytes())
+    }
+
+    /// Reads the file. Errors name the line and never a secret key.
+    pub fn from_file(file: &[u8]) -> Result<Self, Vec<String>> {
+        let lines = trimmed_lines(file).map_err(|error| vec![error.to_string()])?;
         let mut accounts: BTreeMap<String, Account> = BTreeMap::new();
         let mut problems = Vec::new();
-        for (index, line) in text.lines().enumerate() {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            if words.first().is_none_or(|word| word.starts_with('#')) {
-                continue;
-            }
+        for (index, line) in lines.iter().enumerate() {
+            let words = words(line);
             let problem = match words[..] {
-                [access_key, secret_key, role] => match role.parse() {
+                [] => None,
+                _ if words.concat().contains(char::REPLACEMENT_CHARACTER) => {
+                    Some("this is not UTF-8; save the file as UTF-8")
+                }
+                [access_key, secret_key, role] => match role.to_ascii_lowercase().parse() {
                     Ok(role) => {
                         let secret_key = secret_key.to_owned();
                         let account = Account { secret_key, role };
@@ -91,7 +133,9 @@ impl Accounts {
                     }
                     Err(_) => Some("the role must be client, broker or admin"),
                 },
-                _ => Some("an account is three words: access key, secret key, role"),
+                _ => Some(
+                    "an account is three words: access key, secret key, role, with blanks between",
+                ),
             };
             problems.extend(problem.map(|problem| format!("line {}: {problem}", index + 1)));
         }
@@ -104,6 +148,24 @@ impl Accounts {
             Err(problems)
         }
     }
+}
+
+/// The words of a line without its comment. A secret key may begin with a `#`, so a comment is the
+/// whole line, or follows the role.
+fn words(line: &str) -> Vec<&str> {
+    let words = line
+        .split_whitespace()
+        .map(|word| word.trim_matches(is_blank));
+    let mut words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    if line.starts_with(['#', '＃']) {
+        words.clear();
+    } else if words
+        .get(3)
+        .is_some_and(|word| begins_comment(word.as_bytes()))
+    {
+        words.truncate(3);
+    }
+    words
 }
 
 #[cfg(test)]

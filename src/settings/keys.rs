@@ -105,6 +105,32 @@ pub enum JavaType {
     Text,
 }
 
+/// What the value of a key may contain, which decides how its line in a file is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    /// Numbers, fixed words, addresses and names: a `#` can only begin a comment.
+    Strict,
+    Path,
+    /// Passwords, other free texts, and values of unknown keys.
+    Free,
+}
+
+impl Syntax {
+    pub(super) fn of(name: &str) -> Self {
+        match name {
+            _ if find(name).is_none() || is_secret(name) => Self::Free,
+            "productEnvName" | "rocketmqHome" | "rocketmq.home.dir" => Self::Free,
+            "user.home" | "tls.config.file" | "namesrv.accounts" | "namesrv.log" => Self::Path,
+            _ if name.ends_with("Path") => Self::Path,
+            _ => Self::Strict,
+        }
+    }
+
+    pub(super) fn has_comments(self) -> bool {
+        self != Self::Free
+    }
+}
+
 /// Finds a key by name. `writeBufferHighWaterMark` and `writeBufferLowWaterMark` are in the table
 /// twice, as in Java, and share one value. This returns the key of the server.
 pub fn find(name: &str) -> Option<&'static Key> {
@@ -121,7 +147,14 @@ pub fn similar(name: &str) -> Option<&'static str> {
     let name = name.to_lowercase();
     let likeness =
         |key: &&Key| strsim::normalized_damerau_levenshtein(&key.name.to_lowercase(), &name);
-    let scored = KEYS.iter().map(|key| (likeness(&key), key.name));
+    let length = name.chars().count();
+    let has_similar_length = |key: &&Key| {
+        key.name.len().min(length) as f64 >= key.name.len().max(length) as f64 * ENOUGH
+    };
+    let scored = KEYS
+        .iter()
+        .filter(has_similar_length)
+        .map(|key| (likeness(&key), key.name));
     let best = scored.max_by(|(a, _), (b, _)| a.total_cmp(b));
     best.filter(|(likeness, _)| *likeness >= ENOUGH)
         .map(|(_, name)| name)
@@ -190,7 +223,8 @@ impl Key {
     /// that can report a better value refuse control characters before ([`is_plain_text`]).
     pub fn set(&self, settings: &mut Settings, text: &str) -> Option<()> {
         let text = trim(text);
-        if text.len() > TEXT_MAX_BYTES || !(self.is_text() || is_plain_text(text)) {
+        // Tabs may separate the items of a list.
+        if text.len() > TEXT_MAX_BYTES || !(self.is_text() || text.split('\t').all(is_plain_text)) {
             return None;
         }
         match &self.kind {

@@ -10,9 +10,10 @@ use std::fmt::Write;
 
 use super::Settings;
 use super::keys::{Group, KEYS, is_control};
+use super::properties::write_entry;
 
 /// Makes the body. If the file has a key with the same name as a Java field, the field wins.
-/// Backslashes are not doubled, as in Java.
+/// `mqadmin` parses the body as a properties text, so it has escapes. Java writes none.
 pub fn listing(settings: &Settings) -> String {
     let mut lines: BTreeMap<&str, String> = settings
         .extra
@@ -27,14 +28,12 @@ pub fn listing(settings: &Settings) -> String {
             lines.insert(key.name, value);
         }
     }
-    let mut out = String::new();
+    let mut out = Vec::new();
     for (key, value) in &lines {
-        push_on_one_line(&mut out, key);
-        out.push('=');
-        push_on_one_line(&mut out, value);
-        out.push('\n');
+        write_entry(&mut out, key, value);
+        out.push(b'\n');
     }
-    out
+    out.into_iter().map(char::from).collect()
 }
 
 /// Appends `text`, with control characters as escapes that a properties reader undoes.

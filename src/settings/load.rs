@@ -1,20 +1,30 @@
 //! Makes [`Settings`] from the `-c` file, the options `-Dname=value` and the TLS file.
 //!
-//! Decides which source wins, and reports all problems at once. Invariant: an invalid value stops
-//! the start. In Java it silently becomes the default (`MixAll.properties2Object`). Deliberately
-//! absent: reading the files.
+//! Decides which source wins, and reports all problems at once. Invariant: an invalid value of a key
+//! with an effect stops the start, and so does a protective line that is not understood. In Java
+//! both silently leave the default (`MixAll.properties2Object`). Deliberately absent: reading the
+//! files.
 //!
 //! Later sources win: Java's default, a JVM property that sets a default, the file, the command
 //! line, the TLS file. As in `TlsHelper`, the TLS file sets only `tls.` keys, and neither mode nor
 //! enable.
 
+mod reading;
+mod together;
+
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
+use std::path::Path;
 
-use super::keys::{self, Effect, Group, Kind};
-use super::properties::{self, BadEscape, Entry};
-use super::values::{ClientAuth, TlsMode};
-use super::{Settings, Surroundings, Tls};
+use super::keys::{self, Effect, Group, Kind, Syntax};
+use super::properties::{self, Line};
+use super::protection::{self, is_protective};
+use super::text::{is_blank, list_items};
+use super::values::TlsMode;
+use super::{Settings, Surroundings};
+
+pub(super) use together::Conflicts;
 
 /// The sources of settings.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,20 +62,10 @@ impl fmt::Display for Origin {
 /// Path of the file that overrides `tls.` keys (`tls.config.file`), as the other sources set it. If
 /// the file exists, read it before [`Settings::from_properties`].
 pub fn tls_config_file(sources: &Sources<'_>) -> String {
-    let mut settings = Settings::default();
-    for given in file_entries(sources)
-        .unwrap_or_default()
-        .iter()
-        .chain(&define_entries(sources))
-    {
-        if given.key == "tls.config.file"
-            && let Some(key) = keys::find(&given.key)
-        {
-            // An invalid value is reported later, with all other problems.
-            let _ = key.set(&mut settings, &given.value);
-        }
-    }
-    settings.tls.config_file
+    load(sources, &Surroundings::default(), &|_| false)
+        .settings
+        .tls
+        .config_file
 }
 
 impl Settings {
@@ -75,46 +75,115 @@ impl Settings {
         sources: &Sources<'_>,
         surroundings: &Surroundings,
     ) -> Result<(Self, Vec<String>), Vec<String>> {
-        let mut loader = Loader::default();
-        let file = loader.readable(file_entries(sources));
-        let tls = loader.readable(tls_entries(sources));
-        let mut given = file;
-        given.extend(define_entries(sources));
-        let given = loader.last_of_each(given);
-        let tls = loader.last_of_each(tls);
-
-        let mut surroundings = surroundings.clone();
-        for entry in &given {
-            if let Some(Kind::Surrounding(set)) = keys::find(&entry.key).map(|key| &key.kind) {
-                set(&mut surroundings, keys::trim(&entry.value));
-            }
-        }
-        let mut settings = Self::default_with(&surroundings);
-        loader.environment(&surroundings, &mut settings);
-        let (defaults, values): (Vec<_>, Vec<_>) = given.iter().partition(|g| sets_default(&g.key));
-        if let Some((path, _)) = sources.file {
-            path.clone_into(&mut settings.config_store_path);
-        }
-        for entry in defaults.into_iter().chain(values) {
-            loader.apply(entry, sources.file, &mut settings);
-        }
-        for entry in &tls {
-            loader.apply_tls(entry, &mut settings);
-        }
-        let tls_client_given = given
-            .iter()
-            .any(|g| g.key == "useTLS" || g.key == "tls.enable");
-        if settings.tls.mode == TlsMode::Enforcing && !tls_client_given {
-            // While nothing sets `NettyClientConfig.useTLS`, it follows the server's mode.
-            settings.use_tls = true;
-        }
-        loader.check_together(&settings);
-        if loader.problems.is_empty() {
-            Ok((settings, loader.warnings))
+        let loaded = load(sources, surroundings, &|_| false);
+        let texts = |found: &[Finding]| found.iter().map(Finding::to_string).collect();
+        if loaded.problems.is_empty() {
+            Ok((loaded.settings, texts(&loaded.warnings)))
         } else {
-            Err(loader.problems)
+            Err(texts(&loaded.problems))
         }
     }
+}
+
+/// A problem or a warning.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    origin: Option<Origin>,
+    text: String,
+}
+
+impl Finding {
+    /// The message with the path of its file.
+    pub fn in_files(&self, file: &str, tls_file: &str) -> String {
+        match self.origin {
+            Some(Origin::File(line)) => format!("{file:?}, line {line}: {}", self.text),
+            Some(Origin::TlsFile(line)) => format!("{tls_file:?}, line {line}: {}", self.text),
+            _ => self.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.origin {
+            Some(origin) => write!(f, "{origin}: {}", self.text),
+            None => f.write_str(&self.text),
+        }
+    }
+}
+
+/// The result of [`load`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Loaded {
+    /// All valid values. If there are problems, these settings only serve to find more of them.
+    pub settings: Settings,
+    pub problems: Vec<Finding>,
+    pub warnings: Vec<Finding>,
+    /// Whether a source sets `tls.config.file`.
+    pub names_tls_file: bool,
+}
+
+/// Reads all sources. If a path can be read in two ways, `exists` decides.
+pub fn load(
+    sources: &Sources<'_>,
+    surroundings: &Surroundings,
+    exists: &dyn Fn(&Path) -> bool,
+) -> Loaded {
+    let mut loaded = Loaded::default();
+    let (path, file) = sources.file.unzip();
+    let mut given = loaded.read(file, Origin::File, exists);
+    let tls = loaded.read(sources.tls_file, Origin::TlsFile, exists);
+    let define =
+        |(key, value): &(String, String)| SourceEntry::new(Origin::CommandLine, key, value);
+    given.extend(sources.defines.iter().map(define));
+    loaded.find_lost_protection(&given);
+    loaded.find_lost_protection(&tls);
+    let given = loaded.last_of_each(given);
+    let tls = loaded.last_of_each(tls);
+
+    let mut surroundings = surroundings.clone();
+    for entry in &given {
+        if let Some(Kind::Surrounding(set)) = keys::find(&entry.key).map(|key| &key.kind) {
+            set(&mut surroundings, keys::trim(&entry.value));
+        }
+    }
+    loaded.settings = Settings::default_with(&surroundings);
+    if let Some(value) = &surroundings.serialize_type {
+        let entry = SourceEntry::new(Origin::Environment, "rocketmq.serialize.type", value);
+        loaded.apply(&entry);
+    }
+    if let Some(path) = path {
+        path.clone_into(&mut loaded.settings.config_store_path);
+    }
+    let (defaults, values): (Vec<_>, Vec<_>) = given.iter().partition(|g| sets_default(&g.key));
+    for entry in defaults.into_iter().chain(values) {
+        loaded.apply(entry);
+    }
+    let is_given = |name| given.iter().any(|entry| entry.key == name);
+    loaded.names_tls_file = is_given("tls.config.file");
+    if loaded.settings.tls.mode == TlsMode::Enforcing
+        && !is_given("useTLS")
+        && !is_given("tls.enable")
+    {
+        // While nothing sets `NettyClientConfig.useTLS`, it follows the server's mode.
+        loaded.settings.use_tls = true;
+    }
+    for entry in &tls {
+        loaded.apply_tls(entry);
+    }
+    let mut conflicts = Conflicts::of(&loaded.settings);
+    conflicts
+        .problems
+        .extend(protection::black_list_problems(&loaded.settings));
+    let general = |text| Finding { origin: None, text };
+    loaded
+        .problems
+        .extend(conflicts.problems.into_iter().map(general));
+    loaded
+        .warnings
+        .extend(conflicts.warnings.into_iter().map(general));
+    loaded
 }
 
 /// A key and a value from any source.
@@ -123,26 +192,116 @@ struct SourceEntry {
     origin: Origin,
     key: String,
     value: String,
+    /// The value with the blanks and the comment behind it.
+    whole: String,
 }
 
-#[derive(Default)]
-struct Loader {
-    problems: Vec<String>,
-    warnings: Vec<String>,
-}
-
-impl Loader {
-    /// Returns the entries, or none and a problem for each bad escape.
-    fn readable(&mut self, entries: Result<Vec<SourceEntry>, Vec<Origin>>) -> Vec<SourceEntry> {
-        entries.unwrap_or_else(|bad| {
-            self.problems.extend(bad.into_iter().map(|origin| {
-                format!("{origin}: \\u needs four hexadecimal digits; write \\\\ for a backslash")
-            }));
-            Vec::new()
-        })
+impl SourceEntry {
+    fn new(origin: Origin, key: &str, value: &str) -> Self {
+        Self {
+            origin,
+            key: key.to_owned(),
+            value: value.to_owned(),
+            whole: value.to_owned(),
+        }
     }
 
-    /// Keeps the last entry of each key, and warns about the others.
+    /// Whether the line is a comment in the syntax of other files. Java takes it for a key.
+    fn is_foreign_comment(&self) -> bool {
+        self.key.starts_with([';', '＃']) || self.key.starts_with("//")
+    }
+
+    /// The value for 319, which keeps blanks at the end, as in Java.
+    fn listed_value(&self) -> String {
+        let is_same = keys::trim(&self.whole) == self.value;
+        if is_same { &self.whole } else { &self.value }.clone()
+    }
+}
+
+impl Loaded {
+    fn refuse(&mut self, origin: Origin, text: String) {
+        let origin = Some(origin);
+        self.problems.push(Finding { origin, text });
+    }
+
+    fn warn(&mut self, origin: Origin, text: String) {
+        let origin = Some(origin);
+        self.warnings.push(Finding { origin, text });
+    }
+
+    fn read(
+        &mut self,
+        file: Option<&[u8]>,
+        at: fn(usize) -> Origin,
+        exists: &dyn Fn(&Path) -> bool,
+    ) -> Vec<SourceEntry> {
+        let mut entries = Vec::new();
+        for line in properties::read_file(file.unwrap_or_default()) {
+            match line {
+                Ok(line) => entries.push(self.read_line(at(line.number), line, exists)),
+                Err(error) => self.refuse(at(error.line), error.cause.to_owned()),
+            }
+        }
+        entries
+    }
+
+    fn read_line(
+        &mut self,
+        origin: Origin,
+        line: Line,
+        exists: &dyn Fn(&Path) -> bool,
+    ) -> SourceEntry {
+        if line.does_comment_continue && Syntax::of(&line.key).has_comments() {
+            let cause = "the comment ends with a backslash, which continues it on the next line; \
+                         put it on a line of its own";
+            self.refuse(origin, cause.to_owned());
+        }
+        let reading = reading::choose(&line, exists);
+        if let Some((key, warning)) = keys::find(&line.key).zip(reading.warning) {
+            self.warn(origin, format!("{} {warning}", key.name));
+        }
+        SourceEntry {
+            origin,
+            value: reading.value.to_owned(),
+            key: line.key,
+            whole: line.value,
+        }
+    }
+
+    /// Finds protective lines that a missing or an extra line break has made ineffective.
+    fn find_lost_protection(&mut self, entries: &[SourceEntry]) {
+        for (index, entry) in entries.iter().enumerate() {
+            let name = entry.key.escape_debug();
+            if !entry.is_foreign_comment()
+                && let Some(hidden) = protection::hidden_key(&entry.whole)
+            {
+                self.refuse(entry.origin, format!(
+                    "{hidden} is inside the value of {name}, where it has no effect; set it on a \
+                     line of its own, and end the line before it without a backslash"
+                ));
+            }
+            let is_value = |next: &SourceEntry| {
+                let line = format!("{} {} {0}:{1}", next.key, next.value);
+                let is_address = |item: &str| {
+                    item.split('/')
+                        .next()
+                        .is_some_and(|ip| ip.parse::<IpAddr>().is_ok())
+                };
+                let is_named = next
+                    .key
+                    .contains(|c: char| c.is_ascii_alphabetic() && !c.is_ascii_hexdigit());
+                next.key.starts_with("TLS") || !is_named && list_items(&line).any(is_address)
+            };
+            let is_empty = entry.value.chars().all(is_blank);
+            if is_empty && is_protective(&entry.key) && entries.get(index + 1).is_some_and(is_value)
+            {
+                self.refuse(entry.origin, format!("{name} is empty, and its value seems to be on the next line; join the lines"));
+            }
+        }
+    }
+
+    /// Keeps the last entry of each key, and warns about the others. Unknown keys all stay, because
+    /// each of their lines may be meant to protect.
     fn last_of_each(&mut self, given: Vec<SourceEntry>) -> Vec<SourceEntry> {
         let last: BTreeMap<String, usize> = given
             .iter()
@@ -153,13 +312,12 @@ impl Loader {
         let mut counting = Vec::with_capacity(last.len());
         for (index, entry) in given.into_iter().enumerate() {
             match last.get(&entry.key) {
-                Some(&later) if later > index => {
-                    self.warnings.push(format!(
-                        "{}: {} is ignored, because {} sets it again",
+                Some(&later) if later > index && keys::find(&entry.key).is_some() => {
+                    let (key, later) = (entry.key, origins[later]);
+                    self.warn(
                         entry.origin,
-                        entry.key.escape_debug(),
-                        origins[later]
-                    ));
+                        format!("{key} is ignored, because {later} sets it again"),
+                    );
                 }
                 _ => counting.push(entry),
             }
@@ -167,180 +325,110 @@ impl Loader {
         counting
     }
 
-    fn environment(&mut self, surroundings: &Surroundings, settings: &mut Settings) {
-        if let Some(value) = &surroundings.serialize_type {
-            let key = "rocketmq.serialize.type".to_owned();
-            let entry = SourceEntry {
-                origin: Origin::Environment,
-                key,
-                value: value.clone(),
-            };
-            self.apply(&entry, None, settings);
-        }
-    }
-
     /// Stores one value from the file or the command line.
-    fn apply(&mut self, given: &SourceEntry, file: Option<(&str, &[u8])>, settings: &mut Settings) {
+    fn apply(&mut self, given: &SourceEntry) {
         let from_file = matches!(given.origin, Origin::File(_));
-        let Some(key) = keys::find(&given.key) else {
-            self.unknown(given);
-            let is_secret = [&given.key, &given.value].map(|text| keys::is_secret(text));
-            if from_file && is_secret == [false; 2] {
-                settings
-                    .extra
-                    .insert(given.key.clone(), given.value.clone());
+        let is_extra = match keys::find(&given.key) {
+            None => {
+                self.unknown(given);
+                !keys::is_secret(&given.key) && !keys::is_secret(&given.value)
             }
-            return;
+            Some(key) if from_file && key.name == "configStorePath" => {
+                if self.settings.config_store_path != given.value {
+                    self.misplaced(given);
+                }
+                false
+            }
+            Some(key) => {
+                self.set(key, given);
+                !matches!(key.group, Group::Namesrv | Group::NettyServer) && !key.is_secret()
+            }
         };
-        if from_file && key.name == "configStorePath" {
-            if file.is_none_or(|(path, _)| path != given.value) {
-                self.misplaced(given);
-            }
-            return;
-        }
-        self.set(key, given, settings);
-        let has_field = matches!(key.group, Group::Namesrv | Group::NettyServer);
-        if from_file && !has_field && !key.is_secret() {
-            settings
+        if from_file && is_extra {
+            self.settings
                 .extra
-                .insert(given.key.clone(), given.value.clone());
+                .insert(given.key.clone(), given.listed_value());
         }
     }
 
     /// Stores one value from the TLS file.
-    fn apply_tls(&mut self, given: &SourceEntry, settings: &mut Settings) {
+    fn apply_tls(&mut self, given: &SourceEntry) {
         const ELSEWHERE: [&str; 3] = ["tls.server.mode", "tls.enable", "tls.config.file"];
-        match keys::find(&given.key) {
-            Some(key) if ELSEWHERE.contains(&key.name) || !key.name.starts_with("tls.") => {
-                self.misplaced(given);
+        let Some(key) = keys::find(&given.key) else {
+            return self.unknown(given);
+        };
+        if key.name.starts_with("tls.") && !ELSEWHERE.contains(&key.name) {
+            return self.set(key, given);
+        }
+        let mut meant = self.settings.clone();
+        let is_valid = key.set(&mut meant, &given.value).is_some();
+        // Brokers and clients often share this file, and `tls.enable` is about their connections.
+        meant.use_tls = self.settings.use_tls;
+        let would_protect = match key.name {
+            "tls.server.mode" => {
+                self.settings.tls.mode != TlsMode::Enforcing
+                    && given.value.eq_ignore_ascii_case("enforcing")
             }
-            Some(key) => self.set(key, given, settings),
-            None => self.unknown(given),
+            name => {
+                is_protective(name) && !is_valid
+                    || !protection::losses(&meant, &self.settings).is_empty()
+            }
+        };
+        if would_protect {
+            self.refuse(given.origin, format!(
+                "{} has no effect in this file, as in Java; move it to the -c file, or remove it", key.name));
+        } else {
+            self.misplaced(given);
         }
     }
 
-    fn set(&mut self, key: &'static keys::Key, given: &SourceEntry, settings: &mut Settings) {
-        let before = key.value(settings);
-        if key.set(settings, &given.value).is_none() {
+    fn set(&mut self, key: &'static keys::Key, given: &SourceEntry) {
+        let before = key.value(&self.settings);
+        // The controller is not just a key without effect: brokers would wait for it in vain.
+        let is_inert = key.effect == Effect::Never && key.name != "enableControllerInNamesrv";
+        if key.set(&mut self.settings, &given.value).is_none() {
             let problem = bad_value(key, &given.value);
-            self.problems.push(format!("{}: {problem}", given.origin));
-        } else if key.effect == Effect::Never && before != key.value(settings) {
-            // `rocketmqHome` needs no warning: everybody sets it, and its description says that it
-            // is not used.
-            if key.name != "rocketmqHome" {
-                self.warnings.push(format!(
-                    "{}: {} has no effect: {}",
-                    given.origin, key.name, key.note
-                ));
+            if is_inert {
+                self.warn(
+                    given.origin,
+                    format!("{problem}; the key has no effect here"),
+                );
+            } else {
+                self.refuse(given.origin, problem);
+            }
+        } else if is_inert && key.name != "rocketmqHome" {
+            // Everybody sets `rocketmqHome`, and a file that Java has rewritten has all defaults.
+            let has_comment = keys::trim(&given.whole) != keys::trim(&given.value);
+            if has_comment || before != key.value(&self.settings) {
+                self.warn(
+                    given.origin,
+                    format!("{} has no effect: {}", key.name, key.note),
+                );
             }
         }
     }
 
     /// As in Java, the key has no effect in this source.
     fn misplaced(&mut self, given: &SourceEntry) {
-        let warning = format!("{}: {} has no effect in this file", given.origin, given.key);
-        self.warnings.push(warning);
+        self.warn(
+            given.origin,
+            format!("{} has no effect in this file", given.key),
+        );
     }
 
-    /// Java's files may contain keys of other programs, so an unknown key is only a warning. But an
-    /// unknown `namesrv.` key is a misspelt key of this server, and ignoring it could leave the
-    /// server open to everyone.
+    /// Java's files may contain keys of other programs, so an unknown key is only a warning. But
+    /// ignoring a misspelt protective or `namesrv.` key could leave the server open to everyone.
     fn unknown(&mut self, given: &SourceEntry) {
-        let message = format!("{}: {}", given.origin, unknown_key(&given.key));
-        if given.key.starts_with("namesrv.") {
-            self.problems.push(message);
-        } else {
-            self.warnings.push(message);
+        let meant = protection::meant_key(&given.key, &given.value);
+        match meant.filter(|_| !given.is_foreign_comment()) {
+            // `find_lost_protection` has reported this line.
+            Some(_) if protection::hidden_key(&given.whole).is_some() => {}
+            Some(meant) => self.refuse(given.origin, format!(
+                "unknown key {}; did you mean {meant}? That key protects the server, so correct \
+                 this one or remove it", given.key.escape_default())),
+            None if given.key.starts_with("namesrv.") => self.refuse(given.origin, unknown_key(&given.key)),
+            None => self.warn(given.origin, unknown_key(&given.key)),
         }
-    }
-
-    /// Checks that concern several keys.
-    fn check_together(&mut self, settings: &Settings) {
-        self.check_http_addresses(settings);
-        let tls = &settings.tls;
-        if settings.use_tls && tls.test_mode && settings.client_tls.auth_server {
-            self.warnings.push(
-                "tls.client.authServer is ignored: set tls.test.mode.enable=false".to_owned(),
-            );
-        }
-        if tls.mode == TlsMode::Disabled {
-            return;
-        }
-        self.warn_of_weak_tls(tls);
-        if tls.test_mode {
-            return;
-        }
-        for (key, path) in [
-            ("tls.server.keyPath", &tls.key_path),
-            ("tls.server.certPath", &tls.cert_path),
-        ] {
-            if path.is_none() {
-                self.problems.push(format!(
-                    "{key}: name a PEM file, or set tls.server.mode=disabled: \
-                     tls.test.mode.enable=false asks for a certificate"
-                ));
-            }
-        }
-    }
-
-    fn check_http_addresses(&mut self, settings: &Settings) {
-        let (Some(page), Some(metrics)) =
-            (settings.admin_host_port(), settings.metrics_host_port())
-        else {
-            return;
-        };
-        let (host, port) = page.rsplit_once(':').unwrap_or_default();
-        let (other_host, other_port) = metrics.rsplit_once(':').unwrap_or_default();
-        let is_any = |host| host == "0.0.0.0" || host == "[::]";
-        let hosts_overlap = host == other_host || is_any(host) || is_any(other_host);
-        if port == other_port && port != "0" && hosts_overlap {
-            self.problems.push(format!(
-                "namesrv.metricsAddress={metrics}: the status page uses this port; choose another \
-                 one, or set namesrv.adminAddress=off"
-            ));
-        }
-    }
-
-    fn warn_of_weak_tls(&mut self, tls: &Tls) {
-        let has_files = tls.key_path.is_some() || tls.cert_path.is_some();
-        let requires = tls.need_client_auth == ClientAuth::Require;
-        let asks_clients = tls.auth_client || tls.need_client_auth != ClientAuth::None;
-        let weak = [
-            (
-                tls.test_mode && has_files,
-                "tls.server.keyPath and tls.server.certPath are ignored: set \
-                 tls.test.mode.enable=false",
-            ),
-            (
-                tls.test_mode && tls.mode == TlsMode::Enforcing,
-                "TLS uses a certificate that no client can verify: set tls.test.mode.enable=false, \
-                 tls.server.keyPath and tls.server.certPath",
-            ),
-            (
-                tls.test_mode && asks_clients,
-                "no client is asked for a certificate: set tls.test.mode.enable=false",
-            ),
-            (
-                tls.need_client_auth == ClientAuth::Required,
-                "tls.server.need.client.auth=required means none, as in Java: write require",
-            ),
-            (
-                !tls.test_mode && tls.mode == TlsMode::Permissive,
-                "connections without TLS are accepted too: tls.server.mode=enforcing refuses them",
-            ),
-            (
-                !tls.test_mode && requires && !tls.auth_client,
-                "any certificate of a client is accepted: set tls.server.authClient=true and \
-                 tls.server.trustCertPath",
-            ),
-            (
-                !tls.test_mode && tls.auth_client && !requires,
-                "clients without a certificate are accepted: set \
-                 tls.server.need.client.auth=require",
-            ),
-        ];
-        let weak = weak.into_iter().filter(|(is_weak, _)| *is_weak);
-        self.warnings.extend(weak.map(|(_, why)| why.to_owned()));
     }
 }
 
@@ -370,33 +458,4 @@ pub(super) fn bad_value(key: &keys::Key, value: &str) -> String {
 
 fn sets_default(key: &str) -> bool {
     keys::find(key).is_some_and(|key| matches!(key.kind, Kind::DefaultOf(_)))
-}
-
-fn file_entries(sources: &Sources<'_>) -> Result<Vec<SourceEntry>, Vec<Origin>> {
-    entries(sources.file.map(|(_, text)| text), Origin::File)
-}
-
-fn tls_entries(sources: &Sources<'_>) -> Result<Vec<SourceEntry>, Vec<Origin>> {
-    entries(sources.tls_file, Origin::TlsFile)
-}
-
-fn entries(text: Option<&[u8]>, at: fn(usize) -> Origin) -> Result<Vec<SourceEntry>, Vec<Origin>> {
-    let given = |entry: Entry| SourceEntry {
-        origin: at(entry.line),
-        key: entry.key,
-        value: entry.value,
-    };
-    let bad = |BadEscape { line }: BadEscape| at(line);
-    properties::read(text.unwrap_or_default())
-        .map(|entries| entries.into_iter().map(given).collect())
-        .map_err(|lines| lines.into_iter().map(bad).collect())
-}
-
-fn define_entries(sources: &Sources<'_>) -> Vec<SourceEntry> {
-    let given = |(key, value): &(String, String)| SourceEntry {
-        origin: Origin::CommandLine,
-        key: key.clone(),
-        value: value.clone(),
-    };
-    sources.defines.iter().map(given).collect()
 }

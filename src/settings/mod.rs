@@ -22,6 +22,7 @@ pub mod listing;
 pub mod load;
 pub mod print;
 pub mod properties;
+pub mod protection;
 pub mod text;
 pub mod update;
 pub mod values;

@@ -6,9 +6,10 @@
 //! can add a second key. Java's writer loses comments and writes no escapes. Deliberately absent:
 //! `!include` and `${}`, which only other readers support.
 //!
-//! Bytes are ISO-8859-1, as in `java.util.Properties.load(InputStream)`. Everything that is
-//! written is ASCII.
+//! For [`read`], bytes are ISO-8859-1, as in `java.util.Properties.load(InputStream)`. Files have
+//! the wider rules of the module `saved`. Everything that is written is ASCII.
 
+mod saved;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,12 @@ use std::ops::Range;
 use thiserror::Error;
 
 use super::text;
+
+pub use saved::update_file;
+pub(super) use saved::{Line, read_file};
+
+/// What may stand between key and value. ISO-8859-1 has only the first two.
+pub(super) const SEPARATORS: [char; 4] = ['=', ':', '＝', '：'];
 
 /// One entry of the text, without escapes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,15 +50,14 @@ pub struct BadEscape {
 pub fn read(text: &[u8]) -> Result<Vec<Entry>, Vec<BadEscape>> {
     let mut entries = Vec::new();
     let mut bad = Vec::new();
-    let mut scanner = Scanner {
-        text,
-        pos: 0,
-        line: 1,
-    };
-    while let Some((line, bytes, joined)) = scanner.next_logical() {
-        let parts = split(&joined);
-        let key = unescape(&joined[..parts.key_end]);
-        let value = unescape(&joined[parts.value_start..]);
+    for Logical {
+        line,
+        bytes,
+        joined,
+    } in Dialect::Java.scan(text)
+    {
+        let (key, value) = Dialect::Java.split(&joined);
+        let [key, value] = [key, value].map(|part| unescape(&Dialect::Java.string(part)));
         match (key, value) {
             (Some(key), Some(value)) => entries.push(Entry {
                 key,
@@ -73,11 +79,28 @@ pub fn read(text: &[u8]) -> Result<Vec<Entry>, Vec<BadEscape>> {
 /// entry is appended. All other text stays the same. Keys and values in `changes` have no escapes;
 /// if a key is there twice, its last value counts.
 pub fn update(text: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, Vec<BadEscape>> {
+    let place = |Entry { key, bytes, .. }| Replacement { key, bytes };
+    let entries = read(text)?.into_iter().map(place).collect();
+    Ok(replace(text, entries, changes, "\n"))
+}
+
+/// The part of a text that a new value of `key` replaces.
+struct Replacement {
+    key: String,
+    bytes: Range<usize>,
+}
+
+fn replace(
+    text: &[u8],
+    entries: Vec<Replacement>,
+    changes: &[(String, String)],
+    line_end: &str,
+) -> Vec<u8> {
     let changes: BTreeMap<&str, &str> = changes.iter().map(|(k, v)| (&**k, &**v)).collect();
     let mut new = changes.clone();
     let mut out = Vec::with_capacity(text.len() + 64);
     let mut copied = 0;
-    for entry in read(text)? {
+    for entry in entries {
         if let Some(value) = changes.get(&*entry.key) {
             out.extend_from_slice(&text[copied..entry.bytes.start]);
             write_entry(&mut out, &entry.key, value);
@@ -87,39 +110,106 @@ pub fn update(text: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, Vec<
     }
     out.extend_from_slice(&text[copied..]);
     for (key, value) in new {
-        if out.trim_ascii_end().ends_with(b"\\") {
+        if Dialect::Saved
+            .string(&out)
+            .trim_end_matches(text::is_blank)
+            .ends_with('\\')
+        {
             // The backslash may continue the line, which only an empty line ends.
-            out.extend_from_slice(b"\n\n");
+            out.extend(line_end.repeat(2).bytes());
         } else if out.last().is_some_and(|byte| !is_end(*byte)) {
-            out.push(b'\n');
+            out.extend(line_end.bytes());
         }
         write_entry(&mut out, key, value);
-        out.push(b'\n');
+        out.extend(line_end.bytes());
     }
-    Ok(out)
+    out
 }
 
-/// [`update`] for a file as an editor has saved it. The file keeps its encoding.
-pub fn update_file(file: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, String> {
-    let old = text::decode(file).map_err(|error| error.to_string())?;
-    let new = update(&old, changes).map_err(|bad| bad[0].to_string())?;
-    Ok(text::encode_like(file, &new))
+/// Which bytes are characters, and which characters are blanks and separators.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Java,
+    /// Also UTF-8, all blanks, and the wide `=` and `:` of Chinese keyboards.
+    Saved,
+}
+
+impl Dialect {
+    fn scan(self, text: &[u8]) -> impl Iterator<Item = Logical> {
+        let mut scanner = Scanner {
+            dialect: self,
+            text,
+            pos: 0,
+            line: 1,
+        };
+        std::iter::from_fn(move || scanner.next_logical())
+    }
+
+    /// Characters with their offsets.
+    fn chars(self, bytes: &[u8]) -> Box<dyn Iterator<Item = (usize, char)> + '_> {
+        match self {
+            Self::Java => Box::new(bytes.iter().copied().map(char::from).enumerate()),
+            Self::Saved => Box::new(text::chars(bytes, char::from)),
+        }
+    }
+
+    fn string(self, bytes: &[u8]) -> String {
+        self.chars(bytes).map(|(_, c)| c).collect()
+    }
+
+    fn is_blank(self, c: char) -> bool {
+        match self {
+            Self::Java => matches!(c, ' ' | '\t' | '\x0c'),
+            Self::Saved => text::is_blank(c) && !matches!(c, '\r' | '\n'),
+        }
+    }
+
+    /// The offset of the first character for which `is_found` holds, or the length.
+    fn find(self, bytes: &[u8], mut is_found: impl FnMut(char) -> bool) -> usize {
+        let found = self.chars(bytes).find(|(_, c)| is_found(*c));
+        found.map_or(bytes.len(), |(offset, _)| offset)
+    }
+
+    /// Finds key and value. The key ends at the first `=`, `:` or blank that is not escaped. One `=`
+    /// or `:` may be among the blanks after it.
+    fn split(self, line: &[u8]) -> (&[u8], &[u8]) {
+        let is_separator = |c| SEPARATORS.contains(&c);
+        let mut is_escaped = false;
+        let (key, rest) = line.split_at(self.find(line, |c| {
+            let ends_key = !is_escaped && (self.is_blank(c) || is_separator(c));
+            is_escaped = c == '\\' && !is_escaped;
+            ends_key
+        }));
+        let mut is_separated = false;
+        let value_start = self.find(rest, |c| match is_separator(c) {
+            true => std::mem::replace(&mut is_separated, true),
+            false => !self.is_blank(c),
+        });
+        (key, &rest[value_start..])
+    }
+}
+
+/// A line that is neither blank nor a comment, with the lines that backslashes join to it.
+struct Logical {
+    line: usize,
+    bytes: Range<usize>,
+    /// The content, still with escapes.
+    joined: Vec<u8>,
 }
 
 /// Splits a text into logical lines, as `Properties.LineReader` does.
 struct Scanner<'a> {
+    dialect: Dialect,
     text: &'a [u8],
     pos: usize,
     line: usize,
 }
 
 impl Scanner<'_> {
-    /// The next logical line that is neither blank nor a comment: its number, its place in the
-    /// text, and its content, for which backslashes have joined several lines. It still has escapes.
-    fn next_logical(&mut self) -> Option<(usize, Range<usize>, Vec<u8>)> {
+    fn next_logical(&mut self) -> Option<Logical> {
         loop {
+            self.skip_blanks();
             match *self.text.get(self.pos)? {
-                b if is_blank(b) => self.pos += 1,
                 b if is_end(b) => self.skip_end(),
                 b'#' | b'!' => self.skip_while(|b| !is_end(b)),
                 _ => {
@@ -128,7 +218,11 @@ impl Scanner<'_> {
                     // A line of only a backslash is empty, so the next one may be a comment, as in
                     // Java 9 and newer.
                     if !joined.is_empty() {
-                        return Some((line, start..self.pos, joined));
+                        return Some(Logical {
+                            line,
+                            bytes: start..self.pos,
+                            joined,
+                        });
                     }
                 }
             }
@@ -154,12 +248,17 @@ impl Scanner<'_> {
             if joined.is_empty() {
                 return joined;
             }
-            self.skip_while(is_blank);
+            self.skip_blanks();
         }
         if escaped {
             joined.pop();
         }
         joined
+    }
+
+    fn skip_blanks(&mut self) {
+        let dialect = self.dialect;
+        self.pos += dialect.find(&self.text[self.pos..], |c| !dialect.is_blank(c));
     }
 
     fn skip_while(&mut self, skipped: fn(u8) -> bool) {
@@ -176,62 +275,29 @@ impl Scanner<'_> {
     }
 }
 
-struct Parts {
-    key_end: usize,
-    value_start: usize,
-}
-
-/// Finds key and value. The key ends at the first `=`, `:` or blank that is not escaped. One `=` or
-/// `:` may be among the blanks after it.
-fn split(line: &[u8]) -> Parts {
-    let mut escaped = false;
-    let mut key_end = 0;
-    while let Some(&byte) = line.get(key_end) {
-        if !escaped && (is_blank(byte) || is_separator(byte)) {
-            break;
-        }
-        escaped = byte == b'\\' && !escaped;
-        key_end += 1;
-    }
-    let mut value_start = key_end;
-    let mut separated = false;
-    while let Some(&byte) = line.get(value_start) {
-        if is_separator(byte) && !separated {
-            separated = true;
-        } else if !is_blank(byte) {
-            break;
-        }
-        value_start += 1;
-    }
-    Parts {
-        key_end,
-        value_start,
-    }
-}
-
 /// Replaces the escapes. Returns `None` for a bad `\u`. Half of a surrogate pair becomes `?`, as in
 /// Java.
-fn unescape(bytes: &[u8]) -> Option<String> {
-    let mut units: Vec<u16> = Vec::with_capacity(bytes.len());
-    let mut rest = bytes.iter();
-    while let Some(&byte) = rest.next() {
-        if byte != b'\\' {
-            units.push(u16::from(byte));
-            continue;
+fn unescape(text: &str) -> Option<String> {
+    let mut units: Vec<u16> = Vec::with_capacity(text.len());
+    let mut rest = text.chars();
+    while let Some(mut c) = rest.next() {
+        if c == '\\' {
+            c = match rest.next() {
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('f') => '\x0c',
+                Some('r') => '\r',
+                Some('u') => {
+                    let (digits, behind) = rest.as_str().split_at_checked(4)?;
+                    units.push(hex4(digits.as_bytes())?);
+                    rest = behind.chars();
+                    continue;
+                }
+                Some(other) => other,
+                None => break,
+            };
         }
-        match rest.next() {
-            Some(b't') => units.push(0x09),
-            Some(b'n') => units.push(0x0a),
-            Some(b'f') => units.push(0x0c),
-            Some(b'r') => units.push(0x0d),
-            Some(b'u') => {
-                let (digits, behind) = rest.as_slice().split_at_checked(4)?;
-                units.push(hex4(digits)?);
-                rest = behind.iter();
-            }
-            Some(&other) => units.push(u16::from(other)),
-            None => {}
-        }
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
     Some(
         char::decode_utf16(units)
@@ -248,15 +314,20 @@ fn hex4(digits: &[u8]) -> Option<u16> {
     u16::try_from(unit).ok()
 }
 
-fn write_entry(out: &mut Vec<u8>, key: &str, value: &str) {
+pub(super) fn write_entry(out: &mut Vec<u8>, key: &str, value: &str) {
     escape(out, key, true);
     out.push(b'=');
     escape(out, value, false);
 }
 
 fn escape(out: &mut Vec<u8>, text: &str, is_key: bool) {
-    for (index, c) in text.chars().enumerate() {
+    for (index, c) in text.char_indices() {
+        let (before, rest) = text.split_at(index);
         match c {
+            ':' if !is_key => out.push(b':'),
+            '#' | '!' | '/' if before.ends_with(' ') && text::begins_comment(rest.as_bytes()) => {
+                out.extend_from_slice(&[b'\\', c as u8]);
+            }
             ' ' | '=' | ':' | '#' | '!' if is_key || index == 0 => {
                 out.extend_from_slice(&[b'\\', c as u8]);
             }
@@ -275,14 +346,6 @@ fn escape(out: &mut Vec<u8>, text: &str, is_key: bool) {
     }
 }
 
-fn is_blank(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b'\x0c')
-}
-
 fn is_end(byte: u8) -> bool {
     matches!(byte, b'\r' | b'\n')
-}
-
-fn is_separator(byte: u8) -> bool {
-    matches!(byte, b'=' | b':')
 }

@@ -1,5 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod protection;
+mod saved;
+
 use std::collections::BTreeSet;
 
 use super::keys::{Effect, Group, JavaType, KEYS, Kind, find};
@@ -191,15 +194,18 @@ fn every_key_refuses_a_bad_value_and_says_what_it_must_be() {
             continue;
         }
         for value in bad(key) {
-            let problems = from_file(&format!("#\n{}={value}", key.name)).unwrap_err();
+            let result = from_file(&format!("#\n{}={value}", key.name));
+            let is_inert = key.effect == Effect::Never && key.name != "enableControllerInNamesrv";
+            assert_eq!(result.is_ok(), is_inert, "{}={value}", key.name);
+            let problems = result.map_or_else(|problems| problems, |(_, warnings)| warnings);
             assert_eq!(problems.len(), 1, "{}={value}", key.name);
             let (start, end) = (format!("line 2: {}=", key.name), key.expected());
             let problem = problems[0].strip_prefix(&start).expect("the key is named");
-            assert!(problem.ends_with(&format!(": must be {end}")), "{problem}");
+            assert!(problem.contains(&format!(": must be {end}")), "{problem}");
         }
     }
     let long = from_file(&format!("productEnvName={}", "é".repeat(3000))).unwrap_err();
-    let shown = format!("={}…:", "Ã©".repeat(32));
+    let shown = format!("={}…:", "é".repeat(64));
     assert!(long[0].contains(&shown), "{long:?}");
 }
 
@@ -212,7 +218,7 @@ fn a_file_that_java_has_spoilt_is_read_as_java_reads_it() {
     assert_eq!(settings.product_env_name, "C:\new\table\rundata");
     assert_eq!(settings.kv_config_path, "/a\n/kv.json");
     let listed = listing(&settings);
-    for line in ["productEnvName=C:\\new\table\\rundata", "other=x\\ny"] {
+    for line in ["productEnvName=C:\\new\\table\\rundata", "other=x\\ny"] {
         assert!(listed.lines().any(|l| l == line), "{line} in {listed}");
     }
     let checked = print::all(&settings);
@@ -518,7 +524,7 @@ fn the_listing_omits_null_and_keeps_one_line_per_key() {
     let mut settings = loaded("a\\nb=c\\nkvConfigPath=/x\\r\\u0001\\t\\\\n");
     settings.rocketmq_home = None;
     let text = listing(&settings);
-    assert!(text.starts_with("a\\nb=c\\nkvConfigPath=/x\\r\\u0001\t\\n\nbindAddress="));
+    assert!(text.starts_with("a\\nb=c\\nkvConfigPath=/x\\r\\u0001\\t\\\\n\nbindAddress="));
     assert_eq!(text.matches("\nkvConfigPath=").count(), 1);
     assert!(!text.contains("rocketmqHome"));
     assert_eq!(text.lines().count(), 1 + 22 + 18 - 1);

@@ -57,24 +57,29 @@ pub fn decode_strictly(file: &[u8]) -> Result<String, TextError> {
 /// lines can be counted. Bytes of a legacy encoding become U+FFFD.
 pub fn trimmed_lines(file: &[u8]) -> Result<Vec<String>, TextError> {
     let trim = |line| {
-        let chars: String = chars_or(line, |byte| match byte {
-            0xa0 => '\u{a0}',
-            _ => char::REPLACEMENT_CHARACTER,
-        });
-        chars.trim_matches(is_blank).to_owned()
+        let chars = chars(line, |_| char::REPLACEMENT_CHARACTER).map(|(_, c)| c);
+        String::from_iter(chars).trim_matches(is_blank).to_owned()
     };
     let text = decode(file)?;
     Ok(lines(&text).map(trim).collect())
 }
 
-/// Reads UTF-8, and converts each other byte with `legacy`.
-fn chars_or(bytes: &[u8], legacy: fn(u8) -> char) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().copied().map(legacy));
-    }
-    text
+/// Characters with their offsets: UTF-8, the no-break space of ISO-8859-1, and the wide space of GBK.
+/// `legacy` converts each other byte.
+pub(super) fn chars(bytes: &[u8], legacy: fn(u8) -> char) -> impl Iterator<Item = (usize, char)> {
+    let mut end = 0;
+    std::iter::from_fn(move || {
+        let start = end;
+        let next = &bytes[start..bytes.len().min(start + 4)];
+        let (c, length) = match (next.utf8_chunks().next()?.valid().chars().next(), next) {
+            (Some(c), _) => (c, c.len_utf8()),
+            (None, [0xa0, ..]) => ('\u{a0}', 1),
+            (None, [0xa1, 0xa1, ..]) => ('\u{3000}', 2),
+            (None, _) => (legacy(next[0]), 1),
+        };
+        end += length;
+        Some((start, c))
+    })
 }
 
 /// The inverse of [`decode`]: gives `text` the encoding and the byte order mark of `file`.
@@ -96,6 +101,13 @@ pub(super) fn encode_like(file: &[u8], text: &[u8]) -> Vec<u8> {
 pub fn is_blank(c: char) -> bool {
     c.is_whitespace()
         || matches!(c, '\u{1a}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}' | '\u{feff}')
+}
+
+/// Whether a comment begins here, if a value and a blank come before.
+pub(super) fn begins_comment(rest: &[u8]) -> bool {
+    ["#", "＃", "//", "! "]
+        .iter()
+        .any(|mark| rest.starts_with(mark.as_bytes()))
 }
 
 /// The items of a list. Commas, semicolons, their Chinese forms and blanks all separate items.

@@ -16,13 +16,18 @@ use thiserror::Error;
 
 use super::Settings;
 use super::keys::{self, Group, is_plain_text};
-use super::load::{bad_value, unknown_key};
+use super::load::{Conflicts, bad_value, unknown_key};
 use super::properties;
+use super::protection::{hidden_key, is_black_listed, meant_key};
 use crate::wire::codes::response::{NO_PERMISSION, SYSTEM_ERROR};
 
 /// Largest number of problems in one answer. Checking stops after them, because the search for
 /// similar keys takes time, and the writer waits for it.
 const SHOWN_PROBLEMS: usize = 8;
+/// Largest number of unknown keys that one request may have, for the same reason.
+const DROPPED_KEYS: usize = 32;
+/// Most bytes of a dropped key in the answer and in the log.
+const SHOWN_KEY_BYTES: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
@@ -58,19 +63,32 @@ impl UpdateError {
 }
 
 /// Checks the body of a request (318). A body with only blanks and comments is a request without
-/// changes. An unknown key that is not in the file is refused; Java ignores it.
+/// changes. An unknown key that is not in the file is dropped, as in Java, unless it is a near miss
+/// of a known one.
 ///
 /// The body is decoded as in Java: it is read as UTF-8, encoded again, and the result is read as
 /// ISO-8859-1. So characters beyond ASCII survive only as `\uXXXX`.
 pub fn update(settings: &Settings, body: &[u8]) -> Result<Update, UpdateError> {
+    update_with_remark(settings, body).map(|(update, _)| update)
+}
+
+/// [`update`], with a remark that names the dropped keys.
+pub(crate) fn update_with_remark(
+    settings: &Settings,
+    body: &[u8],
+) -> Result<(Update, Option<String>), UpdateError> {
     let text = String::from_utf8_lossy(body);
     let entries = properties::read(text.as_bytes()).map_err(|_| UpdateError::BadText)?;
-    if entries.iter().any(|entry| refused(settings, &entry.key)) {
+    if entries
+        .iter()
+        .any(|entry| is_black_listed(settings, &entry.key))
+    {
         return Err(UpdateError::BlackList);
     }
     let mut next = settings.clone();
     let mut persist: Vec<(String, String)> = Vec::new();
     let mut problems = Vec::new();
+    let mut dropped = Vec::new();
     // If a key occurs several times, the last value counts. The map ensures that, and gives a fixed
     // order.
     let wished: BTreeMap<String, String> = entries
@@ -82,15 +100,28 @@ pub fn update(settings: &Settings, body: &[u8]) -> Result<Update, UpdateError> {
             break;
         }
         match change(&mut next, &key, &value) {
-            Ok(value) => persist.push((key, value)),
+            Ok(Some(value)) => persist.push((key, value)),
+            Ok(None) if dropped.len() == DROPPED_KEYS => {
+                problems.push(format!("more than {DROPPED_KEYS} keys are unknown"));
+                break;
+            }
+            Ok(None) => dropped.push(format!(
+                "{:?}",
+                &key[..key.floor_char_boundary(SHOWN_KEY_BYTES)]
+            )),
             Err(problem) => problems.push(problem),
         }
     }
+    let old = Conflicts::of(settings).problems;
+    let conflicts = Conflicts::of(&next).problems.into_iter();
+    problems.extend(conflicts.filter(|problem| !old.contains(problem)));
     if problems.is_empty() {
-        Ok(Update {
+        let remark = format!("unknown keys were ignored: {}", dropped.join(", "));
+        let update = Update {
             settings: next,
             persist,
-        })
+        };
+        Ok((update, (!dropped.is_empty()).then_some(remark)))
     } else {
         Err(UpdateError::BadValue(problems))
     }
@@ -132,20 +163,17 @@ pub fn reload(current: &Settings, read: &Settings) -> Reload {
     Reload { settings, changes }
 }
 
-/// Whether a request (318) must not change `key`. The comparison is exact, as in
-/// `validateBlackListConfigExist`.
-fn refused(settings: &Settings, key: &str) -> bool {
-    keys::find(key).is_some_and(keys::Key::refused_by_update)
-        || settings
-            .config_black_list
-            .split(';')
-            .any(|listed| listed == key && !key.is_empty())
-}
-
-/// Changes one key. Returns the value to write to the file.
-fn change(next: &mut Settings, name: &str, value: &str) -> Result<String, String> {
+/// Changes one key. Returns the value to write to the file, or `None` if the key is dropped.
+fn change(next: &mut Settings, name: &str, value: &str) -> Result<Option<String>, String> {
     let key = keys::find(name);
     let listed = next.extra.contains_key(name);
+    let protective = match key {
+        Some(_) => hidden_key(value),
+        None => meant_key(name, value),
+    };
+    if let Some(meant) = protective {
+        return Err(format!("{}: did you mean {meant}?", name.escape_debug()));
+    }
     match key {
         Some(key) if listed || matches!(key.group, Group::Namesrv | Group::NettyServer) => {
             let plain = Some(value).filter(|value| is_plain_text(keys::trim(value)));
@@ -156,7 +184,7 @@ fn change(next: &mut Settings, name: &str, value: &str) -> Result<String, String
             if listed {
                 next.extra.insert(name.to_owned(), value.clone());
             }
-            Ok(value)
+            Ok(Some(value))
         }
         None if listed && !keys::is_secret(value) => {
             if !is_plain_text(value) {
@@ -164,9 +192,10 @@ fn change(next: &mut Settings, name: &str, value: &str) -> Result<String, String
                 return Err(format!("{name}: must be {}", keys::plain_text()));
             }
             next.extra.insert(name.to_owned(), value.to_owned());
-            Ok(value.to_owned())
+            Ok(Some(value.to_owned()))
         }
-        None if !listed => Err(unknown_key(name)),
+        None if !listed && keys::similar(name).is_some() => Err(unknown_key(name)),
+        None if !listed => Ok(None),
         _ => Err(format!(
             "{name} cannot be changed while the server runs, only in its file"
         )),

@@ -51,13 +51,17 @@ impl FromStr for Cores {
             };
         }
         let mut cpus = Vec::new();
-        for part in text.split(',') {
+        for part in list_items(text) {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             let (first, last) = (cpu(first)?, cpu(last)?);
             cpus.extend(first..=last);
             if first > last || cpus.len() > usize::from(CPU_MAX) + 1 {
                 return Err(InvalidFormat);
             }
+        }
+        // `4,` could be a count or a CPU.
+        if cpus.len() < 2 && !text.contains('-') {
+            return Err(InvalidFormat);
         }
         Ok(Self::List(cpus))
     }
@@ -197,8 +201,7 @@ impl fmt::Display for AdminAddress {
     }
 }
 
-/// Addresses and ranges in CIDR notation, separated by commas. Each key defines what an empty list
-/// means.
+/// A list of addresses and ranges in CIDR notation. Each key defines what an empty list means.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressRanges(pub Vec<IpNet>);
 
@@ -218,8 +221,12 @@ impl FromStr for AddressRanges {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let ranges = text.split(',').map(|part| range(part.trim()));
-        ranges.collect::<Result<_, _>>().map(Self)
+        let ranges: Vec<_> = list_items(text).map(range).collect::<Result<_, _>>()?;
+        // Separators alone, as a template with empty variables leaves them, must not allow everyone.
+        if ranges.is_empty() {
+            return Err(InvalidFormat);
+        }
+        Ok(Self(ranges))
     }
 }
 
@@ -248,17 +255,16 @@ impl FromStr for Servers {
     type Err = InvalidFormat;
 
     fn from_str(text: &str) -> Result<Self, InvalidFormat> {
-        let servers = text
-            .split(';')
-            .map(str::trim)
-            .filter(|part| !part.is_empty());
         let server = |text: &str| match text.rsplit_once(':') {
             Some((host, port)) if !host.is_empty() && decimal(port).is_some() => {
                 Ok(text.to_owned())
             }
             _ => Err(InvalidFormat),
         };
-        servers.map(server).collect::<Result<_, _>>().map(Self)
+        list_items(text)
+            .map(server)
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 }
 
@@ -407,7 +413,7 @@ mod tests {
         for bad in bad {
             assert_eq!(range(bad), Err(InvalidFormat), "{bad}");
         }
-        assert_eq!("1.2.3.4,".parse::<AddressRanges>(), Err(InvalidFormat));
+        assert_eq!(" ,".parse::<AddressRanges>(), Err(InvalidFormat));
     }
 
     #[test]

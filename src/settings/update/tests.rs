@@ -103,8 +103,14 @@ fn keys_that_are_not_taken_are_named() {
             "orderMesageEnable=true",
             "unknown key orderMesageEnable; did you mean orderMessageEnable?",
         ),
-        ("nope=1", "unknown key nope"),
-        ("=1", "unknown key "),
+        (
+            "adminAllow=::1",
+            "adminAllow: did you mean namesrv.adminAllow?",
+        ),
+        (
+            "productEnvName=a useTLS=true",
+            "productEnvName: did you mean useTLS?",
+        ),
         (
             "connectTimeoutMillis=5",
             "connectTimeoutMillis cannot be changed while the server runs, only in its file",
@@ -112,6 +118,18 @@ fn keys_that_are_not_taken_are_named() {
     ] {
         let error = update(&loaded(""), body.as_bytes()).unwrap_err();
         assert_eq!((error.code(), &*error.to_string()), (1, reason));
+    }
+}
+
+#[test]
+fn unknown_keys_are_dropped_up_to_a_limit() {
+    let body = b"nope=1\n=2\norderMessageEnable=true";
+    let (next, remark) = update_with_remark(&loaded(""), body).unwrap();
+    assert_eq!(next, updated(&loaded(""), "orderMessageEnable=true"));
+    assert_eq!(remark.unwrap(), r#"unknown keys were ignored: "", "nope""#);
+    for (count, is_accepted) in [(DROPPED_KEYS, true), (DROPPED_KEYS + 1, false)] {
+        let body: String = (0..count).map(|number| format!("k{number}=1\n")).collect();
+        assert_eq!(update(&loaded(""), body.as_bytes()).is_ok(), is_accepted);
     }
 }
 
@@ -145,6 +163,7 @@ fn wish() -> impl Strategy<Value = (String, String)> {
         1 => (prop::sample::select(vec!["my.key", "nope", ""]), "[ -~é中]{0,6}")
             .prop_map(|(key, value)| (key.to_owned(), value)),
         1 => (Just("productEnvName".to_owned()), "[a\n\r\t=\\\\:#é中]{0,4}"),
+        3 => (Just("bindAddress".to_owned()), "a[a #/!＃\"\u{a0}\u{3000}]{0,5}"),
     ]
 }
 
@@ -156,11 +175,11 @@ proptest! {
     fn a_restart_after_an_update_gives_the_same_settings(
         wishes in prop::collection::vec(wish(), 1..6),
     ) {
-        let file = "# mine\nmy.key=v\nlistenPort : 1\nconnectTimeoutMillis=3\n";
+        let file = "# mine\nmy.key=v\nlistenPort : 1 # port\nconnectTimeoutMillis=3\n";
         let settings = loaded(file);
         let body = properties::update(b"", &wishes).unwrap();
         let Ok(next) = update(&settings, &body) else { return Ok(()) };
-        let text = properties::update(file.as_bytes(), &next.persist).unwrap();
+        let text = properties::update_file(file.as_bytes(), &next.persist).unwrap();
         prop_assert!(text.starts_with(b"# mine\nmy.key="));
         let reread = loaded(std::str::from_utf8(&text).unwrap());
         prop_assert_eq!(listing(&reread), listing(&next.settings));

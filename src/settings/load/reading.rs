@@ -1,0 +1,84 @@
+//! Chooses among the readings of a value in a file.
+
+use std::path::Path;
+
+use crate::settings::keys::{self, Syntax};
+use crate::settings::properties::Line;
+use crate::settings::text::is_blank;
+
+/// The value that counts, and a warning if the operator may have meant another one.
+pub(super) struct Reading<'a> {
+    pub(super) value: &'a str,
+    pub(super) warning: Option<String>,
+}
+
+pub(super) fn choose<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Reading<'a> {
+    let (value, warning) = match Syntax::of(&line.key) {
+        Syntax::Path => return choose_path(line, exists),
+        Syntax::Strict => (&line.bare, warn_of_java(line)),
+        Syntax::Free => {
+            let warning =
+                "includes what looks like a comment; if it is one, put it on a line of its own";
+            (
+                &line.trimmed,
+                (line.bare != line.trimmed).then(|| warning.to_owned()),
+            )
+        }
+    };
+    Reading { value, warning }
+}
+
+/// Java takes a comment or quotes as a part of the name, and reads UTF-8 as ISO-8859-1. It may have
+/// stored data under that name for years, so that name counts if it exists.
+fn choose_path<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Reading<'a> {
+    let unquote = |quote| line.bare.strip_prefix(quote)?.strip_suffix(quote);
+    let meant = keys::trim(unquote('"').or_else(|| unquote('\'')).unwrap_or(&line.bare));
+    let java = keys::trim(&line.java_value);
+    let comment = line.trimmed.get(line.bare.len()..).unwrap_or_default();
+    let (value, warning) = if java != meant && exists(Path::new(java)) {
+        let warning = format!(
+            "means {java:?}, because Java reads the line so and that exists; to use {meant:?}, \
+             move it there or remove it"
+        );
+        (java, Some(warning))
+    } else if comment.contains('/') && Path::new(&line.trimmed).parent().is_some_and(exists) {
+        // The `#` is in the name of a folder.
+        (&*line.trimmed, None)
+    } else {
+        let is_doubtful =
+            |word: &str| word.contains('#') || word.starts_with(';') || word.ends_with(';');
+        let cause = if exists(Path::new(meant)) {
+            None
+        } else if line.is_legacy {
+            Some("the line is not UTF-8; save the file as UTF-8")
+        } else if !comment.is_empty() {
+            Some("the rest of the line is a comment; write \\# for a # in a name")
+        } else if meant.split(is_blank).any(is_doubtful) {
+            Some("a comment begins with a blank and a #")
+        } else {
+            None
+        };
+        (
+            meant,
+            cause.map(|cause| format!("means {meant:?}, which does not exist: {cause}")),
+        )
+    };
+    Reading { value, warning }
+}
+
+/// Java does not trim the values of `tls.` keys, and takes an unknown word as "off". RocketMQ's TLS
+/// guide has such a line, so clients without a certificate may have worked until now.
+fn warn_of_java(line: &Line) -> Option<String> {
+    let off = match (&*line.key, &*line.bare.to_ascii_lowercase()) {
+        ("tls.server.need.client.auth", "require" | "optional") => "none",
+        ("tls.server.authClient" | "tls.client.authServer", "true") => "false",
+        _ => return None,
+    };
+    (line.value != line.bare).then(|| {
+        format!(
+            "ends with blanks or a comment, so Java reads it as {off}. This server reads it as {}: \
+             remove what follows the value, or write {off}",
+            line.bare
+        )
+    })
+}

@@ -1,0 +1,104 @@
+//! Properties files as operators save them: Java's syntax, with UTF-8, unusual blanks, and comments
+//! behind values.
+//!
+//! Whether a `#` begins a comment depends on the key, so a [`Line`] has each reading of its value.
+
+use super::{BadEscape, Dialect, Logical, Replacement, replace, unescape};
+use crate::settings::keys::Syntax;
+use crate::settings::text::{self, TextError, is_blank};
+
+/// One entry of a file, without escapes.
+#[derive(Clone, Debug, Default)]
+pub(in crate::settings) struct Line {
+    pub(in crate::settings) number: usize,
+    pub(in crate::settings) key: String,
+    /// Everything behind the separator.
+    pub(in crate::settings) value: String,
+    /// The value without blanks at its end.
+    pub(in crate::settings) trimmed: String,
+    /// The value without what may be a comment.
+    pub(in crate::settings) bare: String,
+    /// The value as Java reads it.
+    pub(in crate::settings) java_value: String,
+    /// A backslash at the end of the comment has joined the next line to it.
+    pub(in crate::settings) does_comment_continue: bool,
+    /// Key or value have bytes that are not UTF-8.
+    pub(in crate::settings) is_legacy: bool,
+}
+
+/// Reads all entries of a file, and reports those that cannot be read.
+pub(in crate::settings) fn read_file(file: &[u8]) -> Vec<Result<Line, TextError>> {
+    let text = match text::decode(file) {
+        Ok(text) => text,
+        Err(error) => return vec![Err(error)],
+    };
+    let read = |logical: Logical| {
+        read_line(&text, &logical).ok_or(TextError {
+            line: logical.line,
+            cause: "\\u needs four hexadecimal digits; write \\\\ for a backslash",
+        })
+    };
+    Dialect::Saved.scan(&text).map(read).collect()
+}
+
+fn read_line(text: &[u8], logical: &Logical) -> Option<Line> {
+    let (key, value) = Dialect::Saved.split(&logical.joined);
+    let (bare, comment) = split_comment(value);
+    let read = |bytes| unescape(&Dialect::Saved.string(bytes));
+    let read_trimmed = |bytes| unescape(Dialect::Saved.string(bytes).trim_end_matches(is_blank));
+    let (_, java_value) = Dialect::Java.split(&logical.joined);
+    Some(Line {
+        number: logical.line,
+        key: read(key)?,
+        value: read(value)?,
+        trimmed: read_trimmed(value)?,
+        bare: read_trimmed(bare)?,
+        java_value: unescape(&Dialect::Java.string(java_value))?,
+        does_comment_continue: !text[logical.bytes.clone()].ends_with(comment),
+        is_legacy: str::from_utf8(key).and(str::from_utf8(bare)).is_err(),
+    })
+}
+
+/// Splits before the blanks that precede a comment. A value is never only a comment: an empty list
+/// of addresses would allow everyone.
+fn split_comment(value: &[u8]) -> (&[u8], &[u8]) {
+    let mut blanks_start = None;
+    let mut is_escaped = false;
+    for (offset, c) in Dialect::Saved.chars(value) {
+        if is_blank(c) && !is_escaped {
+            blanks_start.get_or_insert(offset);
+        } else if let Some(start) = blanks_start.take()
+            && text::begins_comment(&value[offset..])
+        {
+            return value.split_at(start);
+        }
+        is_escaped = c == '\\' && !is_escaped;
+    }
+    (value, &[])
+}
+
+/// [`update`](super::update) for a file. The file keeps its encoding, its line ends, and the comments
+/// behind changed values.
+pub fn update_file(file: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, String> {
+    let old = text::decode(file).map_err(|error| error.to_string())?;
+    let mut entries = Vec::new();
+    for logical in Dialect::Saved.scan(&old) {
+        let bad = BadEscape { line: logical.line };
+        let line = read_line(&old, &logical).ok_or_else(|| bad.to_string())?;
+        let mut bytes = logical.bytes;
+        if Syntax::of(&line.key).has_comments() && !line.does_comment_continue {
+            let (_, value) = Dialect::Saved.split(&logical.joined);
+            bytes.end -= split_comment(value).1.len();
+        }
+        entries.push(Replacement {
+            key: line.key,
+            bytes,
+        });
+    }
+    let has_crlf = memchr::memmem::find(&old, b"\r\n").is_some();
+    let line_end = if has_crlf { "\r\n" } else { "\n" };
+    Ok(text::encode_like(
+        file,
+        &replace(&old, entries, changes, line_end),
+    ))
+}

@@ -1,0 +1,268 @@
+//! The keys that protect the server: recognises lines that were meant to set one, and compares the
+//! protection of two settings.
+//!
+//! Every default is open, as in Java. So a protective line that is ignored opens the server.
+
+use ipnet::IpNet;
+
+use super::Settings;
+use super::accounts::Role;
+use super::keys::{self, KEYS};
+use super::properties::SEPARATORS;
+use super::text::is_blank;
+use super::values::{AddressRanges, AdminAddress, ClientAuth, TlsMode};
+
+/// Whether the server is less protected if this known key is ignored.
+pub(super) fn is_protective(name: &str) -> bool {
+    const OTHERS: [&str; 8] = [
+        "namesrv.adminAllow",
+        "namesrv.brokerAllow",
+        "namesrv.requireSignature",
+        "namesrv.accounts",
+        "namesrv.trustedProxies",
+        "bindAddress",
+        "configBlackList",
+        "useTLS",
+    ];
+    name.starts_with("tls.") || OTHERS.contains(&name)
+}
+
+fn protective_keys() -> impl Iterator<Item = &'static str> {
+    KEYS.iter()
+        .map(|key| key.name)
+        .filter(|name| is_protective(name))
+}
+
+/// The protective key that an entry with an unknown key was probably meant to set.
+pub(super) fn meant_key(key: &str, value: &str) -> Option<&'static str> {
+    // A blank ends a key, so the rest of the intended key may be in the value.
+    let rest = value.split(SEPARATORS).next().unwrap_or_default();
+    resembled_key(key)
+        .or_else(|| resembled_key(&format!("{key}{rest}")).filter(|_| rest.len() < value.len()))
+        .or_else(|| hidden_key(value))
+        .or_else(|| {
+            let key = fold(key);
+            let is_mode = key == "mode" || key.contains("tls") || key.contains("ssl");
+            let is_client_auth = key.starts_with("tls") && key.contains("auth");
+            match &*fold(value) {
+                "enforcing" if is_mode => Some("tls.server.mode"),
+                "require" | "required" | "true" if is_client_auth => {
+                    Some("tls.server.need.client.auth")
+                }
+                _ => None,
+            }
+        })
+}
+
+/// The protective key that a word such as `key=value` names, exactly or nearly.
+pub fn key_in_word(word: &str) -> Option<&'static str> {
+    let (key, value) = word.split_once('=').unwrap_or((word, ""));
+    meant_key(key, value)
+}
+
+fn resembled_key(key: &str) -> Option<&'static str> {
+    let key = fold(key);
+    let distance = |name: &str| {
+        let full = fold(name);
+        // Other programs have keys such as `accounts` and `jgroups.bind_address`. Only distinctive
+        // names count as a part of a longer key.
+        let short = full
+            .strip_prefix("namesrv")
+            .filter(|short| *short != "accounts");
+        let short = short.unwrap_or(&full);
+        let is_distinctive = name.starts_with("namesrv.") || name.matches('.').count() > 1;
+        let is_part = is_distinctive && key.contains(short);
+        typing_errors(&key, &full)
+            .or_else(|| typing_errors(&key, short))
+            .or(is_part.then_some(usize::MAX))
+    };
+    let candidates = protective_keys().filter_map(|name| Some((distance(name)?, name)));
+    candidates.min().map(|(_, name)| name)
+}
+
+/// The number of typing errors that turn `name` into `typed`, if they are few.
+fn typing_errors(typed: &str, name: &str) -> Option<usize> {
+    let most = if name.len() < 10 { 1 } else { 2 };
+    (typed.len().abs_diff(name.len()) <= most)
+        .then(|| strsim::osa_distance(typed, name))
+        .filter(|errors| *errors <= most)
+}
+
+/// Keeps only letters and digits, in lower case. Their wide forms become ASCII.
+fn fold(text: &str) -> String {
+    const WIDE_OFFSET: u32 = 'Ａ' as u32 - 'A' as u32;
+    let narrow = |c| match c {
+        '！'..='～' => char::from_u32(u32::from(c) - WIDE_OFFSET),
+        _ => Some(c),
+    };
+    let kept = text
+        .chars()
+        .filter_map(narrow)
+        .filter(char::is_ascii_alphanumeric);
+    kept.map(|c| c.to_ascii_lowercase()).collect()
+}
+
+/// A protective key that is assigned inside a value. A backslash at the end of the line before it
+/// does that, or appending to a file whose last line has no end.
+pub(super) fn hidden_key(value: &str) -> Option<&'static str> {
+    let value = value.to_ascii_lowercase();
+    protective_keys().find(|name| {
+        let name = name.to_ascii_lowercase();
+        let mut rests = value.split(&name).skip(1);
+        rests.any(|rest| rest.trim_start_matches(is_blank).starts_with(SEPARATORS))
+    })
+}
+
+/// The names in `configBlackList`, whatever separates them.
+fn black_listed_names(settings: &Settings) -> impl Iterator<Item = &str> {
+    let list = &settings.config_black_list;
+    list.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c))
+}
+
+/// Whether a request (318) must not change `key`. Java splits the list at semicolons only.
+pub(super) fn is_black_listed(settings: &Settings, key: &str) -> bool {
+    let mut listed = settings
+        .config_black_list
+        .split(';')
+        .chain(black_listed_names(settings));
+    keys::find(key).is_some_and(keys::Key::refused_by_update)
+        || !key.is_empty() && listed.any(|name| name == key)
+}
+
+/// Reports misspelt names in `configBlackList` that leave a key open to requests.
+pub(super) fn black_list_problems(settings: &Settings) -> impl Iterator<Item = String> {
+    let is_unknown =
+        |name: &&str| keys::find(name).is_none() && !settings.extra.contains_key(*name);
+    black_listed_names(settings)
+        .filter(is_unknown)
+        .filter_map(|name| {
+            let meant = keys::similar(name).filter(|meant| !is_black_listed(settings, meant))?;
+            typing_errors(&fold(name), &fold(meant))?;
+            Some(format!(
+                "configBlackList: unknown key {name}; did you mean {meant}?"
+            ))
+        })
+}
+
+/// Describes each protection that `old` has and `new` lacks.
+pub fn losses(old: &Settings, new: &Settings) -> Vec<String> {
+    let allows_more = |old: &AddressRanges, new: &AddressRanges| {
+        !old.0.is_empty() && (new.0.is_empty() || !covers(old, new))
+    };
+    let names_more = |old: Vec<&str>, new: Vec<&str>| {
+        !old.is_empty() && (new.is_empty() || new.iter().any(|name| !old.contains(name)))
+    };
+    let ends = |holds: &dyn Fn(&Settings) -> bool| holds(old) && !holds(new);
+    let binds_to =
+        |s: &Settings, hosts: &[&str]| hosts.contains(&s.bind_address.trim_matches(['[', ']']));
+    let weaker = [
+        (
+            "namesrv.adminAllow",
+            allows_more(&old.admin_allow, &new.admin_allow),
+        ),
+        (
+            "namesrv.brokerAllow",
+            allows_more(&old.broker_allow, &new.broker_allow),
+        ),
+        (
+            "namesrv.requireSignature",
+            [Role::Client, Role::Broker]
+                .iter()
+                .any(|role| ends(&|s| s.require_signature.include(*role))),
+        ),
+        // A new proxy can claim any address. A proxy that is no longer trusted lends its own address
+        // to all its clients.
+        (
+            "namesrv.trustedProxies",
+            !covers(&old.trusted_proxies, &new.trusted_proxies) || lends_allowed_address(old, new),
+        ),
+        (
+            "bindAddress",
+            ends(&|s| !binds_to(s, &["0.0.0.0", "::"]))
+                || ends(&|s| binds_to(s, &["127.0.0.1", "::1", "localhost"])),
+        ),
+        (
+            "namesrv.adminAddress",
+            ends(&|s| match &s.admin_address {
+                AdminAddress::At(host, _) => ["127.0.0.1", "::1", "localhost"].contains(&&**host),
+                AdminAddress::Auto | AdminAddress::Off => true,
+            }),
+        ),
+        (
+            "configBlackList",
+            black_listed_names(old).any(|name| ends(&|s| is_black_listed(s, name))),
+        ),
+        (
+            "tls.server.mode",
+            ends(&|s| s.tls.mode == TlsMode::Enforcing)
+                || ends(&|s| s.tls.mode != TlsMode::Disabled),
+        ),
+        ("tls.test.mode.enable", ends(&|s| !s.tls.test_mode)),
+        (
+            "tls.server.need.client.auth",
+            ends(&|s| s.tls.need_client_auth == ClientAuth::Require),
+        ),
+        ("tls.server.authClient", ends(&|s| s.tls.auth_client)),
+        (
+            "tls.protocols",
+            names_more(old.tls_protocols(), new.tls_protocols()),
+        ),
+        (
+            "tls.ciphers",
+            names_more(old.tls_ciphers(), new.tls_ciphers()),
+        ),
+        ("useTLS", ends(&|s| s.use_tls)),
+        ("tls.client.authServer", ends(&|s| s.client_tls.auth_server)),
+    ];
+    let weaker = weaker.into_iter().filter(|(_, is_weaker)| *is_weaker);
+    let describe = |key: &keys::Key| {
+        let [old, new] = [old, new].map(|settings| match &*key.shown_value(settings) {
+            "" if key.name.ends_with("Allow") => "empty (anyone)".to_owned(),
+            "" => "empty".to_owned(),
+            value => value.escape_debug().to_string(),
+        });
+        let when = match key.effect {
+            keys::Effect::AtOnce => "now",
+            _ => "after a restart",
+        };
+        format!(
+            "less protection {when}: {} changes from {old} to {new}",
+            key.name
+        )
+    };
+    let promoted = new
+        .accounts
+        .promoted_since(&old.accounts)
+        .map(|(name, role)| {
+            format!("less protection now: the account {name:?} gets the role {role}")
+        });
+    weaker
+        .filter_map(|(name, _)| keys::find(name))
+        .map(describe)
+        .chain(promoted)
+        .collect()
+}
+
+fn covers(outer: &AddressRanges, inner: &AddressRanges) -> bool {
+    inner.0.iter().all(|range| covers_range(outer, range))
+}
+
+/// Several small ranges can cover a larger one together.
+fn covers_range(outer: &AddressRanges, range: &IpNet) -> bool {
+    let halves = range.subnets(range.prefix_len() + 1);
+    outer.0.iter().any(|wide| wide.contains(range))
+        || outer.0.iter().any(|part| range.contains(part))
+            && halves.is_ok_and(|mut halves| halves.all(|half| covers_range(outer, &half)))
+}
+
+fn lends_allowed_address(old: &Settings, new: &Settings) -> bool {
+    let is_dropped = |proxy: &&IpNet| !covers_range(&new.trusted_proxies, proxy);
+    old.trusted_proxies
+        .0
+        .iter()
+        .filter(is_dropped)
+        .any(|proxy| {
+            let mut allowed = new.admin_allow.0.iter().chain(&new.broker_allow.0);
+            allowed.any(|range| range.contains(proxy) || proxy.contains(range))
+        })
+}

@@ -1,0 +1,266 @@
+//! No spelling of a protective line gives an open server.
+
+use proptest::prelude::*;
+use proptest::sample::{Index, select};
+use proptest::test_runner::RngSeed;
+
+use super::saved::{load_beside, utf16};
+use super::{from_defines, from_file, loaded, surroundings};
+use crate::settings::accounts::Accounts;
+use crate::settings::load::Sources;
+use crate::settings::protection::{is_black_listed, losses};
+use crate::settings::{Settings, keys};
+
+const CERTIFICATE: &str = "tls.server.keyPath=k\ntls.server.certPath=c\n";
+const PROTECTIVE: &[(&str, &str)] = &[
+    ("namesrv.adminAllow", "10.0.0.1,10.1.0.0/16"),
+    ("namesrv.brokerAllow", "fd00::/8,10.2.0.0/16"),
+    ("namesrv.requireSignature", "all"),
+    ("bindAddress", "127.0.0.1"),
+    ("configBlackList", "listenPort"),
+    ("useTLS", "true"),
+    ("tls.server.mode", "enforcing"),
+    ("tls.test.mode.enable", "false"),
+    ("tls.server.need.client.auth", "require"),
+    ("tls.server.authClient", "true"),
+    ("tls.client.authServer", "true"),
+    ("tls.protocols", "TLSv1.3"),
+    (
+        "tls.ciphers",
+        "TLS_AES_256_GCM_SHA384,TLS_AES_128_GCM_SHA256",
+    ),
+];
+/// These protect only together with others.
+const SUPPORTING: &[(&str, &str)] = &[
+    ("namesrv.accounts", "/账号/accounts"),
+    ("namesrv.trustedProxies", "10.0.0.9"),
+    ("tls.config.file", "/tls.properties"),
+    ("tls.server.trustCertPath", "/ca.pem"),
+    ("tls.enable", "true"),
+];
+
+/// A way to write and save a line that does not change its meaning.
+#[derive(Clone, Debug)]
+struct Style {
+    blanks: [String; 4],
+    separator: &'static str,
+    list_separator: &'static str,
+    comment: &'static str,
+    line_end: &'static str,
+    encoding: u8,
+}
+
+prop_compose! {
+    fn style()(
+        blanks in prop::array::uniform4(select(&["", "", " ", "\t ", "\u{a0}", "\u{3000}", " \u{200b}", "\u{feff}", "\u{202f}"]).prop_map(str::to_owned)),
+        separator in select(&["=", "=", ":", "＝", "："]),
+        list_separator in select(&[",", ";", " ", "\t", ", ", "，", "、"]),
+        comment in select(&["", "", " # ours", "\u{3000}#只允许内网", "\t// ours"]),
+        line_end in select(&["\n", "\r\n", "\r", "\r\r\n", "\n\u{a0}\n"]),
+        encoding in 0..6_u8,
+    ) -> Style {
+        Style { blanks, separator, list_separator, comment, line_end, encoding }
+    }
+}
+
+impl Style {
+    fn save(&self, before: &str, key: &str, value: &str) -> Vec<u8> {
+        let [a, b, c, d] = &self.blanks;
+        let value = value.replace(',', self.list_separator);
+        let parts = [
+            before,
+            a,
+            key,
+            b,
+            self.separator,
+            c,
+            &value,
+            d,
+            self.comment,
+            "\n",
+            CERTIFICATE,
+        ];
+        let text = parts.concat().replace('\n', self.line_end);
+        match self.encoding {
+            0 => format!("\u{feff}{text}").into(),
+            1 => utf16(&text),
+            2 => utf16(&text)
+                .chunks(2)
+                .flat_map(|unit| [unit[1], unit[0]])
+                .collect(),
+            3 => utf16(&format!("#\n{text}")).split_off(2),
+            4 => [b"# \xd6\xb5\xb0\xe0\n", text.as_bytes()].concat(),
+            _ => text.into(),
+        }
+    }
+}
+
+fn misspell(key: &str, kind: u8, place: Index, inserted: char) -> String {
+    let (head, tail) = key.split_at(place.index(key.len() - 1));
+    let wide = |c| char::from_u32(u32::from(c) + 0xfee0).unwrap();
+    match kind {
+        0 => key.to_lowercase(),
+        1 => key.to_uppercase().replace('.', "_"),
+        2 => format!("{head}{}{}", tail[..1].to_uppercase(), &tail[1..]),
+        3 => format!("{head}{}", &tail[1..]),
+        4 => format!("{head}{inserted}{tail}"),
+        5 => format!("{head}{inserted}{}", &tail[1..]),
+        6 => format!("{head}{}{}{}", &tail[1..2], &tail[..1], &tail[2..]),
+        7 => key.chars().map(wide).collect(),
+        8 => format!("\"{key}\""),
+        9 => format!("-D{key}"),
+        _ => key.replace('.', " . "),
+    }
+}
+
+/// Whether `file` starts a server. If it does, `key` has the value of the clean file.
+fn starts_protected(file: &[u8], key: &str, value: &str) -> bool {
+    let found = load_beside(file, &[]);
+    if found.problems.is_empty() {
+        let clean = loaded(&format!("{CERTIFICATE}{key}={value}"));
+        let key = keys::find(key).unwrap();
+        assert_ne!(key.value(&clean), key.default(&surroundings()));
+        assert_eq!(
+            key.value(&found.settings),
+            key.value(&clean),
+            "{}",
+            file.escape_ascii()
+        );
+    }
+    found.problems.is_empty()
+}
+
+proptest! {
+    // `PROPTEST_CASES` gives a longer run.
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(9876), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_protective_line_counts_however_it_is_saved(
+        (key, value) in select([PROTECTIVE, SUPPORTING].concat()),
+        style in style(),
+    ) {
+        prop_assert!(starts_protected(&style.save("", key, value), key, value));
+    }
+
+    #[test]
+    fn no_spelling_of_a_protective_key_gives_an_open_server(
+        (key, value) in select([PROTECTIVE, SUPPORTING].concat()),
+        (kind, place) in (0..11_u8, any::<Index>()),
+        inserted in select(&['x', '-', ' ', '。', 'а', '\u{ad}', '\u{a0}', '\u{200b}']),
+        style in style(),
+    ) {
+        let spelling = misspell(key, kind, place, inserted);
+        starts_protected(&style.save("", &spelling, value), key, value);
+        prop_assert!(spelling == key || from_defines(&[(&spelling, value)]).is_err());
+    }
+
+    #[test]
+    fn no_text_before_a_protective_key_gives_an_open_server(
+        (key, value) in select([PROTECTIVE, SUPPORTING].concat()),
+        before in select(&[
+            "export ", "- ", "ï»¿", "JAVA_OPT=-D", "rocketmqHome=D:\\mq\\\n", "kvConfigPath=/kv",
+            "serverWorkerThreads=8", "listenPort=1 # c\\\n", "other=1 ",
+        ]),
+        style in style(),
+    ) {
+        starts_protected(&style.save(before, key, value), key, value);
+    }
+}
+
+#[test]
+fn doubtful_protective_lines_stop_the_start() {
+    for file in [
+        "namesrv.adminAllow= # 10.0.0.1",
+        "namesrv.adminAllow=,",
+        "namesrv.adminAllow=\n  10.0.0.1,10.0.0.2",
+        "namesrv.adminAllow:\n  - 10.0.0.0/8",
+        "namesrv.brokerAllow=\n  fd00::/8",
+        "tls.protocols=\nTLSv1.3",
+        "[namesrv]\nadminAllow=10.0.0.1",
+        "rocketmq.namesrv.adminAllowList=10.0.0.1",
+        "tls:\n  server:\n    mode: enforcing",
+        "tls.server.clientAuth=require",
+        "configBlackList=listenport",
+    ] {
+        assert!(from_file(file).is_err(), "{file}");
+    }
+}
+
+#[test]
+fn keys_of_other_programs_and_commented_lines_do_not() {
+    let file = "namesrv.adminAllow=\nnamesrvAddr=10.0.0.1:9876\nbrokerIP1=10.0.0.1\naclEnable=true\n\
+                brokerRole=SLAVE\naccounts=1\nhttps.protocols=TLSv1.2\njdk.tls.client.protocols=a\n\
+                jgroups.bind_address=a\ntls.private.key.encrypted=false\nusers=1\n\
+                ;namesrv.brokerAllow=::1\n// namesrv.brokerAllow=::1\n\
+                configBlackList=configBlackList;brokerConfigPath";
+    assert_eq!(from_file(file).unwrap().1.len(), 12);
+}
+
+#[test]
+fn protection_that_the_tls_file_cannot_give_stops_the_start() {
+    for line in ["tls.server.mode=enforcing", "namesrv.adminAllow=::1"] {
+        for (file, starts) in [("", false), (line, true)] {
+            let sources = Sources {
+                file: Some(("f", file.as_bytes())),
+                tls_file: Some(line.as_bytes()),
+                defines: &[],
+            };
+            assert_eq!(
+                Settings::from_properties(&sources, &surroundings()).is_ok(),
+                starts,
+                "{line}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_black_list_takes_any_separator() {
+    let settings =
+        loaded("configBlackList=\"listenPort, clusterTest；enableTopicList\" # bindAddress");
+    let keys = [
+        "listenPort",
+        "clusterTest",
+        "enableTopicList",
+        "bindAddress",
+    ];
+    assert_eq!(
+        keys.map(|key| is_black_listed(&settings, key)),
+        [true, true, true, false]
+    );
+}
+
+#[test]
+fn each_loss_of_protection_is_named_and_no_gain() {
+    let open = loaded(CERTIFICATE);
+    for (key, value) in PROTECTIVE {
+        let protected = loaded(&format!("{CERTIFICATE}{key}={value}"));
+        assert!(losses(&protected, &open)[0].contains(key), "{key}");
+        assert_eq!(losses(&open, &protected), [""; 0]);
+    }
+    for (key, old, new, count) in [
+        ("adminAllow", "10.0.0.0/24", "10.0.0.0/16", 1),
+        ("adminAllow", "10.0.0.0/24,10.0.1.0/24", "10.0.0.0/23", 0),
+        ("requireSignature", "all", "changes", 1),
+        ("adminAddress", "auto", "0.0.0.0:80", 1),
+        ("trustedProxies", "", "::2", 1),
+        ("trustedProxies", "::2", "", 0),
+        ("trustedProxies", "::1", "", 1),
+    ] {
+        let [before, after] = [old, new]
+            .map(|value| loaded(&format!("namesrv.brokerAllow=::1\nnamesrv.{key}={value}")));
+        assert_eq!(
+            losses(&before, &after).len(),
+            count,
+            "{key}: {old} to {new}"
+        );
+    }
+    let [client, admin] = ["a b client", "a b admin"].map(|line| Settings {
+        accounts: Accounts::parse(line).unwrap(),
+        ..open.clone()
+    });
+    assert_eq!(
+        (losses(&client, &admin).len(), losses(&admin, &client).len()),
+        (1, 0)
+    );
+}

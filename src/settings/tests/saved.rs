@@ -1,0 +1,172 @@
+//! Files as operators save them give the result of the clean file.
+
+use std::path::Path;
+
+use super::{defines, from_file, loaded, surroundings};
+use crate::settings::accounts::Accounts;
+use crate::settings::listing::listing;
+use crate::settings::load::{Loaded, Sources, load};
+use crate::settings::properties::{read, update_file};
+use crate::settings::values::ClientAuth;
+
+/// Loads `file` on a machine that has only the `existing` paths.
+pub(super) fn load_beside(file: &[u8], existing: &[&str]) -> Loaded {
+    let sources = Sources {
+        file: Some(("/etc/ns.conf", file)),
+        ..Sources::default()
+    };
+    let exists = |path: &Path| existing.iter().any(|other| path == Path::new(other));
+    load(&sources, &surroundings(), &exists)
+}
+
+pub(super) fn utf16(text: &str) -> Vec<u8> {
+    let text = format!("\u{feff}{text}");
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn comments_and_blanks_of_legacy_encodings_are_skipped() {
+    let file = b"#\xd6\xd0\x81\\\r\n\xa1\xa1listenPort\xa0=7\xa1\xa1#\xd6\xb5\xb0\xe0\r\n\x1a";
+    let found = load_beside(file, &[]);
+    assert_eq!(found.settings, loaded("listenPort=7"));
+    assert!(
+        found.problems.is_empty() && found.warnings.is_empty(),
+        "{found:?}"
+    );
+    // The second byte of this GBK character is a backslash.
+    let found = load_beside(b"listenPort=7 #\x81\\\nclusterTest=true", &[]);
+    assert!(
+        found.problems[0]
+            .to_string()
+            .starts_with("line 1: the comment ends with a backslash")
+    );
+}
+
+#[test]
+fn lists_take_any_separator() {
+    for between in [",", ";", " ", " , ", "，", "；", "、", "\t", ",\\\n  "] {
+        let settings = loaded(&format!(
+            "namesrv.warmFrom=a:1{between}b:2{between}\n\nnamesrv.cores=0{between}2"
+        ));
+        assert_eq!(settings.warm_from.0, ["a:1", "b:2"]);
+        assert_eq!(settings.cores.to_string(), "0-0,2-2");
+    }
+}
+
+#[test]
+fn a_hash_stays_in_passwords_and_free_text() {
+    let (settings, warnings) =
+        from_file("tls.server.keyPassword=a #b\ntls.client.keyPassword=#c#\nother=d # e").unwrap();
+    assert_eq!(settings.tls.key_password.unwrap(), "a #b");
+    assert_eq!(settings.client_tls.key_password.unwrap(), "#c#");
+    assert_eq!(settings.extra["other"], "d # e");
+    assert!(
+        warnings[0]
+            .starts_with("line 1: tls.server.keyPassword includes what looks like a comment")
+    );
+    assert!(!warnings.concat().contains("#b"));
+}
+
+#[test]
+fn a_path_keeps_the_meaning_that_it_has_in_java_if_that_file_exists() {
+    let cases: [(&[u8], &[&str], &str, &str); 10] = [
+        (b"kv # a/b", &["kv"], "kv", ""),
+        (b"kv #1", &[], "kv", "the rest of the line is a comment"),
+        (
+            b"kv #1",
+            &["kv", "kv #1"],
+            "kv #1",
+            "Java reads the line so",
+        ),
+        (b"mq #1/kv", &["mq #1"], "mq #1/kv", ""),
+        (b"kv \\#1", &["kv", "kv #1"], "kv #1", ""),
+        (b"kv# a", &["kv"], "kv# a", "a comment begins with a blank"),
+        (b"\"k v\"", &[], "k v", ""),
+        (b"\xc3\xa0", &[], "à", ""),
+        (b"\xc3\xa9", &["Ã©"], "Ã©", "Java reads the line so"),
+        (b"\xe9", &[], "é", "not UTF-8"),
+    ];
+    for (value, existing, path, warning) in cases {
+        let found = load_beside(&[b"kvConfigPath=", value].concat(), existing);
+        assert_eq!(found.settings.kv_config_path, path);
+        let warnings: String = found.warnings.iter().map(ToString::to_string).collect();
+        assert_eq!(
+            warnings.is_empty(),
+            warning.is_empty(),
+            "{path}: {warnings}"
+        );
+        assert!(warnings.contains(warning), "{path}: {warnings}");
+    }
+}
+
+#[test]
+fn require_with_blanks_requires_and_warns_that_java_did_not() {
+    let (settings, warnings) = from_file("tls.server.need.client.auth=require  ").unwrap();
+    assert_eq!(settings.tls.need_client_auth, ClientAuth::Require);
+    assert!(
+        warnings[0].contains("Java reads it as none"),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn an_update_keeps_encoding_line_ends_and_comments() {
+    let old = "listenPort＝1  # 端口\r\n\u{a0}productEnvName=a # b\r\n";
+    let new = "listenPort=2  # 端口\r\n\u{a0}productEnvName=c \\# d\r\nclusterTest=true\r\n";
+    let changes = defines(&[
+        ("listenPort", "2"),
+        ("productEnvName", "c # d"),
+        ("clusterTest", "true"),
+    ]);
+    for save in [utf16, |text: &str| format!("\u{feff}{text}").into_bytes()] {
+        assert_eq!(update_file(&save(old), &changes), Ok(save(new)));
+    }
+}
+
+#[test]
+fn the_listing_is_a_properties_text() {
+    let settings =
+        loaded("rocketmqHome=D:\\\\users\\\\mq\\\\\nkvConfigPath=数据/kv\n\\#a\\ b\\==\\ c");
+    let entries = read(listing(&settings).as_bytes()).unwrap();
+    for (key, value) in [
+        ("rocketmqHome", r"D:\users\mq\"),
+        ("kvConfigPath", "数据/kv"),
+        ("#a b=", " c"),
+    ] {
+        assert!(
+            entries
+                .iter()
+                .any(|entry| entry.key == key && entry.value == value),
+            "{key}"
+        );
+    }
+}
+
+#[test]
+fn accounts_are_read_however_they_are_saved() {
+    let clean = Accounts::parse("ops #a#b admin\napp c client").unwrap();
+    assert_eq!(clean.get("ops").unwrap().secret_key, "#a#b");
+    for file in [
+        utf16("# 值班人员的账号\r\nops #a#b admin\r\napp c client\r\n"),
+        "\u{feff}ops\u{a0}#a#b\u{3000}Admin # on call\r\r\u{feff}app c\u{200b} client".into(),
+        b"ops\xa1\xa1#a#b admin #\xb0\xe0\napp c client".into(),
+    ] {
+        assert_eq!(Accounts::from_file(&file).unwrap(), clean);
+    }
+    let problems = Accounts::from_file(b"\nops \xb0\xe0 admin").unwrap_err();
+    assert_eq!(
+        problems,
+        ["line 2: this is not UTF-8; save the file as UTF-8"]
+    );
+}
+
+#[test]
+fn every_account_of_the_manual_is_warned_of() {
+    let manual = include_str!("../../../SECURITY.md");
+    let (_, example) = manual.split_once("# access key").unwrap();
+    let example = format!("#{}", example.split_once("```").unwrap().0);
+    let warnings = Accounts::parse(&example).unwrap().warnings();
+    assert_eq!(warnings.len(), example.lines().count() - 1);
+    assert_eq!(Accounts::parse("a b, admin").unwrap().warnings(), [""; 0]);
+    assert_eq!(Accounts::parse("a, b, admin").unwrap().warnings().len(), 1);
+}
