@@ -16,6 +16,11 @@ use super::text::list_items;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidFormat;
 
+#[deprecated = "use `InvalidFormat`"]
+pub type BadForm = InvalidFormat;
+#[deprecated = "use `ipnet::IpNet`"]
+pub type AddressRange = IpNet;
+
 /// Which CPUs serve connections (`namesrv.cores`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Cores {

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::health;
 use super::history::Report;
 use crate::route::overview::ClusterSize;
+use crate::server::log_queue::LOG_QUEUE;
 use crate::server::shared::{Shared, SharedRef};
 use crate::wire::pace::Pace;
 
@@ -86,5 +87,6 @@ fn problems(shared: &Shared, sizes: &BTreeMap<&str, ClusterSize>, report: &Repor
             shared.max_connections
         ));
     }
+    problems.extend(LOG_QUEUE.loss_warning());
     problems
 }

@@ -1,17 +1,19 @@
 //! The checks before a start, and their results.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::num::NonZero;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::route::kv::Kv;
+use socket2::{Domain, Socket, Type};
+
 use crate::rt::{self, PortProbe};
 use crate::server::tls::Tls;
 use crate::settings::Settings;
+use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
 use crate::settings::values::{Cores, WriterCore};
 
@@ -34,11 +36,18 @@ const PORT_RETRY: Duration = Duration::from_millis(20);
 pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// Everything that a start needs.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
     pub(crate) limits: Limits,
+    pub(crate) launch: Launch,
+    pub(crate) vet: Vet,
+    /// For the log, once it is open.
+    pub(crate) warnings: Vec<String>,
 }
+
+/// Gets the old and the new content of the settings file, and may refuse the new one.
+type Vet = Arc<dyn Fn(&[u8], &[u8]) -> Result<(), String> + Send + Sync>;
 
 /// Results of the checks before a start.
 pub(crate) struct Checked {
@@ -93,24 +102,12 @@ pub(crate) struct Problems {
 pub(crate) fn check(plan: &Plan) -> Result<Checked, Problems> {
     let mut problems = Vec::new();
     let mut port_in_use = None;
-    let cpus = assign_cpus(plan, &mut problems);
-    let own = OTHER_DESCRIPTORS + CORE_DESCRIPTORS * cpus.serving.len();
-    let max_connections = check_descriptors(plan.limits.connections, own, &mut problems);
+    let (cpus, max_connections) = check_machine(plan, &mut problems);
     let addr = resolve(&plan.settings, &mut problems);
     let port = addr.and_then(|addr| match reserve_port(addr) {
         Ok(port) => Some(port),
         Err(error) => {
-            let fix = match error.kind() {
-                io::ErrorKind::AddrNotAvailable => {
-                    "this machine does not have the address: correct bindAddress (`ip address` \
-                     lists those that it has)"
-                }
-                io::ErrorKind::PermissionDenied => {
-                    "a port below 1024 needs CAP_NET_BIND_SERVICE, or set listenPort"
-                }
-                _ => "stop the program that listens there, or set listenPort",
-            };
-            let problem = format!("cannot listen on {addr}: {error}; {fix}");
+            let problem = cannot_listen(addr, &error);
             match error.kind() {
                 io::ErrorKind::AddrInUse | io::ErrorKind::ResourceBusy => {
                     port_in_use = Some(problem);
@@ -136,6 +133,48 @@ pub(crate) fn check(plan: &Plan) -> Result<Checked, Problems> {
     }
 }
 
+/// Returns the CPUs, and the number of connections that there are descriptors for.
+pub(super) fn check_machine(plan: &Plan, problems: &mut Vec<String>) -> (Cpus, usize) {
+    let cpus = assign_cpus(plan, problems);
+    let own = OTHER_DESCRIPTORS + CORE_DESCRIPTORS * cpus.serving.len();
+    let max_connections = check_descriptors(plan.limits.connections, own, problems);
+    (cpus, max_connections)
+}
+
+/// Checks that a server could listen on the address once the port is free.
+pub(super) fn check_address(settings: &Settings, problems: &mut Vec<String>) {
+    let Some(addr) = resolve(settings, problems) else {
+        return;
+    };
+    let bound = Socket::new(Domain::for_address(addr), Type::STREAM, None).and_then(|socket| {
+        socket.set_reuse_address(true)?;
+        socket.bind(&addr.into())
+    });
+    if let Err(error) = bound
+        && error.kind() != io::ErrorKind::AddrInUse
+    {
+        problems.push(cannot_listen(addr, &error));
+    }
+}
+
+pub(super) fn is_loopback(settings: &Settings) -> bool {
+    resolve(settings, &mut Vec::new()).is_some_and(|addr| addr.ip().is_loopback())
+}
+
+fn cannot_listen(addr: SocketAddr, error: &io::Error) -> String {
+    let fix = match error.kind() {
+        io::ErrorKind::AddrNotAvailable => {
+            "this machine does not have the address: correct bindAddress (`ip address` \
+                     lists those that it has)"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "a port below 1024 needs CAP_NET_BIND_SERVICE, or set listenPort"
+        }
+        _ => "stop the program that listens there, or set listenPort",
+    };
+    format!("cannot listen on {addr}: {error}; {fix}")
+}
+
 fn reserve_port(addr: SocketAddr) -> io::Result<PortProbe> {
     let start = Instant::now();
     loop {
@@ -150,21 +189,6 @@ fn reserve_port(addr: SocketAddr) -> io::Result<PortProbe> {
         }
         thread::sleep(PORT_RETRY);
     }
-}
-
-/// Reads the key-value file. A missing file counts as an empty table, as in Java.
-pub(crate) fn load_kv(settings: &Settings, limits: &Limits) -> Result<Kv, String> {
-    let path = &settings.kv_config_path;
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Kv::default()),
-        Err(error) => {
-            return Err(format!("kvConfigPath {path:?} cannot be read: {error}"));
-        }
-    };
-    Kv::from_file(&bytes, limits).map_err(|error| {
-        format!("kvConfigPath {path:?} cannot be used: {error}; repair it, or take its .bak")
-    })
 }
 
 fn assign_cpus(plan: &Plan, problems: &mut Vec<String>) -> Cpus {

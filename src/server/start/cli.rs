@@ -1,12 +1,16 @@
 //! The command line: the options of Java's scripts, and our own.
 
-use clap::{Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser, Subcommand};
+
+use crate::settings::protection::key_in_word;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), ", as RocketMQ 5.3.3");
 
 /// A NameServer for Apache RocketMQ.
 #[derive(Debug, Parser)]
 #[command(name = "namesrv", version = VERSION, disable_version_flag = true)]
+#[command(subcommand_precedence_over_arg = true)]
 pub struct Cli {
     /// Command to run instead of the server
     #[command(subcommand)]
@@ -53,6 +57,10 @@ pub struct Cli {
     )]
     _namesrv_addr: Option<String>,
 
+    /// Ignored with a warning. Java ignores them, and so they have spread through guides
+    #[arg(hide = true)]
+    spare_words: Vec<String>,
+
     /// Print the version
     #[arg(long, action = clap::ArgAction::Version)]
     version: Option<bool>,
@@ -90,6 +98,69 @@ impl Cli {
         let options = options.into_iter().filter_map(given);
         self.defines.iter().cloned().chain(options).collect()
     }
+
+    /// Refuses spare words that were meant as a command, or to protect the server.
+    pub(super) fn check_spare_words(self) -> Result<Self, clap::Error> {
+        for word in &self.spare_words {
+            if let Some(meant) = self.meant_by(word) {
+                let message = format!(
+                    "unexpected argument {}; did you mean '{meant}'?",
+                    shown(word)
+                );
+                return Err(
+                    <Self as CommandFactory>::command().error(ErrorKind::UnknownArgument, message)
+                );
+            }
+        }
+        Ok(self)
+    }
+
+    fn meant_by(&self, word: &str) -> Option<String> {
+        const COMMANDS: [&str; 5] = ["health", "diff", "help", "--check", "--version"];
+        // Web pages turn hyphens into dashes.
+        let name = word
+            .trim_start_matches(['–', '—', '－', '−'])
+            .to_lowercase();
+        let is_near = |command: &&str| {
+            let command = command.trim_start_matches('-');
+            name.starts_with(command) && name.chars().all(|c| c.is_alphabetic() || c == '-')
+                || strsim::osa_distance(&name, command) <= command.len() / 3
+        };
+        if let Some(command) = COMMANDS.into_iter().find(is_near) {
+            return Some(command.to_owned());
+        }
+        // After `-Dkey= value` the key is empty, and the value is a spare word.
+        let mut empty = self.defines.iter().filter(|(_, value)| value.is_empty());
+        if let Some(key) = key_in_word(word).or_else(|| empty.find_map(|(key, _)| key_in_word(key)))
+        {
+            return Some(format!("-D{key}=VALUE"));
+        }
+        let is_file = name == "c"
+            || name.starts_with("configfile")
+            || [".properties", ".conf", ".cfg"]
+                .iter()
+                .any(|end| name.ends_with(end));
+        (is_file && self.config_file.is_none()).then(|| "-c FILE".to_owned())
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.spare_words.iter().map(|word| {
+            let hint = if word.contains('=') {
+                "; a setting needs -D before it"
+            } else {
+                ""
+            };
+            format!("the argument {} is ignored, as by Java{hint}", shown(word))
+        })
+    }
+}
+
+/// A spare word without its value, which may be a password.
+fn shown(word: &str) -> String {
+    match word.split_once('=') {
+        Some((key, _)) => format!("'{}=...'", key.escape_debug()),
+        None => format!("'{}'", word.escape_debug()),
+    }
 }
 
 fn define(text: &str) -> Result<(String, String), &'static str> {
@@ -121,6 +192,20 @@ mod tests {
             "namesrv health -c a.conf",
         ] {
             assert_eq!(parse(line).config_file.as_deref(), Some("a.conf"), "{line}");
+        }
+    }
+
+    /// The health check of the image appends `health` to the command line of the server.
+    #[test]
+    fn a_command_may_follow_spare_words() {
+        for line in [
+            "namesrv -Dx=y a=b health",
+            "namesrv -n 127.0.0.1 9876 & health",
+        ] {
+            assert!(
+                matches!(parse(line).command, Some(Command::Health)),
+                "{line}"
+            );
         }
     }
 

@@ -38,7 +38,13 @@ impl Running {
             cores: Cores::List(vec![cpu; cores]),
             ..Settings::default()
         };
-        let plan = Plan { settings, limits };
+        let plan = Plan {
+            settings,
+            limits,
+            launch: Default::default(),
+            vet: std::sync::Arc::new(|_, _| Ok(())),
+            warnings: Vec::new(),
+        };
         let Ok(checked) = check(&plan) else {
             panic!("the server can start")
         };

@@ -3,8 +3,10 @@
 mod boot;
 mod checks;
 pub mod cli;
+mod inputs;
 #[cfg(test)]
 mod limits_tests;
+mod reread;
 mod run;
 
 pub use boot::main;

@@ -79,6 +79,9 @@ pub(crate) fn run(
             return FAILED;
         }
     };
+    for warning in &plan.warnings {
+        tracing::warn!("{warning}");
+    }
     threads::exit_on_panic("main", || match start_all(plan, &checked, &is_starting) {
         Ok((shared, cores, saver)) => {
             reload_until_stop(&shared, &mut signals, read_settings);
@@ -301,7 +304,8 @@ fn start_cores(
     table: Table,
     shared: &SharedRef,
 ) -> Result<Vec<CoreHandle>, String> {
-    let files = Files::start(shared, |_, _| Ok(()))
+    let vet = Arc::clone(&plan.vet);
+    let files = Files::start(shared, move |old, new| vet(old, new))
         .map_err(|error| format!("cannot start the thread that writes files: {error}"))?;
     let notifier = Notifier::start(&plan.settings, checked.tls.client.clone(), shared)
         .map_err(|error| format!("cannot start the thread that notifies brokers: {error}"))?;
@@ -314,7 +318,7 @@ fn start_cores(
         upstream.map_err(|error| format!("cannot start the thread for clusterTest: {error}"))?;
     let mut writer = Some(WriterTask {
         shared: Arc::clone(shared),
-        writer: Writer::with_launch(table, Default::default()),
+        writer: Writer::with_launch(table, plan.launch.clone()),
         notifier,
         tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
         files,

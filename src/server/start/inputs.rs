@@ -1,0 +1,198 @@
+//! Reads the settings and the files that they name. A start, `--check`, a reload and the check of a
+//! request (318) all use [`Inputs::review`], so they agree on what is wrong.
+
+use std::env;
+use std::fs;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use nix::unistd::{Uid, User};
+
+use crate::server::change::files;
+use crate::server::tls::Tls;
+use crate::settings::accounts::{Accounts, SignedRequests};
+use crate::settings::load::{Finding, Sources, load};
+use crate::settings::values::TlsMode;
+use crate::settings::{Settings, Surroundings, text};
+
+/// The sources of settings that the command line gives.
+#[derive(Clone)]
+pub(super) struct Inputs {
+    /// The argument of `-c`.
+    pub(super) file: Option<String>,
+    pub(super) defines: Vec<(String, String)>,
+}
+
+/// Settings, and all that is wrong with them. They may be used only if there are no problems.
+pub(super) struct Review {
+    pub(super) settings: Settings,
+    pub(super) warnings: Vec<String>,
+    pub(super) problems: Vec<String>,
+    /// What is wrong with the file that `tls.config.file` names explicitly.
+    absent_tls_file: Option<Absent>,
+}
+
+#[derive(Clone, Copy)]
+enum Absent {
+    Missing,
+    Empty,
+}
+
+impl Inputs {
+    /// The content of the `-c` file; empty without `-c`.
+    pub(super) fn read_file(&self) -> Result<Vec<u8>, Vec<String>> {
+        let Some(path) = &self.file else {
+            return Ok(Vec::new());
+        };
+        fs::read(path).map_err(|error| {
+            vec![format!(
+                "the configuration {path:?} cannot be read: {error}"
+            )]
+        })
+    }
+
+    /// Reads everything that a server needs, with `content` as the `-c` file.
+    pub(super) fn review(&self, content: &[u8]) -> Review {
+        let mut review = self.settings(content).with_credentials();
+        review.check_certificates();
+        review.warnings.extend(files::warnings(&review.settings));
+        review
+    }
+
+    /// Reads only the settings. The user of `health` and `-p` may have no permission for more.
+    pub(super) fn settings(&self, content: &[u8]) -> Review {
+        let surroundings = surroundings();
+        let mut sources = Sources {
+            file: self.file.as_deref().map(|path| (path, content)),
+            defines: &self.defines,
+            tls_file: None,
+        };
+        let tls_path = load(&sources, &surroundings, &Path::exists)
+            .settings
+            .tls
+            .config_file;
+        let tls_file = fs::read(&tls_path);
+        sources.tls_file = tls_file.as_deref().ok();
+        let loaded = load(&sources, &surroundings, &Path::exists);
+        let path = self.file.as_deref().unwrap_or_default();
+        let describe = |finding: &Finding| finding.in_files(path, &tls_path);
+        let mut problems: Vec<_> = loaded.problems.iter().map(describe).collect();
+        let absent = match &tls_file {
+            Ok(content) => is_empty(content).then_some(Absent::Empty),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Some(Absent::Missing),
+            Err(error) => {
+                problems.push(format!(
+                    "tls.config.file {tls_path:?} cannot be read: {error}"
+                ));
+                None
+            }
+        };
+        Review {
+            warnings: loaded.warnings.iter().map(describe).collect(),
+            problems,
+            // A link at the default path names a file too.
+            absent_tls_file: absent
+                .filter(|_| loaded.names_tls_file || Path::new(&tls_path).is_symlink()),
+            settings: loaded.settings,
+        }
+    }
+}
+
+impl Review {
+    pub(super) fn into_settings(self) -> Result<Settings, Vec<String>> {
+        match self.problems.is_empty() {
+            true => Ok(self.settings),
+            false => Err(self.problems),
+        }
+    }
+
+    /// Adds the accounts, and insists on a TLS file that is named.
+    pub(super) fn with_credentials(mut self) -> Self {
+        self.read_accounts();
+        let name = format!("tls.config.file {:?}", self.settings.tls.config_file);
+        let uses_tls = self.settings.tls.mode != TlsMode::Disabled || self.settings.use_tls;
+        match self.absent_tls_file {
+            Some(Absent::Missing) if uses_tls => self.problems.push(format!(
+                "{name} does not exist, so its certificates and its checks of clients would be \
+                 missing; provide the file, or remove the key"
+            )),
+            Some(Absent::Missing) => self.warnings.push(format!("{name} does not exist")),
+            Some(Absent::Empty) => self.warnings.push(format!("{name} is empty")),
+            None => {}
+        }
+        self
+    }
+
+    fn read_accounts(&mut self) {
+        const READABLE_BY_OTHERS: u32 = 0o004;
+        let required = self.settings.require_signature;
+        let Some(path) = &self.settings.accounts_path else {
+            if required != SignedRequests::None {
+                self.problems.push(format!(
+                    "namesrv.requireSignature={required}: set namesrv.accounts to the file that \
+                     says who may sign"
+                ));
+            }
+            return;
+        };
+        let name = |text: String| format!("namesrv.accounts {path:?}: {text}");
+        match fs::read(path).map(|file| Accounts::from_file(&file)) {
+            Ok(Ok(accounts)) => self.settings.accounts = accounts,
+            Ok(Err(problems)) => self.problems.extend(problems.into_iter().map(name)),
+            Err(error) => {
+                return self
+                    .problems
+                    .push(format!("namesrv.accounts {path:?} cannot be read: {error}"));
+            }
+        }
+        let mut warnings = self.settings.accounts.warnings();
+        if fs::metadata(path).is_ok_and(|file| file.permissions().mode() & READABLE_BY_OTHERS != 0)
+        {
+            warnings.push("everyone can read this file; protect it with chmod 600".to_owned());
+        }
+        self.warnings.extend(warnings.into_iter().map(name));
+    }
+
+    fn check_certificates(&mut self) {
+        let tls = &self.settings.tls;
+        let needs_files = tls.mode != TlsMode::Disabled && !tls.test_mode;
+        if needs_files && (tls.key_path.is_none() || tls.cert_path.is_none()) {
+            // The settings have this problem already.
+            return;
+        }
+        match Tls::load(&self.settings) {
+            Ok(tls) => self.warnings.extend(tls.warnings),
+            Err(problems) => self.problems.extend(problems.lines().map(str::to_owned)),
+        }
+    }
+}
+
+/// Whether an editor would show nothing.
+pub(super) fn is_empty(file: &[u8]) -> bool {
+    text::trimmed_lines(file).is_ok_and(|lines| lines.iter().all(String::is_empty))
+}
+
+fn surroundings() -> Surroundings {
+    let text = |name: &str| env::var(name).ok();
+    Surroundings {
+        user_home: user_home(),
+        rocketmq_home: text("ROCKETMQ_HOME"),
+        serialize_type: text("ROCKETMQ_SERIALIZE_TYPE"),
+        namesrv_addr: text("NAMESRV_ADDR").filter(|addr| !addr.is_empty()),
+        cpus: std::thread::available_parallelism()
+            .ok()
+            .and_then(|cpus| u16::try_from(cpus.get()).ok())
+            .unwrap_or(1),
+    }
+}
+
+/// The home folder as Java finds it (`user.home`): from the system's list of users, or from `HOME`
+/// if the user is not in it.
+fn user_home() -> String {
+    let user = User::from_uid(Uid::current()).ok().flatten();
+    let listed = user.map(|user| user.dir.display().to_string());
+    let home = listed.filter(|home| home.len() > 1);
+    home.or_else(|| env::var("HOME").ok())
+        .unwrap_or_else(|| "/".to_owned())
+}
