@@ -1,16 +1,47 @@
 //! The settings of a running server: 318 and 319, and the file behind them.
 
+mod lasting;
+mod protection;
+mod saved;
+
 use std::fs;
 use std::thread;
-use std::time::Duration;
 
 use testkit::answer::Answer;
-use testkit::harness::{Home, Server};
+use testkit::harness::{Ended, Home, Server};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{BROKER, accepted, put_kv, route, update_settings};
 
 const FILE: &str = "namesrv.properties";
+/// Keeps a server on loopback and in its home, so that its file has only what a test is about.
+const LOCAL: &str = "-DlistenPort=0 -DbindAddress=127.0.0.1 -Dnamesrv.adminAddress=off \
+                     --log namesrv.log --cores 1";
+
+fn home_with(file: impl AsRef<[u8]>) -> Home {
+    let home = Home::new();
+    fs::write(home.path(FILE), file).unwrap();
+    home
+}
+
+fn start(home: Home) -> Server {
+    Server::in_shell(home, &format!("exec \"$0\" \"$@\" {LOCAL}"))
+}
+
+fn run(home: &Home, args: &[&str]) -> Ended {
+    let local: Vec<_> = LOCAL.split(' ').collect();
+    home.run(&[&["-c", FILE], &*local, args].concat())
+}
+
+fn check(home: &Home) -> Ended {
+    run(home, &["--check"])
+}
+
+/// As Windows saves "Unicode".
+fn utf16(text: &str) -> Vec<u8> {
+    let units = [0xfeff].into_iter().chain(text.encode_utf16());
+    units.flat_map(u16::to_le_bytes).collect()
+}
 
 /// The lines in the answer to 319.
 fn listed(peer: &mut Peer) -> Vec<String> {
@@ -46,20 +77,15 @@ fn settings_are_listed_in_order_and_with_what_the_file_has() {
 #[test]
 fn reading_again_does_not_undo_requests() {
     let with_file = Server::start();
-    let without_file = Server::in_shell(
-        Home::new(),
-        "exec \"$0\" \"$1\" -DlistenPort=0 -DbindAddress=127.0.0.1 -Dnamesrv.log=namesrv.log \
-         -Dnamesrv.adminAddress=off",
-    );
+    let without_file = Server::in_shell(Home::new(), &format!("exec \"$0\" \"$1\" {LOCAL}"));
     for server in [with_file, without_file] {
         let mut admin = server.connect();
         for seconds in 100..150 {
             let line = format!("waitSecondsForService={seconds}");
             admin.send(&update_settings(&line).json_frame());
             server.signal("HUP");
-            assert_eq!(admin.answers(1)[0].1, Answer::success());
-            // Time for the server to read the file.
-            thread::sleep(Duration::from_millis(20));
+            assert_eq!(admin.answer().1.code, 0);
+            server.wait_until_idle();
             assert!(listed(&mut admin).contains(&line), "{line}");
         }
     }
@@ -253,7 +279,6 @@ fn changes_of_many_connections_at_once_are_all_kept() {
                     assert_eq!(peer.ask(&request), Answer::success());
                     let line = format!("a{client}={i}");
                     assert!(listed(&mut peer).contains(&line), "{line}");
-                    thread::sleep(Duration::from_millis(1));
                 }
             });
         }
