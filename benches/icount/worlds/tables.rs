@@ -3,8 +3,9 @@
 use namesrv::route::Now;
 use namesrv::route::command::{Command, Outcome};
 use namesrv::route::index::Index;
+use namesrv::route::query::topic_list;
 use namesrv::session::{Next, Session};
-use namesrv::wire::pace::run_to_end;
+use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;
 
 use super::{change_gate, gate};
@@ -34,6 +35,7 @@ pub(super) fn gates(brokers: usize) {
         publish_one(&mut node);
         cluster_info(&node);
         expire(&mut node);
+        all_topics(&node);
     }
 }
 
@@ -76,6 +78,17 @@ fn publish_one(node: &mut Node) {
     assert_eq!(
         route(node, &topic).matches("\"readQueueNums\":4").count(),
         1
+    );
+}
+
+/// The body of 206, which takes quadratic time in some releases of Java.
+fn all_topics(node: &Node) {
+    let list = gate("topic-list/5000", || {
+        run_to_end(topic_list(&node.snapshot, &Pace::default()))
+    });
+    assert_eq!(
+        list.split(|byte| *byte == b',').count(),
+        node.snapshot.counts().0
     );
 }
 
