@@ -35,50 +35,28 @@ jobs:
       - run: cargo install --locked cargo-deny
       - run: cargo deny --locked check
 
-  # Instruction counts are exact, but leave out system calls. So `loadgen compare` also measures the
-  # servers of the merge base and of the change, alternately: a slow runner affects both alike.
+  instructions:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - run: sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
+      - run: cargo bench --bench icount --no-default-features --locked
+
+  # Both servers are measured alternately, so a slow runner affects them alike (tuning/ci/README.md).
   compare:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the merge base
-
-      - uses: actions/cache@v4
-        with:
-          path: |
-            ~/.cargo/registry
-            target
-          key: compare-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
-
-      # Both with the toolchain and the lock file of their own commit, as they would be released.
-      - name: Build the merge base and the change
-        id: build
+          fetch-depth: 2 # HEAD merges the pull request into its first parent, the base commit
+      - run: git worktree add ../base HEAD^
+      - run: cd ../base && cargo build --release --locked --bin namesrv
+      # Separately, so that loadgen adds no features to the server's dependencies.
+      - run: cargo build --release --locked --bin namesrv && cargo build --release --locked -p loadgen
+      - name: The change needs no more CPU time for a request
+        shell: bash # with pipefail
         run: |
-          base=$(git merge-base HEAD "origin/$GITHUB_BASE_REF")
-          git worktree add ../base "$base"
-          (cd ../base && cargo build --release --locked --bin namesrv --target-dir ../base-target)
-          cargo build --release --locked -p namesrv -p loadgen --bins
-
-      - name: Count instructions
-        run: |
-          sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
-          cargo bench --bench icount --no-default-features --locked
-
-      # Fails when the change needs at least 5 % more CPU time per request, and that is no accident.
-      - name: Compare
-        if: always() && steps.build.outcome == 'success'
-        run: |
-          target/release/loadgen compare \
-            --a ../base-target/release/namesrv --b target/release/namesrv \
-            --rounds 10 --fail-if slower --html comparison.html --out comparison \
-            >> "$GITHUB_STEP_SUMMARY"
-
-      - uses: actions/upload-artifact@v4
-        if: always()
-        with:
-          name: comparison
-          path: |
-            comparison
-            comparison.html
+          target/release/loadgen compare --a ../base/target/release/namesrv --b target/release/namesrv \
+            --rounds 10 --fail-if slower | tee --append "$GITHUB_STEP_SUMMARY"

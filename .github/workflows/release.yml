@@ -1,5 +1,5 @@
 # Publishes a version when its tag (v0.2.0) is pushed. The scripts in packaging/ do the work, and
-# tests/packaging runs them.
+# tests/external/packaging runs them.
 name: release
 
 on:
