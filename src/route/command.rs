@@ -329,3 +329,12 @@ pub enum RemovalReason {
     /// Another broker has the same id and a higher state version.
     Conflict,
 }
+
+#[deprecated = "use `RemovalReason`"]
+pub type Leave = RemovalReason;
+
+#[deprecated = "use `RegistrationDigest`"]
+pub type Proof = RegistrationDigest;
+
+#[deprecated = "use `BodyFormat`"]
+pub type VersionClass = BodyFormat;

@@ -322,6 +322,9 @@ impl IdPool {
     }
 }
 
+#[deprecated = "use `IdPool`"]
+pub type Ids = IdPool;
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]

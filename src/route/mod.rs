@@ -35,7 +35,6 @@ pub mod topic;
 mod topic_commands;
 mod unregister;
 // Public only for the simulation.
-#[doc(hidden)]
 pub mod writer;
 
 use std::sync::{Arc, OnceLock};
@@ -144,3 +143,9 @@ impl SharedBody {
         let _ = self.0.set(body);
     }
 }
+
+#[deprecated = "use `JsonFormat`"]
+pub type Form = JsonFormat;
+
+#[deprecated = "use `PerFormat`"]
+pub type PerForm<T> = PerFormat<T>;

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 
+pub use super::SharedBody;
 use super::command::Master;
 use super::group::Group;
 use super::index::{Index, Slots};
 use super::kv::Kv;
 use super::liveness::Live;
 use super::topic::{Mappings, Shape, Topic};
-use super::{Name, PerFormat, SharedBody, sorted};
+use super::{Name, PerFormat, sorted};
 use crate::settings::Settings;
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;

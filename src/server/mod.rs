@@ -6,6 +6,7 @@ mod beat;
 mod change;
 mod clock;
 mod log_queue;
+#[doc(hidden)]
 pub mod mailbox;
 mod numbers;
 mod observe;

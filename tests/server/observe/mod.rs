@@ -5,5 +5,6 @@ mod http;
 mod log;
 mod metrics;
 mod prometheus;
+mod released;
 mod site;
 mod tables;
