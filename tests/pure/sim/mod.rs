@@ -19,6 +19,7 @@ mod scene;
 mod storage;
 mod world;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
@@ -131,27 +132,31 @@ fn planted_faults_are_found() {
     let faults = [
         (Fault::AnswerBeforePublish, 4),
         (Fault::StaleSnapshot, 1),
-        (Fault::GoneOvertakes, 19),
-        (Fault::GoneDropped, 6),
+        (Fault::GoneOvertakes, 27),
+        (Fault::GoneDropped, 10),
         (Fault::CommandsSwapped, 1),
         (Fault::LateTickBlamed, 1),
         (Fault::TickSkipped, 1),
-        (Fault::ClosedInUse, 37),
+        (Fault::ClosedInUse, 40),
         (Fault::SlowSenderClosed, 1),
         (Fault::OutcomeLost, 1),
-        (Fault::OutcomeAstray, 8),
+        (Fault::OutcomeAstray, 15),
         (Fault::StopRemovesBrokers, 6),
     ];
+    let mut seeds = BTreeSet::new();
     for (fault, first) in faults {
         let found = (first..first + 40).find_map(|seed| {
             let mut plan = large_plan_of(seed);
             plan.setup.fault = Some(fault);
             run(seed, &plan).err().map(|why| (seed, why))
         });
-        match found {
-            Some((seed, why)) => println!("{fault:?}, seed {seed}: {why}\n"),
-            None => panic!("{fault:?} was not found"),
-        }
+        let (seed, why) = found.unwrap_or_else(|| panic!("{fault:?} was not found"));
+        println!("{fault:?}, seed {seed}: {why}\n");
+        seeds.insert(seed);
+    }
+    // The same worlds pass without the faults.
+    for seed in seeds {
+        expect_success(run(seed, &large_plan_of(seed)));
     }
 }
 
