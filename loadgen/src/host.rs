@@ -1,6 +1,6 @@
 //! Reads facts about this machine and its processes from the kernel.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -16,6 +16,15 @@ use crate::units::Nanos;
 const TICK: Nanos = 10_000_000;
 /// Stands for the calling thread.
 const THIS_THREAD: Pid = Pid::from_raw(0);
+/// Programs that listen on behalf of a server.
+const FORWARDERS: [&str; 6] = [
+    "docker-proxy",
+    "rootlessport",
+    "conmon",
+    "kubectl",
+    "socat",
+    "ssh",
+];
 
 /// Nanoseconds since the machine started, never 0.
 pub fn now() -> Nanos {
@@ -78,23 +87,38 @@ impl ProcessSample {
     }
 }
 
-/// The process on this machine that listens on `addr`.
-pub fn listener(addr: SocketAddr) -> Option<i32> {
+/// Whether the address belongs to this machine.
+pub(crate) fn is_local(addr: SocketAddr) -> bool {
+    UdpSocket::bind((addr.ip(), 0)).is_ok()
+}
+
+/// The socket on this machine that accepts connections to `addr`.
+pub(crate) fn listening_socket(addr: SocketAddr) -> Option<TcpNetEntry> {
     let sockets = [procfs::net::tcp(), procfs::net::tcp6()];
     let mut sockets = sockets.into_iter().flatten().flatten();
     let is_listener = |socket: &TcpNetEntry| {
-        socket.state == TcpState::Listen && socket.local_address.port() == addr.port()
+        let (ip, port) = (
+            socket.local_address.ip().to_canonical(),
+            socket.local_address.port(),
+        );
+        socket.state == TcpState::Listen
+            && port == addr.port()
+            && (ip.is_unspecified() || ip == addr.ip())
     };
-    let socket = sockets
-        .find(is_listener)
-        .filter(|_| addr.ip().is_loopback())?;
+    sockets.find(is_listener).filter(|_| is_local(addr))
+}
+
+/// The process on this machine that listens on `addr`, unless it only forwards connections.
+pub fn listener(addr: SocketAddr) -> Option<i32> {
+    let socket = listening_socket(addr)?;
     let is_socket = |target| matches!(target, FDTarget::Socket(inode) if inode == socket.inode);
     let mut processes = all_processes().ok()?.flatten();
     let owner = processes.find(|process| {
         let mut files = process.fd().into_iter().flatten().flatten();
         files.any(|file| is_socket(file.target))
     })?;
-    Some(owner.pid)
+    let name = owner.stat().ok()?.comm;
+    (!FORWARDERS.contains(&name.as_str())).then_some(owner.pid)
 }
 
 /// CPU time of some CPUs since the machine started.

@@ -6,7 +6,7 @@ use clap::{ArgAction, Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::units::{Time, parse_share};
+use crate::units::{MILLISECOND, Time, parse_share};
 
 /// Each scenario with its meaning and the options that it stands for.
 const SCENARIOS: &str = "\
@@ -34,6 +34,8 @@ reads            Clients read routes as fast as the server answers, and nothing 
 /// Defaults of `loadgen compare`, which consists of many short runs. The scenario is the one that
 /// varies least.
 const COMPARE_DEFAULTS: [&str; 3] = ["--scenario=reads", "--warmup=1s", "--duration=2s"];
+/// Fewer brokers than this can all be answered within `--slow`.
+const MASS_START_BROKERS: f64 = 32.0;
 
 /// How the NameServer is stopped before it starts again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -58,7 +60,7 @@ pub enum LoseHow {
 }
 
 #[derive(Args, Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(rename_all = "kebab-case", default)]
 #[command(next_help_heading = "Simulated cluster and load")]
 pub struct Options {
     /// Named set of options; options that you also give on the command line win
@@ -66,7 +68,7 @@ pub struct Options {
     pub scenario: String,
     /// NameServer under test: host:port, or one that the tool starts: the path of a namesrv binary, or a
     /// command with {port} or {addr}, and {dir} for an empty folder
-    #[arg(long, default_value = "127.0.0.1:9876")]
+    #[arg(long, alias = "addr", default_value = "127.0.0.1:9876")]
     pub server: String,
     /// Stop the NameServer during the run and start it again; the tool must have started it. Several,
     /// as in kill,stop,kill, follow each other
@@ -184,6 +186,10 @@ pub struct Options {
     /// The server counts as slow if more than 1 in 200 answers take longer than this
     #[arg(long, default_value = "10ms")]
     pub slow: Time,
+    /// When many brokers start at once, the server counts as slow if the last one is not in its route
+    /// within this time; --slow does not apply to their registrations
+    #[arg(long, default_value = "5s")]
+    pub visible_within: Time,
     /// How long the server may still show a broker that unregistered or disconnected
     #[arg(long, default_value = "1s")]
     pub removal_window: Time,
@@ -194,6 +200,13 @@ pub struct Options {
     /// reads none
     #[arg(long, default_value = "100ms")]
     pub watch: Time,
+    /// The run has no verdict if the p99 of the tool's own delay exceeds both this and a tenth of the
+    /// p99 of all latencies
+    #[arg(long, hide = true)]
+    pub late_limit: Option<Time>,
+    /// Share of a CPU that checking answers may use
+    #[arg(long, hide = true, value_parser = parse_share)]
+    pub check_share: Option<f64>,
 }
 
 impl Default for Options {
@@ -217,6 +230,16 @@ impl Options {
         let words = std::iter::once("loadgen").chain(words);
         let line: Line = clap::Parser::try_parse_from(expand_scenario(words.map(str::to_owned)))?;
         Ok(line.options)
+    }
+
+    /// Whether many brokers start at once: at least one each millisecond.
+    pub(crate) fn has_mass_start(&self) -> bool {
+        let (share, spread) = match self.cold_start {
+            true => (1.0, self.start_spread),
+            false if self.return_after.0 > 0 => (self.lose, self.lose_spread),
+            false => return false,
+        };
+        share * f64::from(self.brokers) >= MASS_START_BROKERS.max((spread.0 / MILLISECOND) as f64)
     }
 
     /// The options as words of a command line.

@@ -14,7 +14,7 @@ use crate::drive::probe::wait_until_empty;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap};
 use crate::host::{self, CpuTimes, ProcessSample};
-use crate::judge::measure::{Findings, Interval};
+use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::run::Run;
 use crate::judge::verdict::{Machine, decide};
 use crate::options::{Options, Restart};
@@ -65,9 +65,9 @@ pub fn run(options: Options, is_quiet: bool) -> Result<RunResult, Box<dyn Error>
     cpus.dedup();
 
     let run = Arc::new(Run::new(Plan::new(options), server.addr));
-    run.stalls.watch_cpus(&cpus);
-    watch_threads(&run, pid, &tool_cpus, &server_cpus);
     let (messages, judges) = drive::start(&run, &tool_cpus)?;
+    watch_threads(&run, pid);
+    run.stalls.watch_cpus(&cpus);
     let mut collector = Collector {
         pid,
         server,
@@ -84,6 +84,7 @@ pub fn run(options: Options, is_quiet: bool) -> Result<RunResult, Box<dyn Error>
         incomplete: BTreeMap::new(),
         seconds: Vec::new(),
         samples: Vec::new(),
+        peak_memory_bytes: 0,
         run: Arc::clone(&run),
     };
     collector.collect(&messages)?;
@@ -115,16 +116,21 @@ fn share_cpus(cpus: &[usize], cores: Option<usize>) -> Result<(Vec<usize>, Vec<u
 }
 
 /// Notes when threads of the tool or of the server have to wait for a CPU.
-fn watch_threads(run: &Run, pid: Option<i32>, tool_cpus: &[usize], server_cpus: &[usize]) {
-    // Each core has a CPU of its own, so cores never wait for each other, but they may wait for the
-    // server.
-    let is_shared = server_cpus.iter().any(|cpu| tool_cpus.contains(cpu));
-    let cpus = if is_shared { 1 } else { usize::MAX };
-    let (own, stalls) = (host::own_pid(), &run.stalls);
-    stalls.watch_threads(own, drive::CORE_NAME, pid.unwrap_or(own), cpus);
-    if let Some(pid) = pid {
-        stalls.watch_threads(pid, "", pid, server_cpus.len());
+fn watch_threads(run: &Run, pid: Option<i32>) {
+    let tool = (host::own_pid(), drive::CORE_NAME);
+    *run.stalls.watched() = match pid {
+        Some(pid) => vec![tool, (pid, "")],
+        None if host::is_local(run.addr) => Vec::new(),
+        None => vec![tool],
+    };
+}
+
+/// Finds the process of a restarted server, which may be a child of the started one.
+fn watch_restarted(run: &Run, until: Nanos) {
+    while run.is_server_away() && host::now() < until {
+        thread::sleep(Duration::from_millis(100));
     }
+    watch_threads(run, host::listener(run.addr));
 }
 
 /// CPU times and memory at one moment.
@@ -132,6 +138,7 @@ fn watch_threads(run: &Run, pid: Option<i32>, tool_cpus: &[usize], server_cpus: 
 struct Sample {
     at: Nanos,
     cpus: CpuTimes,
+    frozen: Nanos,
     tool: ProcessSample,
     server: Option<ProcessSample>,
 }
@@ -153,6 +160,7 @@ struct Collector {
     seconds: Vec<Second>,
     /// Samples at the start and at the end of the measured time.
     samples: Vec<Sample>,
+    peak_memory_bytes: u64,
 }
 
 impl Collector {
@@ -241,9 +249,10 @@ impl Collector {
         }
         let (run, now) = (Arc::clone(&self.run), host::now());
         run.server_stops(now);
-        let pid = self.server.restart(how)?;
-        let machine = &self.machine;
-        watch_threads(&run, pid, &machine.tool_cpus, &machine.server_cpus);
+        watch_threads(&run, None);
+        self.server.restart(how)?;
+        let watched = Arc::clone(&run);
+        thread::spawn(move || watch_restarted(&watched, until));
         // Not earlier: while it stops, the old process may still answer.
         self.gap = Some(thread::spawn(move || gap::measure(&run, now, until)));
         Ok(())
@@ -257,6 +266,7 @@ impl Collector {
         Sample {
             at,
             cpus: CpuTimes::take(&self.cpus),
+            frozen: self.run.stalls.frozen(),
             tool: ProcessSample::take(host::own_pid()).unwrap_or_default(),
             server: pid.and_then(ProcessSample::take),
         }
@@ -267,15 +277,18 @@ impl Collector {
             return;
         };
         self.total.add(&interval);
+        let server = self.pid.and_then(ProcessSample::take).unwrap_or_default();
+        self.peak_memory_bytes = self.peak_memory_bytes.max(server.memory_bytes);
         let all = interval.all_ops();
         let began = self.run.measured_from() + number as Nanos * SECOND;
-        let latency = Quantiles::of(&all.latency);
+        let latency = Quantiles::of(&all.with_stalls);
         let second = Second {
             at_s: number as f64,
             answered: all.answered,
             p50_us: latency.p50_us,
             p99_us: latency.p99_us,
-            with_stalls_p99_us: Quantiles::of(&all.with_stalls).p99_us,
+            with_stalls_p99_us: latency.p99_us,
+            without_stalls_p99_us: Quantiles::of(&all.latency).p99_us,
             stalled_ms: self.run.stalls.between(began, began + SECOND).total_ms,
         };
         self.show(&text::line(&second));
@@ -311,6 +324,9 @@ impl Collector {
                 let own = cpu + ended.tool.cpu - began.tool.cpu;
                 let others = (ended.cpus.busy - began.cpus.busy).saturating_sub(own);
                 machine.other_programs_share = Some(share(others));
+                // Some hosts do not report the time that they take.
+                let by_host = machine.stolen_share.max(share(ended.frozen - began.frozen));
+                self.total.limit_set_aside(by_host + share(others));
                 // The samples may have been taken a little late, so the CPU time is scaled to the
                 // measured time.
                 let measured = cpu as f64 * plan.options.duration.0 as f64 / wall as f64;
@@ -320,8 +336,22 @@ impl Collector {
                     cpu_per_request_us: (requests > 0)
                         .then(|| round(measured / 1e3 / requests as f64)),
                     memory_bytes: after.memory_bytes,
+                    peak_memory_bytes: Some(self.peak_memory_bytes.max(after.memory_bytes)),
                 });
             }
+        }
+        let disturbed_at = self.run.measured_from() - phases.measure_from + phases.disturbed_from;
+        if let Some(visible) = self.findings.milestones.get(&Milestone::BrokerVisible)
+            && plan.options.has_mass_start()
+        {
+            let away = if plan.options.cold_start {
+                0
+            } else {
+                plan.options.return_after.0
+            };
+            let from = disturbed_at + away;
+            let stalled = self.run.stalls.between(from, from + visible.0.max() * 1000);
+            self.machine.stalled_in_mass_start_ms = round(stalled.total_ms);
         }
         let within_s = |at: Nanos| round((at as f64 - self.run.measured_from() as f64) / 1e9);
         let listed = self.findings.listed.iter();
@@ -330,7 +360,14 @@ impl Collector {
         let disturbance = (phases.disturbed_from < phases.end).then(|| {
             let second = |at: Nanos| round((at - phases.measure_from) as f64 / 1e9);
             let [before, during, after] = self.total.periods.each_ref().map(Quantiles::of);
+            let recovery = self
+                .findings
+                .last_visible_at
+                .map(|at| at.saturating_sub(disturbed_at));
+            let has_both = before.p99_us > 0 && during.count > 0;
             Disturbance {
+                recovery_us: recovery.map(|time| (time / 1000) as f64),
+                p99_ratio: has_both.then(|| round(during.p99_us as f64 / before.p99_us as f64)),
                 from_s: second(phases.disturbed_from),
                 until_s: second(phases.disturbed_until),
                 before,

@@ -262,5 +262,4 @@ impl Limit {
 }
 
 #[cfg(test)]
-#[path = "ratio_tests.rs"]
 mod tests;

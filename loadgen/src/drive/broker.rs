@@ -84,6 +84,13 @@ impl Broker {
         matches!(self.life, Life::Up)
     }
 
+    /// Whether the server has yet to accept a registration or an unregistration.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.chunks > 0
+            || self.change.is_some()
+            || matches!(self.life, Life::Registering | Life::Unregistering)
+    }
+
     /// The milestone that begins with its start, while its registration is not acknowledged.
     pub fn start_milestone(&self) -> Option<(Milestone, Nanos)> {
         (self.life == Life::Registering).then_some((Milestone::BrokerVisible, self.started_at))
@@ -319,5 +326,4 @@ impl Broker {
 }
 
 #[cfg(test)]
-#[path = "broker_tests.rs"]
 mod tests;

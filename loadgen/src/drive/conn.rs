@@ -7,9 +7,10 @@ use std::task::{Context, Poll, Waker};
 use namesrv::rt::Stream;
 
 use crate::drive::inbound::Inbound;
-use crate::judge::measure::Sent;
+use crate::judge::measure::{Sent, Timing};
 use crate::plan::Plan;
 use crate::plan::encode::encode;
+use crate::plan::schedule::Action;
 use crate::units::{Nanos, SECOND};
 
 /// Requests are encoded until a batch has this size, and then sent together.
@@ -22,6 +23,16 @@ const IDLE_LIMIT: Nanos = 119 * SECOND;
 pub(super) struct InFlight {
     pub(super) opaque: i32,
     pub(super) sent: Sent,
+    pub(super) timing: Timing,
+}
+
+/// An action of a broker that must wait for the answer to an earlier request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Held {
+    pub(super) action: Action,
+    pub(super) due: Nanos,
+    pub(super) count: u32,
+    pub(super) is_behind_mass_start: bool,
 }
 
 #[derive(Debug, Default)]
@@ -34,6 +45,7 @@ pub(super) struct Conn {
     /// must end.
     pub(super) generation: u32,
     pub(super) in_flight: Vec<InFlight>,
+    pub(super) held: VecDeque<Held>,
     /// Requests that wait for a milestone, and whose answers were refused or not judged.
     pub(super) unjudged: Vec<Sent>,
     pub(super) inbound: Inbound,
@@ -57,12 +69,13 @@ pub(super) enum Link {
 
 impl Conn {
     /// Queues a request; [`flush`](Self::flush) sends it.
-    pub(super) fn submit(&mut self, sent: Sent) {
+    pub(super) fn submit(&mut self, sent: Sent, timing: Timing) {
         self.last_sent_at = sent.at;
         self.last_opaque = self.last_opaque.wrapping_add(1);
         let request = InFlight {
             opaque: self.last_opaque,
             sent,
+            timing,
         };
         if !sent.op.is_oneway() {
             self.in_flight.push(request);
@@ -122,6 +135,7 @@ impl Conn {
         let old = std::mem::take(self);
         self.generation = old.generation.wrapping_add(1);
         self.allowance = old.allowance;
+        self.held = old.held;
         old.in_flight
     }
 
@@ -140,14 +154,17 @@ mod tests {
     #[test]
     fn only_an_unused_connection_is_idle() {
         let mut conn = Conn::default();
-        conn.submit(Sent {
-            op: Op::BrokerListCheck,
-            request: Request::BrokerList,
-            due: 0,
-            at: SECOND,
-            is_measured: false,
-            milestone: None,
-        });
+        conn.submit(
+            Sent {
+                op: Op::BrokerListCheck,
+                request: Request::BrokerList,
+                due: 0,
+                at: SECOND,
+                is_measured: false,
+                milestone: None,
+            },
+            Timing::default(),
+        );
         assert!(!conn.is_idle(200 * SECOND));
         conn.in_flight.clear();
         assert!(!conn.is_idle(100 * SECOND));

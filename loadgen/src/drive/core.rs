@@ -9,10 +9,10 @@ use std::sync::mpsc;
 use std::task::{Context, Poll};
 
 use super::Message;
-use super::broker::Broker;
-use super::conn::{Conn, InFlight, Link};
+use super::broker::{Broker, Effect};
+use super::conn::{Conn, Held, InFlight, Link};
 use crate::host;
-use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder};
+use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
 use crate::judge::run::Run;
 use crate::judge::{Fault, JudgeQueue, KnownAnswers};
 use crate::plan::request::{Op, Request};
@@ -267,7 +267,8 @@ impl Core {
         due: Nanos,
         milestone: Option<(Milestone, Nanos)>,
     ) {
-        self.conns[slot].submit(self.recorder.send(op, request, due, milestone));
+        let sent = self.recorder.send(op, request, due, milestone);
+        self.conns[slot].submit(sent, Timing::default());
     }
 
     pub(super) fn flush(&mut self, slot: usize) {
@@ -303,7 +304,22 @@ impl Core {
             Peer::Broker(_) => {
                 let run = Arc::clone(&self.run);
                 let effects = self.brokers[slot].act(&run, action, due, count, host::now());
-                self.carry_out(slot, effects, due);
+                let must_wait = matches!(
+                    effects[..],
+                    [Effect::Skip | Effect::Retry(Action::Start, 0)]
+                );
+                if must_wait && self.brokers[slot].is_waiting() {
+                    let is_behind_mass_start = self.is_in_mass_start(slot);
+                    self.conns[slot].held.push_back(Held {
+                        action,
+                        due,
+                        count,
+                        is_behind_mass_start,
+                    });
+                } else {
+                    self.carry_out(slot, effects, due, Timing::default());
+                    self.release_held(slot);
+                }
             }
             Peer::Client(client) => self.read(slot, client, count, due),
             Peer::Watcher => self.submit(slot, Op::BrokerListCheck, Request::BrokerList, due, None),
@@ -377,11 +393,18 @@ impl Core {
         let mut open: Vec<_> = starting.collect();
         for conn in &mut self.conns {
             open.extend(conn.unjudged.iter().filter_map(|sent| sent.milestone));
-            for InFlight { mut sent, .. } in std::mem::take(&mut conn.in_flight) {
+            for held in conn.held.drain(..) {
+                self.recorder.end_hold(held.due, now, false);
+            }
+            for InFlight {
+                mut sent, timing, ..
+            } in std::mem::take(&mut conn.in_flight)
+            {
                 open.extend(sent.milestone);
                 // A request from before the measured time counts too, but none of a slow reader.
                 sent.is_measured |= conn.allowance.is_none();
-                self.recorder.finish(sent, now, End::Unanswered);
+                self.recorder
+                    .finish_timed(sent, timing, now, End::Unanswered);
             }
         }
         for (milestone, from) in open {

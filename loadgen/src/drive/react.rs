@@ -7,11 +7,11 @@ use namesrv::wire::codes::response;
 
 use super::broker::{Effect, RECONNECT_AFTER};
 use super::conn::InFlight;
-use super::core::Core;
+use super::core::{Core, Stage};
 use super::inbound::Answer;
 use crate::host;
 use crate::judge::answers::refused;
-use crate::judge::measure::{End, Sent};
+use crate::judge::measure::{End, Sent, Timing};
 use crate::judge::state::Presence;
 use crate::judge::{Case, Fault, Finding};
 use crate::plan::request::{Op, Request};
@@ -21,7 +21,8 @@ use crate::units::Nanos;
 
 impl Core {
     pub(super) fn answered(&mut self, slot: usize, answer: Answer) {
-        let Some(InFlight { sent, .. }) = self.conns[slot].take_request(answer.opaque) else {
+        let Some(InFlight { sent, timing, .. }) = self.conns[slot].take_request(answer.opaque)
+        else {
             let text = format!(
                 "an answer to request {}, which was never sent",
                 answer.opaque
@@ -40,7 +41,7 @@ impl Core {
         } else {
             End::Answered
         };
-        self.recorder.finish(sent, now, end);
+        self.recorder.finish_timed(sent, timing, now, end);
         if self.run.plan.options.closed {
             self.read_next(slot, answer.opaque);
         }
@@ -75,7 +76,8 @@ impl Core {
             if !was_up && broker.is_up() {
                 self.peer_ready();
             }
-            self.carry_out(slot, effects, now);
+            self.carry_out(slot, effects, now, Timing::default());
+            self.release_held(slot);
         }
     }
 
@@ -167,23 +169,71 @@ impl Core {
             let text = format!("{peer:?}: {why}, {} requests in flight", in_flight.len());
             self.recorder.fault(Fault::Closed, text);
             for request in &in_flight {
-                self.recorder.finish(request.sent, now, End::Unanswered);
+                self.recorder
+                    .finish_timed(request.sent, request.timing, now, End::Unanswered);
             }
         }
-        self.carry_out(slot, effects, now);
+        self.carry_out(slot, effects, now, Timing::default());
+        self.release_held(slot);
     }
 
-    pub(super) fn carry_out(&mut self, slot: usize, effects: Vec<Effect>, due: Nanos) {
+    pub(super) fn is_in_mass_start(&self, slot: usize) -> bool {
+        self.run.plan.options.has_mass_start() && self.brokers[slot].start_milestone().is_some()
+    }
+
+    /// Carries out the actions of a broker that no longer have to wait for an answer.
+    pub(super) fn release_held(&mut self, slot: usize) {
+        while let Some(held) = self.conns[slot]
+            .held
+            .pop_front_if(|_| !self.brokers[slot].is_waiting())
+        {
+            let now = host::now();
+            let effects = match self.stage {
+                Stage::Draining => Vec::new(),
+                _ if !self.run.is_server_away() => {
+                    self.brokers[slot].act(&self.run, held.action, held.due, held.count, now)
+                }
+                _ if held.action == Action::Start => vec![Effect::Retry(Action::Start, 0)],
+                _ => Vec::new(),
+            };
+            self.recorder.end_hold(held.due, now, !effects.is_empty());
+            let timing = Timing {
+                held: now.saturating_sub(held.due),
+                is_mass_start: held.is_behind_mass_start,
+            };
+            self.carry_out(slot, effects, held.due, timing);
+        }
+    }
+
+    pub(super) fn carry_out(
+        &mut self,
+        slot: usize,
+        effects: Vec<Effect>,
+        due: Nanos,
+        timing: Timing,
+    ) {
         for effect in effects {
             match effect {
                 Effect::Close => {
-                    for InFlight { sent, .. } in self.conns[slot].close() {
-                        self.recorder.finish(sent, host::now(), End::Dropped);
+                    for InFlight { sent, timing, .. } in self.conns[slot].close() {
+                        self.recorder
+                            .finish_timed(sent, timing, host::now(), End::Dropped);
                     }
                 }
                 Effect::Send(op, request, milestone) => {
                     self.connect(slot);
-                    self.submit(slot, op, request, due, milestone);
+                    let is_mass_start =
+                        op == Op::Register && (timing.is_mass_start || self.is_in_mass_start(slot));
+                    let sent = self
+                        .recorder
+                        .send_held(op, request, due, milestone, timing.held);
+                    self.conns[slot].submit(
+                        sent,
+                        Timing {
+                            is_mass_start,
+                            ..timing
+                        },
+                    );
                     for sent in std::mem::take(&mut self.conns[slot].unjudged) {
                         self.submit(slot, sent.op, sent.request, due, sent.milestone);
                     }

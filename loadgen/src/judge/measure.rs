@@ -2,8 +2,9 @@
 //!
 //! A latency begins when the request is handed to the socket. Requests are sent according to a
 //! schedule and do not wait for earlier answers. If the tool sends one late, that delay is measured
-//! separately. If the machine stood still during a request, its latency says nothing about the
-//! server, so the request is left out. Only requests that were due in the measured time count.
+//! separately. If a broker holds one back until the server has answered an earlier one, that time is
+//! part of the latency. Every request that was due in the measured time counts; those that no stall
+//! delayed are recorded a second time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -23,9 +24,10 @@ use crate::units::{MILLISECOND, Nanos};
 
 /// Requests are recorded after this delay, because stalls of the machine are noticed late.
 pub const RECORD_DELAY: Nanos = 200 * MILLISECOND;
-/// A request counts as undisturbed if the machine did not stand still in this time after it was
-/// sent. Slower answers are the server's fault.
-const CALM: Nanos = 10 * MILLISECOND;
+/// Stalls may set aside this multiple of the share of CPU time that was taken away.
+const SET_ASIDE_FACTOR: f64 = 5.0;
+/// The kernel's totals are too coarse to measure a smaller share than this.
+const LEAST_TAKEN_SHARE: f64 = 0.01;
 /// Examples that are kept of each fault.
 const EXAMPLES: usize = 8;
 
@@ -78,14 +80,22 @@ pub struct Measured {
     /// Requests that were refused, never answered, or answered later than `--slow`, although the machine
     /// did not stand still and the tool was punctual.
     pub slow: u64,
-    /// The same while the machine stood still.
+    /// Slow requests that stalls explain.
     pub slow_by_stalls: u64,
+    /// Slow requests that the tool's own lateness explains.
+    pub slow_by_tool: u64,
+    /// Requests that were fast once they were sent, but slow from their due time, without a stall.
+    pub sent_late: u64,
+    /// Slow registrations of a mass start, which `--visible-within` judges.
+    pub slow_in_mass_start: u64,
     /// Latencies of undisturbed requests.
     pub latency: Latencies,
     /// Latencies of all requests.
     pub with_stalls: Latencies,
     /// Delays between the due time of a request and its sending.
     pub send_delay: Latencies,
+    /// Latencies of all requests from their due time.
+    pub from_due: Latencies,
 }
 
 impl Measured {
@@ -94,12 +104,21 @@ impl Measured {
         self.answered += other.answered;
         self.slow += other.slow;
         self.slow_by_stalls += other.slow_by_stalls;
+        self.slow_by_tool += other.slow_by_tool;
+        self.sent_late += other.sent_late;
+        self.slow_in_mass_start += other.slow_in_mass_start;
+        self.from_due.add(&other.from_due);
         self.latency.add(&other.latency);
         self.with_stalls.add(&other.with_stalls);
         self.send_delay.add(&other.send_delay);
     }
 
-    /// Number of requests that were left out because the machine stood still.
+    /// Number of slow requests, whatever the cause.
+    pub(crate) const fn all_slow(&self) -> u64 {
+        self.slow + self.slow_by_stalls + self.slow_by_tool + self.slow_in_mass_start
+    }
+
+    /// Number of requests that stalls delayed.
     pub fn set_aside(&self) -> u64 {
         self.with_stalls.0.len() - self.latency.0.len()
     }
@@ -113,6 +132,8 @@ pub struct Interval {
     pub periods: [Latencies; 3],
     /// Requests that were not sent because an earlier one of the same broker was still in flight.
     pub skipped: u64,
+    /// How long requests waited unsent for the answer to an earlier one.
+    pub held: Latencies,
     /// Slow readers whose connection the server closed.
     pub slow_closed: u64,
     /// CPU time of the core, and the time that passed.
@@ -129,9 +150,23 @@ impl Interval {
             sum.add(period);
         }
         self.skipped += other.skipped;
+        self.held.add(&other.held);
         self.slow_closed += other.slow_closed;
         self.busy += other.busy;
         self.wall += other.wall;
+    }
+
+    /// Withdraws all excuses if the stalls set aside more requests than the CPU time that was taken
+    /// away can explain. A server that exceeds its CPU quota, for example, waits while its CPU is idle.
+    pub(crate) fn limit_set_aside(&mut self, taken_share: f64) {
+        let all = self.all_ops();
+        let limit = SET_ASIDE_FACTOR * taken_share.max(LEAST_TAKEN_SHARE);
+        if all.set_aside() as f64 >= limit * all.with_stalls.0.len() as f64 {
+            for measured in self.ops.values_mut() {
+                measured.slow += std::mem::take(&mut measured.slow_by_stalls);
+                measured.latency = measured.with_stalls.clone();
+            }
+        }
     }
 
     /// All kinds of requests together.
@@ -157,6 +192,7 @@ pub struct Findings {
     pub milestones: BTreeMap<Milestone, Latencies>,
     /// How many brokers the server listed, by the time when the list arrived.
     pub listed: BTreeMap<Nanos, u32>,
+    pub last_visible_at: Option<Nanos>,
 }
 
 impl Findings {
@@ -169,6 +205,9 @@ impl Findings {
     pub fn reach(&mut self, milestone: Milestone, from: Nanos, now: Nanos) {
         let times = self.milestones.entry(milestone).or_default();
         times.record(now.saturating_sub(from));
+        if milestone == Milestone::BrokerVisible {
+            self.last_visible_at = self.last_visible_at.max(Some(now));
+        }
     }
 
     pub fn add(&mut self, other: Self) {
@@ -184,6 +223,7 @@ impl Findings {
             self.milestones.entry(*milestone).or_default().add(times);
         }
         self.listed.extend(other.listed);
+        self.last_visible_at = self.last_visible_at.max(other.last_visible_at);
     }
 
     /// Keeps an example without counting it.
@@ -212,12 +252,19 @@ pub struct Sent {
 }
 
 impl Sent {
-    /// Whether the machine did not stand still from the due time until [`CALM`] after the sending.
-    /// The latency itself does not matter, so slow requests are left out no more often than fast
-    /// ones.
+    /// Whether there was no stall between the due time and the sending.
     pub fn is_calm(&self, stalls: &Stalls) -> bool {
-        stalls.is_calm(self.due, self.at + CALM)
+        stalls.is_calm(self.due, self.at)
     }
+}
+
+/// Circumstances of a request that change how its latency is judged.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Timing {
+    /// How long the request waited unsent for the answer to an earlier one.
+    pub(crate) held: Nanos,
+    /// Whether it is a registration of one of many brokers that start at once.
+    pub(crate) is_mass_start: bool,
 }
 
 /// How a request ended.
@@ -238,7 +285,7 @@ pub struct Recorder {
     pub now: Interval,
     pub findings: Findings,
     /// Finished requests that are not recorded yet, and when they ended.
-    waiting: VecDeque<(Sent, Nanos, End)>,
+    waiting: VecDeque<(Sent, Nanos, End, Timing)>,
     measured: Range<Nanos>,
     disturbed: Range<Nanos>,
     options: Options,
@@ -273,12 +320,24 @@ impl Recorder {
         due: Nanos,
         milestone: Option<(Milestone, Nanos)>,
     ) -> Sent {
+        self.send_held(op, request, due, milestone, 0)
+    }
+
+    /// Records the sending of a request that has waited `held` for the answer to an earlier one.
+    pub(crate) fn send_held(
+        &mut self,
+        op: Op,
+        request: Request,
+        due: Nanos,
+        milestone: Option<(Milestone, Nanos)>,
+        held: Nanos,
+    ) -> Sent {
         let at = host::now();
         let is_measured = self.measured.contains(&due);
         if is_measured {
             let record = self.now.ops.entry(op).or_default();
             record.sent += 1;
-            record.send_delay.record(at.saturating_sub(due));
+            record.send_delay.record(at.saturating_sub(due + held));
         }
         let milestone = milestone.filter(|(_, from)| self.measured.contains(from));
         Sent {
@@ -291,10 +350,22 @@ impl Recorder {
         }
     }
 
+    /// Records that an action no longer waits for the answer to an earlier request.
+    pub(crate) fn end_hold(&mut self, due: Nanos, now: Nanos, is_sent: bool) {
+        if self.measured.contains(&due) {
+            self.now.held.record(now.saturating_sub(due));
+            self.now.skipped += u64::from(!is_sent);
+        }
+    }
+
     /// Records the end of a request.
     pub fn finish(&mut self, sent: Sent, now: Nanos, end: End) {
+        self.finish_timed(sent, Timing::default(), now, end);
+    }
+
+    pub(crate) fn finish_timed(&mut self, sent: Sent, timing: Timing, now: Nanos, end: End) {
         if sent.is_measured {
-            self.waiting.push_back((sent, now, end));
+            self.waiting.push_back((sent, now, end, timing));
         }
         self.record_until(now);
     }
@@ -307,30 +378,46 @@ impl Recorder {
     }
 
     fn record_until(&mut self, now: Nanos) {
-        let is_due = |(_, finished, _): &mut (_, Nanos, _)| *finished + RECORD_DELAY <= now;
-        while let Some((sent, finished, end)) = self.waiting.pop_front_if(is_due) {
-            self.record(&sent, finished, end);
+        let is_due = |(_, finished, ..): &mut (_, Nanos, _, _)| *finished + RECORD_DELAY <= now;
+        while let Some((sent, finished, end, timing)) = self.waiting.pop_front_if(is_due) {
+            self.record(&sent, timing, finished, end);
         }
     }
 
-    fn record(&mut self, sent: &Sent, finished: Nanos, end: End) {
-        let latency = finished.saturating_sub(sent.at);
-        // A tool that sends late may also read late, by about as much.
-        let slow = self.options.slow.0 + sent.at.saturating_sub(sent.due);
-        let is_slow = latency > slow || matches!(end, End::Refused | End::Unanswered);
-        if end == End::Dropped && !is_slow {
+    fn record(&mut self, sent: &Sent, timing: Timing, finished: Nanos, end: End) {
+        let began = sent.at.saturating_sub(timing.held);
+        let (latency, limit) = (finished.saturating_sub(began), self.options.slow.0);
+        let send_delay = began.saturating_sub(sent.due);
+        let has_failed = matches!(end, End::Refused | End::Unanswered);
+        if end == End::Dropped && latency <= limit {
             return;
         }
+        let explained = self.stalls.explained(began, finished);
+        let to_explain = latency.checked_sub(limit).unwrap_or(latency);
+        let is_set_aside = !has_failed && explained > to_explain;
         let record = self.now.ops.entry(sent.op).or_default();
         record.answered += u64::from(end == End::Answered);
         record.with_stalls.record(latency);
-        // No stall explains a request that has no answer at the end.
-        if end != End::Unanswered && !sent.is_calm(&self.stalls) {
-            record.slow_by_stalls += u64::from(is_slow);
-            return;
+        record.from_due.record(send_delay + latency);
+        if !is_set_aside {
+            record.latency.record(latency);
         }
-        record.slow += u64::from(is_slow);
-        record.latency.record(latency);
+        if has_failed {
+            record.slow += 1;
+        } else if latency <= limit {
+            let excess = (send_delay + latency).saturating_sub(limit);
+            record.sent_late +=
+                u64::from(excess > 0 && excess > self.stalls.explained(sent.due, finished));
+        } else if timing.is_mass_start {
+            record.slow_in_mass_start += 1;
+        } else if is_set_aside {
+            record.slow_by_stalls += 1;
+        } else if latency <= limit + send_delay {
+            // A tool that sends late may also read late, by about as much.
+            record.slow_by_tool += 1;
+        } else {
+            record.slow += 1;
+        }
         if sent.op == Op::Route {
             let Range { start, end } = self.disturbed;
             let period = usize::from(sent.due >= start) + usize::from(sent.due >= end);
@@ -339,7 +426,7 @@ impl Recorder {
         let fault = match end {
             End::Refused => Fault::Overloaded,
             End::Unanswered => Fault::Unanswered,
-            _ if latency > sent.op.time_limit(&self.options) => Fault::Late,
+            _ if !is_set_aside && latency > sent.op.time_limit(&self.options) => Fault::Late,
             _ => return,
         };
         self.fault(fault, sent.op.title());
@@ -351,105 +438,4 @@ impl Recorder {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
-    use super::*;
-    use crate::judge::stalls::Stall;
-    use crate::units::SECOND;
-
-    const PHASES: Phases = Phases {
-        measure_from: SECOND,
-        end: 10 * SECOND,
-        disturbed_from: 5 * SECOND,
-        disturbed_until: 6 * SECOND,
-    };
-
-    fn recorder_for(slow: &str, stalls: Arc<Stalls>) -> Recorder {
-        Recorder::new(Options::parse(["--slow", slow]).unwrap(), stalls)
-    }
-
-    /// Sends a request that is due at this time, 2 ms late, and answers it 5 ms later.
-    fn request(recorder: &mut Recorder, due: Nanos) {
-        let mut sent = recorder.send(Op::Route, Request::Route(0), due, None);
-        sent.at = due + 2 * MILLISECOND;
-        recorder.finish(sent, due + 7 * MILLISECOND, End::Answered);
-    }
-
-    #[test]
-    fn only_the_measured_time_counts_and_the_disturbance_apart() {
-        let mut recorder = recorder_for("1s", Arc::default());
-        recorder.begin(&PHASES, 0);
-        for due_ms in [999, 1000, 4999, 5000, 5999, 6000, 9999, 10_000] {
-            request(&mut recorder, due_ms * MILLISECOND);
-        }
-        let interval = recorder.take(Nanos::MAX);
-        let record = &interval.ops[&Op::Route];
-        assert_eq!((record.sent, record.answered, record.slow), (6, 6, 0));
-        assert_eq!(
-            record.latency.0.max() / 10,
-            500,
-            "from the sending, in microseconds"
-        );
-        assert_eq!(
-            interval.periods.each_ref().map(|period| period.0.len()),
-            [2, 2, 2]
-        );
-        assert_eq!(recorder.take(Nanos::MAX).all_ops().sent, 0);
-    }
-
-    #[test]
-    fn a_request_that_the_tool_gives_up_counts_if_it_was_slow() {
-        let mut recorder = recorder_for("10ms", Arc::default());
-        recorder.begin(&PHASES, 0);
-        for waited in [9 * MILLISECOND, 11 * MILLISECOND, 4 * SECOND] {
-            let mut sent = recorder.send(Op::Route, Request::Route(0), 2 * SECOND, None);
-            sent.at = sent.due;
-            recorder.finish(sent, sent.at + waited, End::Dropped);
-        }
-        let record = recorder.take(Nanos::MAX).all_ops();
-        assert_eq!((record.answered, record.slow), (0, 2));
-        assert_eq!(recorder.findings.faults, [(Fault::Late, 1)].into());
-    }
-
-    #[test]
-    fn requests_wait_for_stalls_that_are_noted_late() {
-        let stalls = Arc::new(Stalls::default());
-        let mut recorder = recorder_for("4ms", Arc::clone(&stalls));
-        recorder.begin(&PHASES, 0);
-        request(&mut recorder, 2 * SECOND);
-        request(&mut recorder, 3 * SECOND);
-        stalls.add(Stall {
-            from: 3 * SECOND,
-            until: 3 * SECOND + 5 * MILLISECOND,
-        });
-        let record = recorder.take(Nanos::MAX).all_ops();
-        assert_eq!(
-            (record.with_stalls.0.len(), record.set_aside(), record.slow),
-            (2, 1, 0)
-        );
-        let mut fast = recorder_for("2ms", stalls);
-        fast.begin(&PHASES, 0);
-        request(&mut fast, 2 * SECOND);
-        assert_eq!(
-            fast.take(Nanos::MAX).all_ops().slow,
-            1,
-            "5 ms are more than 2 + 2"
-        );
-    }
-
-    #[test]
-    fn findings_keep_a_few_different_examples() {
-        let mut findings = Findings::default();
-        for number in 0..40 {
-            findings.fault(Finding::new(Fault::Lost, format!("{}", number / 2)));
-        }
-        let mut sum = Findings::default();
-        sum.add(findings.clone());
-        sum.add(findings);
-        assert_eq!(
-            (sum.faults[&Fault::Lost], sum.examples.len()),
-            (80, EXAMPLES)
-        );
-    }
-}
+mod tests;

@@ -7,6 +7,7 @@
 pub mod answers;
 pub mod measure;
 pub mod run;
+mod sentinel;
 pub mod stalls;
 pub mod state;
 pub mod verdict;
@@ -25,6 +26,7 @@ use namesrv::wire::codes::response;
 use rtrb::{Consumer, Producer, RingBuffer};
 use serde::{Deserialize, Serialize};
 
+use crate::host;
 use crate::judge::answers::{Shown, check_broker_list, check_route};
 use crate::judge::measure::{Findings, Milestone, Sent};
 use crate::judge::run::Run;
@@ -34,6 +36,8 @@ use crate::units::Nanos;
 /// Bytes of answers that can wait for a judge. While brokers come and go, thousands of different
 /// lists of 815 KB arrive each second.
 const QUEUED_BYTES: usize = 64 << 20;
+/// Broker lists leave this much of the queue to routes, which are small.
+const RESERVED_BYTES: usize = 16 << 20;
 /// Answers that can wait for a judge, and right answers that can wait for a core.
 const QUEUED: usize = 1 << 16;
 /// The number of listed brokers is kept for so many points in time, however long the run is.
@@ -182,8 +186,12 @@ impl JudgeQueue {
     /// Passes an answer to the judge. Returns false if its queue is full.
     pub fn submit(&mut self, case: Case) -> bool {
         let size = case.size();
+        let limit = match case.sent.request {
+            Request::BrokerList => QUEUED_BYTES - RESERVED_BYTES,
+            _ => QUEUED_BYTES,
+        };
         let cases = self.cases.as_mut().filter(|cases| !cases.is_full());
-        let Some(cases) = cases.filter(|_| self.queued.load(Relaxed) + size <= QUEUED_BYTES) else {
+        let Some(cases) = cases.filter(|_| self.queued.load(Relaxed) + size <= limit) else {
             return false;
         };
         self.queued.fetch_add(size, Relaxed);
@@ -241,8 +249,15 @@ impl Judge {
             let is_closed = self.cases.is_abandoned();
             match self.cases.pop() {
                 Ok(case) => {
+                    let began = host::now();
                     self.judge(&case);
                     self.queued.fetch_sub(case.size(), Relaxed);
+                    if let Some(share) = self.run.plan.options.check_share
+                        && !is_closed
+                    {
+                        let used = Duration::from_nanos(host::now() - began);
+                        thread::sleep(used.mul_f64(1.0 / share.max(0.01) - 1.0));
+                    }
                 }
                 Err(_) if is_closed => return self.findings,
                 Err(_) => thread::sleep(POLL),

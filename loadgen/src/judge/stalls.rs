@@ -1,38 +1,28 @@
-//! Detects stalls: times in which the machine keeps the server or the tool from running.
-//!
-//! Two things do that, and neither is the fault of the server or the tool:
-//! - The host of a virtual machine takes a CPU away, often for tens of milliseconds. A thread on each
-//!   CPU sleeps a millisecond at a time and notices when it wakes up too late.
-//! - Other programs use the CPU. The kernel counts how long each thread was ready to run and had to wait.
+//! Stalls: times in which the host or another program kept the server or the tool from running.
+//! `sentinel.rs` detects them.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use procfs::process::{Process, Schedstat, Task};
 use serde::{Deserialize, Serialize};
 
-use crate::host;
-use crate::units::{MILLISECOND, Nanos, SECOND};
+use crate::units::{MILLISECOND, Nanos};
 
-const TICK: Nanos = MILLISECOND;
-/// A thread may wake up almost this late because the server keeps its CPU busy until the next tick of the
-/// kernel's clock, which usually has 250 ticks a second.
-const LEAST_LATENESS: Nanos = 5 * MILLISECOND;
-/// Threads wait this long for a CPU even on an idle machine.
-const LEAST_WAIT: Nanos = MILLISECOND / 5;
-/// Reading the counters of many threads takes time. It may use at most 1/50 of a CPU.
-const COST_ONE_IN: u32 = 50;
-/// After a stall, the requests that have piled up are handled. That takes at most as long as the
-/// stall, plus this time.
-const CATCH_UP_TIME: Nanos = 5 * MILLISECOND;
-/// A stall that ended longer ago does not affect a request.
-const LONGEST: Nanos = SECOND;
+/// The usual time between two samples, and so the precision of a stall's position.
+pub(super) const TICK: Nanos = MILLISECOND;
+
+/// A process id, and how the names of its threads that handle requests begin.
+pub(crate) type Watched = (i32, &'static str);
 
 /// All stalls of a run.
 #[derive(Debug, Default)]
-pub struct Stalls(Mutex<Vec<Stall>>);
+pub struct Stalls {
+    /// Ascending, without overlaps.
+    list: Mutex<Vec<Stall>>,
+    watched: Mutex<Vec<Watched>>,
+    /// Sum over all CPUs of the time in which their timers did not fire.
+    pub(super) frozen: AtomicU64,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stall {
@@ -49,35 +39,54 @@ pub struct Stalled {
 }
 
 impl Stalls {
-    /// Adds a stall that has just ended. Overlapping stalls are merged.
+    /// Adds a stall. Overlapping stalls are merged.
     pub fn add(&self, mut stall: Stall) {
         let mut stalls = self.list();
-        while let Some(last) = stalls.pop_if(|last| last.until >= stall.from) {
-            stall.from = stall.from.min(last.from);
-            stall.until = stall.until.max(last.until);
+        let first = stalls.partition_point(|other| other.until < stall.from);
+        let end = stalls.partition_point(|other| other.from <= stall.until);
+        for other in stalls.drain(first..end) {
+            stall.from = stall.from.min(other.from);
+            stall.until = stall.until.max(other.until);
         }
-        stalls.push(stall);
+        stalls.insert(first, stall);
     }
 
     fn list(&self) -> MutexGuard<'_, Vec<Stall>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The processes of the tool and the server. While one of them is unknown the list must be
+    /// empty, or the CPU time of that process would pass for another program's.
+    pub(crate) fn watched(&self) -> MutexGuard<'_, Vec<Watched>> {
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn frozen(&self) -> Nanos {
+        self.frozen.load(Relaxed)
     }
 
     /// Whether there was no stall in this period.
     pub fn is_calm(&self, from: Nanos, until: Nanos) -> bool {
-        let stalls = self.list();
-        let recent = stalls.iter().rev();
-        let mut recent = recent.take_while(|stall| stall.until + LONGEST > from);
-        !recent.any(|stall| {
-            let over = 2 * stall.until - stall.from + CATCH_UP_TIME;
-            stall.from < until && from < over
-        })
+        self.between(from, until).count == 0
+    }
+
+    /// How much of a wait the stalls can explain. A stall counts twice, and also shortly before the
+    /// wait, because the requests that have piled up must be handled after it.
+    pub(crate) fn explained(&self, from: Nanos, until: Nanos) -> Nanos {
+        let wait = until.saturating_sub(from);
+        let stalled = self.between(from.saturating_sub(wait), until + wait.min(TICK));
+        (2.0 * stalled.total_ms * 1e6) as Nanos
     }
 
     /// Sums up the stalls in this time.
     pub fn between(&self, from: Nanos, until: Nanos) -> Stalled {
         let mut sum = Stalled::default();
-        for stall in self.list().iter() {
+        let stalls = self.list();
+        let first = stalls.partition_point(|stall| stall.until <= from);
+        for stall in stalls[first..]
+            .iter()
+            .take_while(|stall| stall.from < until)
+        {
             let (from, until) = (stall.from.max(from), stall.until.min(until));
             if from < until {
                 let length_ms = (until - from) as f64 / 1e6;
@@ -88,80 +97,6 @@ impl Stalls {
         }
         sum
     }
-
-    /// Detects when these CPUs do not run, until this value is dropped.
-    pub fn watch_cpus(self: &Arc<Self>, cpus: &[usize]) {
-        for cpu in cpus.iter().copied() {
-            let stalls = Arc::downgrade(self);
-            thread::spawn(move || {
-                // On another CPU the thread would see the stalls of that one.
-                if host::pin(&[cpu]).is_err() {
-                    return;
-                }
-                loop {
-                    let from = host::now() + TICK;
-                    thread::sleep(Duration::from_nanos(TICK));
-                    let until = host::now();
-                    let Some(stalls) = stalls.upgrade() else {
-                        return;
-                    };
-                    if until >= from + LEAST_LATENESS {
-                        stalls.add(Stall { from, until });
-                    }
-                }
-            });
-        }
-    }
-
-    /// Detects when threads of a process have to wait for a CPU, until this value is dropped. Only
-    /// threads whose names begin with `name` count. Time in which they wait because the server, process
-    /// `server`, uses all of `cpus` CPUs is no stall.
-    pub fn watch_threads(self: &Arc<Self>, pid: i32, name: &'static str, server: i32, cpus: usize) {
-        let stalls = Arc::downgrade(self);
-        thread::spawn(move || {
-            let mut of_process = Vec::new();
-            let mut listed_at = 0;
-            // Times at which the threads were checked, with the server's CPU time until then.
-            let mut looks = VecDeque::from([(host::now(), 0)]);
-            while let (Some(stalls), Some(ran)) = (stalls.upgrade(), host::process_cpu(server)) {
-                let now = host::now();
-                if now > listed_at + SECOND {
-                    of_process = threads(pid, name);
-                    listed_at = now;
-                }
-                let last = looks.back().map_or(now, |(at, _)| *at);
-                let mut longest = 0;
-                for (thread, before) in &mut of_process {
-                    // Threads that have ended have no counters.
-                    if let Ok(counters) = thread.schedstat() {
-                        longest = longest.max(counters.run_delay - before.run_delay);
-                        *before = counters;
-                    }
-                }
-                looks.push_back((now, ran));
-                let from = last.saturating_sub(longest);
-                while looks.get(1).is_some_and(|(at, _)| *at <= from) {
-                    looks.pop_front();
-                }
-                let ran_meanwhile = ran - looks.front().map_or(0, |(_, ran)| *ran);
-                if longest >= LEAST_WAIT + ran_meanwhile / cpus as Nanos {
-                    stalls.add(Stall { from, until: now });
-                }
-                drop(stalls);
-                let cost = Duration::from_nanos(host::now() - now);
-                thread::sleep((cost * COST_ONE_IN).max(Duration::from_nanos(TICK)));
-            }
-        });
-    }
-}
-
-/// The threads of a process whose names begin with `name`, and their counters.
-fn threads(pid: i32, name: &str) -> Vec<(Task, Schedstat)> {
-    let tasks = Process::new(pid).and_then(|process| process.tasks());
-    let mut tasks: Vec<Task> = tasks.into_iter().flatten().flatten().collect();
-    tasks.retain(|task| task.stat().is_ok_and(|stat| stat.comm.starts_with(name)));
-    let with_counters = |task: Task| task.schedstat().ok().map(|counters| (task, counters));
-    tasks.into_iter().filter_map(with_counters).collect()
 }
 
 #[cfg(test)]
@@ -177,24 +112,24 @@ mod tests {
     }
 
     #[test]
-    fn it_is_calm_again_a_while_after_a_stall() {
+    fn a_stall_explains_only_waits_near_it_and_only_twice_its_length() {
         const MS: Nanos = MILLISECOND;
         let stalls = stalls_of(&[(1000 * MS, 1020 * MS)]);
-        for (from, until, is_calm) in [
-            (990, 1000, true),
-            (990, 1001, false),
-            (1005, 1006, false),
-            (1044, 1050, false),
-            (1045, 1050, true),
+        for (from, until, explained) in [
+            (990, 999, 0),
+            (995, 1021, 40),
+            (900, 1500, 40),
+            (1021, 1031, 18),
+            (1021, 1022, 0),
         ] {
-            let found = stalls.is_calm(from * MS, until * MS);
-            assert_eq!(found, is_calm, "{from} to {until} ms");
+            let found = stalls.explained(from * MS, until * MS);
+            assert_eq!(found, explained * MS, "{from} to {until} ms");
         }
     }
 
     #[test]
     fn overlapping_stalls_count_once() {
-        let stalls = [(10, 30), (20, 40), (50, 60), (90, 200)];
+        let stalls = [(10, 30), (90, 200), (20, 40), (50, 60)];
         let stalls =
             stalls_of(&stalls.map(|(from, until)| (from * MILLISECOND, until * MILLISECOND)));
         let found = stalls.between(15 * MILLISECOND, 100 * MILLISECOND);
@@ -206,32 +141,5 @@ mod tests {
             stalls.between(61 * MILLISECOND, 89 * MILLISECOND),
             Stalled::default()
         );
-    }
-
-    #[test]
-    fn a_thread_that_shares_its_cpu_is_seen_to_wait() {
-        let cpus = namesrv::rt::usable_cpus().unwrap_or_default();
-        let stalls = Arc::new(Stalls::default());
-        let began = host::now();
-        let is_over = move || host::now() > began + SECOND / 2;
-        let busy = || {
-            thread::Builder::new()
-                .name("busy-loop".to_owned())
-                .spawn(move || {
-                    let _ = host::pin(&cpus_of_test());
-                    while !is_over() {}
-                })
-        };
-        let threads = [busy(), busy()];
-        let pid = host::own_pid();
-        stalls.watch_threads(pid, "busy-loop", pid, cpus.len() * 1000);
-        for thread in threads {
-            assert!(thread.is_ok_and(|thread| thread.join().is_ok()));
-        }
-        assert!(stalls.between(began, host::now()).count > 0);
-    }
-
-    fn cpus_of_test() -> Vec<usize> {
-        namesrv::rt::usable_cpus().unwrap_or_default()[..1].to_vec()
     }
 }

@@ -10,10 +10,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::judge::Fault;
-use crate::judge::measure::{Findings, Interval};
+use crate::judge::measure::{Findings, Interval, Measured, Milestone};
 use crate::judge::stalls::Stalled;
 use crate::options::Options;
-use crate::units::{count_text, meaning};
+use crate::plan::request::Op;
+use crate::units::{count_text, latency_text, meaning};
 
 /// The server is saturated if more than 1 in 1,000 requests were refused or not answered in time.
 const SATURATED_ONE_IN: u64 = 1000;
@@ -67,8 +68,11 @@ pub struct Machine {
     /// Process id of the server, if it is on this machine.
     pub server_pid: Option<i32>,
     pub server_cpus: Vec<usize>,
-    /// Times in which the server or the tool had to wait for a CPU.
+    /// Times in which the host or other programs kept the server or the tool from running.
     pub stalls: Stalled,
+    /// The part of these times between a mass start and its last visible broker.
+    #[serde(default)]
+    pub stalled_in_mass_start_ms: f64,
     /// Share of the CPU time that the host of the virtual machine took away.
     pub stolen_share: f64,
     /// Share of the CPU time that other programs used. Only known if the server is on this machine.
@@ -100,21 +104,63 @@ pub fn decide(
     // The answers of a closed loop are as slow as the load makes them.
     let is_slow = |slow, of| !options.closed && is_often(slow, SLOW_ONE_IN, of);
     let is_busy = machine.tool_busy_share > BUSY_LIMIT && !options.closed;
-    let is_fast = done > 0 && !is_slow(all.slow + all.slow_by_stalls, done);
+    // Route reads are also judged alone, so that other requests cannot dilute them.
+    let routes = total.ops.get(&Op::Route).map(|of| ("route reads", of));
+    let kinds = || [("requests", &all)].into_iter().chain(routes);
+    let is_any_slow = |count: fn(&Measured) -> u64| {
+        kinds().any(|(_, of)| is_slow(count(of), of.with_stalls.0.len()))
+    };
+    let is_fast = done > 0 && !is_any_slow(|of| of.slow + of.slow_by_stalls + of.slow_by_tool);
     let is_stuck = findings.faults.contains_key(&Fault::Unanswered);
     if (is_stuck || is_often(failed, SATURATED_ONE_IN, clean)) && !is_busy {
         for found in faults(false) {
             reasons.push((Verdict::Saturated, reason(found)));
         }
     }
-    if is_slow(all.slow, clean) && !is_busy {
+    if let Some((kind, of)) = kinds().find(|(_, of)| is_slow(of.slow, of.latency.0.len()))
+        && !is_busy
+    {
         let slow = format!(
-            "{:.1} % of the requests failed or took longer than {}, although neither the machine nor \
+            "{:.1} % of the {kind} failed or took longer than {}, although neither the machine nor \
              the tool stood still",
-            all.slow as f64 * 100.0 / clean as f64,
+            of.slow as f64 * 100.0 / of.latency.0.len() as f64,
             options.slow
         );
         reasons.push((Verdict::Slow, slow));
+    }
+    if let Some(why) = late_mass_start(options, findings, machine) {
+        reasons.push((
+            if is_busy {
+                Verdict::Unclear
+            } else {
+                Verdict::Slow
+            },
+            why,
+        ));
+    }
+    let shares_cpus = machine
+        .server_cpus
+        .iter()
+        .any(|cpu| machine.tool_cpus.contains(cpu));
+    if reasons.is_empty()
+        && shares_cpus
+        && is_any_slow(|of| of.slow + of.slow_by_tool + of.sent_late)
+    {
+        let why =
+            "the tool sent requests late, and the server may be the cause because they share CPUs";
+        reasons.push((Verdict::Unclear, why.to_owned()));
+        reasons.push((Verdict::Unclear, remedy(options, machine)));
+    }
+    let [delay_us, p99_us] =
+        [&all.send_delay, &all.from_due].map(|of| of.0.value_at_quantile(0.99));
+    if let Some(limit) = options.late_limit
+        && delay_us > (limit.0 / 1000).max(p99_us / 10)
+    {
+        let delay = latency_text(delay_us as f64);
+        reasons.push((
+            Verdict::Unclear,
+            format!("the tool sent requests {delay} late (p99); --late-limit is {limit}"),
+        ));
     }
     let is_enough = !is_busy && clean >= ENOUGH.min((done / 2).max(1));
     if reasons.is_empty() && !is_fast && !is_enough {
@@ -132,6 +178,17 @@ pub fn decide(
         verdict,
         reasons.into_iter().map(|(_, reason)| reason).collect(),
     )
+}
+
+/// The reason, if the last broker of a mass start was visible too late.
+fn late_mass_start(options: &Options, findings: &Findings, machine: &Machine) -> Option<String> {
+    let last_us = findings.milestones.get(&Milestone::BrokerVisible)?.0.max() as f64;
+    let limit = options.visible_within;
+    let is_late = last_us - machine.stalled_in_mass_start_ms * 1e3 > limit.0 as f64 / 1e3;
+    let last = latency_text(last_us);
+    (options.has_mass_start() && is_late).then(|| {
+        format!("the last starting broker was visible after {last}; --visible-within is {limit}")
+    })
 }
 
 /// Advice on how to get a verdict from the next run.
@@ -160,7 +217,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use super::*;
-    use crate::plan::request::Op;
 
     /// 1,000 requests, of which stalls touched some.
     fn requests(touched: u64, slow: u64, slow_by_stalls: u64) -> Interval {
@@ -196,6 +252,54 @@ mod tests {
         assert_eq!(of(950, 5, 200), Verdict::Slow, "5 of 50");
         assert_eq!(of(950, 0, 200), Verdict::Unclear);
         assert_eq!(of(1000, 0, 5), Verdict::Ok, "fast in spite of the stalls");
+    }
+
+    #[test]
+    fn other_requests_do_not_hide_slow_route_reads() {
+        let mut total = requests(0, 9, 0);
+        total
+            .ops
+            .insert(Op::BrokerList, requests(0, 0, 0).all_ops());
+        assert_eq!(verdict("", &total, 0, 0.5), Verdict::Slow);
+    }
+
+    #[test]
+    fn a_mass_start_is_judged_by_its_last_broker() {
+        let of = |scenario: &str, last_s: u64, stalled_in_mass_start_ms: f64| {
+            let mut findings = Findings::default();
+            findings.reach(Milestone::BrokerVisible, 0, last_s * 1_000_000_000);
+            let machine = Machine {
+                stalled_in_mass_start_ms,
+                ..Machine::default()
+            };
+            let options = Options::parse(["--scenario", scenario]).unwrap();
+            decide(&options, &requests(0, 0, 0), &findings, &machine).0
+        };
+        for scenario in ["cold-start", "restart-storm", "zone-loss"] {
+            assert_eq!(of(scenario, 4, 0.0), Verdict::Ok);
+            assert_eq!(of(scenario, 6, 0.0), Verdict::Slow);
+            assert_eq!(of(scenario, 6, 2000.0), Verdict::Ok);
+        }
+        assert!(
+            !Options::parse(["--scenario=rolling-restart"])
+                .unwrap()
+                .has_mass_start()
+        );
+    }
+
+    #[test]
+    fn a_server_that_may_have_delayed_the_tool_is_not_ok() {
+        let mut total = requests(0, 0, 0);
+        total.ops.entry(Op::Route).or_default().sent_late = 100;
+        for (server_cpus, expected) in [(vec![0], Verdict::Ok), (vec![0, 1], Verdict::Unclear)] {
+            let machine = Machine {
+                tool_cpus: vec![1],
+                server_cpus,
+                ..Machine::default()
+            };
+            let decided = decide(&Options::default(), &total, &Findings::default(), &machine);
+            assert_eq!(decided.0, expected);
+        }
     }
 
     #[test]

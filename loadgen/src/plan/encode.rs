@@ -191,5 +191,4 @@ fn data_version(versions: &[u32; HOT_TOPICS], chunk: u32) -> String {
 }
 
 #[cfg(test)]
-#[path = "encode_tests.rs"]
 mod tests;

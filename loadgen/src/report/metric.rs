@@ -7,6 +7,7 @@ use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::verdict::Machine;
 use crate::options::Options;
 use crate::plan::request::Op;
+use crate::report::first_names;
 use crate::report::result::{Disturbance, RunResult, ServerUse};
 use crate::units::{count_text, latency_text};
 
@@ -30,17 +31,23 @@ pub fn metrics() -> impl Iterator<Item = &'static str> {
     METRICS.lines().filter_map(|line| line.split(' ').next())
 }
 
+/// The path of a metric that may have a short name, such as `cpu`.
+pub(crate) fn resolve(name: &str) -> String {
+    first_names::path(name).unwrap_or_else(|| name.to_owned())
+}
+
 /// The number at `path`; `None` if this run does not have it.
 pub fn value(result: &impl Serialize, path: &str) -> Option<f64> {
     let result = serde_json::to_value(result).ok()?;
-    path.split('.')
+    resolve(path)
+        .split('.')
         .try_fold(&result, |value, key| value.get(key))?
         .as_f64()
 }
 
 /// Formats a value with its unit, which is the ending of the path.
 pub fn text(path: &str, value: f64) -> String {
-    match path.rsplit('_').next() {
+    match resolve(path).rsplit('_').next() {
         Some("us") => latency_text(value),
         Some("ms") => latency_text(value * 1e3),
         Some("bytes") => format!("{:.1} MiB", value / f64::from(1 << 20)),
@@ -51,7 +58,7 @@ pub fn text(path: &str, value: f64) -> String {
 
 /// Whether a larger value is better. That is so for this metric only.
 pub fn is_gain(path: &str) -> bool {
-    path.ends_with("answered_per_s")
+    resolve(path).ends_with("answered_per_s")
 }
 
 /// # Errors
@@ -73,6 +80,7 @@ pub(crate) fn example() -> RunResult {
         op.sent = 1;
         op.latency.record(1_000_000);
         op.with_stalls.record(1_000_000);
+        op.from_due.record(1_000_000);
     }
     let mut findings = Findings::default();
     for milestone in Milestone::value_variants() {
@@ -80,9 +88,14 @@ pub(crate) fn example() -> RunResult {
     }
     let mut result = RunResult::new(Options::default(), &total, &findings, Machine::default());
     result.machine.other_programs_share = Some(0.0);
-    result.disturbance = Some(Disturbance::default());
+    result.disturbance = Some(Disturbance {
+        recovery_us: Some(0.0),
+        p99_ratio: Some(0.0),
+        ..Disturbance::default()
+    });
     result.server = Some(ServerUse {
         cpu_per_request_us: Some(0.0),
+        peak_memory_bytes: Some(0),
         ..ServerUse::default()
     });
     result
@@ -96,7 +109,9 @@ mod tests {
 
     #[test]
     fn every_metric_of_the_help_is_in_a_result() {
-        for path in metrics() {
+        let short =
+            "cpu memory recovery collateral route.p99 cluster.service.mean one-way.rate gone.max";
+        for path in metrics().chain(short.split(' ')) {
             check_path(path).unwrap();
         }
         for wrong in [

@@ -1,6 +1,8 @@
 //! Shows the result of a run: as text, as JSON, and as an HTML page.
 
+pub(crate) mod first_names;
 pub mod metric;
 pub mod page;
 pub mod result;
 pub mod text;
+mod upgrade;

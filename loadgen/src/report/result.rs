@@ -1,11 +1,11 @@
-//! The result file of a run. If its format changes, increase [`VERSION`].
+//! The result file of a run. If its format changes, increase [`VERSION`] and convert the
+//! old format in `upgrade.rs`.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::judge::Fault;
 use crate::judge::measure::{Findings, Interval, Latencies, Measured, Milestone};
@@ -15,7 +15,7 @@ use crate::plan::request::Op;
 use crate::units::round;
 
 pub const FORMAT: &str = "loadgen-run";
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 /// Points of the latency curve between 50 and 75 %, between 75 and 87.5 %, and so on.
 const CURVE_POINTS: u32 = 2;
 
@@ -23,6 +23,9 @@ const CURVE_POINTS: u32 = 2;
 pub struct RunResult {
     pub format: String,
     pub version: u32,
+    /// The version of the file, if it was older.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgraded_from: Option<u32>,
     /// Version of the load generator.
     pub tool: String,
     pub options: Options,
@@ -62,11 +65,15 @@ pub struct Requests {
     pub sent: u64,
     pub answered: u64,
     pub answered_per_s: f64,
-    /// Latencies of the requests that no stall of the machine affected. One-way requests have none.
+    /// Latencies of all requests. One-way requests have none.
     #[serde(flatten)]
     pub latency: Option<Quantiles>,
-    /// Latencies of all requests.
+    /// The same latencies, under the name that version 3 gave them.
     pub with_stalls: Option<Quantiles>,
+    /// Latencies of the requests that no stall delayed.
+    pub without_stalls: Option<Quantiles>,
+    /// Latencies of all requests from their due time, so with the tool's own delay.
+    pub from_due: Option<Quantiles>,
     /// 99 % of the requests were sent at most this late.
     pub send_delay_p99_us: u64,
     /// Pairs of percentile and latency.
@@ -75,14 +82,22 @@ pub struct Requests {
 
 /// How the answers of the measured time were judged.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Answers {
     pub read: u64,
     pub equal_to_read: u64,
     pub unread: u64,
-    /// Share of the answers that took longer than `--slow` although the machine did not stand
-    /// still.
+    /// Share of the answers whose body was not checked.
+    pub unread_share: f64,
+    /// Share of all requests that failed or took longer than `--slow`.
     pub slow_share: f64,
-    /// Share of the requests that were left out because the machine stood still.
+    /// The parts of `slow_share` that the verdict excuses.
+    pub slow_by_stalls_share: f64,
+    pub slow_by_tool_share: f64,
+    pub slow_in_mass_start_share: f64,
+    /// How long requests waited unsent for the answer to an earlier one.
+    pub held: Quantiles,
+    /// Share of the requests that stalls delayed. Only figures named `without_stalls` leave them out.
     pub set_aside_share: f64,
     /// Number of requests that were not sent, because the broker still waited for an earlier
     /// answer.
@@ -98,6 +113,10 @@ pub struct Disturbance {
     pub before: Quantiles,
     pub during: Quantiles,
     pub after: Quantiles,
+    /// From the start of the disturbance until the last broker was visible.
+    pub recovery_us: Option<f64>,
+    /// p99 during the disturbance, divided by p99 before it.
+    pub p99_ratio: Option<f64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -106,9 +125,12 @@ pub struct ServerUse {
     /// CPU time divided by all requests, including one-way requests.
     pub cpu_per_request_us: Option<f64>,
     pub memory_bytes: u64,
+    /// The most memory at the end of any second.
+    pub peak_memory_bytes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Second {
     /// Seconds since the start of the measured time.
     pub at_s: f64,
@@ -116,6 +138,7 @@ pub struct Second {
     pub p50_us: u64,
     pub p99_us: u64,
     pub with_stalls_p99_us: u64,
+    pub without_stalls_p99_us: u64,
     pub stalled_ms: f64,
 }
 
@@ -140,13 +163,15 @@ impl Quantiles {
 
 impl Requests {
     fn new(measured: &Measured, measured_s: f64) -> Self {
-        let latencies = &measured.latency.0;
+        let latencies = &measured.with_stalls.0;
         let curve = latencies.iter_quantiles(CURVE_POINTS);
         Self {
             sent: measured.sent,
             answered: measured.answered,
             answered_per_s: round(measured.answered as f64 / measured_s),
-            latency: Quantiles::of_any(&measured.latency),
+            latency: Quantiles::of_any(&measured.with_stalls),
+            without_stalls: Quantiles::of_any(&measured.latency),
+            from_due: Quantiles::of_any(&measured.from_due),
             with_stalls: Quantiles::of_any(&measured.with_stalls),
             send_delay_p99_us: measured.send_delay.0.value_at_quantile(0.99),
             curve: curve
@@ -181,7 +206,12 @@ impl RunResult {
                 read: findings.read,
                 equal_to_read: findings.equal,
                 unread: findings.unread,
-                slow_share: share(all.slow),
+                unread_share: share(findings.unread),
+                slow_share: share(all.all_slow()),
+                slow_by_stalls_share: share(all.slow_by_stalls),
+                slow_by_tool_share: share(all.slow_by_tool),
+                slow_in_mass_start_share: share(all.slow_in_mass_start),
+                held: Quantiles::of(&total.held),
                 set_aside_share: share(all.set_aside()),
                 skipped_requests: total.skipped,
                 closed_slow_readers: total.slow_closed,
@@ -200,19 +230,5 @@ impl RunResult {
     /// Whether the tool was the limit of a closed loop, and not the server.
     pub fn is_limited_by_tool(&self) -> bool {
         self.options.closed && self.machine.tool_busy_share > BUSY_LIMIT
-    }
-
-    /// Reads a result file.
-    ///
-    /// # Errors
-    /// The text is something else, or a result of another version.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let result: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        if result["format"] != FORMAT || result["version"] != VERSION {
-            return Err(format!(
-                "this is no {FORMAT} of version {VERSION}: repeat the run with this loadgen"
-            ));
-        }
-        serde_json::from_value(result).map_err(|error| error.to_string())
     }
 }

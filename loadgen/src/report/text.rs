@@ -1,5 +1,6 @@
 //! The result of a run as text.
 
+use crate::judge::measure::Milestone;
 use crate::judge::verdict::Verdict;
 use crate::plan::request::Op;
 use crate::report::result::{Quantiles, RunResult, Second};
@@ -13,6 +14,14 @@ pub fn summary(result: &RunResult) -> String {
         format!("Tool         {}", tool(result)),
         format!("Server       {}", server(result)),
     ];
+    let (held, skipped) = (&result.answers.held, result.answers.skipped_requests);
+    if held.count + skipped > 0 {
+        lines.push(format!(
+            "Held back    {} requests waited unsent for the answer to an earlier one: {} (median), {} \
+             at most, which is part of their latency; {skipped} were never sent",
+            held.count, us(held.p50_us), us(held.max_us)
+        ));
+    }
     for (milestone, of) in &result.milestones {
         let [p50, p99, max] = [of.p50_us, of.p99_us, of.max_us].map(us);
         lines.push(format!(
@@ -38,25 +47,90 @@ pub fn verdict(result: &RunResult) -> String {
 }
 
 pub(super) fn reasons(result: &RunResult) -> String {
-    let mut out = String::new();
-    let route = result.requests.get(&Op::Route);
-    if result.verdict == Verdict::Ok {
-        out += ": no answer was wrong";
-        if let (true, Some(of)) = (result.options.closed, route) {
-            let per_s = count_text(of.answered_per_s);
-            out += &format!(", and the server answered {per_s} route reads per second");
-            if result.is_limited_by_tool() {
-                out += "; it can answer more, because the tool was the limit";
-            }
-        } else if let Some(of) = route.and_then(|of| of.latency.as_ref()) {
-            out += &format!("; 99 % of the route reads took {} at most", p99(of));
-        }
-    }
+    let parts = [
+        correctness(result),
+        route_reads(result),
+        excuses(result),
+        mass_start(result),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    let mut out = if parts.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", parts.join("; "))
+    };
     let examples = result.examples.iter().take(10);
     for line in result.reasons.iter().chain(examples) {
         out += &format!("\n  {line}");
     }
     out
+}
+
+fn correctness(result: &RunResult) -> Option<String> {
+    let (unread, share) = (result.answers.unread, percent(result.answers.unread_share));
+    match (result.verdict, unread) {
+        (Verdict::Ok, 0) => Some("no answer was wrong".to_owned()),
+        (_, 0) => None,
+        (Verdict::Ok, _) => Some(format!(
+            "no checked answer was wrong, but {unread} ({share}) were not checked"
+        )),
+        _ => Some(format!("{unread} answers ({share}) were not checked")),
+    }
+}
+
+fn route_reads(result: &RunResult) -> Option<String> {
+    let route = result.requests.get(&Op::Route)?;
+    if result.options.closed {
+        let per_s = count_text(route.answered_per_s);
+        let mut text = format!("the server answered {per_s} route reads per second");
+        if result.is_limited_by_tool() {
+            text += "; it can answer more, because the tool was the limit";
+        }
+        return Some(text);
+    }
+    let all = route.latency.as_ref()?;
+    let mut text = format!("99 % of all route reads took {} at most", p99(all));
+    if let Some(calm) = route
+        .without_stalls
+        .as_ref()
+        .filter(|calm| calm.count < all.count)
+    {
+        text += &format!(" ({} without stalls)", p99(calm));
+    }
+    Some(text)
+}
+
+/// The slow requests that the verdict does not blame on the server.
+fn excuses(result: &RunResult) -> Option<String> {
+    let of = &result.answers;
+    let causes = [
+        (of.slow_by_stalls_share, "by stalls"),
+        (of.slow_by_tool_share, "while the tool was late"),
+        (
+            of.slow_in_mass_start_share,
+            "as registrations of a mass start",
+        ),
+    ];
+    let causes = causes.iter().filter(|(share, _)| *share > 0.0);
+    let causes: Vec<String> = causes
+        .map(|(share, cause)| format!("{} {cause}", percent(*share)))
+        .collect();
+    let (slow, limit) = (percent(of.slow_share), result.options.slow);
+    (!causes.is_empty() && !result.options.closed).then(|| {
+        format!(
+            "{slow} of all requests took over {limit} (excused: {})",
+            causes.join(", ")
+        )
+    })
+}
+
+fn mass_start(result: &RunResult) -> Option<String> {
+    let last_us = result.milestones.get(&Milestone::BrokerVisible)?.max_us;
+    let calm_us = last_us.saturating_sub((result.machine.stalled_in_mass_start_ms * 1e3) as u64);
+    let (last, calm, limit) = (us(last_us), us(calm_us), result.options.visible_within);
+    (result.options.has_mass_start() && result.upgraded_from.is_none()).then(|| {
+        format!("the last broker was visible after {last} ({calm} without stalls, limit {limit})")
+    })
 }
 
 fn us(us: u64) -> String {
@@ -79,6 +153,7 @@ fn requests(result: &RunResult) -> String {
     for title in ["p50", "p90", "p99", "p99.9", "max"] {
         out += &format!("{title:>11}");
     }
+    out += "   p99 without stalls";
     for (op, requests) in &result.requests {
         let per_s = requests.sent as f64 * 1e9 / result.options.duration.0 as f64;
         out += &format!(
@@ -92,33 +167,26 @@ fn requests(result: &RunResult) -> String {
                 out += &format!("{:>11}", us(time));
             }
         }
+        if let Some(of) = &requests.without_stalls {
+            out += &format!("{:>21}", p99(of));
+        }
     }
-    out + "\nA latency is the time from sending a request until its answer is complete.\n"
+    out + "\nA latency is the time from sending a request until its answer is complete. All requests count.\n"
 }
 
 pub(super) fn machine(result: &RunResult) -> String {
     let machine = &result.machine;
     if machine.stalls.count == 0 {
-        return "the server and the tool never had to wait for a CPU".to_owned();
+        return "no stall by the host or by another program was proven".to_owned();
     }
     let mut text = format!(
         "the server or the tool had to wait for a CPU {} times, {:.2} s in total, {:.0} ms at \
-         most; {} of the requests were affected and are not in the table",
+         most; these stalls delayed {} of the requests",
         machine.stalls.count,
         machine.stalls.total_ms / 1e3,
         machine.stalls.longest_ms,
         percent(result.answers.set_aside_share),
     );
-    let route = result.requests.get(&Op::Route);
-    if let Some((clean, all)) =
-        route.and_then(|of| of.latency.as_ref().zip(of.with_stalls.as_ref()))
-    {
-        text += &format!(
-            " (with them p99 of route reads is {}, not {})",
-            p99(all),
-            p99(clean)
-        );
-    }
     let others = machine.other_programs_share.unwrap_or(0.0);
     for (share, taker) in [
         (machine.stolen_share, "the host took"),
@@ -153,13 +221,7 @@ fn tool(result: &RunResult) -> String {
         percent(result.machine.tool_busy_share),
         us(late.unwrap_or(0)),
     );
-    let answers = &result.answers;
-    let (skipped, closed) = (answers.skipped_requests, answers.closed_slow_readers);
-    if skipped > 0 {
-        text += &format!(
-            "; {skipped} requests were not sent, because an earlier one had no answer yet"
-        );
-    }
+    let closed = result.answers.closed_slow_readers;
     if closed > 0 {
         text += &format!("; the server closed the connections of {closed} slow readers");
     }
@@ -185,7 +247,7 @@ fn server(result: &RunResult) -> String {
 pub fn line(second: &Second) -> String {
     let Second { at_s, answered, .. } = second;
     let latency = match second.p50_us {
-        0 => "a stall of the machine touched all of them".to_owned(),
+        0 => "no latency".to_owned(),
         p50 => format!("p50 {}, p99 {}", us(p50), us(second.p99_us)),
     };
     format!("{:>4} s: {answered} answers, {latency}", at_s + 1.0)
@@ -196,6 +258,30 @@ mod tests {
     use super::*;
     use crate::judge::Fault;
     use crate::report::metric::example;
+
+    #[test]
+    fn the_line_of_the_verdict_names_what_it_excused_or_did_not_check() {
+        let mut result = example();
+        let all = Quantiles {
+            count: 9,
+            p99_us: 94_000,
+            ..Quantiles::default()
+        };
+        result.requests.entry(Op::Route).or_default().latency = Some(all);
+        let of = &mut result.answers;
+        (
+            of.unread,
+            of.unread_share,
+            of.slow_share,
+            of.slow_by_stalls_share,
+        ) = (420, 0.42, 0.1, 0.098);
+        assert_eq!(
+            verdict(&result),
+            "OK: no checked answer was wrong, but 420 (42.0 %) were not checked; 99 % of all route \
+             reads took 94 ms at most (1 ms without stalls); 10.0 % of all requests took over 10ms \
+             (excused: 9.8 % by stalls)"
+        );
+    }
 
     #[test]
     fn the_summary_has_everything_that_decides() {

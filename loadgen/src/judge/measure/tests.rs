@@ -1,0 +1,162 @@
+//! Which requests count, and who is blamed for the slow ones.
+
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+use super::*;
+use crate::judge::stalls::Stall;
+use crate::units::SECOND;
+
+const PHASES: Phases = Phases {
+    measure_from: SECOND,
+    end: 10 * SECOND,
+    disturbed_from: 5 * SECOND,
+    disturbed_until: 6 * SECOND,
+};
+
+fn recorder_for(slow: &str, stalls: Arc<Stalls>) -> Recorder {
+    Recorder::new(Options::parse(["--slow", slow]).unwrap(), stalls)
+}
+
+/// Sends a request that is due at this time, 2 ms late, and answers it 5 ms later.
+fn request(recorder: &mut Recorder, due: Nanos) {
+    let mut sent = recorder.send(Op::Route, Request::Route(0), due, None);
+    sent.at = due + 2 * MILLISECOND;
+    recorder.finish(sent, due + 7 * MILLISECOND, End::Answered);
+}
+
+#[test]
+fn only_the_measured_time_counts_and_the_disturbance_apart() {
+    let mut recorder = recorder_for("1s", Arc::default());
+    recorder.begin(&PHASES, 0);
+    for due_ms in [999, 1000, 4999, 5000, 5999, 6000, 9999, 10_000] {
+        request(&mut recorder, due_ms * MILLISECOND);
+    }
+    let interval = recorder.take(Nanos::MAX);
+    let record = &interval.ops[&Op::Route];
+    assert_eq!((record.sent, record.answered, record.slow), (6, 6, 0));
+    assert_eq!(
+        record.latency.0.max() / 10,
+        500,
+        "from the sending, in microseconds"
+    );
+    assert_eq!(
+        interval.periods.each_ref().map(|period| period.0.len()),
+        [2, 2, 2]
+    );
+    assert_eq!(recorder.take(Nanos::MAX).all_ops().sent, 0);
+}
+
+#[test]
+fn a_request_that_the_tool_gives_up_counts_if_it_was_slow() {
+    let mut recorder = recorder_for("10ms", Arc::default());
+    recorder.begin(&PHASES, 0);
+    for waited in [9 * MILLISECOND, 11 * MILLISECOND, 4 * SECOND] {
+        let mut sent = recorder.send(Op::Route, Request::Route(0), 2 * SECOND, None);
+        sent.at = sent.due;
+        recorder.finish(sent, sent.at + waited, End::Dropped);
+    }
+    let record = recorder.take(Nanos::MAX).all_ops();
+    assert_eq!((record.answered, record.slow), (0, 2));
+    assert_eq!(recorder.findings.faults, [(Fault::Late, 1)].into());
+}
+
+#[test]
+fn requests_wait_for_stalls_that_are_noted_late() {
+    let stalls = Arc::new(Stalls::default());
+    let mut recorder = recorder_for("4ms", Arc::clone(&stalls));
+    recorder.begin(&PHASES, 0);
+    request(&mut recorder, 2 * SECOND);
+    request(&mut recorder, 3 * SECOND);
+    stalls.add(Stall {
+        from: 3 * SECOND,
+        until: 3 * SECOND + 5 * MILLISECOND,
+    });
+    let record = recorder.take(Nanos::MAX).all_ops();
+    assert_eq!(
+        (record.with_stalls.0.len(), record.set_aside(), record.slow),
+        (2, 1, 0)
+    );
+    let mut fast = recorder_for("2ms", stalls);
+    fast.begin(&PHASES, 0);
+    request(&mut fast, 2 * SECOND);
+    assert_eq!(
+        fast.take(Nanos::MAX).all_ops().slow,
+        1,
+        "5 ms are more than 2 + 2"
+    );
+}
+
+/// One request at 2 s with this latency, beside a stall of 20 ms.
+fn beside_a_stall(latency_ms: Nanos, end: End) -> Interval {
+    let (stalls, from) = (Arc::new(Stalls::default()), 2 * SECOND);
+    stalls.add(Stall {
+        from,
+        until: from + 20 * MILLISECOND,
+    });
+    let mut recorder = recorder_for("10ms", stalls);
+    recorder.begin(&PHASES, 0);
+    let mut sent = recorder.send(Op::Route, Request::Route(0), from, None);
+    sent.at = from;
+    recorder.finish(sent, from + latency_ms * MILLISECOND, end);
+    recorder.take(Nanos::MAX)
+}
+
+#[test]
+fn a_stall_excuses_neither_a_much_longer_wait_nor_a_refusal() {
+    for (latency_ms, end, slow) in [
+        (25, End::Answered, 0),
+        (95, End::Answered, 1),
+        (25, End::Refused, 1),
+    ] {
+        let interval = beside_a_stall(latency_ms, end);
+        let record = interval.all_ops();
+        assert_eq!((record.slow, record.all_slow()), (slow, 1));
+        assert_eq!(interval.periods[0].0.len(), 1, "every request counts");
+    }
+}
+
+#[test]
+fn excuses_out_of_proportion_are_withdrawn() {
+    for (taken_share, set_aside) in [(0.5, 1), (0.009, 0)] {
+        let mut interval = beside_a_stall(25, End::Answered);
+        interval.limit_set_aside(taken_share);
+        let record = interval.all_ops();
+        assert_eq!(
+            (record.set_aside(), record.slow),
+            (set_aside, 1 - set_aside)
+        );
+    }
+}
+
+#[test]
+fn waiting_for_an_earlier_answer_is_the_servers_time() {
+    let mut recorder = recorder_for("10ms", Arc::default());
+    recorder.begin(&PHASES, 0);
+    let mut sent = recorder.send(Op::Register, Request::BrokerList, SECOND, None);
+    sent.at = 2 * SECOND;
+    for is_mass_start in [false, true] {
+        let timing = Timing {
+            held: SECOND,
+            is_mass_start,
+        };
+        recorder.finish_timed(sent, timing, sent.at, End::Answered);
+    }
+    let record = recorder.take(Nanos::MAX).all_ops();
+    assert_eq!((record.slow, record.slow_in_mass_start), (1, 1));
+    assert!(record.with_stalls.0.min() > 999_000);
+}
+
+#[test]
+fn findings_keep_a_few_different_examples() {
+    let mut findings = Findings::default();
+    for number in 0..40 {
+        findings.fault(Finding::new(Fault::Lost, format!("{}", number / 2)));
+    }
+    let mut sum = Findings::default();
+    sum.add(findings.clone());
+    sum.add(findings);
+    assert_eq!(
+        (sum.faults[&Fault::Lost], sum.examples.len()),
+        (80, EXAMPLES)
+    );
+}

@@ -1,0 +1,328 @@
+//! Detects stalls, with one thread on each CPU of the tool and the server. It accepts two proofs:
+//!
+//! - Its own timer fired late. Then the host of the virtual machine had taken the CPU away.
+//! - A thread that handles requests waited for the CPU for longer than all other threads of the
+//!   server and the tool ran meanwhile. Then another program had the CPU for the difference.
+//!
+//! The kernel counts both the waiting and the running of each thread (`schedstat`). Without these
+//! counters nothing is a stall.
+
+use std::collections::{HashMap, VecDeque};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::Duration;
+
+use nix::libc::SCHED_IDLE;
+use procfs::process::Process;
+
+use crate::host;
+use crate::judge::stalls::{Stall, Stalls, TICK, Watched};
+use crate::units::{MILLISECOND, Nanos, SECOND};
+
+/// Shorter delays also occur on an idle machine.
+const SHORTEST: Nanos = MILLISECOND / 2;
+/// Longer waits cannot be attributed, because older samples are dropped.
+const HISTORY: Nanos = 2 * SECOND;
+const LIST_THREADS_EVERY: Nanos = SECOND / 2;
+/// Reading the counters may use 1/50 of a CPU.
+const COST_ONE_IN: Nanos = 50;
+/// A thread with less than 1/10 of the CPU time of the busiest one is a background thread.
+const BACKGROUND_ONE_IN: Nanos = 10;
+
+impl Stalls {
+    /// Detects stalls on these CPUs, until this value is dropped.
+    pub fn watch_cpus(self: &Arc<Self>, cpus: &[usize]) {
+        for cpu in cpus.iter().copied() {
+            let stalls = Arc::downgrade(self);
+            thread::spawn(move || watch(&stalls, cpu));
+        }
+    }
+
+    /// Makes [`watch_cpus`](Self::watch_cpus) detect when the threads of `pid` whose names begin
+    /// with `name`, or those of `server`, wait for another program. `_cpus` is ignored.
+    pub fn watch_threads(
+        self: &Arc<Self>,
+        pid: i32,
+        name: &'static str,
+        server: i32,
+        _cpus: usize,
+    ) {
+        let mut watched = self.watched();
+        for process in [(pid, name), (server, "")] {
+            if watched.iter().all(|(known, _)| *known != process.0) {
+                watched.push(process);
+            }
+        }
+    }
+}
+
+fn watch(stalls: &Weak<Stalls>, cpu: usize) -> Option<()> {
+    host::pin(&[cpu]).ok()?;
+    let own = File::open("/proc/thread-self/schedstat").ok()?;
+    let own_wait = || Some(Counters::read(&own)?.waited);
+    let mut sentinel = Sentinel::default();
+    let (mut pause, mut listed_at) = (TICK, 0);
+    loop {
+        let (waited_before, due) = (own_wait()?, host::now() + pause);
+        thread::sleep(Duration::from_nanos(pause));
+        let (woke_at, mut waited) = (host::now(), own_wait()?);
+        let (queued, accounted, cpu_before) = (
+            waited - waited_before,
+            sentinel.accounted,
+            host::thread_cpu(),
+        );
+        // The counters fit together only if this thread was not preempted while it read them.
+        let now = loop {
+            sentinel.read_counters();
+            let now = host::now();
+            if std::mem::replace(&mut waited, own_wait()?) == waited {
+                break now;
+            }
+        };
+        let cost = host::thread_cpu() - cpu_before;
+        let stalls = stalls.upgrade()?;
+        let add = |length: Nanos, until: Nanos| {
+            let from = until - length;
+            stalls.add(Stall { from, until });
+        };
+        let ran = (sentinel.accounted - accounted).saturating_sub(pause);
+        let frozen = woke_at.saturating_sub(due + queued.max(ran));
+        if frozen >= SHORTEST {
+            add(frozen, woke_at);
+            stalls.frozen.fetch_add(frozen, Relaxed);
+            sentinel.accounted += frozen;
+        }
+        let waited_for_others = sentinel.prove_waits(now);
+        if waited_for_others > 0 {
+            let overlap = if frozen >= SHORTEST { frozen } else { 0 };
+            add(waited_for_others + overlap, now);
+        }
+        if now > listed_at + LIST_THREADS_EVERY {
+            let watched = stalls.watched().clone();
+            sentinel = sentinel.list_threads(&watched, cpu).unwrap_or_default();
+            listed_at = now;
+        }
+        // A moving average, so that one expensive sample does not leave a gap.
+        pause = ((7 * pause + cost * COST_ONE_IN) / 8).max(TICK);
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counters {
+    ran: Nanos,
+    /// Grows only at the end of each wait.
+    waited: Nanos,
+}
+
+impl Counters {
+    fn read(schedstat: &File) -> Option<Self> {
+        let mut buffer = [0; 64];
+        let length = schedstat.read_at(&mut buffer, 0).ok()?;
+        let mut numbers = str::from_utf8(&buffer[..length]).ok()?.split(' ');
+        let mut next = || numbers.next()?.parse().ok();
+        let (ran, waited) = (next()?, next()?);
+        Some(Self { ran, waited })
+    }
+}
+
+#[derive(Default)]
+struct Sentinel {
+    /// Time that is not available as proof: CPU time of the server and the tool, and known stalls.
+    accounted: Nanos,
+    /// The threads that compete for this CPU, by id.
+    threads: HashMap<i32, Thread>,
+    /// CPU time of each process whose threads all compete. It includes threads that are not listed yet.
+    processes: HashMap<i32, Nanos>,
+}
+
+struct Thread {
+    pid: i32,
+    schedstat: File,
+    counters: Counters,
+    ran_when_listed: Nanos,
+    /// Only for threads that handle requests.
+    waits: Option<Waits>,
+}
+
+/// A thread in the list of its process.
+struct Listed {
+    pid: i32,
+    id: i32,
+    cpus: Vec<usize>,
+    may_serve: bool,
+}
+
+impl Sentinel {
+    fn read_counters(&mut self) {
+        for thread in self.threads.values_mut() {
+            // A thread that has ended has no counters.
+            let counters = Counters::read(&thread.schedstat).unwrap_or(thread.counters);
+            if !self.processes.contains_key(&thread.pid) {
+                self.accounted += counters.ran.saturating_sub(thread.counters.ran);
+            }
+            thread.counters = counters;
+        }
+        for (pid, before) in &mut self.processes {
+            let ran = host::process_cpu(*pid).unwrap_or(*before);
+            self.accounted += ran.saturating_sub(std::mem::replace(before, ran));
+        }
+    }
+
+    /// The time that went to other programs during the waits that ended since the last call.
+    fn prove_waits(&mut self, now: Nanos) -> Nanos {
+        let before = self.accounted;
+        for thread in self.threads.values_mut() {
+            if let Some(waits) = &mut thread.waits {
+                self.accounted += waits.prove(now, thread.counters, self.accounted);
+            }
+        }
+        self.accounted - before
+    }
+
+    /// Updates the lists. `None` if a process cannot be read, because then nothing can be proven.
+    fn list_threads(mut self, watched: &[Watched], cpu: usize) -> Option<Self> {
+        let mut all = Vec::new();
+        for process in watched {
+            all.extend(threads_of(*process, cpu)?);
+        }
+        let serving = all.iter().filter(|listed| listed.may_serve);
+        let mut cpus: Vec<usize> = serving.flat_map(|listed| listed.cpus.clone()).collect();
+        cpus.push(cpu);
+        let competes = |listed: &Listed| listed.cpus.iter().any(|cpu| cpus.contains(cpu));
+        let mut next = Self {
+            accounted: self.accounted,
+            ..Self::default()
+        };
+        for (pid, _) in watched {
+            let of_process = || all.iter().filter(|listed| listed.pid == *pid);
+            if of_process().all(competes) {
+                let ran = self
+                    .processes
+                    .remove(pid)
+                    .or_else(|| host::process_cpu(*pid));
+                next.processes.insert(*pid, ran?);
+            }
+            let mut threads = Vec::new();
+            for listed in of_process().filter(|listed| competes(listed)) {
+                let known = self.threads.remove(&listed.id);
+                let thread = known.or_else(|| Thread::open(listed))?;
+                let used = thread.counters.ran - thread.ran_when_listed;
+                threads.push((listed.id, thread, listed.may_serve.then_some(used)));
+            }
+            let busiest = threads.iter().filter_map(|(.., used)| *used).max();
+            for (id, mut thread, used) in threads {
+                let serves = used.is_some_and(|used| Some(used * BACKGROUND_ONE_IN) >= busiest);
+                thread.waits = serves.then(|| thread.waits.take().unwrap_or_default());
+                thread.ran_when_listed = thread.counters.ran;
+                next.threads.insert(id, thread);
+            }
+        }
+        Some(next)
+    }
+}
+
+impl Thread {
+    fn open(Listed { pid, id, .. }: &Listed) -> Option<Self> {
+        let schedstat = File::open(format!("/proc/{pid}/task/{id}/schedstat")).ok()?;
+        Some(Self {
+            pid: *pid,
+            counters: Counters::read(&schedstat)?,
+            schedstat,
+            ran_when_listed: 0,
+            waits: None,
+        })
+    }
+}
+
+fn threads_of((pid, name): Watched, cpu: usize) -> Option<Vec<Listed>> {
+    let process = Process::new(pid).ok()?;
+    let nice = process.stat().ok()?.nice;
+    let tasks = process.tasks().ok()?.flatten();
+    let listed = tasks.filter_map(|task| {
+        let (stat, cpus) = (task.stat().ok()?, host::cpus_of(task.tid));
+        let is_background = stat.nice > nice || stat.policy == Some(SCHED_IDLE as u32);
+        // Of several CPUs only the first follows the waits of a thread, so that they count once.
+        let may_serve = !is_background && stat.comm.starts_with(name) && cpus.first() == Some(&cpu);
+        Some(Listed {
+            pid,
+            id: task.tid,
+            cpus,
+            may_serve,
+        })
+    });
+    Some(listed.collect())
+}
+
+/// Attributes the waits of one thread.
+#[derive(Debug, Default)]
+struct Waits {
+    /// The time of each sample, and the accounted time that was not this thread's.
+    samples: VecDeque<(Nanos, i64)>,
+    waited: Nanos,
+    proven: Nanos,
+}
+
+impl Waits {
+    /// The part of the thread's newest waits that `accounted` cannot explain. The caller must add
+    /// it to `accounted`, so that no other thread reports the same time.
+    fn prove(&mut self, now: Nanos, counters: Counters, accounted: Nanos) -> Nanos {
+        let wait = counters.waited.saturating_sub(self.waited);
+        self.waited = counters.waited;
+        let rivals = accounted as i64 - (counters.ran + self.proven) as i64;
+        let last = self.samples.back().map_or(0, |(at, _)| *at);
+        // The wait may have ended right after the last sample.
+        let before_wait = self.samples.iter().rev().find(|(at, _)| at + wait <= last);
+        let rivals_ran = before_wait.map_or(wait, |(_, before)| (rivals - before).max(0) as Nanos);
+        self.samples.push_back((now, rivals));
+        self.samples.pop_front_if(|(at, _)| *at + HISTORY < now);
+        let unexplained = Some(wait.saturating_sub(rivals_ran));
+        let proven = unexplained.filter(|time| *time >= SHORTEST).unwrap_or(0);
+        self.proven += proven;
+        proven
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Threads wait from 100 to 200 ms, while other threads of the server run for `own_ms`.
+    fn proven_ms(threads: usize, own_ms: Nanos) -> Nanos {
+        let mut all: Vec<Waits> = (0..threads).map(|_| Waits::default()).collect();
+        let mut proven = 0;
+        for now_ms in 1..300_u64 {
+            let own = now_ms.saturating_sub(100).min(own_ms) * MILLISECOND;
+            let waited = if now_ms < 200 { 0 } else { 100 * MILLISECOND };
+            for waits in &mut all {
+                proven += waits.prove(
+                    now_ms * MILLISECOND,
+                    Counters { ran: 0, waited },
+                    own + proven,
+                );
+            }
+        }
+        proven / MILLISECOND
+    }
+
+    #[test]
+    fn waiting_behind_own_threads_is_no_stall() {
+        assert_eq!([100, 97, 0].map(|own_ms| proven_ms(1, own_ms)), [0, 3, 100]);
+    }
+
+    #[test]
+    fn time_that_many_threads_waited_for_counts_once() {
+        assert_eq!(proven_ms(32, 97), 3);
+    }
+
+    #[test]
+    fn a_wait_from_before_the_first_sample_proves_nothing() {
+        let counters = Counters {
+            ran: 0,
+            waited: SECOND,
+        };
+        assert_eq!(Waits::default().prove(5 * SECOND, counters, 0), 0);
+    }
+}
