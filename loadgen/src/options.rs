@@ -1,16 +1,20 @@
 //! The options of a run. The command line, `--help`, the scenarios and the result file all use
 //! [`Options`].
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{ArgPredicate, PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::units::{MILLISECOND, Time, parse_share};
+use crate::units::{MILLISECOND, Nanos, SECOND, Time, parse_share};
 
 /// Each scenario with its meaning and the options that it stands for.
 const SCENARIOS: &str = "\
 steady           A cluster with Java's defaults, undisturbed
+acting-master    Brokers have enableSlaveActingMaster: --acting-master --heartbeat=1s \
+                 --heartbeat-timeout=10s
+many-topics      Masters that all have the same 10,000 topics start at once: --brokers=300 \
+                 --replicas=1 --topics=10013 --same-topics --cold-start --warmup=0
 cold-start       All brokers register at once with an empty NameServer: --cold-start --warmup=0
 restart-storm    All brokers lose their connections within a second and reconnect: --lose=100% \
                  --lose-how=close --lose-spread=1s --return-after=1s
@@ -34,6 +38,8 @@ reads            Clients read routes as fast as the server answers, and nothing 
 /// Defaults of `loadgen compare`, which consists of many short runs. The scenario is the one that
 /// varies least.
 const COMPARE_DEFAULTS: [&str; 3] = ["--scenario=reads", "--warmup=1s", "--duration=2s"];
+/// `DEFAULT_BROKER_CHANNEL_EXPIRED_TIME` of the Java NameServer.
+const DEFAULT_BROKER_TIMEOUT: Nanos = 120 * SECOND;
 /// Fewer brokers than this can all be answered within `--slow`.
 const MASS_START_BROKERS: f64 = 32.0;
 
@@ -89,6 +95,12 @@ pub struct Options {
     /// Topics of a broker, its 13 system topics included
     #[arg(long, default_value_t = 200)]
     pub topics: u32,
+    /// All brokers of a cluster have the same topics
+    #[arg(long)]
+    pub same_topics: bool,
+    /// Brokers register with enableActingMaster, and read the route of their group each second
+    #[arg(long)]
+    pub acting_master: bool,
     /// Producers and consumers; each has one connection
     #[arg(long, default_value_t = 1000)]
     pub clients: u32,
@@ -117,8 +129,10 @@ pub struct Options {
     #[arg(long, default_value = "30s")]
     pub register: Time,
     /// Time between two one-way heartbeats of a broker (QUERY_DATA_VERSION, 322); 0 sends none, as
-    /// brokers without enableSlaveActingMaster
-    #[arg(long, default_value = "1s")]
+    /// brokers without enableSlaveActingMaster. With --heartbeat-timeout the default is 1s
+    #[arg(long, default_value = "0")]
+    #[arg(default_value_if("heartbeat_timeout", "0", "0"))]
+    #[arg(default_value_if("heartbeat_timeout", ArgPredicate::IsPresent, "1s"))]
     pub heartbeat: Time,
     /// heartbeatTimeoutMillis in registrations; 0 leaves it out, and the NameServer then uses 120 s
     #[arg(long, default_value = "0")]
@@ -232,6 +246,13 @@ impl Options {
         Ok(line.options)
     }
 
+    pub(crate) const fn broker_timeout(&self) -> Nanos {
+        match self.heartbeat_timeout.0 {
+            0 => DEFAULT_BROKER_TIMEOUT,
+            given => given,
+        }
+    }
+
     /// Whether many brokers start at once: at least one each millisecond.
     pub(crate) fn has_mass_start(&self) -> bool {
         let (share, spread) = match self.cold_start {
@@ -264,7 +285,12 @@ impl Options {
     pub fn command(&self) -> String {
         let defaults = Self::default().words();
         let mut words = self.words();
-        words.retain(|word| !defaults.contains(word));
+        let given = words.iter().filter(|word| !defaults.contains(word));
+        // A default must be named if the scenario or another option would change it.
+        let implied = Self::parse(given.map(String::as_str))
+            .unwrap_or_default()
+            .words();
+        words.retain(|word| !defaults.contains(word) || !implied.contains(word));
         let words = words.iter().flat_map(|word| word.splitn(2, '='));
         shlex::try_join(["loadgen"].into_iter().chain(words)).unwrap_or_default()
     }
@@ -307,7 +333,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use super::*;
-    use crate::units::SECOND;
 
     #[test]
     fn every_scenario_is_repeated_by_the_options_in_its_result() {
@@ -333,6 +358,22 @@ mod tests {
         assert!(Options::parse(["--scenario=zone"]).is_err());
         let options = Options::parse(["--scenario=nameserver-restart", "--restart=stop"]).unwrap();
         assert_eq!(options.restart, [Restart::Stop]);
+    }
+
+    #[test]
+    fn only_brokers_with_a_timeout_of_their_own_send_heartbeats() {
+        for (words, period) in [
+            ("--scenario=steady", 0),
+            ("--heartbeat-timeout=0", 0),
+            ("--heartbeat-timeout=10s", SECOND),
+            ("--scenario=zone-silence", SECOND),
+            ("--scenario=acting-master --heartbeat=0", 0),
+        ] {
+            let options = Options::parse(words.split(' ')).unwrap();
+            assert_eq!(options.heartbeat, Time(period), "{words}");
+            let repeated = Options::parse(options.command().split(' ').skip(1));
+            assert_eq!(repeated.unwrap(), options);
+        }
     }
 
     #[test]

@@ -42,6 +42,14 @@ pub fn run(options: Options, is_quiet: bool) -> Result<RunResult, Box<dyn Error>
             format!("the run ends before the last --restart: use --duration={needed}").into(),
         );
     }
+    let timeout = options.broker_timeout();
+    let periods = [options.heartbeat.0, options.register.0];
+    if options.warmup.0 + options.duration.0 > timeout
+        && !periods.iter().any(|period| (1..timeout).contains(period))
+    {
+        let timeout = Time(timeout);
+        return Err(format!("the brokers would expire after {timeout}: add --heartbeat=1s").into());
+    }
     let peers = [options.brokers, options.clients, options.slow_readers];
     let needed = peers.into_iter().map(u64::from).sum::<u64>() + OTHER_DESCRIPTORS;
     let (allowed, _) = raise_descriptor_limit(u64::MAX);

@@ -113,6 +113,11 @@ impl Broker {
             // A broker that is lost or unregistering sends nothing.
             (_, Life::Absent | Life::Silent | Life::Unregistering) => Vec::new(),
             (Action::ReadBrokerList, _) => send(Op::BrokerList, Request::BrokerList),
+            (Action::Read, _) => {
+                let topology = &run.plan.topology;
+                let topic = topology.member_topic(topology.group(self.number));
+                send(Op::Route, Request::Route(topic))
+            }
             (Action::Lose, _) => self.lose(run, now),
             (Action::Register, Life::Up) if run.plan.options.version_query && self.chunks == 0 => {
                 send(Op::Version, self.version(run))

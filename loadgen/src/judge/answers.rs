@@ -15,6 +15,9 @@ use crate::plan::topology::{
 };
 use crate::units::Nanos;
 
+/// `PermName.PERM_WRITE`
+const PERM_WRITE: i32 = 2;
+
 /// The expected state of the cluster for one answer.
 #[derive(Clone, Copy, Debug)]
 pub struct Truth<'a> {
@@ -24,6 +27,15 @@ pub struct Truth<'a> {
     pub sent: Nanos,
     /// When the answer had arrived.
     pub arrived: Nanos,
+}
+
+impl Truth<'_> {
+    /// Whether a slave may stand in for the master of this group: read-only, and under its id.
+    fn may_have_acting_master(&self, group: u32) -> bool {
+        let master = self.topology.members(group).start;
+        self.topology.has_acting_masters
+            && self.state.presence(master, self.sent, self.arrived) != Presence::Must
+    }
 }
 
 /// `TopicRouteData`
@@ -166,15 +178,20 @@ fn check_group(truth: &Truth<'_>, data: &BrokerData, shown: &mut Shown) -> Resul
     let topology = truth.topology;
     let name = &data.broker_name;
     let group = known_group(truth, name)?;
-    if data.cluster != cluster_name(topology.cluster(group)) || data.enable_acting_master {
+    if data.cluster != cluster_name(topology.cluster(group))
+        || data.enable_acting_master != topology.has_acting_masters
+    {
         return Err(wrong(format!(
-            "{name} is in {} or has an acting master",
-            data.cluster
+            "{name} is in {} with enableActingMaster={}",
+            data.cluster, data.enable_acting_master
         )));
     }
     for (id, addr) in &data.broker_addrs {
         let broker = parse_addr(addr).filter(|broker| topology.members(group).contains(broker));
-        let broker = broker.filter(|broker| id.parse() == Ok(topology.broker_id(*broker)));
+        let broker = broker.filter(|broker| {
+            id.parse() == Ok(topology.broker_id(*broker))
+                || id == "0" && truth.may_have_acting_master(group)
+        });
         let Some(broker) = broker else {
             return Err(wrong(format!("{name} has no broker {id} at {addr}")));
         };
@@ -225,7 +242,9 @@ fn check_queues(truth: &Truth<'_>, topic: u32, data: &QueueData) -> Result<u32, 
     ];
     let is_version = |version: &u32| {
         let shape = shape.at_version(*version);
-        found == [shape.perm, shape.queues, shape.queues, 0]
+        let has_perm = |perm: i32| found == [perm, shape.queues, shape.queues, 0];
+        has_perm(shape.perm)
+            || has_perm(shape.perm & !PERM_WRITE) && truth.may_have_acting_master(group)
     };
     let index = truth.topology.hot_index(group, topic);
     let (oldest, newest) = index.map_or((0, 0), |index| {

@@ -112,9 +112,9 @@ fn every_change_of_a_route_is_found_and_named() {
         change(&|body| *body.pointer_mut(pointer).unwrap() = value.clone())
     };
     for (pointer, value) in [
-        ("/brokerDatas/0/brokerAddrs/0", json!("10.0.0.9:10911")),
-        ("/brokerDatas/0/brokerAddrs/0", json!("10.0.0.2:10911")),
-        ("/brokerDatas/0/brokerAddrs/1", json!("10.0.0.0:10911")),
+        ("/brokerDatas/0/brokerAddrs/0", json!(broker_addr(9))),
+        ("/brokerDatas/0/brokerAddrs/0", json!(broker_addr(2))),
+        ("/brokerDatas/0/brokerAddrs/1", json!(broker_addr(0))),
         ("/brokerDatas/1/cluster", json!("cluster-1")),
         ("/brokerDatas/1/brokerName", json!("broker-00003")),
         ("/brokerDatas/1/enableActingMaster", json!(true)),

@@ -1,8 +1,7 @@
 //! Encodes requests as Java 5.3.3 brokers and clients do.
 //!
 //! The body of a registration is encoded each time it is sent, because 5,000 stored bodies with
-//! 1,000 topics each would take 870 MB. Brokers send `enableActingMaster=false`, Java's default. So
-//! a slave whose master is lost keeps the permissions of its topics.
+//! 1,000 topics each would take 870 MB.
 
 use std::io::Write;
 
@@ -14,12 +13,10 @@ use namesrv::wire::header::{EncodeError, HeaderFields, encode_request};
 
 use crate::plan::Plan;
 use crate::plan::request::{Op, Part, Registration, Request};
-use crate::plan::topology::{HOT_TOPICS, Shape, broker_addr, cluster_name, group_name};
+use crate::plan::topology::{HOT_TOPICS, Shape, broker_addr, cluster_name, group_name, ha_addr};
 
 /// Timestamp of the first version of every topic table.
 const FIRST_TIMESTAMP_MS: u64 = 1_700_000_000_000;
-/// `haServerAddr` is the broker's address with this port.
-const HA_PORT: &str = "10912";
 
 /// Appends a request to `out`.
 ///
@@ -91,9 +88,8 @@ fn register_fields(plan: &Plan, broker: u32, body: &[u8]) -> Fields {
     let mut fields = identity(plan, broker);
     let crc = crc32fast::hash(body) & 0x7fff_ffff;
     fields.push(("bodyCrc32", crc.to_string()));
-    fields.push(("enableActingMaster", "false".to_owned()));
-    let ha_addr = broker_addr(broker).replace("10911", HA_PORT);
-    fields.push(("haServerAddr", ha_addr));
+    fields.push(("enableActingMaster", plan.options.acting_master.to_string()));
+    fields.push(("haServerAddr", ha_addr(broker)));
     fields.push(("compressed", plan.options.compressed.to_string()));
     let timeout_ms = plan.options.heartbeat_timeout.0 / 1_000_000;
     if timeout_ms > 0 {

@@ -17,8 +17,6 @@ use crate::units::{Nanos, SECOND};
 /// One in this many topics that clients read does not exist, because producers also ask for topics
 /// before they are created.
 const ABSENT_ONE_IN: u32 = 50;
-/// `DEFAULT_BROKER_CHANNEL_EXPIRED_TIME` of the Java NameServer.
-const DEFAULT_BROKER_TIMEOUT: Nanos = 120 * SECOND;
 /// How long after its last event a disturbance may still cause traffic.
 const DISTURBANCE_TAIL: Nanos = 2 * SECOND;
 
@@ -110,10 +108,7 @@ impl Plan {
 
     /// The server removes a broker after so long without a heartbeat.
     pub fn broker_timeout(&self) -> Nanos {
-        match self.options.heartbeat_timeout.0 {
-            0 => DEFAULT_BROKER_TIMEOUT,
-            given => given,
-        }
+        self.options.broker_timeout()
     }
 
     /// How long the server may still show a broker whose connection has closed. A NameServer that

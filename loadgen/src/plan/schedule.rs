@@ -47,7 +47,7 @@ pub enum Action {
     Heartbeat,
     ReadBrokerList,
     Change,
-    /// A client reads a route.
+    /// A client reads a route, or a broker that of its group.
     Read,
 }
 
@@ -176,6 +176,7 @@ impl Schedule {
             (Peer::Broker(broker), Action::Change) if plan.topology.broker_id(broker) == 0 => {
                 at_random(options.churn / f64::from(plan.topology.groups))
             }
+            (Peer::Broker(_), Action::Read) if options.acting_master => every(SECOND),
             (Peer::Client(_), Action::Read) if options.closed => None,
             (Peer::Client(_), Action::Read) if rate > 0.0 => {
                 at_random(rate / f64::from(options.clients))
@@ -243,7 +244,7 @@ mod tests {
 
     #[test]
     fn nothing_is_due_before_its_time() {
-        let plan = plan("");
+        let plan = plan("--heartbeat=1s");
         let mut schedule = Schedule::new(&plan, &peers(&plan.options, 0, 1));
         let first = schedule.next_at().unwrap();
         assert!(first > 0);
@@ -258,7 +259,7 @@ mod tests {
 
     #[test]
     fn periods_are_exact() {
-        let events = events(&plan(""), 1);
+        let events = events(&plan("--heartbeat=1s"), 1);
         let beats = of(&events, Action::Heartbeat);
         let beats: Vec<_> = beats
             .iter()

@@ -35,6 +35,12 @@ pub const HOT_TOPICS: usize = 4;
 /// become rare: seven of eight topics are on 16 groups or fewer.
 const MIN_WIDTH: f64 = 4.0;
 const WIDTH_TAIL: f64 = 1.5;
+/// Reserved for documentation (RFC 5737), so a real client that gets a simulated route reaches nobody.
+const NETWORK: &str = "192.0.2.";
+/// When all addresses of the network are used, further brokers get higher ports.
+const HOSTS: u32 = 250;
+const FIRST_PORT: u32 = 10911;
+const PORTS_PER_BROKER: u32 = 10;
 
 /// The queues of a topic, as a broker registers them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +83,7 @@ pub struct Topology {
     pub groups: u32,
     pub clusters: u32,
     pub topics: Vec<Topic>,
+    pub(crate) has_acting_masters: bool,
     /// Topics of each group: first its system topics, then the user topics.
     group_topics: Vec<Vec<u32>>,
 }
@@ -93,13 +100,19 @@ impl Topology {
             groups,
             clusters: clusters.clamp(1, groups),
             topics: Vec::new(),
+            has_acting_masters: options.acting_master,
             group_topics: vec![Vec::new(); groups as usize],
         };
         topology.add_system_topics();
         let user_topics = options.topics.saturating_sub(SYSTEM_TOPICS);
         for cluster in 0..topology.clusters {
             let rng = random(&[options.seed, 1 << 41, cluster.into()]);
-            topology.add_user_topics(cluster, user_topics, rng);
+            let min_width = if options.same_topics {
+                groups.into()
+            } else {
+                MIN_WIDTH
+            };
+            topology.add_user_topics(cluster, user_topics, min_width, rng);
         }
         topology
     }
@@ -208,14 +221,14 @@ impl Topology {
     }
 
     /// Adds topics to one cluster until each of its groups has `per_group` of them.
-    fn add_user_topics(&mut self, cluster: u32, per_group: u32, mut rng: Rng) {
+    fn add_user_topics(&mut self, cluster: u32, per_group: u32, min_width: f64, mut rng: Rng) {
         let groups = self.groups_of_cluster(cluster);
         // Groups that still need topics, and how many.
         let mut open: Vec<(u32, u32)> =
             groups.into_iter().map(|group| (group, per_group)).collect();
         open.retain(|(_, missing)| *missing > 0);
         while !open.is_empty() {
-            let width = (MIN_WIDTH * (1.0 - rng.f64()).powf(-1.0 / WIDTH_TAIL)) as usize;
+            let width = (min_width * (1.0 - rng.f64()).powf(-1.0 / WIDTH_TAIL)) as usize;
             let width = width.min(open.len());
             for front in 0..width {
                 let pick = rng.usize(front..open.len());
@@ -243,21 +256,36 @@ pub fn group_name(group: u32) -> String {
 
 /// The group with this `brokerName`.
 pub fn parse_group(name: &str) -> Option<u32> {
-    name.strip_prefix("broker-")?.parse().ok()
+    let number = name.strip_prefix("broker-")?;
+    // Real brokers often have names such as `broker-0`.
+    number.parse().ok().filter(|_| number.len() >= 5)
 }
 
 /// The address that a broker registers. Nobody connects to it.
 pub fn broker_addr(broker: u32) -> String {
-    let [_, a, b, c] = broker.to_be_bytes();
-    format!("10.{a}.{b}.{c}:10911")
+    addr(broker, FIRST_PORT)
+}
+
+/// `haServerAddr` of a broker.
+pub(super) fn ha_addr(broker: u32) -> String {
+    addr(broker, FIRST_PORT + 1)
+}
+
+fn addr(broker: u32, first_port: u32) -> String {
+    let (host, port) = (
+        1 + broker % HOSTS,
+        first_port + broker / HOSTS * PORTS_PER_BROKER,
+    );
+    format!("{NETWORK}{host}:{port}")
 }
 
 /// The broker with this address.
 pub fn parse_addr(addr: &str) -> Option<u32> {
-    let mut parts = addr.strip_prefix("10.")?.strip_suffix(":10911")?.split('.');
-    let mut byte = || parts.next()?.parse::<u8>().ok();
-    let broker = u32::from_be_bytes([0, byte()?, byte()?, byte()?]);
-    parts.next().is_none().then_some(broker)
+    let (host, port) = addr.strip_prefix(NETWORK)?.split_once(':')?;
+    let host = host.parse::<u32>().ok()?.checked_sub(1)?;
+    let port = u32::from(port.parse::<u16>().ok()?).checked_sub(FIRST_PORT)?;
+    let is_broker = host < HOSTS && port.is_multiple_of(PORTS_PER_BROKER);
+    is_broker.then(|| port / PORTS_PER_BROKER * HOSTS + host)
 }
 
 #[cfg(test)]
@@ -333,6 +361,18 @@ mod tests {
     }
 
     #[test]
+    fn many_topics_are_on_every_master() {
+        let topology =
+            Topology::new(&Options::parse(["--scenario=many-topics", "--brokers=9"]).unwrap());
+        assert_eq!(topology.user_topics().len(), 10_000);
+        assert!(
+            topology
+                .user_topics()
+                .all(|topic| topology.topic(topic).groups.len() == 9)
+        );
+    }
+
+    #[test]
     fn hot_topics_are_found_again() {
         let topology = topology(40, 60);
         for group in 0..topology.groups {
@@ -352,10 +392,12 @@ mod tests {
             assert_eq!(parse_addr(&broker_addr(number)), Some(number));
         }
         for addr in [
-            "10.0.0:10911",
-            "10.0.0.1.2:10911",
-            "11.0.0.1:10911",
-            "10.0.0.1:1",
+            "192.0.2.0:10911",
+            "192.0.2.251:10911",
+            "192.0.2.1.2:10911",
+            "10.0.0.1:10911",
+            "192.0.2.1:1",
+            "192.0.2.1:10912",
         ] {
             assert_eq!(parse_addr(addr), None, "{addr}");
         }

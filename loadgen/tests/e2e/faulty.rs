@@ -173,7 +173,7 @@ impl Server {
         let mut body = frame.body.to_vec();
         match self.fault {
             Fault::WrongRoute if is_route => {
-                body = replace(&body, "10.0.0.", "10.9.0.");
+                body = replace(&body, "192.0.2.", "198.51.100.");
             }
             Fault::LostBroker if is_route => body = without_last_broker(&body),
             Fault::LostInCluster if code == 106 => body = without_a_group(&body),

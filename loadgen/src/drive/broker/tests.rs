@@ -78,7 +78,10 @@ fn a_coming_broker_is_probed_once_its_registration_is_acknowledged() {
 #[test]
 fn a_registered_broker_sends_heartbeats_until_the_plan_starts() {
     let mut stage = Stage::new(&[]);
-    stage.run = Run::new(Plan::new(Options::default()), stage.run.addr);
+    stage.run = Run::new(
+        Plan::new(Options::parse(["--brokers=4", "--heartbeat=1s"]).unwrap()),
+        stage.run.addr,
+    );
     let effects = stage.act(Action::Start);
     let next = Effect::Retry(Action::Heartbeat, SECOND);
     assert_eq!(stage.answer(effects[0], true)[1..], [next]);

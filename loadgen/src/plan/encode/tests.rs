@@ -50,10 +50,10 @@ fn a_registration_has_the_fields_and_the_body_of_a_5_3_3_broker() {
     for (key, value) in [
         ("brokerId", "1"),
         ("clusterName", "cluster-0"),
-        ("brokerAddr", "10.0.0.3:10911"),
+        ("brokerAddr", "192.0.2.4:10911"),
         ("brokerName", "broker-00001"),
         ("enableActingMaster", "false"),
-        ("haServerAddr", "10.0.0.3:10912"),
+        ("haServerAddr", "192.0.2.4:10912"),
         ("compressed", "false"),
     ] {
         assert_eq!(header.ext.get(key), Some(value), "{key}");
