@@ -1,8 +1,10 @@
 //! Reads facts about this machine and its processes from the kernel.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::path::Path;
 use std::time::Duration;
 
+use namesrv::settings::text::TextError;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::time::ClockId;
 use nix::unistd::Pid;
@@ -45,6 +47,15 @@ pub fn process_cpu(pid: i32) -> Option<Nanos> {
 fn read_clock(clock: ClockId) -> Nanos {
     let time = clock.now().map_or(Duration::ZERO, Duration::from);
     time.as_nanos() as Nanos
+}
+
+/// Reads and decodes a text file. The error names the file.
+pub(crate) fn read_text(
+    path: &Path,
+    decode: fn(&[u8]) -> Result<String, TextError>,
+) -> Result<String, String> {
+    let text = std::fs::read(path).and_then(|bytes| decode(&bytes).map_err(std::io::Error::other));
+    text.map_err(|error| format!("{}: {error}", path.display()))
 }
 
 pub fn own_pid() -> i32 {

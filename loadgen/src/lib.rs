@@ -1,21 +1,19 @@
 //! The load generator: thousands of RocketMQ brokers and clients against one NameServer.
 //!
-//! ```text
-//! options -> plan      what is sent when; follows from the options alone
-//!              |
-//!            drive     sockets: one thread for each CPU of the tool
-//!              |
-//!            judge     right or wrong, fast or slow, or was it the machine?
-//!              |
-//!            report    text, JSON, and a page with charts
-//!              |
-//!            compare   many runs: two servers, a stored result, the highest rate
-//! ```
+//! | module | job |
+//! |---|---|
+//! | `units`, `host`, `options`, `access` | what the others are given |
+//! | `plan` | what is sent when; follows from the options alone |
+//! | `judge` | right or wrong, fast or slow, or was it the machine? |
+//! | `drive` | sockets: one thread for each CPU of the tool |
+//! | `report` | text, JSON, and a page with charts |
+//! | `run` | one run from start to end, a good place to begin |
+//! | `compare`, `find_max` | many runs: two servers, stored results, the highest rate |
 //!
-//! Each folder uses only those above it. `run.rs` is one run from start to end, a good place to
-//! begin. The load generator uses the wire format and the runtime of the library, never its server,
-//! so it tests the Java NameServer just as well.
+//! Each module uses only those above it. A run uses the wire format and the runtime of the library,
+//! never its server, so it tests the Java NameServer just as well.
 
+mod access;
 pub mod compare;
 pub mod drive;
 pub mod host;

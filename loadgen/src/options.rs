@@ -1,6 +1,8 @@
 //! The options of a run. The command line, `--help`, the scenarios and the result file all use
 //! [`Options`].
 
+use std::path::PathBuf;
+
 use clap::builder::{ArgPredicate, PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args, ValueEnum};
 use serde::{Deserialize, Serialize};
@@ -73,9 +75,29 @@ pub struct Options {
     #[arg(long, default_value = "steady", value_parser = scenario_parser())]
     pub scenario: String,
     /// NameServer under test: host:port, or one that the tool starts: the path of a namesrv binary, or a
-    /// command with {port} or {addr}, and {dir} for an empty folder
+    /// command with {port} or {addr}, and {dir} for an empty folder. If this is not given and nothing
+    /// listens at the default, the tool starts the namesrv beside it or on the PATH
     #[arg(long, alias = "addr", default_value = "127.0.0.1:9876")]
     pub server: String,
+    /// Process of a running server, if it is not the one that listens on the port
+    #[arg(long, hide = true)]
+    pub pid: Option<i32>,
+    /// CPUs of a server that the tool starts [default: those that the tool does not use]
+    #[arg(long, hide = true, value_delimiter = ',')]
+    pub server_cpus: Vec<usize>,
+    /// Connect with TLS. The server's certificate is not verified
+    #[arg(long, default_value_if("tls_cert", ArgPredicate::IsPresent, "true"))]
+    pub tls: bool,
+    /// Client certificate (PEM), for a server that requires one
+    #[arg(long, requires = "tls_key")]
+    pub tls_cert: Option<PathBuf>,
+    /// Key of that certificate (PEM, not encrypted)
+    #[arg(long, requires = "tls_cert")]
+    pub tls_key: Option<PathBuf>,
+    /// Sign requests with this account, which needs the role broker. Its secret key is read from the
+    /// environment variable LOADGEN_SECRET_KEY
+    #[arg(long, value_name = "ACCESS_KEY")]
+    pub account: Option<String>,
     /// Stop the NameServer during the run and start it again; the tool must have started it. Several,
     /// as in kill,stop,kill, follow each other
     #[arg(long, action = ArgAction::Set, num_args = 1, value_delimiter = ',')]
@@ -273,7 +295,10 @@ impl Options {
             Value::Bool(true) => Some(format!("--{key}")),
             Value::String(text) => Some(format!("--{key}={text}")),
             Value::Array(parts) => {
-                let parts: Vec<&str> = parts.iter().filter_map(Value::as_str).collect();
+                let parts: Vec<String> = parts
+                    .iter()
+                    .map(|part| part.to_string().replace('"', ""))
+                    .collect();
                 (!parts.is_empty()).then(|| format!("--{key}={}", parts.join(",")))
             }
             other => Some(format!("--{key}={other}")),

@@ -1,27 +1,28 @@
-//! Controls one run: starts the cores, collects their measurements, and decides on the verdict.
+//! Controls one run: finds the server, starts the cores, and leaves the server empty.
 
-use std::collections::{BTreeMap, VecDeque};
+mod collect;
+
 use std::error::Error;
-use std::io::{IsTerminal, Write};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::sync::mpsc::channel;
+use std::thread;
 
 use namesrv::rt::{raise_descriptor_limit, usable_cpus};
 
-use crate::drive::probe::wait_until_empty;
+use self::collect::Collector;
+use crate::access::Access;
+use crate::drive::probe::wait_until_gone;
+use crate::drive::real_brokers;
 use crate::drive::server::Server;
-use crate::drive::{self, Message, gap};
-use crate::host::{self, CpuTimes, ProcessSample};
-use crate::judge::measure::{Findings, Interval, Milestone};
+use crate::host;
 use crate::judge::run::Run;
-use crate::judge::verdict::{Machine, decide};
-use crate::options::{Options, Restart};
+use crate::judge::verdict::Machine;
+use crate::options::Options;
 use crate::plan::Plan;
-use crate::report::result::{Disturbance, Quantiles, RunResult, Second, ServerUse};
-use crate::report::text;
-use crate::units::{Nanos, SECOND, Time, round};
+use crate::report::hlog::HistogramLog;
+use crate::report::result::RunResult;
+use crate::units::{Nanos, Time};
 
 /// File descriptors for other purposes than connections.
 const OTHER_DESCRIPTORS: u64 = 64;
@@ -31,6 +32,85 @@ const OTHER_DESCRIPTORS: u64 = 64;
 /// # Errors
 /// The run could not take place.
 pub fn run(options: Options, is_quiet: bool) -> Result<RunResult, Box<dyn Error>> {
+    Target::new(&options)?.run(options, is_quiet, None)
+}
+
+/// The server under test, for one run or several.
+#[derive(Debug)]
+pub struct Target {
+    server: Server,
+    access: Access,
+    tool_cpus: Vec<usize>,
+}
+
+impl Target {
+    /// Finds or starts the server.
+    ///
+    /// # Errors
+    /// No run is possible with these options.
+    pub fn new(options: &Options) -> Result<Self, Box<dyn Error>> {
+        check(options)?;
+        let (tool_cpus, server_cpus) = choose_cpus(&usable_cpus()?, options)?;
+        let access = Access::new(options)?;
+        let server = Server::find_with(&options.server, &server_cpus, &access)?;
+        if !options.restart.is_empty() && !server.is_ours() {
+            return Err("--restart needs a --server that the tool starts".into());
+        }
+        Ok(Self {
+            server,
+            access,
+            tool_cpus,
+        })
+    }
+
+    /// Executes one run, and writes the histograms of each second to `hlog`.
+    ///
+    /// # Errors
+    /// The run could not take place, or was aborted.
+    pub fn run(
+        &mut self,
+        options: Options,
+        is_quiet: bool,
+        hlog: Option<&Path>,
+    ) -> Result<RunResult, Box<dyn Error>> {
+        let addr = self.server.addr;
+        wait_until_gone(addr, &self.access, |_| true)?;
+        let hlog = hlog.map(HistogramLog::create).transpose()?;
+        let server_pid = options.pid.or_else(|| host::listener(addr));
+        let machine = Machine {
+            tool_cpus: self.tool_cpus.clone(),
+            server_pid,
+            server_cpus: server_pid.map(host::cpus_of).unwrap_or_default(),
+            ..Machine::default()
+        };
+        let plan = Plan {
+            access: self.access.clone(),
+            ..Plan::new(options)
+        };
+        let run = &Arc::new(Run::new(plan, addr));
+        let collector = Collector::new(run, &mut self.server, machine, hlog, is_quiet);
+        let result = thread::scope(|scope| {
+            let (_running, stop) = channel();
+            scope.spawn(move || real_brokers::watch(run, &stop));
+            collector
+                .measure()
+                .inspect_err(|error| run.abort(error.to_string()))
+        });
+        // The connections close when the cores end, and then the server removes the brokers.
+        let is_simulated = |name: &str| real_brokers::is_simulated(run, name);
+        if !self.server.is_ours()
+            && let Err(why) = wait_until_gone(addr, &self.access, is_simulated)
+        {
+            eprintln!("{why}");
+        }
+        run.abort_reason().map_or(result, |why| Err(why.into()))
+    }
+}
+
+fn check(options: &Options) -> Result<(), Box<dyn Error>> {
+    if let Some(pid) = options.pid.filter(|pid| host::process_cpu(*pid).is_none()) {
+        return Err(format!("there is no process {pid}").into());
+    }
     // Without --lose-after, the first restart is due after a third of the duration.
     let between = options.restart.len().saturating_sub(1) as Nanos * options.restart_every.0;
     let last = options
@@ -60,52 +140,27 @@ pub fn run(options: Options, is_quiet: bool) -> Result<RunResult, Box<dyn Error>
         )
         .into());
     }
-    let (tool_cpus, other_cpus) = share_cpus(&usable_cpus()?, options.cores)?;
-    let server = Server::find(&options.server, &other_cpus)?;
-    if !options.restart.is_empty() && !server.is_ours() {
-        return Err("--restart needs a --server that the tool starts".into());
-    }
-    wait_until_empty(server.addr)?;
-    let pid = host::listener(server.addr);
-    let server_cpus = pid.map(host::cpus_of).unwrap_or_default();
-    let mut cpus = [&tool_cpus[..], &server_cpus].concat();
-    cpus.sort_unstable();
-    cpus.dedup();
+    Ok(())
+}
 
-    let run = Arc::new(Run::new(Plan::new(options), server.addr));
-    let (messages, judges) = drive::start(&run, &tool_cpus)?;
-    watch_threads(&run, pid);
-    run.stalls.watch_cpus(&cpus);
-    let mut collector = Collector {
-        pid,
-        server,
-        gap: None,
-        is_quiet,
-        machine: Machine {
-            tool_cpus,
-            server_cpus,
-            ..Machine::default()
-        },
-        cpus,
-        total: Interval::default(),
-        findings: Findings::default(),
-        incomplete: BTreeMap::new(),
-        seconds: Vec::new(),
-        samples: Vec::new(),
-        peak_memory_bytes: 0,
-        run: Arc::clone(&run),
-    };
-    collector.collect(&messages)?;
-    for judge in judges.into_iter().chain(collector.gap.take()) {
-        collector.add_findings(judge)?;
+/// The CPUs of the tool and of a server that it starts.
+fn choose_cpus(usable: &[usize], options: &Options) -> Result<(Vec<usize>, Vec<usize>), String> {
+    let given = &options.server_cpus;
+    if given.is_empty() {
+        return share_cpus(usable, options.cores);
     }
-    // The connections close when the cores end, and then the server removes the brokers.
-    if !collector.server.is_ours()
-        && let Err(why) = wait_until_empty(run.addr)
-    {
-        eprintln!("{why}");
+    if let Some(cpu) = given.iter().find(|cpu| !usable.contains(cpu)) {
+        return Err(format!(
+            "--server-cpus: CPU {cpu} is not among the usable ones, {usable:?}"
+        ));
     }
-    Ok(collector.result())
+    let mut free = usable.to_vec();
+    free.retain(|cpu| !given.contains(cpu));
+    let free = if free.is_empty() { usable } else { &free };
+    let cores = options
+        .cores
+        .unwrap_or_else(|| free.len().min(usable.len() / 2));
+    Ok((share_cpus(free, Some(cores))?.0, given.clone()))
 }
 
 /// Divides the CPUs into those of the tool and those for a server that it starts. The tool gets the last
@@ -123,285 +178,6 @@ fn share_cpus(cpus: &[usize], cores: Option<usize>) -> Result<(Vec<usize>, Vec<u
     Ok((tool.to_vec(), others.to_vec()))
 }
 
-/// Notes when threads of the tool or of the server have to wait for a CPU.
-fn watch_threads(run: &Run, pid: Option<i32>) {
-    let tool = (host::own_pid(), drive::CORE_NAME);
-    *run.stalls.watched() = match pid {
-        Some(pid) => vec![tool, (pid, "")],
-        None if host::is_local(run.addr) => Vec::new(),
-        None => vec![tool],
-    };
-}
-
-/// Finds the process of a restarted server, which may be a child of the started one.
-fn watch_restarted(run: &Run, until: Nanos) {
-    while run.is_server_away() && host::now() < until {
-        thread::sleep(Duration::from_millis(100));
-    }
-    watch_threads(run, host::listener(run.addr));
-}
-
-/// CPU times and memory at one moment.
-#[derive(Clone, Copy, Debug)]
-struct Sample {
-    at: Nanos,
-    cpus: CpuTimes,
-    frozen: Nanos,
-    tool: ProcessSample,
-    server: Option<ProcessSample>,
-}
-
-struct Collector {
-    run: Arc<Run>,
-    pid: Option<i32>,
-    server: Server,
-    /// Measures what clients miss while the server restarts.
-    gap: Option<JoinHandle<Findings>>,
-    is_quiet: bool,
-    machine: Machine,
-    /// CPUs of the tool and of the server.
-    cpus: Vec<usize>,
-    total: Interval,
-    findings: Findings,
-    /// Seconds that not all cores have reported yet: number of reports, and their sum.
-    incomplete: BTreeMap<usize, (usize, Interval)>,
-    seconds: Vec<Second>,
-    /// Samples at the start and at the end of the measured time.
-    samples: Vec<Sample>,
-    peak_memory_bytes: u64,
-}
-
-impl Collector {
-    /// Collects until the cores have ended.
-    fn collect(&mut self, messages: &Receiver<Message>) -> Result<(), Box<dyn Error>> {
-        let cores = self.machine.tool_cpus.len();
-        let (mut connected, mut ready, mut ended) = (0, 0, 0);
-        // When to take a sample, or to restart the server.
-        let mut due: VecDeque<(Nanos, Option<Restart>)> = VecDeque::new();
-        while ended < cores {
-            let patience = due
-                .front()
-                .map_or(SECOND, |(at, _)| at.saturating_sub(host::now()));
-            match messages.recv_timeout(Duration::from_nanos(patience)) {
-                Ok(Message::Connected) => {
-                    connected += 1;
-                    if connected % 100 == 0 && std::io::stderr().is_terminal() {
-                        self.show(&format!("{connected} brokers and clients connected"));
-                    }
-                }
-                Ok(Message::Ready) => {
-                    ready += 1;
-                    if ready == cores {
-                        self.show("all brokers and clients are connected, warming up");
-                        due = self.begin();
-                    }
-                }
-                Ok(Message::Second(number, interval)) => {
-                    let (reports, sum) = self.incomplete.entry(number).or_default();
-                    *reports += 1;
-                    sum.add(&interval);
-                    if *reports == cores {
-                        self.end_second(number);
-                    }
-                }
-                Ok(Message::Ended(findings)) => {
-                    self.findings.add(*findings);
-                    ended += 1;
-                }
-                Ok(Message::Failed(why)) => return Err(why.into()),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => {
-                    return Err("all threads of the tool ended unexpectedly".into());
-                }
-            }
-            let now = host::now();
-            match due.pop_front_if(|(at, _)| *at <= now) {
-                Some((_, Some(how))) => {
-                    let until = due.front().map_or(now, |(at, _)| *at);
-                    self.restart_server(how, until)?;
-                }
-                Some((_, None)) => self.samples.push(self.sample(now)),
-                None => {}
-            }
-        }
-        if std::io::stderr().is_terminal() && !self.is_quiet {
-            eprintln!();
-        }
-        Ok(())
-    }
-
-    /// Starts the plan. Returns when to take samples and to restart the server.
-    fn begin(&self) -> VecDeque<(Nanos, Option<Restart>)> {
-        let (start, phases) = (self.run.begin(), self.run.phases);
-        let options = &self.run.plan.options;
-        let mut due = VecDeque::from([(start + phases.measure_from, None)]);
-        let mut at = phases.disturbed_from;
-        for how in options.restart.iter().copied() {
-            due.push_back((start + at, Some(how)));
-            at += options.restart_every.0;
-        }
-        due.push_back((start + phases.end, None));
-        due
-    }
-
-    fn add_findings(&mut self, judge: JoinHandle<Findings>) -> Result<(), Box<dyn Error>> {
-        self.findings
-            .add(judge.join().map_err(|_| "a judge panicked")?);
-        Ok(())
-    }
-
-    /// Restarts the server, and measures until `until` what clients miss.
-    fn restart_server(&mut self, how: Restart, until: Nanos) -> Result<(), Box<dyn Error>> {
-        if let Some(gap) = self.gap.take() {
-            self.add_findings(gap)?;
-        }
-        let (run, now) = (Arc::clone(&self.run), host::now());
-        run.server_stops(now);
-        watch_threads(&run, None);
-        self.server.restart(how)?;
-        let watched = Arc::clone(&run);
-        thread::spawn(move || watch_restarted(&watched, until));
-        // Not earlier: while it stops, the old process may still answer.
-        self.gap = Some(thread::spawn(move || gap::measure(&run, now, until)));
-        Ok(())
-    }
-
-    fn sample(&self, at: Nanos) -> Sample {
-        // A restarted server is another process.
-        let pid = self
-            .pid
-            .filter(|_| self.run.plan.options.restart.is_empty());
-        Sample {
-            at,
-            cpus: CpuTimes::take(&self.cpus),
-            frozen: self.run.stalls.frozen(),
-            tool: ProcessSample::take(host::own_pid()).unwrap_or_default(),
-            server: pid.and_then(ProcessSample::take),
-        }
-    }
-
-    fn end_second(&mut self, number: usize) {
-        let Some((_, interval)) = self.incomplete.remove(&number) else {
-            return;
-        };
-        self.total.add(&interval);
-        let server = self.pid.and_then(ProcessSample::take).unwrap_or_default();
-        self.peak_memory_bytes = self.peak_memory_bytes.max(server.memory_bytes);
-        let all = interval.all_ops();
-        let began = self.run.measured_from() + number as Nanos * SECOND;
-        let latency = Quantiles::of(&all.with_stalls);
-        let second = Second {
-            at_s: number as f64,
-            answered: all.answered,
-            p50_us: latency.p50_us,
-            p99_us: latency.p99_us,
-            with_stalls_p99_us: latency.p99_us,
-            without_stalls_p99_us: Quantiles::of(&all.latency).p99_us,
-            stalled_ms: self.run.stalls.between(began, began + SECOND).total_ms,
-        };
-        self.show(&text::line(&second));
-        self.seconds.push(second);
-    }
-
-    /// Prints a line. On a terminal, the next line replaces it.
-    fn show(&self, text: &str) {
-        let mut out = std::io::stderr();
-        let is_terminal = out.is_terminal();
-        if !self.is_quiet {
-            // An error, such as a closed terminal, does not matter.
-            let _ = match is_terminal {
-                true => write!(out, "\r\x1b[K{text}").and_then(|()| out.flush()),
-                false => writeln!(out, "{text}"),
-            };
-        }
-    }
-
-    fn result(mut self) -> RunResult {
-        let Run { plan, phases, .. } = &*self.run;
-        let mut server = None;
-        if let [began, ended] = self.samples[..] {
-            let wall = ended.at - began.at;
-            let share = |part: Nanos| round(part as f64 / wall as f64 / self.cpus.len() as f64);
-            let machine = &mut self.machine;
-            machine.server_pid = self.pid;
-            machine.stalls = self.run.stalls.between(began.at, ended.at);
-            machine.stolen_share = share(ended.cpus.stolen - began.cpus.stolen);
-            machine.tool_busy_share = round(self.total.busy as f64 / self.total.wall.max(1) as f64);
-            if let (Some(before), Some(after)) = (began.server, ended.server) {
-                let cpu = after.cpu - before.cpu;
-                let own = cpu + ended.tool.cpu - began.tool.cpu;
-                let others = (ended.cpus.busy - began.cpus.busy).saturating_sub(own);
-                machine.other_programs_share = Some(share(others));
-                // Some hosts do not report the time that they take.
-                let by_host = machine.stolen_share.max(share(ended.frozen - began.frozen));
-                self.total.limit_set_aside(by_host + share(others));
-                // The samples may have been taken a little late, so the CPU time is scaled to the
-                // measured time.
-                let measured = cpu as f64 * plan.options.duration.0 as f64 / wall as f64;
-                let requests = self.total.all_ops().sent;
-                server = Some(ServerUse {
-                    cpu_s: round(cpu as f64 / 1e9),
-                    cpu_per_request_us: (requests > 0)
-                        .then(|| round(measured / 1e3 / requests as f64)),
-                    memory_bytes: after.memory_bytes,
-                    peak_memory_bytes: Some(self.peak_memory_bytes.max(after.memory_bytes)),
-                });
-            }
-        }
-        let disturbed_at = self.run.measured_from() - phases.measure_from + phases.disturbed_from;
-        if let Some(visible) = self.findings.milestones.get(&Milestone::BrokerVisible)
-            && plan.options.has_mass_start()
-        {
-            let away = if plan.options.cold_start {
-                0
-            } else {
-                plan.options.return_after.0
-            };
-            let from = disturbed_at + away;
-            let stalled = self.run.stalls.between(from, from + visible.0.max() * 1000);
-            self.machine.stalled_in_mass_start_ms = round(stalled.total_ms);
-        }
-        let within_s = |at: Nanos| round((at as f64 - self.run.measured_from() as f64) / 1e9);
-        let listed = self.findings.listed.iter();
-        let listed = listed.map(|(at, brokers)| (within_s(*at), *brokers));
-        let listed_brokers = listed.collect();
-        let disturbance = (phases.disturbed_from < phases.end).then(|| {
-            let second = |at: Nanos| round((at - phases.measure_from) as f64 / 1e9);
-            let [before, during, after] = self.total.periods.each_ref().map(Quantiles::of);
-            let recovery = self
-                .findings
-                .last_visible_at
-                .map(|at| at.saturating_sub(disturbed_at));
-            let has_both = before.p99_us > 0 && during.count > 0;
-            Disturbance {
-                recovery_us: recovery.map(|time| (time / 1000) as f64),
-                p99_ratio: has_both.then(|| round(during.p99_us as f64 / before.p99_us as f64)),
-                from_s: second(phases.disturbed_from),
-                until_s: second(phases.disturbed_until),
-                before,
-                during,
-                after,
-            }
-        });
-        let (verdict, reasons) = decide(&plan.options, &self.total, &self.findings, &self.machine);
-        RunResult {
-            exit_code: verdict.exit_code(),
-            verdict,
-            reasons,
-            server,
-            seconds: self.seconds,
-            listed_brokers,
-            disturbance,
-            ..RunResult::new(
-                plan.options.clone(),
-                &self.total,
-                &self.findings,
-                self.machine,
-            )
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
@@ -416,6 +192,9 @@ mod tests {
         assert_eq!(share_cpus(&[0], None), of(&[0], &[0]));
         assert_eq!(share_cpus(&[0, 1], Some(2)), of(&[0, 1], &[0, 1]));
         assert!(share_cpus(&[0, 1], Some(3)).is_err());
+        let given = Options::parse(["--server-cpus=2,3"]).unwrap();
+        assert_eq!(choose_cpus(&[0, 1, 2, 3], &given), of(&[0, 1], &[2, 3]));
+        assert!(choose_cpus(&[0, 1, 2], &given).is_err());
     }
 
     #[test]
@@ -423,6 +202,7 @@ mod tests {
         for (words, needed) in [
             ("--restart=kill,stop", "--duration=150s"),
             ("--restart=kill --lose-after=60s", "--duration=120s"),
+            ("--register=0 --duration=3m", "--heartbeat=1s"),
         ] {
             let options = Options::parse(words.split(' ')).unwrap();
             let error = run(options, true).unwrap_err().to_string();

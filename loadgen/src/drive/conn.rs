@@ -1,10 +1,11 @@
 //! One connection: its requests in flight, those that wait to be sent, and its bytes.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read, Write};
 use std::task::{Context, Poll, Waker};
 
 use namesrv::rt::Stream;
+use rustls::ClientConnection;
 
 use crate::drive::inbound::Inbound;
 use crate::judge::measure::{Sent, Timing};
@@ -38,6 +39,7 @@ pub(super) struct Held {
 #[derive(Debug, Default)]
 pub(super) struct Conn {
     pub(super) link: Link,
+    pub(super) tls: Option<Box<ClientConnection>>,
     /// When it began to connect.
     pub(super) since: Nanos,
     last_sent_at: Nanos,
@@ -92,11 +94,17 @@ impl Conn {
     ) -> io::Result<()> {
         while let Link::Open(stream) = &mut self.link {
             let (bytes, taken) = &mut self.unsent;
+            let is_new_batch = bytes.is_empty();
             while bytes.len() < BATCH_BYTES
-                && *taken == 0
+                && is_new_batch
                 && let Some(InFlight { opaque, sent, .. }) = self.waiting.pop_front()
             {
                 encode(bytes, plan, &sent.request, sent.op, opaque).map_err(io::Error::other)?;
+            }
+            if let Some(tls) = &mut self.tls
+                && is_new_batch
+            {
+                encrypt(tls, bytes)?;
             }
             if bytes.is_empty() {
                 return Ok(());
@@ -144,6 +152,27 @@ impl Conn {
             waker.wake_by_ref();
         }
     }
+}
+
+/// Replaces requests by the records to send. During the handshake, `tls` buffers the requests.
+fn encrypt(tls: &mut ClientConnection, bytes: &mut Vec<u8>) -> io::Result<()> {
+    tls.set_buffer_limit(None);
+    tls.writer().write_all(bytes)?;
+    bytes.clear();
+    while tls.wants_write() {
+        tls.write_tls(bytes)?;
+    }
+    Ok(())
+}
+
+pub(super) fn decrypt(tls: &mut ClientConnection, mut records: &[u8]) -> io::Result<Vec<u8>> {
+    let mut plain = Vec::with_capacity(records.len());
+    while !records.is_empty() && tls.read_tls(&mut records)? > 0 {
+        let state = tls.process_new_packets().map_err(io::Error::other)?;
+        let available = state.plaintext_bytes_to_read() as u64;
+        tls.reader().take(available).read_to_end(&mut plain)?;
+    }
+    Ok(plain)
 }
 
 #[cfg(test)]

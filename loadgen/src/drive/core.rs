@@ -10,7 +10,8 @@ use std::task::{Context, Poll};
 
 use super::Message;
 use super::broker::{Broker, Effect};
-use super::conn::{Conn, Held, InFlight, Link};
+use super::conn::{Conn, Held, InFlight, Link, decrypt};
+use super::inbound::Denied;
 use crate::host;
 use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
 use crate::judge::run::Run;
@@ -123,6 +124,11 @@ impl Core {
 
     /// Does everything that is due now.
     pub(super) fn turn(&mut self) {
+        if self.run.abort_reason().is_some() {
+            self.desk.close();
+            self.stage = Stage::Over;
+            return;
+        }
         let now = host::now();
         while let Some(known) = self.desk.next_right() {
             self.known.insert(known);
@@ -234,8 +240,16 @@ impl Core {
             *allowance -= bytes;
         }
         let generation = self.conns[slot].generation;
+        let tls = self.conns[slot].tls.as_mut();
+        let plain = match tls
+            .map(|tls| decrypt(tls, &self.receive_buffer[..bytes]))
+            .transpose()
+        {
+            Ok(plain) => plain,
+            Err(error) => return Some(error.to_string()),
+        };
         let buffer = std::mem::take(&mut self.receive_buffer);
-        let mut input = &buffer[..bytes];
+        let mut input = plain.as_deref().unwrap_or_else(|| &buffer[..bytes]);
         let mut problem = None;
         while !input.is_empty() && problem.is_none() && self.conns[slot].generation == generation {
             let conn = &mut self.conns[slot];
@@ -248,6 +262,9 @@ impl Core {
                 Ok(Some(answer)) => self.answered(slot, answer),
                 Ok(None) => {}
                 Err(error) => {
+                    if error.is::<Denied>() {
+                        self.run.abort(error.to_string());
+                    }
                     self.recorder.fault(Fault::Garbled, error.to_string());
                     problem = Some(error.to_string());
                 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use namesrv::wire::codes::response;
 
 use crate::drive::inbound::Answer;
-use crate::drive::probe::exchange;
+use crate::drive::probe::{exchange, wrap};
 use crate::host;
 use crate::judge::answers::{check_missing, read_route};
 use crate::judge::measure::{Findings, Milestone};
@@ -96,7 +96,8 @@ fn read_routes(
     end: Nanos,
     reads: &mut Vec<RouteRead>,
 ) -> io::Result<()> {
-    let mut stream = TcpStream::connect(run.addr)?;
+    let socket = TcpStream::connect(run.addr)?;
+    let mut stream = wrap(&socket, &run.plan.access)?;
     for topics in topics.chunks(IN_FLIGHT) {
         let mut requests = Vec::new();
         for topic in topics {
@@ -105,7 +106,7 @@ fn read_routes(
                 .map_err(io::Error::other)?;
         }
         // With a shorter timeout a slow server would be asked for the first topics again and again.
-        stream.set_read_timeout(Some(time_until(end).max(PAUSE)))?;
+        socket.set_read_timeout(Some(time_until(end).max(PAUSE)))?;
         let sent = host::now();
         exchange(&mut stream, &requests, topics.len(), |answer| {
             let arrived = host::now();

@@ -7,6 +7,7 @@
 use std::error::Error;
 
 use bytes::Bytes;
+use namesrv::wire::codes::response;
 use namesrv::wire::frame::{FrameLimits, HEAD_BYTES, cut_head};
 use namesrv::wire::header::Header;
 
@@ -19,6 +20,14 @@ const LIMITS: FrameLimits = FrameLimits {
 
 /// Why the bytes are no answers.
 type Invalid = Box<dyn Error + Send + Sync>;
+
+/// The server answered NO_PERMISSION, with this remark.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the server denies access: {0:?}. The tool needs what a broker needs: an allowed address and, if \
+     requests must be signed, --account"
+)]
+pub(super) struct Denied(String);
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Answer {
@@ -54,7 +63,8 @@ impl Inbound {
     /// not complete. `expect` returns the probable body of the answer to a request.
     ///
     /// # Errors
-    /// The bytes are not a stream of answers. The connection cannot be used any more.
+    /// The bytes are not a stream of answers, or the server denies access. The connection cannot be
+    /// used any more.
     pub fn next(
         &mut self,
         input: &mut &[u8],
@@ -117,6 +127,10 @@ fn read_head(input: &[u8]) -> Result<Option<(Partial, usize)>, Invalid> {
     let header = Header::parse(&frame, &LIMITS)?;
     if !header.is_response() {
         return Err(format!("the server sent a request with code {}", header.code).into());
+    }
+    if header.code == response::NO_PERMISSION {
+        let json: serde_json::Value = serde_json::from_slice(frame.header).unwrap_or_default();
+        return Err(Denied(json["remark"].as_str().unwrap_or_default().to_owned()).into());
     }
     let used = HEAD_BYTES + frame.header.len();
     let answer = Answer {

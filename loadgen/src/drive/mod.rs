@@ -12,6 +12,7 @@ pub mod gap;
 pub mod inbound;
 pub mod probe;
 mod react;
+pub(crate) mod real_brokers;
 pub mod server;
 mod setup;
 

@@ -1,28 +1,44 @@
 //! Requests over a blocking connection, for what is not part of the load.
 
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use namesrv::wire::codes::{request, version};
-use namesrv::wire::frame::SerializeType;
-use namesrv::wire::header::{HeaderFields, encode_request};
+use rustls::StreamOwned;
 
-use crate::drive::inbound::{Answer, Inbound};
+use crate::access::Access;
+use crate::drive::inbound::{Answer, Denied, Inbound};
 use crate::judge::answers::broker_names;
+use crate::plan::encode::encode_frame;
+use crate::plan::request::Op;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// If no broker is removed for this long, the remaining ones are not from an earlier run.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+pub(super) trait Transport: Read + Write {}
+
+impl<T: Read + Write> Transport for T {}
+
+/// Adds TLS to a connection, if the run uses it.
+pub(super) fn wrap<'a>(
+    socket: &'a TcpStream,
+    access: &Access,
+) -> io::Result<Box<dyn Transport + 'a>> {
+    Ok(match access.begin_tls(socket.peer_addr()?)? {
+        Some(tls) => Box::new(StreamOwned::new(*tls, socket)),
+        None => Box::new(socket),
+    })
+}
+
 /// Sends encoded requests, and passes each of their `count` answers to `handle`.
 ///
 /// # Errors
 /// The connection ended, or the server sent something else.
 pub fn exchange(
-    stream: &mut TcpStream,
+    stream: &mut (impl Read + Write),
     requests: &[u8],
     mut count: usize,
     mut handle: impl FnMut(Answer),
@@ -32,7 +48,7 @@ pub fn exchange(
     while count > 0 {
         let bytes = stream.read(&mut received)?;
         if bytes == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(ErrorKind::UnexpectedEof.into());
         }
         let mut input = &received[..bytes];
         let mut next = || inbound.next(&mut input, |_| None).map_err(io::Error::other);
@@ -49,21 +65,78 @@ pub fn exchange(
 /// # Errors
 /// Nobody listens there, or it is no NameServer.
 pub fn list_brokers(addr: SocketAddr) -> Result<Vec<String>, String> {
-    let body = read_broker_list(addr)
-        .map_err(|error| format!("no NameServer answers at {addr}: {error}"))?;
-    broker_names(&body).map_err(|finding| format!("{addr} is no NameServer: {}", finding.detail))
+    list_brokers_with(addr, &Access::default()).map_err(|error| error.to_string())
 }
 
-fn read_broker_list(addr: SocketAddr) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect_timeout(&addr, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    let fields = HeaderFields {
-        code: request::GET_BROKER_CLUSTER_INFO,
-        version: version::V5_3_3,
-        ..HeaderFields::default()
+/// The error has the kind `PermissionDenied` if other options are needed to use the server.
+pub(crate) fn list_brokers_with(addr: SocketAddr, access: &Access) -> io::Result<Vec<String>> {
+    let body = read_broker_list(addr, access).map_err(|error| {
+        match missing_access(addr, access, &error) {
+            Some(why) => io::Error::new(ErrorKind::PermissionDenied, format!("{addr}: {why}")),
+            None => io::Error::other(format!("no NameServer answers at {addr}: {error}")),
+        }
+    })?;
+    broker_names(&body)
+        .map_err(|finding| io::Error::other(format!("{addr} is no NameServer: {}", finding.detail)))
+}
+
+/// What the options lack, if that caused the error.
+fn missing_access(addr: SocketAddr, access: &Access, error: &io::Error) -> Option<String> {
+    let is_denied = |error: &io::Error| error.get_ref().is_some_and(|cause| cause.is::<Denied>());
+    let is_alert = |error: &io::Error| {
+        matches!(
+            error.get_ref().and_then(|cause| cause.downcast_ref()),
+            Some(rustls::Error::AlertReceived(_))
+        )
     };
+    if is_denied(error) {
+        return Some(error.to_string());
+    }
+    if is_alert(error) {
+        return Some(format!(
+            "the server ended the TLS handshake ({error}). If it requires a client certificate, give \
+             one that it trusts with --tls-cert and --tls-key"
+        ));
+    }
+    if matches!(
+        error.kind(),
+        ErrorKind::ConnectionRefused | ErrorKind::TimedOut | ErrorKind::WouldBlock
+    ) {
+        return None;
+    }
+    let (other, advice) = match access.has_tls() {
+        true => (
+            Access::default(),
+            "the server does not use TLS: leave out --tls",
+        ),
+        false => (
+            Access::with_tls(None).ok()?,
+            "the server requires TLS: add --tls",
+        ),
+    };
+    let is_understood = |access: &Access| {
+        read_broker_list(addr, access)
+            .err()
+            .is_none_or(|error| is_denied(&error) || is_alert(&error))
+    };
+    // The first attempt is repeated, because the server may just have started.
+    (is_understood(&other) && !is_understood(access)).then(|| advice.to_owned())
+}
+
+fn read_broker_list(addr: SocketAddr, access: &Access) -> io::Result<Vec<u8>> {
+    let socket = TcpStream::connect_timeout(&addr, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    let mut stream = wrap(&socket, access)?;
     let (mut request, mut body) = (Vec::new(), Vec::new());
-    encode_request(&mut request, SerializeType::Json, &fields, &[]).map_err(io::Error::other)?;
+    encode_frame(
+        &mut request,
+        access,
+        Op::BrokerListCheck,
+        0,
+        Vec::new(),
+        &[],
+    )
+    .map_err(io::Error::other)?;
     exchange(&mut stream, &request, 1, |answer| {
         body = answer.body.to_vec();
     })?;
@@ -75,9 +148,19 @@ fn read_broker_list(addr: SocketAddr) -> io::Result<Vec<u8>> {
 /// # Errors
 /// The server has other brokers, or does not answer.
 pub fn wait_until_empty(addr: SocketAddr) -> Result<(), String> {
+    wait_until_gone(addr, &Access::default(), |_| true)
+}
+
+/// Waits until the server lists no broker name for which `must_go` is true.
+pub(crate) fn wait_until_gone(
+    addr: SocketAddr,
+    access: &Access,
+    must_go: impl Fn(&str) -> bool,
+) -> Result<(), String> {
     let (mut fewest, mut progress_at) = (usize::MAX, Instant::now());
     loop {
-        let brokers = list_brokers(addr)?;
+        let mut brokers = list_brokers_with(addr, access).map_err(|error| error.to_string())?;
+        brokers.retain(|name| must_go(name));
         if brokers.is_empty() {
             return Ok(());
         }
@@ -88,7 +171,7 @@ pub fn wait_until_empty(addr: SocketAddr) -> Result<(), String> {
                 "the NameServer at {addr} keeps {fewest} broker groups, such as {}. loadgen \
                  checks every answer and needs an empty NameServer: stop these brokers, or test \
                  another NameServer",
-                brokers[0]
+                brokers[0].escape_debug()
             ));
         }
         thread::sleep(POLL);

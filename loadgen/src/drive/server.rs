@@ -6,7 +6,7 @@
 use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -16,7 +16,9 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::drive::probe::list_brokers;
+use crate::access::Access;
+use crate::drive::probe::list_brokers_with;
+use crate::host;
 use crate::options::Restart;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,7 +30,7 @@ const SHOWN_LINES: usize = 10;
 /// script kills the last group and deletes the folder of the server.
 const GUARD: &str = r#"while read next; do last=$next; done; kill -9 -$last 2>&-; rm -rf "$0""#;
 /// Arguments for a namesrv binary.
-const NAMESRV: &str = "-DlistenPort={port} -DkvConfigPath={dir}/kvConfig.json -Duser.home={dir}";
+const NAMESRV: &str = "-DbindAddress=127.0.0.1 -DlistenPort={port} -DkvConfigPath={dir}/kvConfig.json -Duser.home={dir}";
 
 #[derive(Debug)]
 pub struct Server {
@@ -55,6 +57,14 @@ impl Server {
     /// # Errors
     /// The server does not start or does not answer.
     pub fn find(target: &str, cpus: &[usize]) -> Result<Self, Box<dyn Error>> {
+        Self::find_with(target, cpus, &Access::default())
+    }
+
+    pub(crate) fn find_with(
+        target: &str,
+        cpus: &[usize],
+        access: &Access,
+    ) -> Result<Self, Box<dyn Error>> {
         let addrs = target.to_socket_addrs().into_iter().flatten();
         if let Some(addr) = addrs.min_by_key(SocketAddr::is_ipv6) {
             let process = None;
@@ -99,18 +109,28 @@ impl Server {
             addr,
             process: Some(process),
         };
-        server.wait_until_it_answers().map_err(|why| {
+        server.wait_until_it_answers(access).map_err(|why| {
             let text = fs::read_to_string(&log).unwrap_or_default();
             let lines: Vec<&str> = text.lines().collect();
             let last = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
             format!("{} {why}:\n{last}", words[0])
         })?;
+        if host::listening_socket(addr)
+            .is_some_and(|socket| socket.local_address.ip().is_unspecified())
+        {
+            eprintln!(
+                "other machines can reach the started server: add bindAddress=127.0.0.1 to its command"
+            );
+        }
         Ok(server)
     }
 
-    fn wait_until_it_answers(&mut self) -> Result<(), String> {
+    fn wait_until_it_answers(&mut self, access: &Access) -> Result<(), String> {
         let began = Instant::now();
-        while let Err(problem) = list_brokers(self.addr) {
+        while let Err(problem) = list_brokers_with(self.addr, access) {
+            if problem.kind() == io::ErrorKind::PermissionDenied {
+                return Err(format!("cannot be tested ({problem})"));
+            }
             if let Some(process) = &mut self.process
                 && let Ok(Some(status)) = process.child.try_wait()
             {
@@ -152,6 +172,29 @@ impl Drop for Server {
             let _ = process.child.wait();
         }
     }
+}
+
+/// The server to test if none is given: `addr` if something listens there, otherwise the `namesrv`
+/// beside this program or on the PATH.
+///
+/// # Errors
+/// There is neither.
+pub fn default_target(addr: &str) -> Result<String, String> {
+    if TcpStream::connect(addr).is_ok() {
+        return Ok(addr.to_owned());
+    }
+    let beside = std::env::current_exe().map(|own| own.with_file_name("namesrv"));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let on_path = std::env::split_paths(&path).filter(|folder| folder.is_absolute());
+    let mut candidates = beside
+        .into_iter()
+        .chain(on_path.map(|folder| folder.join("namesrv")));
+    let found = candidates.find(|program| program.is_file());
+    let quoted =
+        found.and_then(|program| Some(shlex::try_quote(program.to_str()?).ok()?.into_owned()));
+    quoted.ok_or_else(|| format!(
+            "nothing listens at {addr}, and there is no namesrv beside loadgen or on the PATH. Build \
+             it (cargo build --release --workspace), or name a server with --server"))
 }
 
 /// Starts the server, and tells its process group to the guard.

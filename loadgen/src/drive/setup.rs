@@ -44,8 +44,12 @@ impl Core {
                 if core.conns[slot].generation != generation {
                     return;
                 }
-                match connected {
-                    Ok(stream) => core.conns[slot].link = Link::Open(stream),
+                let tls = core.run.plan.access.begin_tls(addr);
+                match connected.and_then(|stream| Ok((stream, tls?))) {
+                    Ok((stream, tls)) => {
+                        core.conns[slot].link = Link::Open(stream);
+                        core.conns[slot].tls = tls;
+                    }
                     Err(error) => {
                         core.disconnected(slot, &format!("cannot connect: {error}"));
                         return;

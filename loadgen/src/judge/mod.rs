@@ -284,6 +284,8 @@ impl Judge {
             }
         };
         if let Err(finding) = checked {
+            run.has_unknown_entry
+                .fetch_or(finding.fault == Fault::Wrong, Relaxed);
             let detail = format!("{}: {}", case.sent.op.title(), finding.detail);
             self.findings.fault(Finding::new(finding.fault, detail));
             return;

@@ -1,8 +1,8 @@
 //! State that all threads of a run share.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 
 use crate::host;
 use crate::judge::answers::Truth;
@@ -28,6 +28,9 @@ pub struct Run {
     stopped_at: AtomicU64,
     /// When the NameServer first answered after that; 0 until then.
     back_at: AtomicU64,
+    /// Set when an answer shows something that no simulated broker has registered.
+    pub(crate) has_unknown_entry: AtomicBool,
+    abort_reason: OnceLock<String>,
 }
 
 impl Run {
@@ -41,7 +44,18 @@ impl Run {
             start: AtomicU64::new(0),
             stopped_at: AtomicU64::new(0),
             back_at: AtomicU64::new(0),
+            has_unknown_entry: AtomicBool::new(false),
+            abort_reason: OnceLock::new(),
         }
+    }
+
+    /// Makes all cores close their connections and end. The first reason stays.
+    pub(crate) fn abort(&self, why: String) {
+        let _ = self.abort_reason.set(why);
+    }
+
+    pub(crate) fn abort_reason(&self) -> Option<&str> {
+        self.abort_reason.get().map(String::as_str)
     }
 
     /// The expected cluster for an answer.

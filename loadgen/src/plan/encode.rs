@@ -11,6 +11,7 @@ use namesrv::wire::codes::{FLAG_ONEWAY, version};
 use namesrv::wire::frame::SerializeType;
 use namesrv::wire::header::{EncodeError, HeaderFields, encode_request};
 
+use crate::access::Access;
 use crate::plan::Plan;
 use crate::plan::request::{Op, Part, Registration, Request};
 use crate::plan::topology::{HOT_TOPICS, Shape, broker_addr, cluster_name, group_name, ha_addr};
@@ -46,6 +47,19 @@ pub fn encode(
             identity(plan, *broker)
         }
     };
+    encode_frame(out, &plan.access, op, opaque, ext, &body)
+}
+
+/// Appends a request with these ext fields and this body.
+pub(crate) fn encode_frame(
+    out: &mut Vec<u8>,
+    access: &Access,
+    op: Op,
+    opaque: i32,
+    mut ext: Fields,
+    body: &[u8],
+) -> Result<(), EncodeError> {
+    access.sign(&mut ext, body);
     let ext = ext.iter().map(|(key, value)| (*key, value.as_str()));
     let ext: Vec<_> = ext.collect();
     let fields = HeaderFields {
@@ -56,7 +70,7 @@ pub fn encode(
         remark: None,
         ext: (!ext.is_empty()).then_some(&ext),
     };
-    encode_request(out, SerializeType::Json, &fields, &body)
+    encode_request(out, SerializeType::Json, &fields, body)
 }
 
 /// Number of requests in a full registration (`enableSplitRegistration`).

@@ -1,6 +1,7 @@
 //! Shows the result of a run: as text, as JSON, and as an HTML page.
 
 pub(crate) mod first_names;
+pub(crate) mod hlog;
 pub mod metric;
 pub mod page;
 pub mod result;

@@ -12,7 +12,7 @@ pub fn summary(result: &RunResult) -> String {
         format!("Machine      {}", machine(result)),
         format!("Answers      {}", answers(result)),
         format!("Tool         {}", tool(result)),
-        format!("Server       {}", server(result)),
+        format!("Server       {}: {}", result.options.server, server(result)),
     ];
     let (held, skipped) = (&result.answers.held, result.answers.skipped_requests);
     if held.count + skipped > 0 {

@@ -41,7 +41,7 @@ impl RunResult {
 }
 
 fn parse(text: &str) -> Parsed<RunResult> {
-    let file: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+    let file: Value = serde_json::from_str(text)?;
     if file["format"] != FORMAT {
         return Err("this is not the result of a run: `loadgen --json FILE` writes one".into());
     }

@@ -1,0 +1,58 @@
+//! Writes an interval log for HdrHistogram's tools: a line for each second and kind of request.
+
+use std::error::Error;
+use std::fs::File;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use hdrhistogram::serialization::V2DeflateSerializer;
+use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
+
+use crate::host;
+use crate::judge::measure::Interval;
+use crate::report::first_names::OPS;
+use crate::units::Nanos;
+
+pub(crate) struct HistogramLog {
+    file: File,
+    /// The start of the first second; `None` until the header is written.
+    began: Option<Nanos>,
+}
+
+impl HistogramLog {
+    pub(crate) fn create(path: &Path) -> Result<Self, String> {
+        let file = File::create(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(Self { file, began: None })
+    }
+
+    /// Appends the second that began at `from`.
+    pub(crate) fn append(&mut self, from: Nanos, interval: &Interval) -> Result<(), String> {
+        self.write(from, interval)
+            .map_err(|error| format!("--hlog: {error}"))
+    }
+
+    fn write(&mut self, from: Nanos, interval: &Interval) -> Result<(), Box<dyn Error>> {
+        let mut builder = IntervalLogWriterBuilder::new();
+        builder.with_max_value_divisor(1000.0);
+        let began = *self.began.get_or_insert_with(|| {
+            let time = SystemTime::now() - Duration::from_nanos(host::now().saturating_sub(from));
+            builder.add_comment("latencies of all requests from their due time, in microseconds");
+            builder.with_start_time(time).with_base_time(time);
+            from
+        });
+        let mut serializer = V2DeflateSerializer::new();
+        let mut writer = builder.begin_log_with(&mut self.file, &mut serializer)?;
+        let (at, length) = (Duration::from_nanos(from - began), Duration::from_secs(1));
+        for (name, op) in OPS {
+            if let Some(of) = interval.ops.get(&op).filter(|of| !of.from_due.0.is_empty()) {
+                writer.write_histogram(
+                    &of.from_due.0,
+                    at,
+                    length,
+                    Tag::new(&name.replace(' ', "-")),
+                )?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,350 @@
+//! Collects the measurements of the cores during a run, and makes its result.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
+use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use crate::drive::server::Server;
+use crate::drive::{self, Message, gap};
+use crate::host::{self, CpuTimes, ProcessSample};
+use crate::judge::measure::{Findings, Interval, Milestone};
+use crate::judge::run::Run;
+use crate::judge::verdict::{Machine, decide};
+use crate::options::Restart;
+use crate::report::hlog::HistogramLog;
+use crate::report::result::{Disturbance, Quantiles, RunResult, Second, ServerUse};
+use crate::report::text;
+use crate::units::{Nanos, SECOND, round};
+
+/// Notes when threads of the tool or of the server have to wait for a CPU.
+fn watch_threads(run: &Run, pid: Option<i32>) {
+    let tool = (host::own_pid(), drive::CORE_NAME);
+    *run.stalls.watched() = match pid {
+        Some(pid) => vec![tool, (pid, "")],
+        None if host::is_local(run.addr) => Vec::new(),
+        None => vec![tool],
+    };
+}
+
+/// Finds the process of a restarted server, which may be a child of the started one.
+fn watch_restarted(run: &Run, until: Nanos) {
+    while run.is_server_away() && host::now() < until {
+        thread::sleep(Duration::from_millis(100));
+    }
+    watch_threads(run, host::listener(run.addr));
+}
+
+/// CPU times and memory at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: Nanos,
+    cpus: CpuTimes,
+    frozen: Nanos,
+    tool: ProcessSample,
+    server: Option<ProcessSample>,
+}
+
+pub(super) struct Collector<'a> {
+    run: Arc<Run>,
+    server: &'a mut Server,
+    hlog: Option<HistogramLog>,
+    /// Measures what clients miss while the server restarts.
+    gap: Option<JoinHandle<Findings>>,
+    is_quiet: bool,
+    machine: Machine,
+    /// CPUs of the tool and of the server.
+    cpus: Vec<usize>,
+    total: Interval,
+    findings: Findings,
+    /// Seconds that not all cores have reported yet: number of reports, and their sum.
+    incomplete: BTreeMap<usize, (usize, Interval)>,
+    seconds: Vec<Second>,
+    /// Samples at the start and at the end of the measured time.
+    samples: Vec<Sample>,
+    peak_memory_bytes: u64,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(
+        run: &Arc<Run>,
+        server: &'a mut Server,
+        machine: Machine,
+        hlog: Option<HistogramLog>,
+        is_quiet: bool,
+    ) -> Self {
+        let mut cpus = [&machine.tool_cpus[..], &machine.server_cpus].concat();
+        cpus.sort_unstable();
+        cpus.dedup();
+        Self {
+            run: Arc::clone(run),
+            server,
+            hlog,
+            gap: None,
+            is_quiet,
+            machine,
+            cpus,
+            total: Interval::default(),
+            findings: Findings::default(),
+            incomplete: BTreeMap::new(),
+            seconds: Vec::new(),
+            samples: Vec::new(),
+            peak_memory_bytes: 0,
+        }
+    }
+
+    /// Starts the cores, and waits for the end of the run.
+    pub(super) fn measure(mut self) -> Result<RunResult, Box<dyn Error>> {
+        let (messages, judges) = drive::start(&self.run, &self.machine.tool_cpus)?;
+        watch_threads(&self.run, self.machine.server_pid);
+        self.run.stalls.watch_cpus(&self.cpus);
+        self.collect(&messages)?;
+        for judge in judges.into_iter().chain(self.gap.take()) {
+            self.add_findings(judge)?;
+        }
+        Ok(self.result())
+    }
+
+    /// Collects until the cores have ended.
+    fn collect(&mut self, messages: &Receiver<Message>) -> Result<(), Box<dyn Error>> {
+        let cores = self.machine.tool_cpus.len();
+        let (mut connected, mut ready, mut ended) = (0, 0, 0);
+        // When to take a sample, or to restart the server.
+        let mut due: VecDeque<(Nanos, Option<Restart>)> = VecDeque::new();
+        while ended < cores {
+            if let Some(why) = self.run.abort_reason() {
+                return Err(why.into());
+            }
+            let patience = due
+                .front()
+                .map_or(SECOND, |(at, _)| at.saturating_sub(host::now()));
+            match messages.recv_timeout(Duration::from_nanos(patience.min(SECOND))) {
+                Ok(Message::Connected) => {
+                    connected += 1;
+                    if connected % 100 == 0 && io::stderr().is_terminal() {
+                        self.show(&format!("{connected} brokers and clients connected"));
+                    }
+                }
+                Ok(Message::Ready) => {
+                    ready += 1;
+                    if ready == cores {
+                        self.show("all brokers and clients are connected, warming up");
+                        due = self.begin();
+                    }
+                }
+                Ok(Message::Second(number, interval)) => {
+                    let (reports, sum) = self.incomplete.entry(number).or_default();
+                    *reports += 1;
+                    sum.add(&interval);
+                    if *reports == cores {
+                        self.end_second(number)?;
+                    }
+                }
+                Ok(Message::Ended(findings)) => {
+                    self.findings.add(*findings);
+                    ended += 1;
+                }
+                Ok(Message::Failed(why)) => return Err(why.into()),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => {
+                    return Err("all threads of the tool ended unexpectedly".into());
+                }
+            }
+            let now = host::now();
+            match due.pop_front_if(|(at, _)| *at <= now) {
+                Some((_, Some(how))) => {
+                    let until = due.front().map_or(now, |(at, _)| *at);
+                    self.restart_server(how, until)?;
+                }
+                Some((_, None)) => self.samples.push(self.sample(now)),
+                None => {}
+            }
+        }
+        if io::stderr().is_terminal() && !self.is_quiet {
+            eprintln!();
+        }
+        Ok(())
+    }
+
+    /// Starts the plan. Returns when to take samples and to restart the server.
+    fn begin(&self) -> VecDeque<(Nanos, Option<Restart>)> {
+        let (start, phases) = (self.run.begin(), self.run.phases);
+        let options = &self.run.plan.options;
+        let mut due = VecDeque::from([(start + phases.measure_from, None)]);
+        let mut at = phases.disturbed_from;
+        for how in options.restart.iter().copied() {
+            due.push_back((start + at, Some(how)));
+            at += options.restart_every.0;
+        }
+        due.push_back((start + phases.end, None));
+        due
+    }
+
+    fn add_findings(&mut self, judge: JoinHandle<Findings>) -> Result<(), Box<dyn Error>> {
+        self.findings
+            .add(judge.join().map_err(|_| "a judge panicked")?);
+        Ok(())
+    }
+
+    /// Restarts the server, and measures until `until` what clients miss.
+    fn restart_server(&mut self, how: Restart, until: Nanos) -> Result<(), Box<dyn Error>> {
+        if let Some(gap) = self.gap.take() {
+            self.add_findings(gap)?;
+        }
+        let (run, now) = (Arc::clone(&self.run), host::now());
+        run.server_stops(now);
+        watch_threads(&run, None);
+        self.server.restart(how)?;
+        let watched = Arc::clone(&run);
+        thread::spawn(move || watch_restarted(&watched, until));
+        // Not earlier: while it stops, the old process may still answer.
+        self.gap = Some(thread::spawn(move || gap::measure(&run, now, until)));
+        Ok(())
+    }
+
+    fn sample(&self, at: Nanos) -> Sample {
+        // A restarted server is another process.
+        let pid = self
+            .machine
+            .server_pid
+            .filter(|_| self.run.plan.options.restart.is_empty());
+        Sample {
+            at,
+            cpus: CpuTimes::take(&self.cpus),
+            frozen: self.run.stalls.frozen(),
+            tool: ProcessSample::take(host::own_pid()).unwrap_or_default(),
+            server: pid.and_then(ProcessSample::take),
+        }
+    }
+
+    fn end_second(&mut self, number: usize) -> Result<(), String> {
+        let Some((_, interval)) = self.incomplete.remove(&number) else {
+            return Ok(());
+        };
+        self.total.add(&interval);
+        let server = self
+            .machine
+            .server_pid
+            .and_then(ProcessSample::take)
+            .unwrap_or_default();
+        self.peak_memory_bytes = self.peak_memory_bytes.max(server.memory_bytes);
+        let all = interval.all_ops();
+        let began = self.run.measured_from() + number as Nanos * SECOND;
+        let latency = Quantiles::of(&all.with_stalls);
+        let second = Second {
+            at_s: number as f64,
+            answered: all.answered,
+            p50_us: latency.p50_us,
+            p99_us: latency.p99_us,
+            with_stalls_p99_us: latency.p99_us,
+            without_stalls_p99_us: Quantiles::of(&all.latency).p99_us,
+            stalled_ms: self.run.stalls.between(began, began + SECOND).total_ms,
+        };
+        self.show(&text::line(&second));
+        self.seconds.push(second);
+        self.hlog
+            .as_mut()
+            .map_or(Ok(()), |log| log.append(began, &interval))
+    }
+
+    /// Prints a line. On a terminal, the next line replaces it.
+    fn show(&self, text: &str) {
+        let mut out = io::stderr();
+        let is_terminal = out.is_terminal();
+        if !self.is_quiet {
+            // An error, such as a closed terminal, does not matter.
+            let _ = match is_terminal {
+                true => write!(out, "\r\x1b[K{text}").and_then(|()| out.flush()),
+                false => writeln!(out, "{text}"),
+            };
+        }
+    }
+
+    fn result(mut self) -> RunResult {
+        let Run { plan, phases, .. } = &*self.run;
+        let mut server = None;
+        if let [began, ended] = self.samples[..] {
+            let wall = ended.at - began.at;
+            let share = |part: Nanos| round(part as f64 / wall as f64 / self.cpus.len() as f64);
+            let machine = &mut self.machine;
+
+            machine.stalls = self.run.stalls.between(began.at, ended.at);
+            machine.stolen_share = share(ended.cpus.stolen - began.cpus.stolen);
+            machine.tool_busy_share = round(self.total.busy as f64 / self.total.wall.max(1) as f64);
+            if let (Some(before), Some(after)) = (began.server, ended.server) {
+                let cpu = after.cpu - before.cpu;
+                let own = cpu + ended.tool.cpu - began.tool.cpu;
+                let others = (ended.cpus.busy - began.cpus.busy).saturating_sub(own);
+                machine.other_programs_share = Some(share(others));
+                // Some hosts do not report the time that they take.
+                let by_host = machine.stolen_share.max(share(ended.frozen - began.frozen));
+                self.total.limit_set_aside(by_host + share(others));
+                // The samples may have been taken a little late, so the CPU time is scaled to the
+                // measured time.
+                let measured = cpu as f64 * plan.options.duration.0 as f64 / wall as f64;
+                let requests = self.total.all_ops().sent;
+                server = Some(ServerUse {
+                    cpu_s: round(cpu as f64 / 1e9),
+                    cpu_per_request_us: (requests > 0)
+                        .then(|| round(measured / 1e3 / requests as f64)),
+                    memory_bytes: after.memory_bytes,
+                    peak_memory_bytes: Some(self.peak_memory_bytes.max(after.memory_bytes)),
+                });
+            }
+        }
+        let disturbed_at = self.run.measured_from() - phases.measure_from + phases.disturbed_from;
+        if let Some(visible) = self.findings.milestones.get(&Milestone::BrokerVisible)
+            && plan.options.has_mass_start()
+        {
+            let away = if plan.options.cold_start {
+                0
+            } else {
+                plan.options.return_after.0
+            };
+            let from = disturbed_at + away;
+            let stalled = self.run.stalls.between(from, from + visible.0.max() * 1000);
+            self.machine.stalled_in_mass_start_ms = round(stalled.total_ms);
+        }
+        let within_s = |at: Nanos| round((at as f64 - self.run.measured_from() as f64) / 1e9);
+        let listed = self.findings.listed.iter();
+        let listed = listed.map(|(at, brokers)| (within_s(*at), *brokers));
+        let listed_brokers = listed.collect();
+        let disturbance = (phases.disturbed_from < phases.end).then(|| {
+            let second = |at: Nanos| round((at - phases.measure_from) as f64 / 1e9);
+            let [before, during, after] = self.total.periods.each_ref().map(Quantiles::of);
+            let recovery = self
+                .findings
+                .last_visible_at
+                .map(|at| at.saturating_sub(disturbed_at));
+            let has_both = before.p99_us > 0 && during.count > 0;
+            Disturbance {
+                recovery_us: recovery.map(|time| (time / 1000) as f64),
+                p99_ratio: has_both.then(|| round(during.p99_us as f64 / before.p99_us as f64)),
+                from_s: second(phases.disturbed_from),
+                until_s: second(phases.disturbed_until),
+                before,
+                during,
+                after,
+            }
+        });
+        let (verdict, reasons) = decide(&plan.options, &self.total, &self.findings, &self.machine);
+        RunResult {
+            exit_code: verdict.exit_code(),
+            verdict,
+            reasons,
+            server,
+            seconds: self.seconds,
+            listed_brokers,
+            disturbance,
+            ..RunResult::new(
+                plan.options.clone(),
+                &self.total,
+                &self.findings,
+                self.machine,
+            )
+        }
+    }
+}
