@@ -40,6 +40,7 @@ reads            Clients read routes as fast as the server answers, and nothing 
 /// Defaults of `loadgen compare`, which consists of many short runs. The scenario is the one that
 /// varies least.
 const COMPARE_DEFAULTS: [&str; 3] = ["--scenario=reads", "--warmup=1s", "--duration=2s"];
+const FIND_MAX_DEFAULTS: [&str; 2] = ["--warmup=2s", "--duration=5s"];
 /// `DEFAULT_BROKER_CHANNEL_EXPIRED_TIME` of the Java NameServer.
 const DEFAULT_BROKER_TIMEOUT: Nanos = 120 * SECOND;
 /// Fewer brokers than this can all be answered within `--slow`.
@@ -285,6 +286,38 @@ impl Options {
         share * f64::from(self.brokers) >= MASS_START_BROKERS.max((spread.0 / MILLISECOND) as f64)
     }
 
+    /// These options without those that name the server, the machine or the user's files.
+    pub fn portable(&self) -> Self {
+        Self {
+            server: Self::default().server,
+            pid: None,
+            server_cpus: Vec::new(),
+            cores: None,
+            tls_cert: None,
+            tls_key: None,
+            account: None,
+            ..self.clone()
+        }
+    }
+
+    /// Equal for two runs that send the same requests.
+    pub(crate) fn load(&self) -> Self {
+        let lose_after = self.lose_after.map_or(self.duration.0 / 3, |after| after.0);
+        Self {
+            account: self.account.as_ref().map(|_| String::new()),
+            rate: self.rate.filter(|rate| *rate > 0.0),
+            clusters: self
+                .clusters
+                .filter(|clusters| *clusters != self.brokers.div_ceil(1000)),
+            lose_after: Some(Time(lose_after / MILLISECOND * MILLISECOND)),
+            slow: Time(0),
+            visible_within: Time(0),
+            late_limit: None,
+            check_share: None,
+            ..self.portable()
+        }
+    }
+
     /// The options as words of a command line.
     pub fn words(&self) -> Vec<String> {
         let Ok(Value::Object(all)) = serde_json::to_value(self) else {
@@ -325,9 +358,15 @@ impl Options {
 pub fn expand_scenario(words: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut words: Vec<String> = words.into_iter().collect();
     let mut first = words.len().min(1);
-    if words.get(1).is_some_and(|word| word == "compare") {
-        first = 2 + COMPARE_DEFAULTS.len();
-        words.splice(2..2, COMPARE_DEFAULTS.map(str::to_owned));
+    let defaults: Option<&[&str]> = match words.get(1).map(String::as_str) {
+        Some("compare") => Some(&COMPARE_DEFAULTS),
+        Some("find-max") => Some(&FIND_MAX_DEFAULTS),
+        Some("self-test") => Some(&[]),
+        _ => None,
+    };
+    if let Some(defaults) = defaults {
+        first = 2 + defaults.len();
+        words.splice(2..2, defaults.iter().map(ToString::to_string));
     }
     let name = |(at, word): (usize, &String)| {
         let rest = word.strip_prefix("--scenario")?.to_owned();

@@ -1,10 +1,7 @@
 //! Compares two servers, or stored results of them.
-//!
-//! A round is four short runs with the same options: A B B A, and in every second round B A A B, so that
-//! a drift of the machine falls on both sides alike. Each run starts a new server process: two processes
-//! of the same program can differ by as much as two programs, and only fresh processes make that
-//! difference part of the noise. A server that needs minutes to warm up, such as a JVM, must run already.
 
+pub(crate) mod limit;
+mod live;
 pub mod ratio;
 
 use std::error::Error;
@@ -12,23 +9,21 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use namesrv::settings::text::decode_strictly;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::compare::ratio::{Checked, FailIf, Round, Row, Word, compare};
+use crate::compare::ratio::{Checked, ERROR, FailIf, Round, Row, Word, compare_with_error};
 use crate::judge::verdict::Verdict;
 use crate::options::Options;
-use crate::report::metric::{check_path, text, value};
+use crate::report::metric::{check_path, metrics, text, value};
 use crate::report::page;
 use crate::report::result::RunResult;
 use crate::report::text::verdict;
-use crate::run::run;
-use crate::units::parse_share;
+use crate::units::{Time, parse_share};
 
 /// The exit code when a `--fail-if` holds.
 pub const FAILED: i32 = 6;
-/// How often a run without a verdict takes place.
-const ATTEMPTS: usize = 4;
 /// Metrics that decide the verdict unless `--primary` is given. CPU time varies least between runs,
 /// but does not show a server that waits.
 const PRIMARY: [&str; 3] = [
@@ -53,6 +48,27 @@ pub struct CompareArgs {
     /// Rounds of four runs each
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
+    /// While the runs cannot tell, add rounds until this time has passed [default: 5m, or 0 with --rounds]
+    #[arg(long)]
+    pub time_limit: Option<Time>,
+    /// Start each server once, and not for each run
+    #[arg(long)]
+    pub keep_servers: bool,
+    /// Rounds that do not count, to warm up servers that keep running
+    #[arg(long, default_value_t = 0)]
+    pub warm_rounds: u32,
+    /// How often a run without a verdict is repeated
+    #[arg(long, hide = true, default_value_t = 3)]
+    pub retries: u32,
+    /// Process of server A, as for --pid
+    #[arg(long, hide = true, requires = "a")]
+    pub a_pid: Option<i32>,
+    /// Process of server B
+    #[arg(long, hide = true, requires = "b")]
+    pub b_pid: Option<i32>,
+    /// Also write the printed comparison to this file
+    #[arg(long, hide = true)]
+    pub md: Option<PathBuf>,
     /// Metrics that decide the verdict [default: CPU time per request, and p50 and p99 of route reads,
     /// or with --closed their number per second]
     #[arg(long, value_delimiter = ',')]
@@ -119,6 +135,9 @@ pub struct Comparison {
     /// Primary metrics first.
     pub rows: Vec<Row>,
     pub checked: Vec<Checked>,
+    /// What a reader must know about stored results of older versions.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 /// An error with its exit code.
@@ -135,18 +154,23 @@ pub struct Stop {
 /// There is no comparison, or it could not be written.
 pub fn run_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
     args.primary.iter().try_for_each(|path| check_path(path))?;
-    let (a, b, rounds) = match (&args.results[..], &args.a, &args.b) {
-        ([a, b], ..) => (a, b, stored_rounds(a, b)?),
-        (_, Some(a), Some(b)) => (a, b, live_rounds(args, [a, b])?),
+    let (a, b, (rounds, error)) = match (&args.results[..], &args.a, &args.b) {
+        ([a, b], ..) => (a, b, (stored_rounds(a, b)?, ERROR)),
+        (_, Some(a), Some(b)) => (a, b, live::rounds(args, [a, b])?),
         _ => return Err("give two result files, or --a and --b".into()),
     };
     let [first_a, first_b] = [&rounds[0][0][0], &rounds[0][1][0]];
-    let primary = primary(&args.primary, &first_a.options);
-    let (verdict, rows) = compare(&rounds, &primary, args.min_effect)?;
+    let primary = primary_of(&args.primary, first_a);
+    let (verdict, rows) = compare_with_error(&rounds, &primary, args.min_effect, error)?;
     let conditions = args.output.fail_if.iter();
     let checked = conditions.map(|fail_if| fail_if.check(&rounds, verdict, &rows));
     let checked = checked.collect::<Result<_, _>>()?;
+    let runs = [("A", first_a), ("B", first_b)];
+    let notes = runs
+        .iter()
+        .filter_map(|(name, run)| Some(format!("{name} is {}", run.caveat()?)));
     let comparison = Comparison {
+        notes: notes.collect(),
         a: a.clone(),
         b: b.clone(),
         tool: first_a.tool.clone(),
@@ -158,7 +182,9 @@ pub fn run_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
         checked,
     };
     print!("{}", comparison.markdown());
-    let runs = [("A", first_a), ("B", first_b)];
+    if let Some(path) = &args.md {
+        write(path, &comparison.markdown())?;
+    }
     args.output.write(&comparison, &runs)?;
     let has_failed = comparison.checked.iter().any(|checked| checked.failed);
     Ok(if has_failed { FAILED } else { 0 })
@@ -176,6 +202,19 @@ pub fn primary(given: &[String], options: &Options) -> Vec<String> {
     }
 }
 
+/// [`primary`] for a stored result. If it has none of the default metrics, all that it has decide.
+pub fn primary_of(given: &[String], stored: &RunResult) -> Vec<String> {
+    let usual = primary(given, &stored.options);
+    let has = |path: &str| value(stored, path).is_some_and(|value| value > 0.0);
+    if !given.is_empty() || usual.iter().any(|path| has(path)) {
+        return usual;
+    }
+    metrics()
+        .filter(|path| has(path))
+        .map(str::to_owned)
+        .collect()
+}
+
 /// # Errors
 /// The file could not be written.
 pub fn write(path: &Path, text: &str) -> Result<(), String> {
@@ -183,10 +222,9 @@ pub fn write(path: &Path, text: &str) -> Result<(), String> {
 }
 
 /// # Errors
-/// The file is no result of this version.
+/// The file is no result.
 pub fn read_result(path: &Path) -> Result<RunResult, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    let result = text.and_then(|text| RunResult::parse(&text));
+    let result = RunResult::parse(&crate::host::read_text(path, decode_strictly)?);
     result.map_err(|error| format!("{}: {error}", path.display()))
 }
 
@@ -209,12 +247,7 @@ pub fn check_stored(stored: &RunResult, options: &Options, host: &str) -> Result
     if stored_host != host {
         eprintln!("the runs took place on different machines: {stored_host} and {host}");
     }
-    let load = |options: &Options| Options {
-        server: String::new(),
-        cores: None,
-        ..options.clone()
-    };
-    let is_same = load(&stored.options) == load(options);
+    let is_same = stored.options.load() == options.load();
     let (a, b) = (stored.options.command(), options.command());
     let why =
         format!("the runs had different options, so their ratio would mean nothing:\n  {a}\n  {b}");
@@ -237,58 +270,6 @@ fn stored_rounds(a: &str, b: &str) -> Result<Vec<Round>, Box<dyn Error>> {
     Ok(pairs.map(|(a, b)| [vec![a], vec![b]]).collect())
 }
 
-fn live_rounds(args: &CompareArgs, servers: [&String; 2]) -> Result<Vec<Round>, Box<dyn Error>> {
-    if let Some(folder) = &args.out {
-        std::fs::create_dir_all(folder)?;
-    }
-    let mut rounds = Vec::new();
-    for number in 1..=args.rounds {
-        let order = [[1, 0, 0, 1], [0, 1, 1, 0]][number as usize % 2];
-        let mut round = Round::default();
-        for (place, side) in order.into_iter().enumerate() {
-            let name = format!("round{number}-{}{}", place + 1, ["a", "b"][side]);
-            let options = Options {
-                server: servers[side].clone(),
-                ..args.options.clone()
-            };
-            let result = measure(args, &options, &name)?;
-            // Fails now, and not after all runs, if the run has no metric that can decide.
-            let alike = [[vec![result.clone()], vec![result.clone()]]];
-            compare(&alike, &primary(&args.primary, &options), 0.0)?;
-            if let Some(folder) = &args.out {
-                let path = folder.join(name + ".json");
-                write(&path, &serde_json::to_string_pretty(&result)?)?;
-            }
-            round[side].push(result);
-        }
-        rounds.push(round);
-    }
-    Ok(rounds)
-}
-
-/// Repeats a run until it has a verdict.
-fn measure(args: &CompareArgs, options: &Options, name: &str) -> Result<RunResult, Box<dyn Error>> {
-    let needed = args.primary.iter().map(String::as_str);
-    let mut needed = needed.chain(args.output.fail_if.iter().filter_map(FailIf::metric));
-    let mut attempt = 1;
-    loop {
-        let result = run(options.clone(), true)?;
-        let why = format!("{name}: {}", verdict(&result));
-        if !args.output.quiet {
-            eprintln!("{why}");
-        }
-        if result.verdict == Verdict::Unclear && attempt < ATTEMPTS {
-            attempt += 1;
-            continue;
-        }
-        check_verdict(&result, why)?;
-        return match needed.find(|path| value(&result, path).is_none()) {
-            None => Ok(result),
-            Some(path) => Err(format!("runs with these options have no `{path}`").into()),
-        };
-    }
-}
-
 impl Comparison {
     /// The comparison as Markdown, which is easy to read in a terminal as well.
     pub fn markdown(&self) -> String {
@@ -296,6 +277,9 @@ impl Comparison {
             Word::Faster => "B is **faster** than A",
             Word::Slower => "B is **slower** than A",
             Word::NoDifference => "**No difference** between A and B",
+            Word::CannotTell => {
+                "These runs **cannot tell** whether A and B differ: more rounds would help"
+            }
             Word::Mixed => "B is **faster and slower** than A, depending on the metric",
         };
         let mut out = format!("### {sentence}\n\nA: `{}`  \nB: `{}`\n\n", self.a, self.b);
@@ -325,9 +309,13 @@ impl Comparison {
             out,
             "\nThe metrics in bold decide. Ratios are means of {} rounds; an interval contains the true \
              ratio with a probability of 95 % or more. Faster and slower mean that the interval excludes 1 \
-             and that the difference matters (--min-effect).\n",
+             and that the difference matters (--min-effect); no difference means that no ratio in the \
+             interval matters.\n",
             self.rounds,
         );
+        for note in &self.notes {
+            let _ = writeln!(out, "- {note}");
+        }
         for checked in &self.checked {
             let _ = writeln!(out, "- {checked}");
         }

@@ -3,10 +3,11 @@
 //! Each round gives one ratio, B over A. The estimate is the geometric mean of the ratios, with an
 //! interval of Student's t distribution over the rounds. A metric is faster or slower only if the
 //! interval excludes 1, so that the difference is no accident, and if both the mean and the median
-//! differ by `--min-effect`, so that it matters and one disturbed round cannot decide.
+//! differ by `--min-effect`, so that it matters and one disturbed round cannot decide. There is no
+//! difference only if the whole interval is within `--min-effect`. Otherwise the runs cannot tell.
 //!
-//! The primary metrics decide the verdict and share an error of 5 %: two equal servers are called equal
-//! in 19 of 20 comparisons, however many primary metrics there are.
+//! The primary metrics decide the verdict and share an error of 5 %: two equal servers are called different
+//! in 1 of 20 comparisons, however many primary metrics there are.
 
 use std::fmt::{self, Display};
 
@@ -14,10 +15,11 @@ use serde::{Deserialize, Serialize};
 use statrs::distribution::{ContinuousCDF, StudentsT};
 use statrs::statistics::{Data, OrderStatistics, Statistics};
 
-use crate::report::metric::{check_path, is_gain, metrics, text, value};
+use crate::compare::limit::Limit;
+use crate::report::metric::{is_gain, metrics, resolve, text, value};
 use crate::report::result::RunResult;
 
-const ERROR: f64 = 0.05;
+pub(super) const ERROR: f64 = 0.05;
 /// Two single runs have no interval. Runs of the same server rarely differ by more than this factor.
 const SINGLE_PAIR: f64 = 1.5;
 /// Results have three decimals, so 0 can be almost this. With it, a ratio to 0 is a large number.
@@ -35,6 +37,8 @@ pub enum Word {
     NoDifference,
     /// Faster by one primary metric and slower by another.
     Mixed,
+    /// The interval is too wide for any of the other words.
+    CannotTell,
 }
 
 impl Word {
@@ -44,6 +48,7 @@ impl Word {
             Self::Slower => "slower",
             Self::NoDifference => "no difference",
             Self::Mixed => "mixed",
+            Self::CannotTell => "cannot tell",
         }
     }
 }
@@ -90,8 +95,10 @@ impl Row {
         let needed = interval.map_or(SINGLE_PAIR, |_| 1.0 + min_effect).ln();
         let is_larger = low > 1.0 && mean.min(middle) >= needed;
         let is_smaller = high < 1.0 && mean.max(middle) <= -needed;
+        let is_alike = interval.is_some() && -needed <= low.ln() && high.ln() <= needed;
         let verdict = match is_larger || is_smaller {
-            false => Word::NoDifference,
+            false if is_alike => Word::NoDifference,
+            false => Word::CannotTell,
             true if is_larger == is_gain(metric) => Word::Faster,
             true => Word::Slower,
         };
@@ -122,7 +129,17 @@ pub fn compare(
     primary: &[String],
     min_effect: f64,
 ) -> Result<(Word, Vec<Row>), String> {
-    let error = ERROR / primary.len().max(1) as f64;
+    compare_with_error(rounds, primary, min_effect, ERROR)
+}
+
+/// [`compare`], with `error` as the probability that equal servers are called different.
+pub(super) fn compare_with_error(
+    rounds: &[Round],
+    primary: &[String],
+    min_effect: f64,
+    error: f64,
+) -> Result<(Word, Vec<Row>), String> {
+    let error = error / primary.len().max(1) as f64;
     let rows = primary.iter();
     let rows = rows.filter_map(|metric| Row::new(metric, rounds, error, min_effect));
     let is_primary = true;
@@ -135,9 +152,11 @@ pub fn compare(
         (true, true) => Word::Mixed,
         (true, false) => Word::Faster,
         (false, true) => Word::Slower,
+        (false, false) if any(Word::CannotTell) => Word::CannotTell,
         (false, false) => Word::NoDifference,
     };
-    let others = metrics().filter(|metric| primary.iter().all(|primary| primary != metric));
+    let others =
+        metrics().filter(|metric| primary.iter().all(|primary| resolve(primary) != *metric));
     let others = others.filter_map(|metric| Row::new(metric, rounds, ERROR, min_effect));
     rows.extend(others.filter(|row| row.a > 0.0 && row.b > 0.0));
     Ok((verdict, rows))
@@ -148,16 +167,6 @@ pub fn compare(
 pub struct FailIf {
     text: String,
     limit: Option<Limit>,
-}
-
-/// `METRIC > NUMBER`, `METRIC < NUMBER`, or the same with a ratio such as `1.1x`.
-#[derive(Clone, Debug)]
-struct Limit {
-    metric: String,
-    is_above: bool,
-    value: f64,
-    /// Whether the value is a multiple of the other server's or the baseline's.
-    is_ratio: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,7 +188,9 @@ impl FailIf {
     /// # Errors
     /// The text is no condition. The error shows the right form.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let limit = (text != "slower").then(|| Limit::parse(text)).transpose()?;
+        let limit = (text.trim() != "slower")
+            .then(|| Limit::parse(text))
+            .transpose()?;
         let text = text.to_owned();
         Ok(Self { text, limit })
     }
@@ -205,7 +216,11 @@ impl FailIf {
             None => {
                 let primary = rows.iter().filter(|row| row.is_primary);
                 let ratios = primary.map(|row| format!("{} {:.2}x", row.metric, row.ratio));
-                let found = ratios.collect::<Vec<_>>().join(", ");
+                let found = format!(
+                    "{} ({})",
+                    ratios.collect::<Vec<_>>().join(", "),
+                    verdict.text()
+                );
                 (matches!(verdict, Word::Slower | Word::Mixed), found)
             }
             Some(limit) => limit
@@ -222,29 +237,6 @@ impl FailIf {
 }
 
 impl Limit {
-    fn parse(text: &str) -> Result<Self, String> {
-        let shape = "write `slower`, or a metric, < or >, and a number, as in \
-                     `requests.route.p99_us > 2000`";
-        let at = text.find(['<', '>']).ok_or(shape)?;
-        let (metric, limit) = (text[..at].trim(), text[at + 1..].trim());
-        let number = limit.strip_suffix('x').unwrap_or(limit);
-        check_path(metric)?;
-        Ok(Self {
-            metric: metric.to_owned(),
-            is_above: text[at..].starts_with('>'),
-            value: number.parse().map_err(|_| shape)?,
-            is_ratio: limit.ends_with('x'),
-        })
-    }
-
-    const fn is_passed_by(&self, value: f64) -> bool {
-        if self.is_above {
-            value > self.value
-        } else {
-            value < self.value
-        }
-    }
-
     /// Whether the limit is passed, and the value that was found; `None` if a run has none.
     fn check(&self, rounds: &[Round]) -> Option<(bool, String)> {
         if self.is_ratio {

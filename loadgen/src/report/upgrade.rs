@@ -161,17 +161,13 @@ fn from_version_1(file: &Value) -> Parsed<RunResult> {
     Ok(result)
 }
 
-/// Version 1 stored computed defaults as if they were given.
+/// Version 1 also stored the limits of its own verdict, which a new run must not inherit.
 fn options_of_version_1(flags: Vec<&str>) -> Parsed<Options> {
-    let mut options = Options::parse(flags)?;
-    options.rate.take_if(|rate| *rate == 0.0);
-    options
-        .clusters
-        .take_if(|clusters| *clusters == options.brokers.div_ceil(1000));
-    options
-        .lose_after
-        .take_if(|after| after.0.abs_diff(options.duration.0 / 3) < MILLISECOND);
-    Ok(options)
+    Ok(Options {
+        late_limit: None,
+        check_share: None,
+        ..Options::parse(flags)?
+    })
 }
 
 fn requests_of_version_1(old: &Value, options: &Options) -> Parsed<Requests> {

@@ -55,19 +55,19 @@ fn a_difference_must_be_shown_and_must_matter() {
     );
     assert_eq!(
         verdict(&[14.0, 9.0, 15.0, 8.0, 13.0]),
-        Word::NoDifference,
+        Word::CannotTell,
         "large, but not shown"
     );
     assert_eq!(
         verdict(&[10.1, 10.1, 10.1, 10.1, 11.5]),
-        Word::NoDifference,
+        Word::CannotTell,
         "one disturbed round"
     );
 }
 
 #[test]
 fn of_a_single_pair_only_a_large_difference_counts() {
-    assert_eq!(verdict(&[14.0]), Word::NoDifference);
+    assert_eq!(verdict(&[14.0]), Word::CannotTell);
     assert_eq!(verdict(&[100.0]), Word::Slower);
     assert_eq!(verdict(&[1.0]), Word::Faster);
 }

@@ -1,0 +1,87 @@
+//! Conditions on a metric, for `--fail-if` and `--slo`.
+
+use crate::report::metric::{check_path, resolve};
+
+/// The ending of a metric's path, a unit that its limit may have, and the size of that unit.
+const UNITS: [(&str, &str, f64); 14] = [
+    ("_us", "us", 1.0),
+    ("_us", "ms", 1e3),
+    ("_us", "s", 1e6),
+    ("_us", "m", 6e7),
+    ("_ms", "ms", 1.0),
+    ("_ms", "s", 1e3),
+    ("_per_s", "k", 1e3),
+    ("_per_s", "M", 1e6),
+    ("_bytes", "KiB", 1024.0),
+    ("_bytes", "MiB", 1_048_576.0),
+    ("_bytes", "GiB", 1_073_741_824.0),
+    ("_share", "%", 0.01),
+    ("", "x", 1.0),
+    ("", "", 1.0),
+];
+
+/// A metric, one of `<`, `<=`, `>` and `>=`, and a number or a ratio such as `1.1x`.
+#[derive(Clone, Debug)]
+pub(crate) struct Limit {
+    pub(crate) metric: String,
+    is_above: bool,
+    is_inclusive: bool,
+    value: f64,
+    /// Whether the value is a multiple of the other server's or the baseline's.
+    pub(crate) is_ratio: bool,
+}
+
+impl Limit {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let shape = "write a metric, < or >, and a number with a unit that suits the metric, as in \
+                     `requests.route.p99_us > 2ms`; --fail-if also takes `slower`";
+        let at = text.find(['<', '>']).ok_or(shape)?;
+        let (metric, rest) = (text[..at].trim(), &text[at + 1..]);
+        let limit = rest.strip_prefix('=').unwrap_or(rest).trim();
+        check_path(metric)?;
+        let path = resolve(metric);
+        let mut units = UNITS.iter().filter(|(ending, ..)| path.ends_with(ending));
+        let value = units.find_map(|(_, unit, size)| {
+            Some(limit.strip_suffix(unit)?.trim().parse::<f64>().ok()? * size)
+        });
+        Ok(Self {
+            metric: metric.to_owned(),
+            is_above: text[at..].starts_with('>'),
+            is_inclusive: rest.starts_with('='),
+            value: value.filter(|value| !value.is_nan()).ok_or(shape)?,
+            is_ratio: limit.ends_with('x'),
+        })
+    }
+
+    /// Whether the condition holds for this value.
+    pub(crate) const fn is_passed_by(&self, value: f64) -> bool {
+        if value == self.value {
+            self.is_inclusive
+        } else {
+            (value > self.value) == self.is_above
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_have_the_units_of_their_metric() {
+        for (text, inside, outside) in [
+            ("route.p99 < 2ms", 1999.0, 2000.0),
+            ("requests.route.p99_us<=2e3", 2000.0, 2001.0),
+            ("route.rate >= 48k", 48_000.0, 47_999.0),
+            ("memory > 1MiB", 1_048_577.0, 1_048_576.0),
+            ("cpu > 1.05x", 1.06, 1.04),
+        ] {
+            let holds = Limit::parse(text)
+                .map(|limit| [inside, outside].map(|value| limit.is_passed_by(value)));
+            assert_eq!(holds, Ok([true, false]), "{text}");
+        }
+        for wrong in ["memory > 2ms", "cpu > NaN", "cpu", "route.p98 < 1ms"] {
+            assert!(Limit::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

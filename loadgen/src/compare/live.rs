@@ -1,0 +1,188 @@
+//! Measures two servers in turn.
+//!
+//! A round is four short runs with the same options: A B B A, and in every second round B A A B, so that
+//! a drift of the machine falls on both sides alike. Each run starts a new server process: two processes
+//! of the same program can differ by as much as two programs, and only fresh processes make that
+//! difference part of the noise. A server that needs minutes to warm up, such as a JVM, must run already or
+//! be kept (`--keep-servers`).
+
+use std::error::Error;
+
+use crate::compare::ratio::{ERROR, FailIf, Round, Word, compare, compare_with_error};
+use crate::compare::{CompareArgs, check_verdict, primary, write};
+use crate::host;
+use crate::judge::verdict::Verdict;
+use crate::options::Options;
+use crate::report::metric::value;
+use crate::report::result::RunResult;
+use crate::report::text::verdict;
+use crate::run::{Target, run};
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+
+struct Side {
+    options: Options,
+    /// With `--keep-servers`.
+    kept: Option<Target>,
+}
+
+/// Returns the rounds, and the probability of error that is left for their verdict.
+pub(super) fn rounds(args: &CompareArgs, [a, b]: [&String; 2]) -> Outcome<(Vec<Round>, f64)> {
+    if let Some(folder) = &args.out {
+        std::fs::create_dir_all(folder)?;
+    }
+    let side = |server: &String, pid: Option<i32>| -> Outcome<Side> {
+        let options = Options {
+            server: server.clone(),
+            pid,
+            ..args.options.clone()
+        };
+        let kept = args
+            .keep_servers
+            .then(|| Target::new(&options))
+            .transpose()?;
+        Ok(Side { options, kept })
+    };
+    let mut sides = [side(a, args.a_pid)?, side(b, args.b_pid)?];
+    for number in 1..=args.warm_rounds as usize {
+        for side in order(number) {
+            // A cold server may be saturated, but never wrong.
+            let result = sides[side].run()?;
+            if result.verdict == Verdict::WrongAnswers {
+                check_verdict(&result, format!("warm-up: {}", verdict(&result)))?;
+            }
+        }
+    }
+    let deadline = host::now() + args.time_limit.unwrap_or_default().0;
+    until_decided(
+        args,
+        || host::now() < deadline,
+        |number| round(args, &mut sides, number),
+    )
+}
+
+/// Doubles the rounds until they have a verdict or the time is over. Each look at the verdict uses
+/// half of the error that is left, so that looking often does not find differences by chance.
+fn until_decided(
+    args: &CompareArgs,
+    has_time: impl Fn() -> bool,
+    mut measure: impl FnMut(usize) -> Outcome<Round>,
+) -> Outcome<(Vec<Round>, f64)> {
+    let primary = primary(&args.primary, &args.options);
+    let mut rounds = (1..=args.rounds as usize)
+        .map(&mut measure)
+        .collect::<Outcome<Vec<_>>>()?;
+    let (mut error, mut look_at) = (ERROR, rounds.len());
+    while has_time() {
+        if rounds.len() == look_at {
+            (error, look_at) = (error / 2.0, look_at * 2);
+            if compare_with_error(&rounds, &primary, args.min_effect, error)?.0 != Word::CannotTell
+            {
+                break;
+            }
+        }
+        rounds.push(measure(rounds.len() + 1)?);
+    }
+    Ok((rounds, error))
+}
+
+const fn order(number: usize) -> [usize; 4] {
+    [[1, 0, 0, 1], [0, 1, 1, 0]][number % 2]
+}
+
+fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize) -> Outcome<Round> {
+    let mut round = Round::default();
+    for (index, side) in order(number).into_iter().enumerate() {
+        let name = format!("round{number}-{}{}", index + 1, ["a", "b"][side]);
+        let result = sides[side].measure(args, &name)?;
+        // Fails now, and not after all runs, if the run has no metric that can decide.
+        let alike = [[vec![result.clone()], vec![result.clone()]]];
+        compare(&alike, &primary(&args.primary, &args.options), 0.0)?;
+        if let Some(folder) = &args.out {
+            write(
+                &folder.join(name + ".json"),
+                &serde_json::to_string_pretty(&result)?,
+            )?;
+        }
+        round[side].push(result);
+    }
+    Ok(round)
+}
+
+impl Side {
+    fn run(&mut self) -> Outcome<RunResult> {
+        match &mut self.kept {
+            Some(target) => target.run(self.options.clone(), true, None),
+            None => run(self.options.clone(), true),
+        }
+    }
+
+    /// Repeats a run until it has a verdict.
+    fn measure(&mut self, args: &CompareArgs, name: &str) -> Outcome<RunResult> {
+        let needed = args.primary.iter().map(String::as_str);
+        let mut needed = needed.chain(args.output.fail_if.iter().filter_map(FailIf::metric));
+        let mut retries = 0..args.retries;
+        loop {
+            let result = self.run()?;
+            let why = format!("{name}: {}", verdict(&result));
+            if !args.output.quiet {
+                eprintln!("{why}");
+            }
+            if result.verdict == Verdict::Unclear && retries.next().is_some() {
+                continue;
+            }
+            check_verdict(&result, why)?;
+            return match needed.find(|path| value(&result, path).is_none()) {
+                None => Ok(result),
+                Some(path) => Err(format!("runs with these options have no `{path}`").into()),
+            };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use std::cell::Cell;
+
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+    use crate::report::metric::example;
+
+    /// B needs `noise` times as much CPU time as A in every second round, and A in the others.
+    fn decide(noise: f64, time_for_rounds: usize) -> (usize, Word) {
+        let matches = CompareArgs::augment_args(Command::new("compare")).get_matches_from([
+            "compare",
+            "--rounds=4",
+            "--primary=cpu",
+        ]);
+        let args = CompareArgs::from_arg_matches(&matches).unwrap();
+        let done = Cell::new(0);
+        let measure = |number: usize| {
+            done.set(number);
+            Ok([number, number + 1].map(|turn| {
+                let mut run = example();
+                run.server.as_mut().unwrap().cpu_per_request_us = Some([1.0, noise][turn % 2]);
+                vec![run]
+            }))
+        };
+        let (rounds, error) =
+            until_decided(&args, || done.get() < time_for_rounds, measure).unwrap();
+        (
+            rounds.len(),
+            compare_with_error(&rounds, &args.primary, 0.05, error)
+                .unwrap()
+                .0,
+        )
+    }
+
+    #[test]
+    fn rounds_are_added_until_they_tell_or_the_time_is_over() {
+        assert_eq!(decide(1.001, 99), (4, Word::NoDifference));
+        assert_eq!(decide(1.03, 99), (8, Word::NoDifference));
+        assert_eq!(decide(1.3, 6), (6, Word::CannotTell));
+        assert_eq!(decide(1.3, 0), (4, Word::CannotTell));
+    }
+}
