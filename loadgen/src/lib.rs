@@ -16,10 +16,16 @@
 mod access;
 pub mod compare;
 pub mod drive;
+#[doc(hidden)]
+pub mod find_max;
 pub mod host;
 pub mod judge;
+#[doc(hidden)]
+pub mod node;
 pub mod options;
 pub mod plan;
 pub mod report;
 pub mod run;
+#[doc(hidden)]
+pub mod self_test;
 pub mod units;

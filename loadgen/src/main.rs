@@ -4,17 +4,25 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::exit;
 
-use clap::{Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use loadgen::compare::ratio::{FailIf, Word, compare};
 use loadgen::compare::{
-    CompareArgs, FAILED, Output, Stop, check_stored, primary, read_result, run_compare, write,
+    CompareArgs, FAILED, Output, Stop, check_stored, primary_of, read_result, run_compare, write,
 };
+use loadgen::drive::server::default_target;
+use loadgen::find_max::{FindMaxArgs, find_max};
 use loadgen::host::description;
 use loadgen::options::{Options, expand_scenario};
 use loadgen::report::metric::METRICS;
-use loadgen::report::page::{page, parse_path};
+use loadgen::report::page::{page, parse_path, picture};
+use loadgen::report::result::RunResult;
 use loadgen::report::text::summary;
-use loadgen::run::run;
+use loadgen::run::Target;
+use loadgen::self_test::self_test;
+use loadgen::units::{SECOND, Time};
+
+const COMPARE_TIME_LIMIT: Time = Time(300 * SECOND);
 
 /// Thousands of connections often allocate and free small buffers, which mimalloc does faster than
 /// the system's allocator.
@@ -33,9 +41,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Earlier result with the same options, for --fail-if with ratios
+    /// Earlier result, for --fail-if with ratios; it supplies the options that are not given
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// Write the latencies of each second to this file, as an interval log of HdrHistogram
+    #[arg(long)]
+    hlog: Option<PathBuf>,
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -57,6 +68,24 @@ enum Command {
     ///
     /// Runs are short unless you give --warmup and --duration: 1s and 2s.
     Compare(Box<CompareArgs>),
+    /// Find the highest rate of route reads at which a server meets a latency objective
+    ///
+    /// Runs are short unless you give --warmup and --duration: 2s and 5s.
+    FindMax(Box<FindMaxArgs>),
+    /// Draw results as one SVG picture
+    #[command(hide = true)]
+    Plot {
+        #[arg(required = true)]
+        results: Vec<PathBuf>,
+        #[arg(long, default_value = "loadgen.svg")]
+        out: PathBuf,
+        /// Kind of request whose distribution is drawn
+        #[arg(long, default_value = "105 route")]
+        op: String,
+    },
+    /// Measure the tool alone, without sockets
+    #[command(hide = true)]
+    SelfTest(Box<Options>),
 }
 
 fn help() -> String {
@@ -69,29 +98,31 @@ Often used:
 
 Verdicts and exit codes:
   0  OK                the answers were right and fast
-  1                    the run could not take place
+  1                    the run could not take place, or a real broker joined
   2                    wrong options
   3  NO VERDICT        the machine stood still, or the tool was busy, nearly all the time; the result
                        names a command that helps
   4  WRONG ANSWERS     the server showed something else than the brokers registered, or went away
-  5  SLOW SERVER       more than 1 in 200 answers took longer than --slow
+  5  SLOW SERVER       more than 1 in 200 answers or route reads took longer than --slow, or a mass
+                       start longer than --visible-within
      SATURATED SERVER  more than 1 in 1,000 requests were refused or late, or one was never answered
-  6                    a --fail-if holds
+  6                    a --fail-if holds, or find-max found no rate
 
 Examples:
-  loadgen --server ./namesrv --brokers 5000 --html run.html
+  loadgen --brokers 5000 --html run.html
   loadgen --scenario zone-loss --brokers 1000
   loadgen --brokers 1000 --json base.json
   loadgen --brokers 1000 --baseline base.json --fail-if 'requests.route.p99_us > 1.5x'
   loadgen compare --a ./old/namesrv --b ./new/namesrv --fail-if slower
+  loadgen find-max --brokers 100 --slo 'requests.route.p99_us < 2ms'
 
 A result, explained:
   request (code)     sent  per second     p50     p99
   route read (105)  19987         333  105 us  512 us
       Half of the reads took 105 us or less, and 99 % took 512 us or less.
   Machine  the server or the tool had to wait for a CPU 143 times, ...
-      The host took CPUs away, or other programs used them. The table leaves out the requests that this
-      touched.
+      The host took CPUs away, or other programs used them. The table counts all requests; the verdict
+      excuses delays that these stalls explain, and says so.
   Answers  1052 compared with the simulated cluster, 81240 equal to one of these, ...
       Every answer was checked. The numbers add up to all answers.
   Tool     1 CPU, busy 41.0 % of the time; ...
@@ -100,26 +131,79 @@ A result, explained:
 }
 
 fn main() {
-    let cli = Cli::parse_from(expand_scenario(std::env::args()));
-    let outcome = match &cli.command {
-        Some(Command::Report { results, out }) => draw(results, out),
-        Some(Command::Compare(args)) => run_compare(args),
-        None => run_once(cli.options, &cli.output, cli.baseline.as_deref()),
-    };
-    exit(outcome.unwrap_or_else(|error| {
+    exit(execute().unwrap_or_else(|error| {
         eprintln!("loadgen: {error}");
         let stop = error.downcast_ref::<Stop>();
         stop.map_or(1, |stop| stop.exit_code)
     }));
 }
 
-fn draw(results: &[PathBuf], out: &Path) -> Result<i32, Box<dyn Error>> {
+fn execute() -> Result<i32, Box<dyn Error>> {
+    let matches = Cli::command().get_matches_from(expand_scenario(std::env::args()));
+    let cli = Cli::from_arg_matches(&matches)?;
+    let matches = matches
+        .subcommand()
+        .map_or(&matches, |(_, of_command)| of_command);
+    let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    let choose_server = |options: &mut Options| -> Result<(), String> {
+        if !is_given("server") && options.pid.is_none() {
+            options.server = default_target(&options.server)?;
+        }
+        Ok(())
+    };
+    match cli.command {
+        Some(Command::Report { results, out }) => draw(&results, &out, |runs| Ok(page(runs)?)),
+        Some(Command::Plot { results, out, op }) => draw(&results, &out, |runs| picture(runs, &op)),
+        Some(Command::Compare(mut args)) => {
+            if !is_given("rounds") {
+                args.time_limit.get_or_insert(COMPARE_TIME_LIMIT);
+            }
+            run_compare(&args)
+        }
+        Some(Command::FindMax(mut args)) => {
+            choose_server(&mut args.options)?;
+            find_max(&args)
+        }
+        Some(Command::SelfTest(options)) => {
+            println!(
+                "{}",
+                self_test(*options).map_err(|error| error.to_string())?
+            );
+            Ok(0)
+        }
+        None => {
+            let baseline = cli.baseline.as_deref().map(read_result).transpose()?;
+            let mut options = baseline.as_ref().map_or(cli.options, options_with_baseline);
+            if baseline.is_none() && cli.output.fail_if.iter().any(FailIf::is_relative) {
+                return Err(
+                    "--fail-if with a ratio such as 1.2x, or with `slower`, also needs --baseline"
+                        .into(),
+                );
+            }
+            choose_server(&mut options)?;
+            run_once(options, &cli.output, baseline, cli.hlog.as_deref())
+        }
+    }
+}
+
+/// The options of the command line, with those of the baseline in the place of the defaults.
+fn options_with_baseline(baseline: &RunResult) -> Options {
+    let mut words: Vec<String> = std::env::args().collect();
+    words.splice(1..1, baseline.options.portable().words());
+    Cli::parse_from(expand_scenario(words)).options
+}
+
+fn draw(
+    results: &[PathBuf],
+    out: &Path,
+    render: impl Fn(&[(&str, &RunResult)]) -> Result<String, Box<dyn Error>>,
+) -> Result<i32, Box<dyn Error>> {
     let name = |path: &PathBuf| Some(path.file_stem()?.to_string_lossy().into_owned());
     let names: Vec<String> = results.iter().filter_map(name).collect();
     let runs = results.iter().map(|path| read_result(path));
     let runs = runs.collect::<Result<Vec<_>, _>>()?;
     let runs: Vec<_> = names.iter().map(String::as_str).zip(&runs).collect();
-    write(out, &page(&runs)?)?;
+    write(out, &render(&runs)?)?;
     println!("{}", out.display());
     Ok(0)
 }
@@ -127,23 +211,23 @@ fn draw(results: &[PathBuf], out: &Path) -> Result<i32, Box<dyn Error>> {
 fn run_once(
     options: Options,
     output: &Output,
-    baseline: Option<&Path>,
+    baseline: Option<RunResult>,
+    hlog: Option<&Path>,
 ) -> Result<i32, Box<dyn Error>> {
-    let baseline = baseline.map(read_result).transpose()?;
     if let Some(baseline) = &baseline {
         check_stored(baseline, &options, &description())?;
-    } else if output.fail_if.iter().any(FailIf::is_relative) {
-        return Err(
-            "--fail-if with a ratio such as 1.2x, or with `slower`, also needs --baseline".into(),
-        );
+        println!("With the options of the baseline: {}", options.command());
+        if let Some(caveat) = baseline.caveat() {
+            println!("The baseline is {caveat}.");
+        }
     }
-    let result = run(options, output.quiet)?;
+    let result = Target::new(&options)?.run(options, output.quiet, hlog)?;
     print!("{}", summary(&result));
     let earlier = baseline.iter().map(|baseline| ("baseline", baseline));
     let runs: Vec<_> = earlier.chain([("this run", &result)]).collect();
     output.write(&result, &runs)?;
     let mut exit_code = result.exit_code;
-    let primary = primary(&[], &result.options);
+    let primary = primary_of(&[], baseline.as_ref().unwrap_or(&result));
     let rounds = [[baseline.into_iter().collect(), vec![result]]];
     let mut conditions = output.fail_if.iter();
     let (verdict, rows) = match conditions.any(|fail_if| fail_if.metric().is_none()) {

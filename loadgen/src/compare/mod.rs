@@ -145,7 +145,7 @@ pub struct Comparison {
 #[error("{why}")]
 pub struct Stop {
     pub exit_code: i32,
-    why: String,
+    pub(crate) why: String,
 }
 
 /// Compares, and writes the outcome. Returns the exit code.

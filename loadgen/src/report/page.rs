@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use plotters::prelude::*;
 
 use crate::plan::request::Op;
+use crate::report::first_names;
 use crate::report::metric::{text, value};
 use crate::report::result::{Disturbance, Requests, RunResult, Second};
 use crate::report::text::{answers, machine, reasons};
@@ -69,6 +70,10 @@ struct Chart<'a> {
 
 impl Chart<'_> {
     fn draw(&self) -> Drawn {
+        Ok(section(self.title, &self.legend, &self.svg()?))
+    }
+
+    fn svg(&self) -> Drawn {
         let mut svg = String::new();
         let ((x, x_labels, x_text), (y, y_labels, y_text)) = (&self.x, &self.y);
         {
@@ -102,10 +107,13 @@ impl Chart<'_> {
             }
             for (points, style) in &self.curves {
                 chart.draw_series(LineSeries::new(points.iter().copied(), *style))?;
+                if let [alone] = points[..] {
+                    chart.draw_series([Circle::new(alone, 2, style.filled())])?;
+                }
             }
             area.present()?;
         }
-        Ok(section(self.title, &self.legend, &svg))
+        Ok(svg)
     }
 }
 
@@ -120,6 +128,31 @@ struct Run<'a> {
 /// # Errors
 /// A chart could not be drawn.
 pub fn page(runs: &[(&str, &RunResult)]) -> Result<String, String> {
+    let all = with_colours(runs);
+    let overviews: String = all.iter().map(overview).collect();
+    let only = (all.len() > 1).then_some(Op::Route);
+    let charts = || {
+        Ok([
+            time_line(&all).draw()?,
+            brokers(&all)?,
+            distribution(&all, only).draw()?,
+        ]
+        .concat())
+    };
+    let charts = charts().map_err(|error: Box<dyn std::error::Error>| error.to_string())?;
+    let first = all.first().ok_or("a page needs at least one run")?.result;
+    let options = &first.options;
+    let subtitle = format!(
+        "{} brokers and {} clients, simulated by {} for {}",
+        options.brokers, options.clients, first.tool, options.duration
+    );
+    let page = TEMPLATE.replace("{scenario}", &escape(&options.scenario));
+    let page = page.replace("{subtitle}", &escape(&subtitle));
+    let page = page.replace("{overviews}", &overviews);
+    Ok(page.replace("{charts}", &(charts + &table(&all) + &details(&all))))
+}
+
+fn with_colours<'a>(runs: &[(&str, &'a RunResult)]) -> Vec<Run<'a>> {
     let mut all = Vec::new();
     for ((name, result), colour) in runs.iter().zip(COLOURS.iter().cycle()) {
         let name = escape(name);
@@ -129,19 +162,40 @@ pub fn page(runs: &[(&str, &RunResult)]) -> Result<String, String> {
             result,
         });
     }
-    let overviews: String = all.iter().map(overview).collect();
-    let charts = || Ok([time_line(&all)?, brokers(&all)?, distribution(&all)?].concat());
-    let charts = charts().map_err(|error: Box<dyn std::error::Error>| error.to_string())?;
-    let first = all.first().ok_or("a page needs at least one run")?.result;
-    let options = &first.options;
-    let subtitle = format!(
-        "{} brokers and {} clients, simulated by {} for {}",
-        options.brokers, options.clients, first.tool, options.duration
+    all
+}
+
+/// One SVG picture with the latencies of these runs: by percentile for requests such as `105 route`,
+/// and over time.
+///
+/// # Errors
+/// There is no such kind of request, or a chart could not be drawn.
+pub fn picture(runs: &[(&str, &RunResult)], kind: &str) -> Drawn {
+    let kinds = first_names::OPS.map(|(name, _)| name).join(", ");
+    let op = first_names::op(kind).ok_or_else(|| format!("--op must be one of: {kinds}"))?;
+    let all = with_colours(runs);
+    all.first().ok_or("a picture needs at least one run")?;
+    let name = |run: &Run<'_>| {
+        format!(
+            "<tspan dx='16' fill='{}'>{}</tspan>",
+            css(run.colour),
+            run.name
+        )
+    };
+    let names: String = all.iter().map(name).collect();
+    let (title, upper, lower) = (
+        op.title(),
+        distribution(&all, Some(op)).svg()?,
+        time_line(&all).svg()?,
     );
-    let page = TEMPLATE.replace("{scenario}", &options.scenario);
-    let page = page.replace("{subtitle}", &subtitle);
-    let page = page.replace("{overviews}", &overviews);
-    Ok(page.replace("{charts}", &(charts + &table(&all) + &details(&all))))
+    Ok(format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='1040' height='680' font-family='sans-serif'>\
+         <rect width='100%' height='100%' fill='white'/>\
+         <text x='20' y='28'>{title} by percentile{names}</text>\
+         <g transform='translate(0 40)'>{upper}</g>\
+         <text x='20' y='368'>p99 (thick) and median (thin) of each second</text>\
+         <g transform='translate(0 380)'>{lower}</g></svg>\n"
+    ))
 }
 
 fn escape(text: &str) -> String {
@@ -168,7 +222,11 @@ fn overview(run: &Run<'_>) -> String {
     }
     let (colour, name, verdict) = (css(run.colour), &run.name, run.result.verdict);
     let (word, exit_code) = (verdict.text(), verdict.exit_code());
-    let why = reasons(run.result);
+    let caveat = run
+        .result
+        .caveat()
+        .map(|caveat| format!("\nThis is {caveat}."));
+    let why = reasons(run.result) + &caveat.unwrap_or_default();
     let why = escape(why.trim_start_matches([':', '\n', ' '])).replace('\n', "<br>");
     format!(
         "<section style='--colour:{colour}'><span class='verdict exit{exit_code}'>{word}</span>\
@@ -254,31 +312,50 @@ fn over_time<'a>(title: &'a str, text: &str, runs: &[Run<'_>], curves: Vec<Curve
     }
 }
 
-fn time_line(runs: &[Run<'_>]) -> Drawn {
+/// One curve for each sequence of seconds that have a value, so that no line crosses a gap.
+fn curves_over_time(run: &Run<'_>, width: u32, y: impl Fn(&Second) -> Option<f64>) -> Vec<Curve> {
+    let point = |second: &Second| Some((second.at_s + 0.5, y(second)?));
+    let parts = run.result.seconds.split(|second| y(second).is_none());
+    let parts = parts.filter(|seconds| !seconds.is_empty());
+    let style = run.colour.stroke_width(width);
+    parts
+        .map(|seconds| (seconds.iter().filter_map(point).collect(), style))
+        .collect()
+}
+
+fn time_line(runs: &[Run<'_>]) -> Chart<'static> {
     let mut curves = Vec::new();
+    let y = |us: u64| (us > 0).then(|| log(us));
     for run in runs {
-        let curve = |us: fn(&Second) -> u64| -> Vec<_> {
-            let seconds = run.result.seconds.iter().filter(|second| us(second) > 0);
-            let points = seconds.map(|second| (second.at_s + 0.5, log(us(second))));
-            points.collect()
-        };
-        curves.push((curve(|second| second.p99_us), run.colour.stroke_width(2)));
-        curves.push((curve(|second| second.p50_us), run.colour.stroke_width(1)));
+        curves.extend(curves_over_time(run, 2, |second| y(second.p99_us)));
+        curves.extend(curves_over_time(run, 1, |second| y(second.p50_us)));
     }
     let text = "99th percentile (thick line) and median (thin line) of the answers of each second";
-    over_time("Latency over time", text, runs, curves).draw()
+    over_time("Latency over time", text, runs, curves)
 }
 
 fn brokers(runs: &[Run<'_>]) -> Drawn {
     let curve = |run: &Run<'_>| {
-        let end = run.result.options.duration.0 as f64 / 1e9;
+        // Lists that equal the one before are not stored.
         let listed = run.result.listed_brokers.iter();
-        let listed = listed.map(|(at, brokers)| (at.clamp(0.0, end), f64::from(*brokers)));
-        let mut points: Vec<_> = listed.collect();
-        points.extend(points.last().map(|(_, brokers)| (end, *brokers)));
-        (points, run.colour.stroke_width(2))
+        let seconds = &run.result.seconds;
+        let parts = seconds
+            .split(|second| second.answered == 0)
+            .filter_map(|seconds| {
+                let (from, until) = (seconds.first()?.at_s, seconds.last()?.at_s + 1.0);
+                let ends = listed.clone().skip(1).map(|(at, _)| *at).chain([until]);
+                let steps = listed
+                    .clone()
+                    .zip(ends)
+                    .filter(|((at, _), end)| *at < until && *end > from);
+                let points = steps.flat_map(|((at, brokers), end)| {
+                    [at.max(from), end.min(until)].map(|at| (at, f64::from(*brokers)))
+                });
+                Some((points.collect(), run.colour.stroke_width(2)))
+            });
+        parts.collect::<Vec<Curve>>()
     };
-    let curves = runs.iter().map(curve).collect();
+    let curves = runs.iter().flat_map(curve).collect();
     let text = "brokers in the server's answers to GET_BROKER_CLUSTER_INFO (106)";
     let mut chart = over_time("Brokers that the server lists", text, runs, curves);
     let most = f64::from(runs[0].result.options.brokers) * 1.15;
@@ -291,9 +368,8 @@ fn nines(percent: f64) -> f64 {
     -(1.0 - percent.min(99.999) / 100.0).log10()
 }
 
-/// The latency distribution. For a single run it shows all kinds of requests, for several runs only
-/// route reads.
-fn distribution(runs: &[Run<'_>]) -> Drawn {
+/// The latency distribution of `only` one kind of request, or of all kinds.
+fn distribution(runs: &[Run<'_>], only: Option<Op>) -> Chart<'static> {
     let mut curves = Vec::new();
     let mut legend = legend(
         "at 99 %: the latency that 99 % of the answers did not exceed",
@@ -301,10 +377,14 @@ fn distribution(runs: &[Run<'_>]) -> Drawn {
     );
     for run in runs {
         for (op, Requests { curve, .. }) in &run.result.requests {
-            if curve.is_empty() || (runs.len() > 1 && *op != Op::Route) {
+            if curve.is_empty() || only.is_some_and(|only| only != *op) {
                 continue;
             }
-            let colour = COLOURS[curves.len() % COLOURS.len()];
+            let colour = if only.is_some() {
+                run.colour
+            } else {
+                COLOURS[curves.len() % COLOURS.len()]
+            };
             if runs.len() == 1 {
                 legend += &key(colour, &op.title());
             }
@@ -313,7 +393,7 @@ fn distribution(runs: &[Run<'_>]) -> Drawn {
             curves.push((points, colour.stroke_width(2)));
         }
     }
-    let chart = Chart {
+    Chart {
         title: if runs.len() == 1 {
             "Latency by percentile"
         } else {
@@ -327,13 +407,12 @@ fn distribution(runs: &[Run<'_>]) -> Drawn {
         areas: Vec::new(),
         events: Vec::new(),
         curves,
-    };
-    chart.draw()
+    }
 }
 
 fn table(runs: &[Run<'_>]) -> String {
     let mut table = String::from("<table><tr><th>request (code)<th>run<th>answers");
-    table += "<th>p50<th>p90<th>p99<th>p99.9<th>max";
+    table += "<th>p50<th>p90<th>p99<th>p99.9<th>max<th>p99 without stalls";
     for op in Op::value_variants() {
         for run in runs {
             let requests = run.result.requests.get(op);
@@ -344,6 +423,12 @@ fn table(runs: &[Run<'_>]) -> String {
             for us in [of.p50_us, of.p90_us, of.p99_us, of.p999_us, of.max_us] {
                 table += &format!("<td>{}", latency_text(us as f64));
             }
+            let calm = requests.and_then(|of| of.without_stalls.as_ref());
+            table += &format!(
+                "<td>{}",
+                calm.map(|of| latency_text(of.p99_us as f64))
+                    .unwrap_or_default()
+            );
         }
     }
     section("All requests", "", &(table + "</table>"))
@@ -384,6 +469,21 @@ mod tests {
         for outside in ["<script", "src=", "href=", "url(", "NaN"] {
             assert!(!page.contains(outside), "{outside}");
         }
+    }
+
+    #[test]
+    fn no_line_crosses_a_second_without_data() {
+        let mut run = example();
+        for (at_s, p99_us) in [(0.0, 10), (1.0, 10), (2.0, 0), (3.0, 1000)] {
+            run.seconds.push(Second {
+                at_s,
+                p99_us,
+                ..Second::default()
+            });
+        }
+        let curves = time_line(&with_colours(&[("", &run)])).curves;
+        let points: Vec<_> = curves.into_iter().map(|(points, _)| points).collect();
+        assert_eq!(points, [vec![(0.5, 1.0), (1.5, 1.0)], vec![(3.5, 3.0)]]);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::units::round;
 
 pub const FORMAT: &str = "loadgen-run";
 pub const VERSION: u32 = 4;
+pub(crate) const TOOL: &str = concat!("loadgen ", env!("CARGO_PKG_VERSION"));
 /// Points of the latency curve between 50 and 75 %, between 75 and 87.5 %, and so on.
 const CURVE_POINTS: u32 = 2;
 
@@ -198,7 +199,7 @@ impl RunResult {
         Self {
             format: FORMAT.to_owned(),
             version: VERSION,
-            tool: concat!("loadgen ", env!("CARGO_PKG_VERSION")).to_owned(),
+            tool: TOOL.to_owned(),
             host: crate::host::description(),
             finished_unix_s: now.map_or(0, |since| since.as_secs()),
             requests: requests.collect(),

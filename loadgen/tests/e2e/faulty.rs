@@ -8,11 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use loadgen::node::Node;
 use namesrv::wire::frame::{Frame, FrameLimits, cut};
 use namesrv::wire::header::Header;
 use serde_json::Value;
-
-use crate::node::Node;
 
 const LIMITS: FrameLimits = FrameLimits {
     frame_bytes: 1 << 24,

@@ -5,7 +5,6 @@
 mod compare;
 mod faults;
 mod faulty;
-mod node;
 mod real;
 mod scenarios;
 mod tool;

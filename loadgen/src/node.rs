@@ -1,5 +1,5 @@
-//! A NameServer without sockets, on the caller's thread: connections and table of the library. Tests
-//! put faults around it.
+//! A NameServer without sockets, on the caller's thread: connections and table of the library.
+//! `self-test` uses it, and tests put faults around it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use namesrv::wire::pace::{Pace, run_to_end};
 /// Answers to changes of files, which this server does not have.
 const NO_FILES: Outcome = Outcome::Failed(1, std::borrow::Cow::Borrowed("no files here"));
 
-pub(crate) struct Node {
+pub struct Node {
     table: Table,
     snapshot: Arc<Snapshot>,
     connections: HashMap<u64, Connection>,
@@ -46,7 +46,7 @@ impl Default for Node {
 
 impl Node {
     /// Opens a connection and returns its number.
-    pub(crate) fn connect(&mut self) -> u64 {
+    pub fn connect(&mut self) -> u64 {
         self.last_connection += 1;
         let connection = Connection::new(0, self.last_connection, 0, u64::MAX);
         self.connections.insert(self.last_connection, connection);
@@ -54,13 +54,15 @@ impl Node {
     }
 
     /// Handles received bytes and returns all answers.
-    pub(crate) fn receive(&mut self, number: u64, mut bytes: &[u8], now_ms: u64) -> Vec<u8> {
+    pub fn receive(&mut self, number: u64, mut bytes: &[u8], now_ms: u64) -> Vec<u8> {
         let now = Now {
             mono_ms: now_ms,
             wall_ms: now_ms as i64,
         };
         let mut answers = Vec::new();
-        let mut connection = self.connections.remove(&number).unwrap();
+        let Some(mut connection) = self.connections.remove(&number) else {
+            return answers;
+        };
         loop {
             let mut action = connection.handle(&mut bytes, &self.env(now));
             while let Some(wanted) = action {
@@ -80,16 +82,16 @@ impl Node {
                     Some(wanted) => connection.grant(wanted),
                     None => break,
                 },
-                Step::FinishSending | Step::End(_) => panic!("the tool sent nonsense"),
+                Step::FinishSending | Step::End(_) => break,
             }
         }
         self.connections.insert(number, connection);
         answers
     }
 
-    pub(crate) fn disconnect(&mut self, number: u64, now_ms: u64) {
-        let connection = self.connections.remove(&number).unwrap();
-        if let Some(envelope) = connection.end_command() {
+    pub fn disconnect(&mut self, number: u64, now_ms: u64) {
+        let connection = self.connections.remove(&number);
+        if let Some(envelope) = connection.and_then(|closed| closed.end_command()) {
             let wall_ms = now_ms as i64;
             self.apply(
                 envelope,

@@ -1,0 +1,122 @@
+//! Measures the tool alone: it encodes requests and judges the answers of a NameServer in its own
+//! thread, whose time does not count.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use namesrv::wire::codes::response;
+
+use crate::drive::inbound::Inbound;
+use crate::host;
+use crate::judge::measure::Sent;
+use crate::judge::run::Run;
+use crate::judge::{Case, Judge};
+use crate::node::Node;
+use crate::options::Options;
+use crate::plan::Plan;
+use crate::plan::encode::{chunks, encode};
+use crate::plan::request::{Op, Part, Registration, Request};
+use crate::plan::topology::HOT_TOPICS;
+use crate::units::{Nanos, count_text};
+
+/// How often each client reads each route, and each broker sends a heartbeat.
+const POLLS: u32 = 10;
+const BROKER_LISTS: usize = 500;
+
+type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Returns the requests per second that one core of the tool can handle, as text.
+///
+/// # Errors
+/// An answer was missing or was judged wrong.
+pub fn self_test(options: Options) -> Outcome<String> {
+    let run = Arc::new(Run::new(Plan::new(options), ([127, 0, 0, 1], 0).into()));
+    let (mut judge, mut queue) = Judge::new(Arc::clone(&run));
+    let mut node = Node::default();
+    let connection = node.connect();
+    for broker in 0..run.plan.options.brokers {
+        run.state.registering(broker, 1);
+        run.state.registered(broker, 1);
+    }
+    let mut text = String::from("the tool alone, one core, without sockets:\n");
+    for (op, requests) in workload(&run.plan) {
+        let mut time: Nanos = 0;
+        for request in requests.iter().copied() {
+            let (due, mut bytes) = (host::now(), Vec::new());
+            encode(&mut bytes, &run.plan, &request, op, 0)?;
+            let at = host::now();
+            let answer = node.receive(connection, &bytes, 0);
+            let arrived = host::now();
+            let sent = Sent {
+                op,
+                request,
+                due,
+                at,
+                is_measured: true,
+                milestone: None,
+            };
+            check(&mut judge, sent, &answer, arrived)?;
+            time += at - due + host::now() - arrived;
+        }
+        let per_s = count_text(requests.len() as f64 * 1e9 / time.max(1) as f64);
+        text += &format!("{:<30}{per_s:>8} per second\n", op.title());
+    }
+    queue.close();
+    let findings = judge.work();
+    if let Some(finding) = findings.examples.first() {
+        return Err(finding.to_string().into());
+    }
+    let (read, equal) = (findings.read, findings.equal);
+    Ok(text + &format!("answers judged: {read} in full, {equal} equal to one of these"))
+}
+
+fn workload(plan: &Plan) -> [(Op, Vec<Request>); 4] {
+    let Options {
+        brokers,
+        clients,
+        client_topics,
+        ..
+    } = plan.options;
+    let versions = [0; HOT_TOPICS];
+    let registrations = (0..brokers).flat_map(|broker| {
+        let parts = (0..chunks(plan, plan.topology.group(broker))).map(Part::Chunk);
+        parts.map(move |part| {
+            Request::Register(Registration {
+                broker,
+                versions,
+                part,
+            })
+        })
+    });
+    let reads = (0..clients).flat_map(|client| {
+        (0..client_topics * POLLS)
+            .map(move |count| plan.client_request(client, count % client_topics))
+    });
+    let heartbeats = (0..brokers * POLLS).map(|count| Request::Version(count % brokers, versions));
+    [
+        (Op::Register, registrations.collect()),
+        (Op::Route, reads.collect()),
+        (Op::BrokerList, vec![Request::BrokerList; BROKER_LISTS]),
+        (Op::Heartbeat, heartbeats.collect()),
+    ]
+}
+
+fn check(judge: &mut Judge, sent: Sent, mut bytes: &[u8], arrived: Nanos) -> Outcome<()> {
+    let answer = Inbound::default().next(&mut bytes, |_| None)?;
+    match (
+        sent.request,
+        answer.map(|answer| (answer.code, answer.body)),
+    ) {
+        (Request::Route(_) | Request::BrokerList, Some((code, body))) => judge.judge(&Case {
+            sent,
+            code,
+            body,
+            arrived,
+        }),
+        (Request::AbsentRoute(_), Some((response::TOPIC_NOT_EXIST, _)))
+        | (Request::Register(_), Some((response::SUCCESS, _)))
+        | (Request::Version(..), None) => {}
+        _ => return Err(format!("{}: refused, or not answered", sent.op.title()).into()),
+    }
+    Ok(())
+}
