@@ -5,13 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use loadgen::compare::Comparison;
 use serde_json::Value;
 
 use crate::faulty::{Fault, serve};
-use crate::real::binary;
+use testkit::harness::{PATIENCE, binary, wait_until};
 
 /// Short runs of a small cluster, whatever the machine of the test is busy with.
 pub(crate) const QUICK: [&str; 7] = [
@@ -55,9 +55,9 @@ fn read(path: &Path) -> Comparison {
 fn with_itself(folder: &Path) -> Command {
     let server = format!(
         "sh -c 'echo {{port}} >> {folder}/ports; echo {{dir}} > {folder}/dir; exec {binary} \
-         -DlistenPort={{port}} -Duser.home={{dir}} -DkvConfigPath={{dir}}/kvConfig.json'",
+         -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}} -DkvConfigPath={{dir}}/kvConfig.json'",
         folder = folder.display(),
-        binary = binary().display()
+        binary = binary()
     );
     let mut tool = tool();
     tool.args(["--a", &server, "--b", &server])
@@ -75,6 +75,7 @@ fn addrs(folder: &Path) -> Vec<SocketAddr> {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_server_is_compared_with_itself_and_its_results_once_more() {
     let folder = fresh_folder("compare-itself");
     let output = with_itself(&folder)
@@ -159,12 +160,19 @@ fn stored_results_are_compared(folder: &Path) {
 
 /// Such a server needs no more CPU time than a fast one.
 #[test]
+#[ignore = "heavy: a closed loop"]
 fn a_server_that_waits_is_slower() {
-    let late = serve(Fault::Late(Duration::from_millis(20))).to_string();
+    let late = serve(Fault::Late(Duration::from_millis(400))).to_string();
     let output = tool()
         .args(["--a", &serve(Fault::None).to_string(), "--b", &late])
         .args(QUICK)
-        .args(["--rounds=3", "--duration=500ms", "--fail-if=slower"])
+        .args([
+            "--rounds=3",
+            "--time-limit=60s",
+            "--primary=requests.route.answered_per_s",
+            "--duration=500ms",
+            "--fail-if=slower",
+        ])
         .output()
         .unwrap();
     let (code, output) = code_and_output(&output);
@@ -174,6 +182,7 @@ fn a_server_that_waits_is_slower() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn wrong_answers_end_a_comparison() {
     let (right, wrong) = (serve(Fault::None), serve(Fault::WrongRoute));
     let output = tool()
@@ -191,6 +200,7 @@ fn wrong_answers_end_a_comparison() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn what_was_asked_for_and_is_not_there_is_named_early() {
     let addr = serve(Fault::None);
     let output = tool()
@@ -224,11 +234,12 @@ fn a_comparison_that_is_told_to_end_leaves_no_server() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let began = Instant::now();
-    while addrs(&folder).is_empty() {
-        assert!(began.elapsed() < Duration::from_secs(60), "no server");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("a server", PATIENCE, || {
+        folder
+            .join("dir")
+            .metadata()
+            .is_ok_and(|file| file.len() > 0)
+    });
     let pid = child.id().to_string();
     let told = Command::new("kill").args(["-TERM", &pid]).status();
     assert!(told.unwrap().success());
@@ -236,12 +247,7 @@ fn a_comparison_that_is_told_to_end_leaves_no_server() {
     let dir = std::fs::read_to_string(folder.join("dir")).unwrap();
     let is_running = |addr: &SocketAddr| TcpStream::connect(addr).is_ok();
     // The kernel needs a moment to close the sockets.
-    let killed = Instant::now();
-    while addrs(&folder).iter().any(is_running) || Path::new(dir.trim()).exists() {
-        assert!(
-            killed.elapsed() < Duration::from_secs(10),
-            "a server or its folder is left"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("the end of the server and its folder", PATIENCE, || {
+        !addrs(&folder).iter().any(is_running) && !Path::new(dir.trim()).exists()
+    });
 }

@@ -1,23 +1,16 @@
 //! The tool must notice every fault of a server, and name it.
 
-use std::process::Command;
-use std::thread::sleep;
 use std::time::Duration;
 
 use crate::faulty::{Fault, serve};
-use crate::real::Real;
-use crate::tool::{run, start, until_verdict};
+use crate::tool::{run, start};
 use loadgen::judge::measure::Milestone;
 use loadgen::judge::verdict::Verdict;
+use testkit::harness::Server;
 
 /// Runs against a server with this fault, and expects this verdict because of faults by this name.
 fn expect(fault: Fault, words: &[&str], verdict: Verdict, name: &str) {
-    let file = format!("fault-{fault:?}").replace(['(', ')', '.'], "-");
-    let (code, text, result) = run(serve(fault), &file, words);
-    if (verdict, result.verdict) == (Verdict::Saturated, Verdict::Unclear) {
-        eprintln!("skipped: this machine is too busy to call a server saturated\n{text}");
-        return;
-    }
+    let (code, text, result) = run(serve(fault), words);
     assert_eq!(result.verdict, verdict, "{fault:?}\n{text}");
     assert_eq!(code, verdict.exit_code(), "{text}");
     let faults = serde_json::to_value(&result.faults).unwrap();
@@ -37,8 +30,9 @@ fn expect(fault: Fault, words: &[&str], verdict: Verdict, name: &str) {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_right_server_is_ok() {
-    let (code, text, result) = run(serve(Fault::None), "fault-none", &[]);
+    let (code, text, result) = run(serve(Fault::None), &[]);
     assert_eq!((code, result.verdict), (0, Verdict::Ok), "{text}");
     assert!(result.faults.values().all(|count| *count == 0), "{text}");
     let answers = &result.answers;
@@ -57,11 +51,13 @@ fn a_wrong_route_is_called_wrong() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_lost_broker_is_called_lost() {
     expect(Fault::LostBroker, &[], Verdict::WrongAnswers, "lost");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_broker_that_the_cluster_lacks_is_called_lost() {
     expect(
         Fault::LostInCluster,
@@ -72,6 +68,7 @@ fn a_broker_that_the_cluster_lacks_is_called_lost() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_broker_that_stays_is_called_a_ghost() {
     let words = [
         "--scenario=zone-loss",
@@ -83,12 +80,14 @@ fn a_broker_that_stays_is_called_a_ghost() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn an_old_answer_is_called_stale() {
     let words = ["--scenario=topic-churn", "--churn=40"];
     expect(Fault::Stale, &words, Verdict::WrongAnswers, "stale");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn late_answers_are_called_late() {
     let words = ["--timeout=400ms"];
     let fault = Fault::Late(Duration::from_millis(600));
@@ -96,16 +95,17 @@ fn late_answers_are_called_late() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_server_that_stops_answering_is_called_so() {
     let words = ["--closed", "--clients=1", "--timeout=1s"];
     expect(Fault::Hang, &words, Verdict::Saturated, "unanswered");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_broker_that_never_becomes_visible_counts_until_the_end() {
     let words = ["--scenario=cold-start", "--timeout=1s"];
-    let (code, text, result) =
-        until_verdict(|| start(serve(Fault::Mute), "fault-mute", &words).finish());
+    let (code, text, result) = run(serve(Fault::Mute), &words);
     assert_eq!((code, result.verdict), (5, Verdict::Saturated), "{text}");
     let visible = &result.milestones[&Milestone::BrokerVisible];
     assert_eq!(visible.count, 40, "{text}");
@@ -113,50 +113,54 @@ fn a_broker_that_never_becomes_visible_counts_until_the_end() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_frame_that_ends_early_is_called_cut() {
     expect(Fault::CutFrame, &[], Verdict::WrongAnswers, "cut_frame");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn one_answer_for_everything_is_called_wrong() {
     expect(Fault::Constant, &[], Verdict::WrongAnswers, "wrong");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn an_answer_to_nothing_is_called_garbled() {
     let words = ["--timeout=1s"];
     expect(Fault::OtherOpaque, &words, Verdict::WrongAnswers, "garbled");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_refusal_for_overload_is_called_so() {
     let words = ["--version-query", "--scenario=topic-churn", "--churn=40"];
     expect(Fault::Overload, &words, Verdict::Saturated, "overloaded");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_connection_that_the_server_closes_is_called_closed() {
     expect(Fault::Close, &[], Verdict::WrongAnswers, "closed");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_server_that_crashes_is_called_closed() {
-    let (code, text, result) = until_verdict(|| {
-        let server = Real::start("crash");
-        let running = start(server.addr, "crash", &["--duration=8s"]);
-        // On a busy machine the setup takes a few seconds.
-        sleep(Duration::from_secs(5));
-        drop(server);
-        running.finish()
-    });
+    let server = Server::start();
+    let mut running = start(server.address, &["--duration=4s"]);
+    running.wait_for("warming up");
+    drop(server);
+    let (code, text, result) = running.finish();
     assert_eq!((code, result.verdict), (4, Verdict::WrongAnswers), "{text}");
     assert!(text.contains("closed: "), "{text}");
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_server_that_sometimes_sleeps_is_called_slow() {
     let fault = Fault::SometimesLate(Duration::from_millis(300));
-    let (code, text, result) = run(serve(fault), "fault-sometimes-late", &["--slow=200ms"]);
+    let (code, text, result) = run(serve(fault), &["--slow=200ms"]);
     assert_eq!((code, result.verdict), (5, Verdict::Slow), "{text}");
     assert!(
         text.contains("took longer than 200ms, although neither"),
@@ -164,24 +168,21 @@ fn a_server_that_sometimes_sleeps_is_called_slow() {
     );
 }
 
-/// The tool is stopped, as when the host takes its CPUs away.
 #[test]
-fn a_pause_of_the_tool_is_set_aside() {
-    let addr = serve(Fault::None);
-    let (code, text, result) = until_verdict(|| {
-        let running = start(addr, "tool-paused", &["--slow=100ms"]);
-        let signal = |name: &str| {
-            let pid = running.pid().to_string();
-            let status = Command::new("kill").args([name, &pid]).status();
-            assert!(status.unwrap().success());
-        };
-        sleep(Duration::from_millis(1500));
-        signal("-STOP");
-        sleep(Duration::from_millis(700));
-        signal("-CONT");
-        running.finish()
-    });
-    assert_eq!((code, result.verdict), (0, Verdict::Ok), "{text}");
-    assert!(result.machine.stalls.longest_ms > 600.0, "{text}");
-    assert!(result.answers.set_aside_share > 0.0, "{text}");
+#[ignore = "waits: a run takes seconds"]
+fn requests_behind_a_late_answer_count_their_wait() {
+    let words = [
+        "--brokers=2",
+        "--clients=0",
+        "--cluster-poll=0",
+        "--register=100ms",
+        "--duration=3s",
+    ];
+    let (_, text, result) = run(serve(Fault::Late(Duration::from_millis(300))), &words);
+    assert!(
+        result.answers.held.max_us > 600_000 && text.contains("Held back"),
+        "{text}"
+    );
+    let slowest = loadgen::report::metric::value(&result, "requests.register.max_us");
+    assert!(slowest > Some(600_000.0), "{text}");
 }

@@ -5,6 +5,8 @@
 mod compare;
 mod faults;
 mod faulty;
-mod real;
+mod first_run;
+mod released;
 mod scenarios;
+mod stalls;
 mod tool;

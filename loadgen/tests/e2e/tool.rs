@@ -1,16 +1,17 @@
 //! Runs the tool against a server and reads its result.
 
+use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 
-use loadgen::judge::verdict::Verdict;
 use loadgen::report::result::RunResult;
+use testkit::harness::Home;
 
 /// A small cluster that makes all kinds of requests within a few seconds. No answer is called slow,
 /// because the machine may be busy with other tests.
-pub(crate) const SMALL: [&str; 12] = [
+pub(crate) const SMALL: [&str; 14] = [
+    "--visible-within=60s",
+    "--removal-window=10s",
     "--brokers=40",
     "--topics=30",
     "--clients=20",
@@ -25,50 +26,43 @@ pub(crate) const SMALL: [&str; 12] = [
     "--timeout=10s",
 ];
 
-const ATTEMPTS: usize = 8;
+pub(crate) fn loadgen() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_loadgen"))
+}
+
+/// The exit code, and both outputs.
+pub(crate) fn output(command: &mut Command) -> (i32, String) {
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat());
+    (output.status.code().unwrap(), text.unwrap())
+}
 
 pub(crate) struct Running {
     child: Child,
-    json: PathBuf,
+    home: Home,
 }
 
-pub(crate) fn start(addr: SocketAddr, name: &str, words: &[&str]) -> Running {
-    let json = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.json"));
-    let _ = std::fs::remove_file(&json);
-    let child = Command::new(env!("CARGO_BIN_EXE_loadgen"))
+pub(crate) fn start(addr: SocketAddr, words: &[&str]) -> Running {
+    let home = Home::new();
+    let child = loadgen()
         .arg(format!("--server={addr}"))
-        .args(SMALL.iter().filter(|word| !is_replaced(word, words)))
+        .args(SMALL)
         .args(words)
-        .arg("--quiet")
-        .arg(format!("--json={}", json.display()))
+        .arg("--json")
+        .arg(home.path("run.json"))
         .stdout(Stdio::piped())
-        .stderr(Stdio::inherit())
+        .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    Running { child, json }
+    Running { child, home }
 }
 
 /// Exit code, what the tool printed, and its result.
 pub(crate) type Finished = (i32, String, RunResult);
 
 /// Runs the tool to its end.
-pub(crate) fn run(addr: SocketAddr, name: &str, words: &[&str]) -> Finished {
-    until_verdict(|| start(addr, name, words).finish())
-}
-
-/// Repeats a run while the machine is too busy for a verdict.
-pub(crate) fn until_verdict(run: impl Fn() -> Finished) -> Finished {
-    // Side by side, runs would take CPU time from each other.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _turn = ONE_AT_A_TIME.lock();
-    let mut finished = run();
-    for _ in 1..ATTEMPTS {
-        if finished.2.verdict != Verdict::Unclear {
-            break;
-        }
-        finished = run();
-    }
-    finished
+pub(crate) fn run(addr: SocketAddr, words: &[&str]) -> Finished {
+    start(addr, words).finish()
 }
 
 impl Running {
@@ -76,19 +70,26 @@ impl Running {
         self.child.id()
     }
 
-    pub(crate) fn finish(self) -> Finished {
+    /// Waits for a line of progress.
+    pub(crate) fn wait_for(&mut self, text: &str) {
+        let mut lines = BufReader::new(self.child.stderr.as_mut().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().contains(text)), "no {text}");
+    }
+
+    /// The exit code, both outputs, and the result file.
+    pub(crate) fn end(self) -> (i32, String, String) {
         let output = self.child.wait_with_output().unwrap();
-        let text = String::from_utf8(output.stdout).unwrap();
-        let json = std::fs::read_to_string(&self.json).unwrap();
+        let text = String::from_utf8([output.stderr, output.stdout].concat());
         (
             output.status.code().unwrap(),
-            text,
-            RunResult::parse(&json).unwrap(),
+            text.unwrap(),
+            self.home.read("run.json"),
         )
     }
-}
 
-fn is_replaced(word: &str, by: &[&str]) -> bool {
-    let name = word.split('=').next().unwrap_or(word);
-    by.iter().any(|other| other.split('=').next() == Some(name))
+    pub(crate) fn finish(self) -> Finished {
+        let (code, text, json) = self.end();
+        let result = RunResult::parse(&json).expect(&text);
+        (code, text, result)
+    }
 }

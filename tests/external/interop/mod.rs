@@ -46,6 +46,7 @@ mod server;
 mod shell;
 mod signed;
 mod standby;
+mod traffic;
 mod twins;
 
 use std::path::Path;
@@ -62,6 +63,12 @@ use testkit::rundir::RunDir;
 
 /// The cluster of all brokers here; it is also the name of a topic that each of them registers.
 const CLUSTER: &str = "interop";
+
+#[test]
+#[ignore = "java: counts the requests of real brokers for a minute"]
+fn a_simulated_broker_sends_what_a_real_one_sends() {
+    with_peers(|_, peers, directory| traffic::run(peers, directory));
+}
 
 #[test]
 #[ignore = "java: runs real brokers and clients"]

@@ -1,0 +1,136 @@
+//! What a new user meets: no server, a protected one, or one that real brokers use.
+
+use std::fs;
+use std::net::TcpListener;
+
+use loadgen::drive::probe::list_brokers;
+use loadgen::drive::server::{self, default_target};
+use testkit::harness::{Home, Server, binary};
+use testkit::requests::Broker;
+
+use crate::tool::{SMALL, loadgen, output, start};
+
+#[test]
+fn a_server_that_listens_is_preferred_to_a_new_one() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    assert_eq!(default_target(&addr), Ok(addr));
+}
+
+#[test]
+#[ignore = "root: needs a network namespace in which port 9876 is free"]
+fn without_a_server_the_one_beside_the_tool_is_started() {
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "-"]);
+    let (code, text) = output(command.arg(loadgen().get_program()).args(SMALL));
+    assert!(code == 0 && text.contains(binary()), "{text}");
+}
+
+#[test]
+fn a_started_server_listens_on_loopback_only() {
+    let cpus = namesrv::rt::usable_cpus().unwrap();
+    let server = server::Server::find(&shlex::try_quote(binary()).unwrap(), &cpus[..1]).unwrap();
+    assert!(std::net::TcpStream::connect(("127.0.0.2", server.addr.port())).is_err());
+    assert_eq!(list_brokers(server.addr), Ok(Vec::new()));
+}
+
+fn expect(server: &Server, words: &str, code: i32, message: &str) {
+    let mut tool = loadgen();
+    tool.current_dir(server.home.path(""))
+        .env("LOADGEN_SECRET_KEY", "the-secret");
+    tool.args(SMALL).args([
+        "--brokers=4",
+        "--topics=900",
+        "--clients=2",
+        "--warmup=0",
+        "--duration=300ms",
+    ]);
+    let found = output(
+        tool.arg(format!("--server={}", server.address))
+            .args(words.split_whitespace()),
+    );
+    assert!(
+        found.0 == code && found.1.contains(message),
+        "{words}: {found:?}"
+    );
+}
+
+fn protected(signed: &str, tls_mode: &str) -> Server {
+    let home = Home::new();
+    let write = |name: &str, text: &str| {
+        fs::write(home.path(name), text).unwrap();
+        home.path(name).display().to_string()
+    };
+    let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    home.write_settings(&[
+        (
+            "namesrv.accounts",
+            &write("accounts", "load the-secret broker\nother not-this broker"),
+        ),
+        ("namesrv.requireSignature", signed),
+        ("tls.server.mode", tls_mode),
+        ("tls.test.mode.enable", "false"),
+        (
+            "tls.server.certPath",
+            &write("own.pem", &identity.cert.pem()),
+        ),
+        (
+            "tls.server.keyPath",
+            &write("own.key", &identity.signing_key.serialize_pem()),
+        ),
+        ("tls.server.need.client.auth", "require"),
+    ]);
+    Server::in_home(home)
+}
+
+#[test]
+fn each_message_leads_to_the_next_option_that_a_protected_server_needs() {
+    let server = protected("all", "enforcing");
+    let tls = "--tls-cert=own.pem --tls-key=own.key";
+    expect(&server, "", 1, "the server requires TLS: add --tls");
+    expect(&server, "--tls", 1, "--tls-cert and --tls-key");
+    expect(
+        &server,
+        "--tls-cert=own.key --tls-key=own.key",
+        1,
+        "own.key: the file has no PEM certificate",
+    );
+    expect(&server, tls, 1, "--account");
+    expect(
+        &server,
+        &format!("{tls} --account=other"),
+        1,
+        "check the secret key",
+    );
+    expect(&server, &format!("{tls} --account=load"), 0, "OK: ");
+}
+
+#[test]
+fn a_server_that_protects_only_changes_is_not_blamed() {
+    let server = protected("changes", "disabled");
+    expect(&server, "", 1, "must be signed");
+    expect(&server, "--tls", 1, "leave out --tls");
+}
+
+#[test]
+fn a_real_broker_stops_the_run() {
+    for polls in ["--cluster-poll=200ms", "--cluster-poll=0"] {
+        let server = Server::start();
+        let mut running = start(server.address, &[polls, "--duration=60s"]);
+        running.wait_for("warming up");
+        let mut peer = server.connect();
+        peer.ask(
+            &Broker {
+                name: "broker-0",
+                addr: "127.0.0.1:1",
+            }
+            .register(1, &["orders", "payments"]),
+        );
+        let (code, text, _) = running.end();
+        assert!(
+            code == 1 && text.contains("the real broker \"broker-0\""),
+            "{text}"
+        );
+        assert_eq!(list_brokers(server.address).unwrap(), ["broker-0"]);
+    }
+}

@@ -1,0 +1,156 @@
+//! Commands and stored results of earlier releases keep working.
+
+use std::fs;
+
+use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
+use loadgen::report::metric::value;
+use loadgen::report::result::RunResult;
+use serde_json::Value;
+use testkit::harness::{Home, Server, binary};
+
+use crate::compare::QUICK;
+use crate::tool::{loadgen, output};
+
+const VERSION_1: &str = include_str!("../released/run-version-1.json");
+const VERSION_3: &str = include_str!("../released/run-version-3.json");
+
+/// Runs a command line in a folder with `1.json` and `3.json`, and returns its output.
+fn expect(home: &Home, code: i32, line: &str) -> String {
+    fs::write(home.path("1.json"), VERSION_1).unwrap();
+    fs::write(home.path("3.json"), VERSION_3).unwrap();
+    let (found, text) = output(
+        loadgen()
+            .current_dir(home.path(""))
+            .args(shlex::split(line).unwrap()),
+    );
+    assert_eq!(found, code, "{line}\n{text}");
+    text
+}
+
+#[test]
+fn old_results_keep_their_figures() {
+    for (file, metric, expected) in [
+        (VERSION_1, "cluster.p99", 4935),
+        (VERSION_1, "cluster.service.p99", 4463),
+        (VERSION_1, "requests.heartbeat.sent", 20),
+        (VERSION_1, "answers.read", 21),
+        (VERSION_3, "requests.register.p99_us", 6991),
+        (VERSION_3, "requests.register.with_stalls.p99_us", 6991),
+        (VERSION_3, "requests.register.without_stalls.p99_us", 1981),
+    ] {
+        let result = RunResult::parse(file).unwrap();
+        let again = RunResult::parse(&serde_json::to_string(&result).unwrap()).unwrap();
+        assert_eq!(
+            [result, again].map(|of| value(&of, metric)),
+            [Some(expected.into()); 2],
+            "{metric}"
+        );
+    }
+    let later = RunResult::parse(r#"{"format":"loadgen-run","version":99}"#);
+    assert!(later.unwrap_err().ends_with("not 99"));
+}
+
+#[test]
+fn old_results_are_drawn_and_compared() {
+    let home = Home::new();
+    expect(&home, 0, "report 1.json 3.json");
+    assert!(home.read("loadgen.html").contains("leave out 60.0 %"));
+    expect(&home, 0, "plot 1.json 3.json --op '106 cluster'");
+    assert!(
+        home.read("loadgen.svg")
+            .contains("broker list (106) by percentile")
+    );
+    assert!(expect(&home, 0, "compare 3.json 3.json").contains("leave out 60.0 %"));
+    expect(
+        &home,
+        6,
+        "compare 1.json 1.json --fail-if 'cluster.p99 >= 4ms' --md out.md",
+    );
+    assert!(home.read("out.md").contains("FAILED, found 4.93 ms"));
+}
+
+#[test]
+fn an_old_baseline_supplies_its_options() {
+    let server = Server::start();
+    let (home, addr, pid) = (&server.home, server.address, server.pid());
+    let flags = "--late-limit 60s --check-share 20% --hlog run.hlog --json run.json";
+    expect(
+        home,
+        0,
+        &format!("--addr {addr} --pid {pid} --baseline 1.json --slow 60s {flags}"),
+    );
+    let result = RunResult::parse(&home.read("run.json")).unwrap();
+    assert_eq!(value(&result, "requests.heartbeat.sent"), Some(20.0));
+    let log = home.read("run.hlog");
+    let is_list = |entry| matches!(entry, Ok(LogEntry::Interval(line)) if line.tag().unwrap().as_str() == "106-cluster");
+    assert!(
+        IntervalLogIterator::new(log.as_bytes()).any(is_list),
+        "{log}"
+    );
+    let refused = expect(
+        home,
+        1,
+        &format!("--addr {addr} --baseline 3.json --brokers 7"),
+    );
+    assert!(refused.contains("different options"), "{refused}");
+}
+
+#[test]
+fn the_tool_tests_itself() {
+    let text = expect(
+        &Home::new(),
+        0,
+        "self-test --scenario acting-master --brokers 8 --clients 2 --split 90",
+    );
+    assert!(
+        text.contains("route read (105)") && !text.contains("judged: 0"),
+        "{text}"
+    );
+}
+
+#[test]
+#[ignore = "waits: eight runs"]
+fn the_first_options_of_compare_work() {
+    let (server, quick) = (Server::start(), QUICK.join(" "));
+    let (addr, pid, cpu) = (
+        server.address,
+        server.pid(),
+        namesrv::rt::usable_cpus().unwrap()[0],
+    );
+    let line = format!(
+        "compare --a {addr} --a-pid {pid} --b '{}' --keep-servers --warm-rounds 1 --rounds 1 --retries 1 \
+         --server-cpus {cpu} --primary cpu --rate 200 --duration 500ms --out . {quick}",
+        binary()
+    );
+    assert!(expect(&server.home, 0, &line).contains("**cpu**"));
+    let machine = |name| RunResult::parse(&server.home.read(name)).unwrap().machine;
+    let [first, second] = ["round1-2b.json", "round1-3b.json"].map(machine);
+    assert_eq!(
+        (first.server_pid, first.server_cpus),
+        (second.server_pid, vec![cpu])
+    );
+}
+
+#[test]
+#[ignore = "waits: many runs"]
+fn find_max_finds_the_rate_at_which_the_objective_ends() {
+    let (server, quick) = (Server::start(), QUICK.join(" "));
+    let line = format!(
+        "find-max --addr {} {quick} --duration 500ms --cluster-poll 400ms",
+        server.address
+    );
+    let rates = "--start-rate 200 --precision 100% --confirm 1 --json found.json";
+    expect(
+        &server.home,
+        0,
+        &format!("{line} {rates} --slo 'route.rate < 0.6k'"),
+    );
+    let found: Value = serde_json::from_str(&server.home.read("found.json")).unwrap();
+    assert_eq!([&found["knee"], &found["failed"]], [400.0, 800.0]);
+    let text = expect(
+        &server.home,
+        6,
+        &format!("{line} {rates} --slo 'route.p99 < 0'"),
+    );
+    assert!(text.contains("no knee"), "{text}");
+}

@@ -1,0 +1,89 @@
+//! Only time that went to neither the server nor the tool is excused.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
+
+use loadgen::report::metric::value;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use testkit::harness::{Home, Server, binary};
+
+use crate::tool::{Finished, output, run, start};
+
+/// Runs against a server that the tool starts behind this command.
+fn behind(prefix: &str, slow: &str) -> Finished {
+    let server = format!(
+        "--server={prefix} {} -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}}",
+        binary()
+    );
+    run(
+        ([127, 0, 0, 1], 1).into(),
+        &[&server, slow, "--duration=4s", "--rate=1000"],
+    )
+}
+
+#[test]
+#[ignore = "alone: other programs would be an excuse"]
+fn pauses_by_the_servers_own_threads_make_it_slow() {
+    let home = Home::new();
+    let library = home.path("pauses.so");
+    let compiled = output(
+        Command::new("cc")
+            .args(["-shared", "-fPIC", "tests/e2e/pauses.c", "-o"])
+            .arg(&library),
+    );
+    assert_eq!(compiled.0, 0, "{compiled:?}");
+    let (code, text, result) = behind(
+        &format!("env LD_PRELOAD={}", library.display()),
+        "--slow=10ms",
+    );
+    assert!(code == 5 && text.contains("SLOW SERVER"), "{text}");
+    let of = |name: &str| value(&result, &format!("requests.route.{name}")).unwrap();
+    assert_eq!(of("count"), of("sent"), "{text}");
+    assert!(
+        of("p99_us") > 10_000.0 && of("without_stalls.p99_us") > 10_000.0,
+        "{text}"
+    );
+}
+
+#[test]
+#[ignore = "alone: keeps the server's CPUs busy"]
+fn waiting_for_another_program_is_a_stall() {
+    let (is_over, cpus) = (&AtomicBool::new(false), namesrv::rt::usable_cpus().unwrap());
+    let (code, text, result) = thread::scope(|scope| {
+        for cpu in cpus[..cpus.len().div_ceil(2)].repeat(2) {
+            scope.spawn(move || {
+                loadgen::host::pin(&[cpu]).unwrap();
+                while !is_over.load(Relaxed) {}
+            });
+        }
+        let finished = std::panic::catch_unwind(|| behind("nice -n 5", "--slow=50ms"));
+        is_over.store(true, Relaxed);
+        finished.unwrap()
+    });
+    assert!(matches!(code, 0 | 3), "{text}");
+    assert!(
+        result.answers.set_aside_share > 0.0 && text.contains("without stalls)"),
+        "{text}"
+    );
+}
+
+/// The tool is stopped, as when the host takes its CPUs away.
+#[test]
+#[ignore = "alone: the pause must be the longest stall"]
+fn a_pause_of_the_tool_is_a_stall() {
+    let server = Server::start();
+    let mut running = start(server.address, &["--slow=300ms", "--duration=4s"]);
+    running.wait_for("1 s: ");
+    let pid = Pid::from_raw(running.pid() as i32);
+    kill(pid, Signal::SIGSTOP).unwrap();
+    thread::sleep(Duration::from_millis(700));
+    kill(pid, Signal::SIGCONT).unwrap();
+    let (code, text, result) = running.finish();
+    assert!(
+        code == 0 && result.machine.stalls.longest_ms > 600.0,
+        "{text}"
+    );
+}
