@@ -1,5 +1,5 @@
-//! The binaries of a release, for both architectures. Building them takes a quarter of an hour, so
-//! this runs only with `BINARIES=all`. It needs the tools that `packaging/build` names, and Debian's
+//! The binaries of a release, for both architectures. Building them takes a quarter of an hour.
+//! It needs the tools that `packaging/build` names, and Debian's
 //! `qemu-user-static` and `libc6-arm64-cross`.
 
 use std::net::SocketAddr;
@@ -10,16 +10,14 @@ use std::time::Duration;
 use crate::interop::probe::{Probe, SUCCESS};
 use crate::packaging::target;
 use testkit::ports::free_ports;
-use testkit::process::{Process, say};
+use testkit::process::Process;
 use testkit::rundir::RunDir;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "manual: builds releases for two architectures"]
 fn binaries_run_and_need_only_an_old_c_library() {
-    if std::env::var("BINARIES").as_deref() != Ok("all") {
-        return say("skipped: the binaries of a release are built with BINARIES=all");
-    }
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/build");
     for (arch, cpu) in [("amd64", "x86_64"), ("arm64", "aarch64")] {
         assert!(Command::new(script).arg(arch).status().unwrap().success());

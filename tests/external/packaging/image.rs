@@ -13,16 +13,16 @@ use crate::interop::peers::{Peers, V5_3_3};
 use crate::interop::probe::Probe;
 use crate::interop::route::ClusterInfo;
 use crate::packaging::podman::{Container, copy_program, debian, podman, podman_succeeds};
-use crate::packaging::{skip, target};
+use crate::packaging::target;
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
 use testkit::rundir::RunDir;
 
-const START_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const START_LIMIT: Duration = Duration::from_secs(30);
 /// A server that begins with empty tables is ready after 30 s.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const READY_LIMIT: Duration = Duration::from_secs(60);
 /// The shortest time that a chart gives a container to stop.
-const GRACE: Duration = Duration::from_secs(10);
+pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// A community chart starts Java itself, without Apache's scripts.
 const CHART_SCRIPT: &str = r#"
@@ -45,18 +45,13 @@ struct Way {
 }
 
 #[test]
+#[ignore = "containers: needs root, podman and Java"]
 fn image_takes_the_place_of_apaches() {
-    let peers = Peers::prepare(V5_3_3, &target().join("interop"));
-    match debian().and_then(|base| Ok((base, peers?))) {
-        Ok((base, peers)) => run(base, &peers),
-        Err(why) => skip(&why),
-    }
-}
-
-fn run(base: &str, peers: &Peers) {
+    let peers = &Peers::prepare(V5_3_3, &target().join("interop")).unwrap();
+    let base = debian().unwrap();
     let directory = RunDir::new(&target());
     let image = build(base, directory.path());
-    let ports = free_ports::<5>();
+    let ports = free_ports::<6>();
     let ways = ways(ports, directory.path());
     let mut servers = Vec::new();
     for (way, port) in ways.iter().zip(ports) {
@@ -89,7 +84,9 @@ fn run(base: &str, peers: &Peers) {
         });
         // The tables outlive the container.
         server.shell("mountpoint /home/rocketmq/namesrv && test -w /home/rocketmq/namesrv");
-        server.shell(&format!("bash -c 'echo >/dev/tcp/localhost/{port}'"));
+        check_probes(&server, port);
+        let refusal = server.try_shell("sh mqadmin topicList").unwrap_err();
+        assert!(refusal.contains("--target with-mqadmin"), "{refusal}");
         match way.stop {
             // Fails if the server has ended when the first command returns.
             Some(command) => assert!(server.try_shell(command).is_err(), "it still runs"),
@@ -109,8 +106,23 @@ fn run(base: &str, peers: &Peers) {
     directory.remove();
 }
 
-/// Builds the image from the file in `packaging`.
+/// Each usual probe finds the server's port, and not one that is closed.
+pub(super) fn check_probes(server: &Container, port: u16) {
+    let [closed] = free_ports();
+    server.shell(&format!(
+        r#"for probe in 'echo >/dev/tcp/localhost/$0' 'nc -z localhost $0' 'lsof -nP -i :$0' \
+             'netstat -ltn | grep ":$0 "' 'ss -ltn | grep ":$0 "'; do
+             echo "$probe"; bash -c "$probe" {port} && ! bash -c "$probe" {closed} || exit 1
+           done"#
+    ));
+}
+
+/// Builds the small image from the file in `packaging`.
 pub(crate) fn build(base: &str, directory: &Path) -> String {
+    build_with(&[&format!("--build-arg=base={base}")], directory)
+}
+
+pub(super) fn build_with(options: &[&str], directory: &Path) -> String {
     let tag = directory.file_name().unwrap().display();
     let image = format!("localhost/namesrv-test:{tag}");
     let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
@@ -120,21 +132,21 @@ pub(crate) fn build(base: &str, directory: &Path) -> String {
         .status();
     assert!(copy.unwrap().success());
     copy_program(&directory.join("namesrv"));
-    podman_succeeds(&[
-        "build",
+    let common = [
+        "--pull-never",
         "--format=docker",
         "--layers=false",
         "--network=host",
         &format!("--tag={image}"),
-        &format!("--build-arg=base={base}"),
         "--build-arg=binary=namesrv",
         &format!("--file={sources}/Containerfile"),
         directory.to_str().unwrap(),
-    ]);
+    ];
+    podman_succeeds(&[&["build"], options, &common].concat());
     image
 }
 
-fn ways(ports: [u16; 5], directory: &Path) -> [Way; 5] {
+fn ways(ports: [u16; 6], directory: &Path) -> [Way; 6] {
     let chart_script = directory.join("start.sh");
     fs::write(&chart_script, CHART_SCRIPT).unwrap();
     let settings = directory.join("namesrv.p");
@@ -183,6 +195,18 @@ fn ways(ports: [u16; 5], directory: &Path) -> [Way; 5] {
             ],
             command: &["/start.sh"],
             stop: Some("./mqshutdown namesrv && pidof namesrv"),
+        },
+        Way {
+            name: "other-release",
+            logs: "/home/rocketmq/logs",
+            options: vec![variable("JAVA_OPT", ports[5])],
+            // Some guides have a spare word here, which the health check must bear too.
+            command: &[
+                "sh",
+                "-c",
+                "exec /home/rocketmq/rocketmq-4.9.4/bin/mqnamesrv autoCreateTopicEnable=true",
+            ],
+            stop: Some("/opt/rocketmq-5.1.4/bin/mqshutdown namesrv && pidof namesrv"),
         },
         Way {
             name: "openshift",

@@ -1,6 +1,6 @@
 //! Follows `docs/kubernetes.md` in a real cluster of one node, with a real broker and real clients.
 //!
-//! Runs only with `KUBERNETES=all`. It needs Debian's `containerd`, `containernetworking-plugins` and
+//! It needs Debian's `containerd`, `containernetworking-plugins` and
 //! `iptables`, and Kubernetes in the `PATH`. This command installs it in `DIR/bin`:
 //!
 //! ```text
@@ -29,10 +29,8 @@ const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]
+#[ignore = "manual: needs a Kubernetes cluster of its own"]
 fn guide_installs_and_upgrades_without_a_failed_send() {
-    if std::env::var("KUBERNETES").as_deref() != Ok("all") {
-        return say("skipped: the guide for Kubernetes is followed with KUBERNETES=all");
-    }
     let peers = Peers::prepare(V5_3_3, &target().join("interop")).unwrap();
     let directory = RunDir::new(&target());
     let cluster = Cluster::start(directory.path());

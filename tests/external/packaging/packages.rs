@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::interop::probe::{Probe, STANDARD, SUCCESS};
 use crate::interop::route::ClusterInfo;
 use crate::packaging::podman::{Container, copy_program, debian};
-use crate::packaging::{skip, target};
+use crate::packaging::target;
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
 use testkit::rundir::RunDir;
@@ -40,14 +40,9 @@ const FORMATS: [Format; 2] = [
 ];
 
 #[test]
+#[ignore = "containers: needs root and podman"]
 fn releases_are_installed_upgraded_and_removed() {
-    match debian() {
-        Ok(base) => run(base),
-        Err(why) => skip(&why),
-    }
-}
-
-fn run(base: &str) {
+    let base = debian().unwrap();
     let directory = RunDir::new(&target());
     let key = directory.path().join("key");
     succeeds(
