@@ -13,8 +13,9 @@ use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned,
 };
 
-use testkit::answer::{Answer, read_answers};
+use testkit::answer::Answer;
 use testkit::harness::{Home, PATIENCE, Server};
+use testkit::peer::Peer;
 use testkit::request::Request;
 
 /// Signs certificates.
@@ -54,11 +55,15 @@ impl Authority {
         write(home, name, &self.certificate.pem())
     }
 
+    pub(crate) fn roots(&self) -> RootCertStore {
+        let mut store = RootCertStore::empty();
+        store.add(self.certificate.der().clone()).unwrap();
+        store
+    }
+
     /// A client that accepts only servers with a certificate of this authority.
     pub(crate) fn client(&self, identity: Option<&Identity>) -> Arc<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        roots.add(self.certificate.der().clone()).unwrap();
-        let builder = ClientConfig::builder().with_root_certificates(roots);
+        let builder = ClientConfig::builder().with_root_certificates(self.roots());
         Arc::new(match identity {
             None => builder.with_no_client_auth(),
             Some(identity) => {
@@ -81,9 +86,7 @@ impl Identity {
 
     /// Accepts a TLS connection, as a broker that requires a certificate signed by `clients`.
     pub(crate) fn accept(&self, stream: TcpStream, clients: &Authority) -> impl Read + use<> {
-        let mut roots = RootCertStore::empty();
-        roots.add(clients.certificate.der().clone()).unwrap();
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots))
+        let verifier = WebPkiClientVerifier::builder(Arc::new(clients.roots()))
             .build()
             .unwrap();
         let chain = vec![self.certificate.der().clone()];
@@ -122,7 +125,7 @@ fn write(home: &Home, name: &str, text: &str) -> String {
 }
 
 /// A connection with TLS.
-pub(crate) struct SecurePeer(StreamOwned<ClientConnection, TcpStream>);
+pub(crate) struct SecurePeer(Peer<StreamOwned<ClientConnection, TcpStream>>);
 
 impl SecurePeer {
     pub(crate) fn connect(server: &Server, config: &Arc<ClientConfig>) -> Self {
@@ -132,27 +135,21 @@ impl SecurePeer {
     /// Begins TLS on a connection on which something may have been sent before.
     pub(crate) fn behind(stream: TcpStream, config: &Arc<ClientConfig>) -> Self {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_nodelay(true).unwrap();
         stream.set_write_timeout(Some(PATIENCE)).unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         let client = ClientConnection::new(Arc::clone(config), name).unwrap();
-        Self(StreamOwned::new(client, stream))
+        Self(Peer::over(StreamOwned::new(client, stream)))
     }
 
     /// Sends a request and reads its answer.
     pub(crate) fn try_ask(&mut self, request: &Request) -> std::io::Result<Answer> {
-        self.0.write_all(&request.json_frame())?;
-        self.0.flush()?;
-        let mut frame = vec![0; 4];
-        self.0.read_exact(&mut frame)?;
-        let length = u32::from_be_bytes([frame[0], frame[1], frame[2], frame[3]]);
-        frame.resize(4 + length as usize, 0);
-        self.0.read_exact(&mut frame[4..])?;
-        Ok(read_answers(&frame).unwrap().remove(0).1)
+        self.0.try_ask(request)
     }
 
     /// Sends requests and an invalid record in one piece.
     pub(crate) fn send_with_garbage(&mut self, requests: &[Request]) {
-        let client = &mut self.0.conn;
+        let client = &mut self.0.stream.conn;
         for request in requests {
             client.writer().write_all(&request.json_frame()).unwrap();
         }
@@ -161,16 +158,16 @@ impl SecurePeer {
             client.write_tls(&mut bytes).unwrap();
         }
         bytes.extend([23, 3, 3, 0, 1, 0]);
-        self.0.sock.write_all(&bytes).unwrap();
+        self.0.stream.sock.write_all(&bytes).unwrap();
     }
 
     /// Sends close_notify, and reads to the end. Fails if the server does not send close_notify,
     /// too.
     pub(crate) fn finish(mut self) -> std::io::Result<Vec<u8>> {
-        self.0.conn.send_close_notify();
-        self.0.flush()?;
+        self.0.stream.conn.send_close_notify();
+        self.0.stream.flush()?;
         let mut rest = Vec::new();
-        self.0.read_to_end(&mut rest)?;
+        self.0.stream.read_to_end(&mut rest)?;
         Ok(rest)
     }
 

@@ -1,15 +1,20 @@
 //! TLS: which clients are accepted, with which certificates, and what happens to handshakes that
 //! are not finished.
 
-use std::io::{Read, Write};
+mod keys;
+mod outgoing;
+mod suites;
+mod trust;
+
+use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::secure::{Authority, SecurePeer};
-use testkit::answer::{Answer, read_answers};
-use testkit::harness::{Home, PATIENCE, Server, measured, skipped, wait_until};
+use testkit::answer::Answer;
+use testkit::harness::{Home, PATIENCE, Server, measured, wait_until};
 use testkit::no_io_uring::refuse;
-use testkit::peer::End;
+use testkit::peer::{End, Peer};
 use testkit::request::Request;
 use testkit::requests::{BROKER, CLUSTER_INFO, accepted, no_route, put_kv, route};
 
@@ -22,6 +27,7 @@ fn ask_by_openssl(server: &Server, options: &[&str]) -> Option<Answer> {
         .args(["s_client", "-quiet", "-connect"])
         .arg(server.address.to_string())
         .args(options)
+        .current_dir(server.home.path(""))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -30,21 +36,15 @@ fn ask_by_openssl(server: &Server, options: &[&str]) -> Option<Answer> {
     // openssl ends when its input ends.
     let mut input = client.stdin.take().unwrap();
     let _ = input.write_all(&route("t").json_frame());
-    let mut output = client.stdout.take().unwrap();
-    let mut frame = vec![0; 4];
-    let answer = output.read_exact(&mut frame).is_ok().then(|| {
-        let length = u32::from_be_bytes([frame[0], frame[1], frame[2], frame[3]]);
-        frame.resize(4 + length as usize, 0);
-        output.read_exact(&mut frame[4..]).unwrap();
-        read_answers(&frame).unwrap().remove(0).1
-    });
+    let answer = Peer::over(client.stdout.take().unwrap()).answer_or_end();
     drop(input);
     let _ = client.kill();
     client.wait().unwrap();
-    answer
+    answer.map(|(_, answer)| answer)
 }
 
 #[test]
+#[ignore = "tools: needs openssl"]
 fn openssl_and_plain_clients_use_one_port() {
     let server = Server::start();
     for version in ["-tls1_2", "-tls1_3"] {
@@ -155,6 +155,7 @@ fn certificates_of_clients_are_verified_where_that_is_set() {
 }
 
 #[test]
+#[ignore = "waits: the files are read once a second"]
 fn replaced_certificates_are_used_and_connections_stay() {
     let (old, new) = (Authority::new(), Authority::new());
     let server = old.sign().serve(Home::new(), &[]);
@@ -181,75 +182,8 @@ fn replaced_certificates_are_used_and_connections_stay() {
     assert_eq!(peer.ask(&route("t")), no_route("t"));
 }
 
-fn openssl(home: &Home, arguments: &str) {
-    let output = Command::new("openssl")
-        .args(arguments.split(' '))
-        .current_dir(home.path(""))
-        .output()
-        .unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments}: {stderr}");
-}
-
 #[test]
-fn keys_of_openssl_are_read_in_every_usual_form() {
-    let home = Home::new();
-    // Certificates as Apache's guide makes them: of version 1.
-    openssl(&home, "genrsa -traditional -out rsa.key 2048");
-    openssl(
-        &home,
-        "req -new -key rsa.key -subj /CN=rocketmq -out request",
-    );
-    openssl(
-        &home,
-        "x509 -req -in request -signkey rsa.key -days 9 -out server.pem",
-    );
-    openssl(&home, "pkcs8 -topk8 -nocrypt -in rsa.key -out plain.key");
-    openssl(
-        &home,
-        "pkcs8 -topk8 -v2 aes-256-cbc -passout pass:1234 -in rsa.key -out aes.key",
-    );
-    openssl(
-        &home,
-        "pkcs8 -topk8 -v1 PBE-SHA1-RC4-128 -provider legacy -provider default \
-        -passout pass:1234 -in rsa.key -out rc4.key",
-    );
-    let check = |key: &str, password: &str| {
-        let path = |name| home.path(name).display().to_string();
-        let file = home.write_settings(&[
-            ("tls.test.mode.enable", "false"),
-            ("tls.server.certPath", &path("server.pem")),
-            ("tls.server.keyPath", &path(key)),
-            ("tls.server.keyPassword", password),
-        ]);
-        home.run(&["--check", "-c", file.to_str().unwrap()])
-    };
-    for key in ["rsa.key", "plain.key", "aes.key"] {
-        let checked = check(key, "1234");
-        assert_eq!(checked.code, Some(0), "{key}: {}", checked.stdout);
-    }
-    for (key, password, problem) in [
-        ("aes.key", "12345", "the password does not decrypt the key"),
-        (
-            "aes.key",
-            "",
-            "the key is encrypted, and no password is set",
-        ),
-        ("rc4.key", "1234", "openssl pkcs8 -topk8 -v2 aes-256-cbc"),
-        ("request", "", "holds no private key"),
-        ("missing", "", "cannot be read"),
-    ] {
-        let checked = check(key, password);
-        assert_eq!(checked.code, Some(255), "{key}");
-        assert!(
-            checked.stdout.contains(problem),
-            "{key}: {}",
-            checked.stdout
-        );
-    }
-}
-
-#[test]
+#[ignore = "waits: a handshake may take 10 s"]
 fn silent_handshakes_end_and_keep_nobody_out() {
     let authority = Authority::new();
     let server = authority.sign().serve(Home::new(), &[]);
@@ -278,6 +212,7 @@ fn silent_handshakes_end_and_keep_nobody_out() {
 }
 
 #[test]
+#[ignore = "waits: a handshake may take 10 s; needs openssl"]
 fn half_of_all_connections_may_be_in_a_handshake() {
     let home = Home::new();
     home.write_settings(&[("namesrv.cores", "1")]);
@@ -296,6 +231,7 @@ fn half_of_all_connections_may_be_in_a_handshake() {
 
 /// If the core computed the handshakes, route reads would have to wait for them.
 #[test]
+#[ignore = "alone: needs idle CPU time"]
 fn floods_of_handshakes_are_computed_beside_the_core() {
     let authority = Authority::new();
     let settings = [("namesrv.cores", "1")];
@@ -335,6 +271,7 @@ fn handshakes_work_where_a_sandbox_refuses_their_thread() {
 }
 
 #[test]
+#[ignore = "heavy: 1,100 handshakes"]
 fn idle_connections_take_little_memory() {
     const CONNECTIONS: u64 = 1000;
     let authority = Authority::new();
@@ -366,14 +303,13 @@ fn changes_before_a_broken_record_have_a_line() {
 }
 
 #[test]
+#[ignore = "tools: needs sslscan"]
 fn scanner_finds_nothing_weak() {
     let server = Server::start();
     let scan = Command::new("sslscan")
         .args(["--no-colour", &server.address.to_string()])
-        .output();
-    let Ok(scan) = scan else {
-        return skipped("sslscan is not installed");
-    };
+        .output()
+        .expect("sslscan is installed");
     let text = String::from_utf8_lossy(&scan.stdout);
     let protocols = text.lines().filter(|line| line.ends_with(" enabled"));
     let protocols: Vec<_> = protocols
@@ -392,6 +328,7 @@ fn scanner_finds_nothing_weak() {
 }
 
 #[test]
+#[ignore = "tools: needs openssl"]
 fn clients_cannot_renegotiate() {
     let server = Server::start();
     let mut client = Command::new("openssl")
