@@ -15,7 +15,10 @@ const INSTALL: &str = "cargo install --debug --locked --root .";
 
 /// A folder outside the checkout.
 fn outside() -> Home {
-    Home::below(&std::env::temp_dir())
+    let home = Home::below(&std::env::temp_dir());
+    let toolchain = include_str!("../../rust-toolchain.toml");
+    fs::write(home.path("rust-toolchain.toml"), toolchain).unwrap();
+    home
 }
 
 /// Runs lines of bash and returns their output.
