@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use crate::notices::lose_master;
 use crate::secure::Authority;
 use testkit::harness::{Home, Server};
+use testkit::requests::update_settings;
 
 const MISSING: [(&str, &str); 4] = [
     ("tls.client.authServer", "true"),
@@ -47,8 +48,14 @@ fn notices_that_are_turned_on_later_reach_no_unverified_broker() {
     let (home, trusted) = (Home::new(), Authority::new());
     write_settings(&home, &[("useTLS", "true")]);
     let server = Server::in_home(home);
-    let turn_on = testkit::requests::update_settings("notifyMinBrokerIdChanged=true");
-    assert_eq!(server.connect().ask(&turn_on).code, 0);
+    let turn_on = update_settings("notifyMinBrokerIdChanged=true");
+    assert_eq!(server.connect().ask(&turn_on).code, 1);
+    // A reload turns notices on at once, but the TLS settings stay until the next start.
+    server
+        .home
+        .write_settings(&[("notifyMinBrokerIdChanged", "true")]);
+    server.signal("HUP");
+    server.wait_for_log(&["setting changed", "notifyMinBrokerIdChanged"]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let _connections = lose_master(&server, [listener.local_addr().unwrap().to_string()]);
     let mut broker = trusted
