@@ -199,7 +199,7 @@ fn ways(ports: [u16; 6], directory: &Path) -> [Way; 6] {
         Way {
             name: "other-release",
             logs: "/home/rocketmq/logs",
-            options: vec![variable("JAVA_OPT", ports[5])],
+            options: vec![variable("JAVA_OPT", ports[4])],
             // Some guides have a spare word here, which the health check must bear too.
             command: &[
                 "sh",
@@ -214,7 +214,7 @@ fn ways(ports: [u16; 6], directory: &Path) -> [Way; 6] {
             options: vec![
                 "--read-only".to_owned(),
                 "--user=1000650000:0".to_owned(),
-                variable("JAVA_OPT", ports[4]),
+                variable("JAVA_OPT", ports[5]),
             ],
             command: &["-DbindAddress=127.0.0.1"],
             stop: None,
