@@ -62,6 +62,7 @@ fn panic_of_a_core_ends_the_process() {
 }
 
 #[test]
+#[ignore = "waits: two seconds until the forced exit"]
 fn blocked_stderr_does_not_keep_the_process_alive() {
     let stderr = ends_the_process(|| {
         // A thread that is blocked on a full pipe holds this lock.

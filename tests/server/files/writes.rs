@@ -10,6 +10,7 @@ use testkit::request::Request;
 use testkit::requests::{delete_kv, get_kv, put_kv, update_settings, value};
 
 const KV: &str = "kv/kvConfig.json";
+const BACKUP: &str = "kv/kvConfig.json.bak";
 const SETTINGS: &str = "namesrv.properties";
 const ONE_KEY: &str = r#"{"configTable":{"n":{"a":"1"}}}"#;
 const TWO_KEYS: &str = r#"{"configTable":{"n":{"a":"1","b":"2"}}}"#;
@@ -79,6 +80,35 @@ fn owner_and_mode_are_kept_with_and_without_the_right_to_chown() {
                 (3000, 3001, 0o640)
             );
         }
+    }
+}
+
+#[test]
+fn backup_of_an_empty_file_is_used_and_survives_the_next_put() {
+    for empty in ["", "\u{feff} \r\n"] {
+        let home = home_with(&[(KV, empty), (BACKUP, ONE_KEY)]);
+        let check = home.run(&["--check", "-c", SETTINGS]);
+        assert!(
+            check.code == Some(0) && check.stdout.contains(".bak\" is used"),
+            "{check:?}"
+        );
+        let server = Server::in_home(home);
+        server.wait_for_log(&["WARN", "is empty", "is used"]);
+        assert_eq!(server.connect().ask(&get_kv("n", "a")), value("1"));
+        change(&server, &put_kv("n", "b", "2"));
+        assert_eq!(
+            [KV, BACKUP].map(|name| server.home.read(name)),
+            [TWO_KEYS, ONE_KEY]
+        );
+    }
+}
+
+#[test]
+fn backup_that_is_not_used_is_named() {
+    for files in [&[(BACKUP, ONE_KEY)][..], &[(KV, ""), (BACKUP, "{")]] {
+        let server = Server::in_home(home_with(files));
+        server.wait_for_log(&["WARN", "tables are empty", BACKUP]);
+        assert_eq!(server.connect().ask(&get_kv("n", "a")).code, 22);
     }
 }
 
