@@ -217,6 +217,22 @@ fn only_the_fence_names_glommio_or_is_unsafe() {
     assert_none(outside.filter(names_it).map(|p| p.display().to_string()));
 }
 
+/// Code that several binaries need belongs in `tests/support`, where it is compiled once.
+#[test]
+fn no_file_is_included_by_its_path() {
+    let includes = |path: &PathBuf| {
+        read(path)
+            .lines()
+            .any(|line| line.trim_start().starts_with("#[path"))
+    };
+    assert_none(
+        sources()
+            .into_iter()
+            .filter(includes)
+            .map(|p| p.display().to_string()),
+    );
+}
+
 fn sources() -> Vec<PathBuf> {
     let folders = ["src", "tests", "benches", "loadgen"];
     folders

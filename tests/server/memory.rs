@@ -77,7 +77,8 @@ pub(crate) fn beside_a_reader(server: &Server, act: impl FnOnce()) {
                     .filter_map(|(thread, time)| Some(*time - *before.get(thread)?))
                     .max();
                 slowest = slowest.max(worked.unwrap_or_default().min(took));
-                thread::sleep(Duration::from_millis(1));
+                // Long enough for `wait_until_idle` to see the server between two reads.
+                thread::sleep(Duration::from_millis(5));
             }
             slowest
         });

@@ -1,8 +1,6 @@
 //! Overload: the server refuses some requests with code 2, and serves everything else.
 
-use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::fs::File;
 use std::sync::Barrier;
 use std::time::Duration;
 
@@ -19,35 +17,24 @@ const FRAME_BYTES: usize = 16 << 20;
 /// 256 MiB for large frames, the whole frames do not.
 const SIDE_BY_SIDE: usize = 30;
 
-/// A disk that does not respond: the old KV file is a pipe without a writer.
-pub(crate) struct StuckDisk {
-    path: PathBuf,
-    content: Vec<u8>,
-}
+/// A disk that does not respond: the folder of the KV file is locked, as by another server.
+pub(crate) struct StuckDisk(File);
 
 impl StuckDisk {
-    /// Puts one value, so that there is a file, and replaces it.
+    /// Puts one value first, so that the folder exists.
     pub(crate) fn new(server: &Server) -> Self {
         assert_eq!(
             server.connect().ask(&put_kv("n", "old", "1")),
             Answer::success()
         );
-        let path = server.home.path("kv/kvConfig.json");
-        let content = fs::read(&path).unwrap();
-        fs::remove_file(&path).unwrap();
-        assert!(
-            Command::new("mkfifo")
-                .arg(&path)
-                .status()
-                .unwrap()
-                .success()
-        );
-        Self { path, content }
+        let folder = File::open(server.home.path("kv")).unwrap();
+        folder.lock().unwrap();
+        Self(folder)
     }
 
     /// Lets the waiting write continue.
     pub(crate) fn release(self) {
-        fs::write(self.path, self.content).unwrap();
+        self.0.unlock().unwrap();
     }
 }
 

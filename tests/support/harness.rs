@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
@@ -59,12 +59,6 @@ pub fn cores(count: usize) -> String {
     let cpus = cpus.cycle().take(count);
     let cpus: Vec<String> = cpus.map(|cpu| format!("{cpu}-{cpu}")).collect();
     cpus.join(",")
-}
-
-/// Prints why a test is skipped.
-pub fn skipped(why: &str) {
-    // This fails only if stderr is closed.
-    let _ = writeln!(io::stderr().lock(), "skipped: {why}");
 }
 
 /// Prints a measurement, which `--nocapture` shows.
@@ -378,17 +372,22 @@ impl Server {
         send_signal(self.pid(), name);
     }
 
-    /// Waits until all threads of the server sleep at the same moment. It has then handled the bytes
-    /// and signals that reached it before, as far as it can without a timer or a peer.
+    /// Waits until the main thread and all cores sleep at the same moment. They have then handled
+    /// the bytes and signals that reached them, as far as they can without a timer, a file or a peer.
     pub fn wait_until_idle(&self) {
-        let sleeps = |task: &String| {
-            let status = fs::read_to_string(format!("{task}/status"));
-            status.is_ok_and(|status| status.contains("State:\tS"))
+        let cores = (0..).map_while(|core| self.thread(&format!("namesrv-{core}")));
+        let mut threads: Vec<PathBuf> = cores.collect();
+        assert!(!threads.is_empty(), "found no core");
+        threads.push(format!("/proc/{}", self.pid()).into());
+        let switches_if_asleep = |thread: &PathBuf| {
+            let status = fs::read_to_string(thread.join("status")).unwrap();
+            let (_, switches) = status.split_once("voluntary_ctxt_switches").unwrap();
+            status.contains("State:\tS").then(|| switches.to_owned())
         };
+        let sample = || -> Option<Vec<_>> { threads.iter().map(switches_if_asleep).collect() };
+        // A thread may wake one that was already checked, so none may run between two samples.
         wait_until("the server is idle", PATIENCE, || {
-            // A thread may wake one that was already checked. So none may run between two checks.
-            let before = self.thread_times();
-            (0..2).all(|_| before.keys().all(sleeps)) && before == self.thread_times()
+            sample().is_some_and(|first| sample() == Some(first))
         });
     }
 
