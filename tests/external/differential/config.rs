@@ -8,9 +8,11 @@ use std::net::SocketAddr;
 
 use crate::differential::dialect::Dialect;
 use crate::differential::dice::Dice;
-use crate::differential::link::{LIMIT, Link, Received};
 use crate::differential::servers::Servers;
+use namesrv::settings::properties;
 use testkit::answer::{Answer, Remark, read_answers};
+use testkit::harness::PATIENCE;
+use testkit::peer::{Peer, Received};
 use testkit::request::{Body, Request};
 
 /// Each server's own, whatever is asked.
@@ -142,6 +144,9 @@ fn excuse(
     if java.code == 0 && ours.code == 1 && reason && unchanged {
         return Some("318: one invalid value refuses the whole request");
     }
+    if java.code == 0 && ours.code == 0 && reason && after[0] == after[1] {
+        return Some("318: a remark names dropped keys, and those that need a restart");
+    }
     // a line feed in a value, which becomes a separate line in Java's file
     let injected = text.windows(2).any(|pair| pair == b"\\n");
     if injected && unchanged && ours.code == 1 {
@@ -186,7 +191,7 @@ fn text(dice: &mut Dice) -> Vec<u8> {
 
 struct Side {
     name: &'static str,
-    link: Link,
+    peer: Peer,
     dialect: Dialect,
 }
 
@@ -194,7 +199,7 @@ impl Side {
     fn open(name: &'static str, address: SocketAddr, dialect: Dialect) -> Self {
         Self {
             name,
-            link: Link::open(address),
+            peer: Peer::connect(address),
             dialect,
         }
     }
@@ -211,7 +216,15 @@ impl Side {
     fn settings(&mut self) -> Vec<String> {
         let answer = self.ask(&Request::new(319));
         let body = answer.body.unwrap_or_default();
-        let text = String::from_utf8(body).unwrap();
+        // Java writes no escapes, so ours are undone.
+        let text: String = if self.name == "Java" {
+            String::from_utf8(body).unwrap()
+        } else {
+            let entries = properties::read(&body).unwrap().into_iter();
+            entries
+                .map(|entry| format!("{}={}\n", entry.key, entry.value))
+                .collect()
+        };
         let own = |line: &str| {
             let key = line.split('=').next().unwrap_or_default();
             OWN.contains(&key)
@@ -223,8 +236,8 @@ impl Side {
     }
 
     fn ask(&mut self, req: &Request) -> Answer {
-        self.link.send(&req.json_frame());
-        let Received::Frame(bytes) = self.link.receive(LIMIT) else {
+        self.peer.offer(&req.json_frame());
+        let Received::Frame(bytes) = self.peer.receive(PATIENCE) else {
             panic!("{} does not answer {req:?}", self.name);
         };
         let bytes = if self.name == "Java" {
