@@ -449,7 +449,7 @@ pub(super) fn bad_value(key: &keys::Key, value: &str) -> String {
     if shown.len() < value.len() {
         shown.push('…');
     }
-    if key.is_secret() {
+    if key.is_secret() || keys::is_secret(value) {
         shown = "***".to_owned();
     }
     let value = shown.escape_debug();

@@ -16,8 +16,9 @@ use super::text::list_items;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidFormat;
 
-#[deprecated = "use `InvalidFormat`"]
-pub type BadForm = InvalidFormat;
+/// The former name.
+pub use InvalidFormat as BadForm;
+
 #[deprecated = "use `ipnet::IpNet`"]
 pub type AddressRange = IpNet;
 

@@ -14,6 +14,7 @@ pub(super) struct Reading<'a> {
 
 pub(super) fn choose<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Reading<'a> {
     let (value, warning) = match Syntax::of(&line.key) {
+        Syntax::Path if line.key == "namesrv.log" && line.bare == "stderr" => (&line.bare, None),
         Syntax::Path => return choose_path(line, exists),
         Syntax::Strict => (&line.bare, warn_of_java(line)),
         Syntax::Free => {
@@ -35,15 +36,22 @@ fn choose_path<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Reading<'a
     let meant = keys::trim(unquote('"').or_else(|| unquote('\'')).unwrap_or(&line.bare));
     let java = keys::trim(&line.java_value);
     let comment = line.trimmed.get(line.bare.len()..).unwrap_or_default();
-    let (value, warning) = if java != meant && exists(Path::new(java)) {
-        let warning = format!(
-            "means {java:?}, because Java reads the line so and that exists; to use {meant:?}, \
-             move it there or remove it"
-        );
-        (java, Some(warning))
-    } else if comment.contains('/') && Path::new(&line.trimmed).parent().is_some_and(exists) {
+    let whole_folder = Path::new(&line.trimmed).parent();
+    let folder_with_comment =
+        whole_folder.filter(|folder| folder.as_os_str().len() > line.bare.len());
+    let [java_folder, meant_folder] = [java, meant].map(|path| Path::new(path).parent());
+    // The folder of `kvConfigPath` has the saved routes even if the file was never written.
+    let has_java_folder = java_folder != meant_folder && java_folder.is_some_and(exists);
+    let uses_java = exists(Path::new(java)) || has_java_folder && !exists(Path::new(meant));
+    let (value, warning) = if folder_with_comment.is_some_and(exists) {
         // The `#` is in the name of a folder.
         (&*line.trimmed, None)
+    } else if java != meant && uses_java {
+        let warning = format!(
+            "means {java:?}, because Java reads the line so, and that file or its folder exists; \
+             to use {meant:?}, move it there"
+        );
+        (java, Some(warning))
     } else {
         let is_doubtful =
             |word: &str| word.contains('#') || word.starts_with(';') || word.ends_with(';');

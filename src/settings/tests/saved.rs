@@ -65,12 +65,15 @@ fn a_hash_stays_in_passwords_and_free_text() {
             .starts_with("line 1: tls.server.keyPassword includes what looks like a comment")
     );
     assert!(!warnings.concat().contains("#b"));
+    let joined = from_file("listenPort=1tls.server.keyPassword=abc").unwrap_err();
+    assert!(!joined.concat().contains("abc"), "{joined:?}");
 }
 
 #[test]
 fn a_path_keeps_the_meaning_that_it_has_in_java_if_that_file_exists() {
-    let cases: [(&[u8], &[&str], &str, &str); 10] = [
+    let cases: [(&[u8], &[&str], &str, &str); 13] = [
         (b"kv # a/b", &["kv"], "kv", ""),
+        (b"d/kv # in d/", &["d", "d/kv"], "d/kv", ""),
         (b"kv #1", &[], "kv", "the rest of the line is a comment"),
         (
             b"kv #1",
@@ -84,6 +87,8 @@ fn a_path_keeps_the_meaning_that_it_has_in_java_if_that_file_exists() {
         (b"\"k v\"", &[], "k v", ""),
         (b"\xc3\xa0", &[], "à", ""),
         (b"\xc3\xa9", &["Ã©"], "Ã©", "Java reads the line so"),
+        (b"\xc3\xa9/kv", &["Ã©"], "Ã©/kv", "Java reads the line so"),
+        (b"\xc3\xa9/kv", &["Ã©", "é/kv"], "é/kv", ""),
         (b"\xe9", &[], "é", "not UTF-8"),
     ];
     for (value, existing, path, warning) in cases {
