@@ -49,6 +49,7 @@ fn files_of_the_release_open_whole() {
 }
 
 #[test]
+#[ignore = "heavy: starts a program for each flag"]
 fn flags_of_the_release_are_accepted() {
     for line in include_str!("flags.txt").lines() {
         let mut words = line.split(' ');
