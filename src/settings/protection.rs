@@ -74,7 +74,7 @@ fn resembled_key(key: &str) -> Option<&'static str> {
         let is_part = is_distinctive && key.contains(short);
         typing_errors(&key, &full)
             .or_else(|| typing_errors(&key, short))
-            .or(is_part.then_some(usize::MAX))
+            .or_else(|| is_part.then_some(usize::MAX))
     };
     let candidates = protective_keys().filter_map(|name| Some((distance(name)?, name)));
     candidates.min().map(|(_, name)| name)

@@ -55,7 +55,7 @@ fn read_line(text: &[u8], logical: &Logical) -> Option<Line> {
         bare: read_trimmed(bare)?,
         java_value: unescape(&Dialect::Java.string(java_value))?,
         does_comment_continue: !text[logical.bytes.clone()].ends_with(comment),
-        is_legacy: str::from_utf8(key).and(str::from_utf8(bare)).is_err(),
+        is_legacy: str::from_utf8(key).is_err() || str::from_utf8(bare).is_err(),
     })
 }
 
