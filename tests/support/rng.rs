@@ -8,11 +8,11 @@ impl Rng {
     /// The sequence for this seed and purpose.
     pub fn new(seed: u64, purpose: u64) -> Self {
         let mut mixed = Self(seed.wrapping_mul(0xD134_2543_DE82_EF95) ^ purpose);
-        mixed.next();
-        Self(mixed.next() ^ purpose.rotate_left(32))
+        mixed.next_u64();
+        Self(mixed.next_u64() ^ purpose.rotate_left(32))
     }
 
-    pub fn next(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -22,7 +22,7 @@ impl Rng {
 
     /// A number from 0 up to, but not including, `end`.
     pub fn below(&mut self, end: u64) -> u64 {
-        self.next() % end.max(1)
+        self.next_u64() % end.max(1)
     }
 
     /// A number from `from` to `to`, both included.

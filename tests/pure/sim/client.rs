@@ -67,7 +67,7 @@ impl Client {
                 }
             }
             _ => {
-                let value = self.rng.next().to_string();
+                let value = self.rng.next_u64().to_string();
                 Ask::Put(format!("k{}", self.rng.below(4)), value)
             }
         };
