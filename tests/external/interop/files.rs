@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use namesrv::settings::properties;
 use serde_json::Value;
 
 use crate::interop::peers::{Peers, V5_3_3};
@@ -102,7 +103,7 @@ impl<'a> Files<'a> {
 
     /// Nobody has written the files but the operator; there are no key values yet.
     fn of_an_operator(&mut self) {
-        let java = self.serve(JAVA, State::read);
+        let java = self.state(JAVA);
         assert_eq!(
             java.config["productEnvName"],
             "caf\u{e9} \\ backslash : = #"
@@ -110,7 +111,7 @@ impl<'a> Files<'a> {
         assert_eq!(java.config["an odd key:"], "kept  ");
         assert_eq!(java.config["scanNotActiveBrokerInterval"], "7000");
         assert_eq!(java.tables["odd"].0, QUERY_NOT_FOUND);
-        same(&self.serve(Kind::Ours, State::read), &java);
+        same(&self.state(Kind::Ours), &java);
     }
 
     fn written_by_java(&mut self) {
@@ -122,10 +123,10 @@ impl<'a> Files<'a> {
                             scanNotActiveBrokerInterval=8000";
             succeeds(&probe.set_config(settings));
         });
-        let java = self.serve(JAVA, State::read);
+        let java = self.state(JAVA);
         assert_eq!(java.config["scanNotActiveBrokerInterval"], "8000");
         java.check_values();
-        same(&self.serve(Kind::Ours, State::read), &java);
+        same(&self.state(Kind::Ours), &java);
     }
 
     fn written_by_us(&mut self) {
@@ -138,14 +139,14 @@ impl<'a> Files<'a> {
                             scanNotActiveBrokerInterval=9000";
             succeeds(&probe.set_config(settings));
         });
-        let ours = self.serve(Kind::Ours, State::read);
+        let ours = self.state(Kind::Ours);
         assert_eq!(
             ours.config["productEnvName"],
             "中 d\u{e9}j\u{e0} \\ vu \\n : voil\u{e0}"
         );
         assert_eq!(ours.config["scanNotActiveBrokerInterval"], "9000");
         ours.check_values();
-        same(&self.serve(JAVA, State::read), &ours);
+        same(&self.state(JAVA), &ours);
     }
 
     fn by_java_again(&mut self) {
@@ -155,10 +156,14 @@ impl<'a> Files<'a> {
             let settings = "productEnvName=\\u4e2d\\u56fd\norderMessageEnable=false";
             succeeds(&probe.set_config(settings));
         });
-        let ours = self.serve(Kind::Ours, State::read);
+        let ours = self.state(Kind::Ours);
         assert_eq!(ours.value("odd", "json").ext["value"], "changed");
         assert_eq!(ours.config["orderMessageEnable"], "false");
-        same(&self.serve(JAVA, State::read), &ours);
+        same(&self.state(JAVA), &ours);
+    }
+
+    fn state(&self, kind: Kind) -> State {
+        self.serve(kind, |probe| State::read(kind, probe))
     }
 
     /// Starts a server with the current files, calls `work`, and stops the server.
@@ -175,7 +180,7 @@ impl<'a> Files<'a> {
 }
 
 impl State {
-    fn read(probe: &mut Probe) -> Self {
+    fn read(kind: Kind, probe: &mut Probe) -> Self {
         let keys = || {
             let odd = ODD.iter().map(|(namespace, key, _)| (*namespace, *key));
             odd.chain([ABSENT])
@@ -197,12 +202,25 @@ impl State {
             let Some((key, value)) = line.split_once('=') else {
                 panic!("{line:?} in 319");
             };
-            (key.to_owned(), value.to_owned())
+            (
+                key.to_owned(),
+                as_utf8(value).unwrap_or_else(|| value.to_owned()),
+            )
         });
+        // Java writes no escapes, so ours are undone.
+        let config = if kind == JAVA {
+            lines.collect()
+        } else {
+            let entries = properties::read(answer.body.as_bytes()).unwrap();
+            entries
+                .into_iter()
+                .map(|entry| (entry.key, entry.value))
+                .collect()
+        };
         Self {
             tables,
             values,
-            config: lines.collect(),
+            config,
         }
     }
 
@@ -225,6 +243,13 @@ impl State {
         }
         assert_eq!(self.value(ABSENT.0, ABSENT.1).code, QUERY_NOT_FOUND);
     }
+}
+
+/// Java reads a file in UTF-8 as ISO-8859-1, and this server does not. Returns what the file said,
+/// if `value` came from such bytes.
+fn as_utf8(value: &str) -> Option<String> {
+    let bytes: Option<Vec<u8>> = value.chars().map(|c| c.try_into().ok()).collect();
+    String::from_utf8(bytes?).ok()
 }
 
 fn put_all(probe: &mut Probe) {
