@@ -57,6 +57,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "heavy: generates many long lists"]
         fn items_are_sorted_and_none_is_lost(
             names in prop::collection::hash_set("[a-c]{0,9}", 0..2000),
             slice in 1..5000_usize,

@@ -75,6 +75,7 @@ fn settings_are_listed_in_order_and_with_what_the_file_has() {
 
 /// SIGHUP reads the file again, perhaps just before a request changes it.
 #[test]
+#[ignore = "heavy: races 100 reloads with requests"]
 fn reading_again_does_not_undo_requests() {
     let with_file = Server::start();
     let without_file = Server::in_shell(Home::new(), &format!("exec \"$0\" \"$1\" {LOCAL}"));

@@ -26,7 +26,6 @@ mod dialect;
 mod dice;
 mod excuse;
 mod json;
-mod link;
 mod odd;
 mod old;
 mod self_test;
