@@ -67,7 +67,7 @@ pub fn start(
     let running = Arc::new(());
     let mut judges = Vec::new();
     for (number, cpu) in cpus.iter().copied().enumerate() {
-        let (judge, desk) = Judge::new(Arc::clone(run));
+        let (mut judge, desk) = Judge::new(Arc::clone(run));
         let (run, to_main, cores) = (Arc::clone(run), messages.clone(), cpus.len());
         let (is_closed_loop, running) = (run.plan.options.closed, Arc::clone(&running));
         spawn_core(
@@ -79,11 +79,16 @@ pub fn start(
         )?;
         let thread = thread::Builder::new().name(format!("judge-{number}"));
         judges.push(thread.spawn(move || {
-            // Without this, judging could delay requests, and the measured send delays would grow.
-            let _ = host::pin(&[cpu]);
-            if !is_closed_loop {
-                let _ = use_idle_time_only();
-            }
+            let during_run = || {
+                // Without this, judging could delay requests, and the measured send delays would grow.
+                let _ = host::pin(&[cpu]);
+                if !is_closed_loop {
+                    let _ = use_idle_time_only();
+                }
+                judge.work_until_closed();
+            };
+            thread::scope(|scope| drop(scope.spawn(during_run)));
+            // At normal priority, because a busy machine may have no idle time for the rest.
             judge.work()
         })?);
     }

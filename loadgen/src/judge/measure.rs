@@ -80,6 +80,8 @@ pub struct Measured {
     /// Requests that were refused, never answered, or answered later than `--slow`, although the machine
     /// did not stand still and the tool was punctual.
     pub slow: u64,
+    /// The part of `slow` that stalls might explain.
+    pub doubtful: u64,
     /// Slow requests that stalls explain.
     pub slow_by_stalls: u64,
     /// Slow requests that the tool's own lateness explains.
@@ -103,6 +105,7 @@ impl Measured {
         self.sent += other.sent;
         self.answered += other.answered;
         self.slow += other.slow;
+        self.doubtful += other.doubtful;
         self.slow_by_stalls += other.slow_by_stalls;
         self.slow_by_tool += other.slow_by_tool;
         self.sent_late += other.sent_late;
@@ -164,6 +167,7 @@ impl Interval {
         if all.set_aside() as f64 >= limit * all.with_stalls.0.len() as f64 {
             for measured in self.ops.values_mut() {
                 measured.slow += std::mem::take(&mut measured.slow_by_stalls);
+                measured.doubtful = 0;
                 measured.latency = measured.with_stalls.clone();
             }
         }
@@ -417,6 +421,8 @@ impl Recorder {
             record.slow_by_tool += 1;
         } else {
             record.slow += 1;
+            record.doubtful +=
+                u64::from(self.stalls.explained_at_most(began, finished) > to_explain);
         }
         if sent.op == Op::Route {
             let Range { start, end } = self.disturbed;
@@ -426,7 +432,7 @@ impl Recorder {
         let fault = match end {
             End::Refused => Fault::Overloaded,
             End::Unanswered => Fault::Unanswered,
-            _ if !is_set_aside && latency > sent.op.time_limit(&self.options) => Fault::Late,
+            _ if latency > explained + sent.op.time_limit(&self.options) => Fault::Late,
             _ => return,
         };
         self.fault(fault, sent.op.title());

@@ -44,6 +44,8 @@ const QUEUED: usize = 1 << 16;
 const LISTED_POINTS: Nanos = 1000;
 /// How often a judge without work looks for some.
 const POLL: Duration = Duration::from_millis(2);
+/// Limits the pauses of `--check-share`, so that they do not delay the end of a run.
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// Everything that can be wrong with an answer, or with its absence. Users read the comments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -245,24 +247,31 @@ impl Judge {
 
     /// Judges until the queue is closed and empty.
     pub fn work(mut self) -> Findings {
-        loop {
-            let is_closed = self.cases.is_abandoned();
-            match self.cases.pop() {
-                Ok(case) => {
-                    let began = host::now();
-                    self.judge(&case);
-                    self.queued.fetch_sub(case.size(), Relaxed);
-                    if let Some(share) = self.run.plan.options.check_share
-                        && !is_closed
-                    {
-                        let used = Duration::from_nanos(host::now() - began);
-                        thread::sleep(used.mul_f64(1.0 / share.max(0.01) - 1.0));
-                    }
-                }
-                Err(_) if is_closed => return self.findings,
-                Err(_) => thread::sleep(POLL),
+        self.work_until_closed();
+        while self.judge_next() {}
+        self.findings
+    }
+
+    pub(crate) fn work_until_closed(&mut self) {
+        while !self.cases.is_abandoned() {
+            let began = host::now();
+            if !self.judge_next() {
+                thread::sleep(POLL);
+            } else if let Some(share) = self.run.plan.options.check_share {
+                let used = Duration::from_nanos(host::now() - began);
+                thread::sleep(used.mul_f64(1.0 / share.max(0.01) - 1.0).min(LONGEST_PAUSE));
             }
         }
+    }
+
+    /// Returns false if the queue is empty.
+    fn judge_next(&mut self) -> bool {
+        let Ok(case) = self.cases.pop() else {
+            return false;
+        };
+        self.judge(&case);
+        self.queued.fetch_sub(case.size(), Relaxed);
+        true
     }
 
     pub fn judge(&mut self, case: &Case) {

@@ -70,12 +70,22 @@ impl Stalls {
         self.between(from, until).count == 0
     }
 
-    /// How much of a wait the stalls can explain. A stall counts twice, and also shortly before the
-    /// wait, because the requests that have piled up must be handled after it.
+    /// How much of a wait the stalls explain: those within it, and once more the longest one nearby,
+    /// because the requests that have piled up must be handled after it.
     pub(crate) fn explained(&self, from: Nanos, until: Nanos) -> Nanos {
+        let catch_up_ms = self.around(from, until).longest_ms;
+        ((self.between(from, until).total_ms + catch_up_ms) * 1e6) as Nanos
+    }
+
+    /// How much of a wait the stalls might explain, if the server never caught up between them.
+    pub(crate) fn explained_at_most(&self, from: Nanos, until: Nanos) -> Nanos {
+        (2.0 * self.around(from, until).total_ms * 1e6) as Nanos
+    }
+
+    /// The stalls during a wait, and for as long before it.
+    fn around(&self, from: Nanos, until: Nanos) -> Stalled {
         let wait = until.saturating_sub(from);
-        let stalled = self.between(from.saturating_sub(wait), until + wait.min(TICK));
-        (2.0 * stalled.total_ms * 1e6) as Nanos
+        self.between(from.saturating_sub(wait), until + wait.min(TICK))
     }
 
     /// Sums up the stalls in this time.
@@ -119,12 +129,21 @@ mod tests {
             (990, 999, 0),
             (995, 1021, 40),
             (900, 1500, 40),
-            (1021, 1031, 18),
+            (1021, 1031, 9),
             (1021, 1022, 0),
         ] {
             let found = stalls.explained(from * MS, until * MS);
             assert_eq!(found, explained * MS, "{from} to {until} ms");
         }
+    }
+
+    #[test]
+    fn many_short_stalls_do_not_explain_a_long_pause() {
+        const MS: Nanos = MILLISECOND;
+        let list: Vec<_> = (0..30)
+            .map(|at| (at * 10 * MS, (at * 10 + 4) * MS))
+            .collect();
+        assert_eq!(stalls_of(&list).explained(100 * MS, 200 * MS), 44 * MS);
     }
 
     #[test]

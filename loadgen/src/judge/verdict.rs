@@ -4,7 +4,8 @@
 //! or the tool was too busy. If the answers were fast in spite of that, the server is fast.
 //! Otherwise only the requests without a stall count. If many of them were refused or timed out, or
 //! if one was never answered, the server is saturated; if many were slow, the server is slow. If
-//! there are too few of them, or if the tool was too busy, the run has no verdict, and the output
+//! there are too few of them, if stalls might explain them, or if the tool was too busy,
+//! the run has no verdict, and the output
 //! says what would help.
 
 use serde::{Deserialize, Serialize};
@@ -117,13 +118,14 @@ pub fn decide(
             reasons.push((Verdict::Saturated, reason(found)));
         }
     }
-    if let Some((kind, of)) = kinds().find(|(_, of)| is_slow(of.slow, of.latency.0.len()))
+    if let Some((kind, of)) =
+        kinds().find(|(_, of)| is_slow(of.slow - of.doubtful, of.latency.0.len()))
         && !is_busy
     {
         let slow = format!(
             "{:.1} % of the {kind} failed or took longer than {}, although neither the machine nor \
              the tool stood still",
-            of.slow as f64 * 100.0 / of.latency.0.len() as f64,
+            (of.slow - of.doubtful) as f64 * 100.0 / of.latency.0.len() as f64,
             options.slow
         );
         reasons.push((Verdict::Slow, slow));
@@ -144,7 +146,7 @@ pub fn decide(
         .any(|cpu| machine.tool_cpus.contains(cpu));
     if reasons.is_empty()
         && shares_cpus
-        && is_any_slow(|of| of.slow + of.slow_by_tool + of.sent_late)
+        && is_any_slow(|of| of.slow - of.doubtful + of.slow_by_tool + of.sent_late)
     {
         let why =
             "the tool sent requests late, and the server may be the cause because they share CPUs";
@@ -162,7 +164,8 @@ pub fn decide(
             format!("the tool sent requests {delay} late (p99); --late-limit is {limit}"),
         ));
     }
-    let is_enough = !is_busy && clean >= ENOUGH.min((done / 2).max(1));
+    let is_enough =
+        !is_busy && !is_any_slow(|of| of.slow) && clean >= ENOUGH.min((done / 2).max(1));
     if reasons.is_empty() && !is_fast && !is_enough {
         let why = format!(
             "stalls of the machine touched {} of {} requests, and the tool was busy {:.0} % of its time",
@@ -252,6 +255,13 @@ mod tests {
         assert_eq!(of(950, 5, 200), Verdict::Slow, "5 of 50");
         assert_eq!(of(950, 0, 200), Verdict::Unclear);
         assert_eq!(of(1000, 0, 5), Verdict::Ok, "fast in spite of the stalls");
+    }
+
+    #[test]
+    fn delays_that_stalls_only_might_explain_give_no_verdict() {
+        let mut total = requests(100, 90, 0);
+        total.ops.entry(Op::Route).or_default().doubtful = 90;
+        assert_eq!(verdict("", &total, 0, 0.5), Verdict::Unclear);
     }
 
     #[test]

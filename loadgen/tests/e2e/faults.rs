@@ -87,7 +87,7 @@ fn an_old_answer_is_called_stale() {
 }
 
 #[test]
-#[ignore = "waits: a run takes seconds"]
+#[ignore = "alone: other programs would be an excuse"]
 fn late_answers_are_called_late() {
     let words = ["--timeout=400ms"];
     let fault = Fault::Late(Duration::from_millis(600));
@@ -157,7 +157,7 @@ fn a_server_that_crashes_is_called_closed() {
 }
 
 #[test]
-#[ignore = "waits: a run takes seconds"]
+#[ignore = "alone: other programs would be an excuse"]
 fn a_server_that_sometimes_sleeps_is_called_slow() {
     let fault = Fault::SometimesLate(Duration::from_millis(300));
     let (code, text, result) = run(serve(fault), &["--slow=200ms"]);

@@ -138,7 +138,7 @@ fn a_rolling_restart_takes_everybody_in_turn() {
 }
 
 #[test]
-#[ignore = "waits: a run takes seconds"]
+#[ignore = "alone: the judge needs idle time to see the brokers gone"]
 fn a_zone_that_closes_is_seen_to_go_and_to_come_back() {
     let words = [
         "--lose=30%",
@@ -214,7 +214,7 @@ fn a_server_that_does_not_come_back_is_called_away() {
 }
 
 #[test]
-#[ignore = "waits: a run takes seconds"]
+#[ignore = "alone: the server must be back before its brokers register"]
 fn a_server_that_forgets_its_brokers_is_seen_to_answer_in_part() {
     let server = format!(
         "sh -c 'rm -f {{dir}}/tables-*; exec {} -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}} \
@@ -265,7 +265,7 @@ fn herds_wide_topics_and_slow_readers_pass() {
 }
 
 #[test]
-#[ignore = "waits: a run takes seconds"]
+#[ignore = "heavy: a closed loop"]
 fn a_closed_loop_sends_as_answers_come() {
     let words = [
         "--closed",
