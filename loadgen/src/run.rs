@@ -83,11 +83,9 @@ impl Target {
             server_cpus: server_pid.map(host::cpus_of).unwrap_or_default(),
             ..Machine::default()
         };
-        let plan = Plan {
-            access: self.access.clone(),
-            ..Plan::new(options)
-        };
-        let run = &Arc::new(Run::new(plan, addr));
+        let mut run = Run::new(Plan::new(options), addr);
+        run.access = self.access.clone();
+        let run = &Arc::new(run);
         let collector = Collector::new(run, &mut self.server, machine, hlog, is_quiet);
         let result = thread::scope(|scope| {
             let (_running, stop) = channel();

@@ -9,8 +9,8 @@ use rustls::ClientConnection;
 
 use crate::drive::inbound::Inbound;
 use crate::judge::measure::{Sent, Timing};
-use crate::plan::Plan;
-use crate::plan::encode::encode;
+use crate::judge::run::Run;
+use crate::plan::encode::encode_signed;
 use crate::plan::schedule::Action;
 use crate::units::{Nanos, SECOND};
 
@@ -87,11 +87,7 @@ impl Conn {
 
     /// Sends as much as the socket takes. Without a `cx`, the task of the connection sends the
     /// rest.
-    pub(super) fn flush(
-        &mut self,
-        plan: &Plan,
-        mut cx: Option<&mut Context<'_>>,
-    ) -> io::Result<()> {
+    pub(super) fn flush(&mut self, run: &Run, mut cx: Option<&mut Context<'_>>) -> io::Result<()> {
         while let Link::Open(stream) = &mut self.link {
             let (bytes, taken) = &mut self.unsent;
             let is_new_batch = bytes.is_empty();
@@ -99,7 +95,15 @@ impl Conn {
                 && is_new_batch
                 && let Some(InFlight { opaque, sent, .. }) = self.waiting.pop_front()
             {
-                encode(bytes, plan, &sent.request, sent.op, opaque).map_err(io::Error::other)?;
+                encode_signed(
+                    bytes,
+                    &run.plan,
+                    &run.access,
+                    &sent.request,
+                    sent.op,
+                    opaque,
+                )
+                .map_err(io::Error::other)?;
             }
             if let Some(tls) = &mut self.tls
                 && is_new_batch

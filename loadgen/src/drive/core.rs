@@ -208,7 +208,7 @@ impl Core {
             return Poll::Ready(ConnTurn::Ended);
         }
         self.conns[slot].waker = Some(cx.waker().clone());
-        if let Err(error) = self.conns[slot].flush(&self.run.plan, Some(cx)) {
+        if let Err(error) = self.conns[slot].flush(&self.run, Some(cx)) {
             self.disconnected(slot, &error.to_string());
             return Poll::Ready(ConnTurn::Ended);
         }
@@ -290,7 +290,7 @@ impl Core {
 
     pub(super) fn flush(&mut self, slot: usize) {
         // If this fails, the task of the connection notices it.
-        let _ = self.conns[slot].flush(&self.run.plan, None);
+        let _ = self.conns[slot].flush(&self.run, None);
     }
 
     fn send_due(&mut self, now: Nanos, start: Nanos) {

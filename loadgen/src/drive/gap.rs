@@ -18,7 +18,7 @@ use crate::judge::answers::{check_missing, read_route};
 use crate::judge::measure::{Findings, Milestone};
 use crate::judge::run::Run;
 use crate::judge::{Fault, Finding};
-use crate::plan::encode::encode;
+use crate::plan::encode::encode_signed;
 use crate::plan::request::{Op, Request};
 use crate::units::Nanos;
 
@@ -97,13 +97,20 @@ fn read_routes(
     reads: &mut Vec<RouteRead>,
 ) -> io::Result<()> {
     let socket = TcpStream::connect(run.addr)?;
-    let mut stream = wrap(&socket, &run.plan.access)?;
+    let mut stream = wrap(&socket, &run.access)?;
     for topics in topics.chunks(IN_FLIGHT) {
         let mut requests = Vec::new();
         for topic in topics {
             let (request, opaque) = (Request::Route(*topic), *topic as i32);
-            encode(&mut requests, &run.plan, &request, Op::RouteCheck, opaque)
-                .map_err(io::Error::other)?;
+            encode_signed(
+                &mut requests,
+                &run.plan,
+                &run.access,
+                &request,
+                Op::RouteCheck,
+                opaque,
+            )
+            .map_err(io::Error::other)?;
         }
         // With a shorter timeout a slow server would be asked for the first topics again and again.
         socket.set_read_timeout(Some(time_until(end).max(PAUSE)))?;

@@ -28,7 +28,7 @@ pub(crate) fn watch(run: &Run, stop: &Receiver<()>) {
             continue;
         }
         listed_at = Instant::now();
-        let names = list_brokers_with(run.addr, &run.plan.access).unwrap_or_default();
+        let names = list_brokers_with(run.addr, &run.access).unwrap_or_default();
         if let Some(name) = names.iter().find(|name| !is_simulated(run, name)) {
             return run.abort(format!(
                 "the run was stopped, because the real broker {name:?} has registered at {}, and its \

@@ -44,7 +44,7 @@ impl Core {
                 if core.conns[slot].generation != generation {
                     return;
                 }
-                let tls = core.run.plan.access.begin_tls(addr);
+                let tls = core.run.access.begin_tls(addr);
                 match connected.and_then(|stream| Ok((stream, tls?))) {
                     Ok((stream, tls)) => {
                         core.conns[slot].link = Link::Open(stream);

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
+use crate::access::Access;
 use crate::host;
 use crate::judge::answers::Truth;
 use crate::judge::stalls::Stalls;
@@ -18,6 +19,7 @@ const LEAD: Nanos = 50 * MILLISECOND;
 pub struct Run {
     /// The NameServer under test.
     pub addr: SocketAddr,
+    pub(crate) access: Access,
     pub plan: Plan,
     pub phases: Phases,
     pub state: ClusterState,
@@ -37,6 +39,7 @@ impl Run {
     pub fn new(plan: Plan, addr: SocketAddr) -> Self {
         Self {
             addr,
+            access: Access::default(),
             phases: plan.phases(),
             state: ClusterState::new(&plan.topology),
             plan,

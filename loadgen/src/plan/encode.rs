@@ -30,6 +30,18 @@ pub fn encode(
     op: Op,
     opaque: i32,
 ) -> Result<(), EncodeError> {
+    encode_signed(out, plan, &Access::default(), request, op, opaque)
+}
+
+/// [`encode`], with a signature if `access` has an account.
+pub(crate) fn encode_signed(
+    out: &mut Vec<u8>,
+    plan: &Plan,
+    access: &Access,
+    request: &Request,
+    op: Op,
+    opaque: i32,
+) -> Result<(), EncodeError> {
     let mut body = Vec::new();
     let topic = |name: String| vec![("topic", name)];
     let ext = match request {
@@ -47,7 +59,7 @@ pub fn encode(
             identity(plan, *broker)
         }
     };
-    encode_frame(out, &plan.access, op, opaque, ext, &body)
+    encode_frame(out, access, op, opaque, ext, &body)
 }
 
 /// Appends a request with these ext fields and this body.

@@ -9,7 +9,6 @@ pub mod topology;
 
 use fastrand::Rng;
 
-use crate::access::Access;
 use crate::options::{LoseHow, Options};
 use crate::plan::request::Request;
 use crate::plan::topology::Topology;
@@ -32,7 +31,6 @@ fn random(labels: &[u64]) -> Rng {
 pub struct Plan {
     pub options: Options,
     pub topology: Topology,
-    pub(crate) access: Access,
 }
 
 /// Nanoseconds from the start of the plan.
@@ -48,11 +46,7 @@ pub struct Phases {
 impl Plan {
     pub fn new(options: Options) -> Self {
         let topology = Topology::new(&options);
-        Self {
-            options,
-            topology,
-            access: Access::default(),
-        }
+        Self { options, topology }
     }
 
     /// The route request of a client for topic number `index` of its list.
