@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BinaryHeap, HashMap, VecDeque};
 use std::rc::Weak;
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -36,9 +36,13 @@ pub(super) struct Core {
     pub(super) peers: Vec<Peer>,
     pub(super) conns: Vec<Conn>,
     pub(super) brokers: Vec<Broker>,
-    slots: HashMap<Peer, usize>,
+    pub(super) slots: HashMap<Peer, usize>,
     pub(super) stage: Stage,
     schedule: Schedule,
+    /// Brokers whose start is due, with that time.
+    pub(super) due_starts: VecDeque<(Peer, Nanos)>,
+    /// Slots of starting brokers whose registration is not encoded yet.
+    pub(super) starting: Vec<usize>,
     /// Actions to repeat, with their time.
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,
     pub(super) recorder: Recorder,
@@ -100,6 +104,8 @@ impl Core {
             slots: peers.iter().copied().zip(0..).collect(),
             schedule: Schedule::new(&run.plan, &peers),
             retries: BinaryHeap::new(),
+            due_starts: VecDeque::new(),
+            starting: Vec::new(),
             recorder: Recorder::new(run.plan.options.clone(), Arc::clone(&run.stalls)),
             known: KnownAnswers::default(),
             receive_buffer: vec![0; RECEIVE_BYTES],
@@ -299,10 +305,14 @@ impl Core {
             let elapsed = now.checked_sub(start);
             let due = elapsed.and_then(|elapsed| self.schedule.pop_due(&run.plan, elapsed));
             let Some(event) = due else {
-                return;
+                break;
             };
-            self.act(event.peer, event.action, start + event.at, event.count);
+            match event.action {
+                Action::Start => self.due_starts.push_back((event.peer, start + event.at)),
+                action => self.act(event.peer, action, start + event.at, event.count),
+            }
         }
+        self.start_brokers(now);
     }
 
     pub(super) fn act(&mut self, peer: Peer, action: Action, due: Nanos, count: u32) {
@@ -408,6 +418,11 @@ impl Core {
     fn count_unanswered(&mut self, now: Nanos) {
         let starting = self.brokers.iter().filter_map(Broker::start_milestone);
         let mut open: Vec<_> = starting.collect();
+        open.extend(
+            self.due_starts
+                .drain(..)
+                .map(|(_, due)| (Milestone::BrokerVisible, due)),
+        );
         for conn in &mut self.conns {
             open.extend(conn.unjudged.iter().filter_map(|sent| sent.milestone));
             for held in conn.held.drain(..) {

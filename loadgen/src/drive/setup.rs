@@ -12,10 +12,14 @@ use super::core::{ConnTurn, Core, Stage};
 use super::{Message, report_panic};
 use crate::host;
 use crate::plan::schedule::{Action, Peer};
-use crate::units::{Nanos, SECOND};
+use crate::units::{MILLISECOND, Nanos, SECOND};
 
 /// Peers of one core that connect at the same time during the setup.
 const SETUP_AT_ONCE: usize = 64;
+/// Topics of the brokers that start at the same time. Encoding them takes about a millisecond.
+const STARTING_TOPICS: u32 = 3200;
+/// A connect that takes longer waits for the server, and must not slow down the other starts.
+const STARTING_TIME: Nanos = 5 * MILLISECOND;
 /// Connections from one source address: fewer than there are ports.
 const CONNS_PER_SOURCE: u32 = 20_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,6 +70,22 @@ impl Core {
         };
         let on_panic = report_panic(&self.messages);
         spawn(Queue::Default, task, |panicked| on_panic(&panicked));
+    }
+
+    /// Starts due brokers, a few at a time. Otherwise answers would wait unread behind the encoding of
+    /// thousands of registrations, and the server would be blamed.
+    pub(super) fn start_brokers(&mut self, now: Nanos) {
+        self.starting.retain(|slot| {
+            let conn = &self.conns[*slot];
+            matches!(conn.link, Link::Connecting) && now < conn.since + STARTING_TIME
+        });
+        let at_once = STARTING_TOPICS.div_ceil(self.run.plan.options.topics.max(1)) as usize;
+        while self.starting.len() < at_once
+            && let Some((peer, due)) = self.due_starts.pop_front()
+        {
+            self.starting.push(self.slots[&peer]);
+            self.act(peer, Action::Start, due, 0);
+        }
     }
 
     /// A broker is registered, or any other peer connected.

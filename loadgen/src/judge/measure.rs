@@ -410,8 +410,11 @@ impl Recorder {
             record.slow += 1;
         } else if latency <= limit {
             let excess = (send_delay + latency).saturating_sub(limit);
-            record.sent_late +=
-                u64::from(excess > 0 && excess > self.stalls.explained(sent.due, finished));
+            record.sent_late += u64::from(
+                excess > 0
+                    && !timing.is_mass_start
+                    && excess > self.stalls.explained(sent.due, finished),
+            );
         } else if timing.is_mass_start {
             record.slow_in_mass_start += 1;
         } else if is_set_aside {

@@ -120,7 +120,7 @@ fn a_cold_start_ends_with_everybody_visible() {
 #[test]
 #[ignore = "waits: a run takes seconds"]
 fn a_restart_storm_ends_with_everybody_visible() {
-    let result = passes("restart-storm", &["--lose-spread=200ms"]);
+    let result = passes("restart-storm", &["--lose-spread=200ms", "--duration=4s"]);
     assert_eq!(times(&result, "broker_visible"), 40);
 }
 
@@ -131,6 +131,7 @@ fn a_rolling_restart_takes_everybody_in_turn() {
         "--lose-spread=1s",
         "--return-after=500ms",
         "--lose-after=500ms",
+        "--duration=4s",
     ];
     let result = passes("rolling-restart", &words);
     assert_eq!(sent(&result, "unregister"), 40);
