@@ -235,6 +235,15 @@ impl Loaded {
         at: fn(usize) -> Origin,
         exists: &dyn Fn(&Path) -> bool,
     ) -> Vec<SourceEntry> {
+        // `read_file` reports a file that cannot be decoded.
+        let lines = super::text::trimmed_lines(file.unwrap_or_default()).unwrap_or_default();
+        for (index, line) in lines.iter().enumerate() {
+            // The line may continue a list of keys, such as `configBlackList`.
+            let is_continued = index > 0 && lines[index - 1].ends_with('\\');
+            if !is_continued && let Some(problem) = protection::deceptive_line(line) {
+                self.refuse(at(index + 1), problem);
+            }
+        }
         let mut entries = Vec::new();
         for line in properties::read_file(file.unwrap_or_default()) {
             match line {

@@ -12,6 +12,9 @@ use super::properties::SEPARATORS;
 use super::text::is_blank;
 use super::values::{AddressRanges, AdminAddress, ClientAuth, TlsMode};
 
+/// Shorter beginnings of a key, such as `namesrv` or `config`, can mean anything.
+const SHORTEST_ABBREVIATION: usize = 8;
+
 /// Whether the server is less protected if this known key is ignored.
 pub(super) fn is_protective(name: &str) -> bool {
     const OTHERS: [&str; 8] = [
@@ -40,6 +43,8 @@ pub(super) fn meant_key(key: &str, value: &str) -> Option<&'static str> {
     resembled_key(key)
         .or_else(|| resembled_key(&format!("{key}{rest}")).filter(|_| rest.len() < value.len()))
         .or_else(|| hidden_key(value))
+        // An element of the XML form of properties.
+        .or_else(|| protective_keys().find(|name| key.starts_with('<') && value.contains(name)))
         .or_else(|| {
             let key = fold(key);
             let is_mode = key == "mode" || key.contains("tls") || key.contains("ssl");
@@ -71,7 +76,10 @@ fn resembled_key(key: &str) -> Option<&'static str> {
             .filter(|short| *short != "accounts");
         let short = short.unwrap_or(&full);
         let is_distinctive = name.starts_with("namesrv.") || name.matches('.').count() > 1;
-        let is_part = is_distinctive && key.contains(short);
+        let is_abbreviation = key.len() >= SHORTEST_ABBREVIATION && full.starts_with(&key);
+        let is_part = is_distinctive && key.contains(short)
+            || is_abbreviation
+            || key.replacen("tlsserver", "tls", 1) == full;
         typing_errors(&key, &full)
             .or_else(|| typing_errors(&key, short))
             .or_else(|| is_part.then_some(usize::MAX))
@@ -111,6 +119,22 @@ pub(super) fn hidden_key(value: &str) -> Option<&'static str> {
         let mut rests = value.split(&name).skip(1);
         rests.any(|rest| rest.trim_start_matches(is_blank).starts_with(SEPARATORS))
     })
+}
+
+/// Why a physical line does not protect, although it seems to in an editor.
+pub(super) fn deceptive_line(line: &str) -> Option<String> {
+    if let Some(name) = protective_keys().find(|name| line == *name && name.ends_with("Allow")) {
+        return Some(format!(
+            "{name} has no value; to allow anyone, remove the line"
+        ));
+    }
+    let mut shown_lines = line.split(['\u{85}', '\u{2028}', '\u{2029}']).skip(1);
+    let hidden = shown_lines
+        .find_map(hidden_key)
+        .filter(|_| line.starts_with(['#', '!']))?;
+    Some(format!(
+        "{hidden} is inside a comment, because only LF and CR end a line"
+    ))
 }
 
 /// The names in `configBlackList`, whatever separates them.

@@ -264,3 +264,25 @@ fn each_loss_of_protection_is_named_and_no_gain() {
         (1, 0)
     );
 }
+
+#[test]
+fn lines_that_only_seem_to_protect_are_problems() {
+    for (file, key) in [
+        ("tls.server.protocols=TLSv1.3", "tls.protocols"),
+        ("tls.test.mode=false", "tls.test.mode.enable"),
+        ("bindAddr=127.0.0.1", "bindAddress"),
+        (
+            "<entry key=\"namesrv.adminAllow\">::1</entry>",
+            "namesrv.adminAllow",
+        ),
+        ("namesrv.brokerAllow", "namesrv.brokerAllow"),
+        ("# ours\u{2028}namesrv.adminAllow=::1", "namesrv.adminAllow"),
+        ("# ours\u{85}namesrv.adminAllow=::1", "namesrv.adminAllow"),
+    ] {
+        let problems = load_beside(file.as_bytes(), &[]).problems;
+        assert!(
+            format!("{problems:?}").contains(key),
+            "{file}: {problems:?}"
+        );
+    }
+}
