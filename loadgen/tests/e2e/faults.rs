@@ -95,7 +95,7 @@ fn late_answers_are_called_late() {
 }
 
 #[test]
-#[ignore = "waits: a run takes seconds"]
+#[ignore = "alone: the closed loop must reach the answer that hangs"]
 fn a_server_that_stops_answering_is_called_so() {
     let words = ["--closed", "--clients=1", "--timeout=1s"];
     expect(Fault::Hang, &words, Verdict::Saturated, "unanswered");

@@ -23,7 +23,7 @@ fn ends_the_process(start: fn()) -> String {
     let test = thread::current().name().unwrap().to_owned();
     let path = env::temp_dir().join(format!("{test}-{}", std::process::id()));
     let output = Command::new(env::current_exe().unwrap())
-        .args(["--exact", &test, "--nocapture"])
+        .args(["--exact", &test, "--nocapture", "--include-ignored"])
         .env(LOG_VARIABLE, &path)
         .env("RUST_BACKTRACE", "0")
         .output()
