@@ -221,6 +221,7 @@ fn run_once(
             println!("The baseline is {caveat}.");
         }
     }
+    output.check_folders()?;
     let result = Target::new(&options)?.run(options, output.quiet, hlog)?;
     print!("{}", summary(&result));
     let earlier = baseline.iter().map(|baseline| ("baseline", baseline));

@@ -109,6 +109,17 @@ fn check(options: &Options) -> Result<(), Box<dyn Error>> {
     if let Some(pid) = options.pid.filter(|pid| host::process_cpu(*pid).is_none()) {
         return Err(format!("there is no process {pid}").into());
     }
+    if options.duration.0 == 0 {
+        return Err("--duration must be more than 0".into());
+    }
+    if !options
+        .rate
+        .iter()
+        .chain([&options.churn])
+        .all(|rate| (0.0..=1e9).contains(rate))
+    {
+        return Err("--rate and --churn must be between 0 and 1e9".into());
+    }
     // Without --lose-after, the first restart is due after a third of the duration.
     let between = options.restart.len().saturating_sub(1) as Nanos * options.restart_every.0;
     let last = options
@@ -201,6 +212,9 @@ mod tests {
             ("--restart=kill,stop", "--duration=150s"),
             ("--restart=kill --lose-after=60s", "--duration=120s"),
             ("--register=0 --duration=3m", "--heartbeat=1s"),
+            ("--duration=0", "more than 0"),
+            ("--churn=inf", "1e9"),
+            ("--rate=nan", "1e9"),
         ] {
             let options = Options::parse(words.split(' ')).unwrap();
             let error = run(options, true).unwrap_err().to_string();

@@ -31,6 +31,7 @@ pub(super) fn rounds(args: &CompareArgs, [a, b]: [&String; 2]) -> Outcome<(Vec<R
     if let Some(folder) = &args.out {
         std::fs::create_dir_all(folder)?;
     }
+    args.output.check_folders()?;
     let side = |server: &String, pid: Option<i32>| -> Outcome<Side> {
         let options = Options {
             server: server.clone(),

@@ -113,13 +113,26 @@ impl Output {
         result: &impl Serialize,
         runs: &[(&str, &RunResult)],
     ) -> Result<(), Box<dyn Error>> {
-        if let Some(path) = &self.json {
-            write(path, &serde_json::to_string_pretty(result)?)?;
-        }
-        if let Some(path) = &self.html {
-            write(path, &page::page(runs)?)?;
-        }
-        Ok(())
+        // Each file is written even if the other one fails.
+        let text = serde_json::to_string_pretty(result)?;
+        let json = self.json.iter().try_for_each(|path| write(path, &text));
+        let html = self
+            .html
+            .iter()
+            .try_for_each(|path| write(path, &page::page(runs)?));
+        Ok(json.and(html)?)
+    }
+
+    /// Finds a mistyped folder before the run, and not after it.
+    ///
+    /// # Errors
+    /// The folder of a file does not exist.
+    pub fn check_folders(&self) -> Result<(), String> {
+        let mut paths = self.json.iter().chain(&self.html);
+        let lost = paths.find(|path| !path.with_file_name(".").is_dir());
+        lost.map_or(Ok(()), |path| {
+            Err(format!("{}: the folder does not exist", path.display()))
+        })
     }
 }
 
@@ -248,9 +261,15 @@ pub fn check_stored(stored: &RunResult, options: &Options, host: &str) -> Result
         eprintln!("the runs took place on different machines: {stored_host} and {host}");
     }
     let is_same = stored.options.load() == options.load();
-    let (a, b) = (stored.options.command(), options.command());
-    let why =
-        format!("the runs had different options, so their ratio would mean nothing:\n  {a}\n  {b}");
+    let (a, b) = (stored.options.load().words(), options.load().words());
+    let only = |own: &[String], other: &[String]| -> Vec<String> {
+        let words = own.iter().filter(|word| !other.contains(word));
+        words.map(|word| word.replacen('=', " ", 1)).collect()
+    };
+    let (a, b) = (only(&a, &b).join(" "), only(&b, &a).join(" "));
+    let why = format!(
+        "the runs had different options, so their ratio would mean nothing: [{a}] and [{b}]"
+    );
     let exit_code = 1;
     is_same.then_some(()).ok_or(Stop { exit_code, why })
 }

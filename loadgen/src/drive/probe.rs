@@ -73,6 +73,9 @@ pub(crate) fn list_brokers_with(addr: SocketAddr, access: &Access) -> io::Result
     let body = read_broker_list(addr, access).map_err(|error| {
         match missing_access(addr, access, &error) {
             Some(why) => io::Error::new(ErrorKind::PermissionDenied, format!("{addr}: {why}")),
+            None if error.kind() == ErrorKind::WouldBlock => io::Error::other(format!(
+                "no NameServer answers at {addr} within {TIMEOUT:?}"
+            )),
             None => io::Error::other(format!("no NameServer answers at {addr}: {error}")),
         }
     })?;

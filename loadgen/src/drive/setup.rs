@@ -2,6 +2,7 @@
 //! needs one.
 
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use super::conn::Link;
 use super::core::{ConnTurn, Core, Stage};
 use super::{Message, report_panic};
 use crate::host;
+use crate::plan::request::Op;
 use crate::plan::schedule::{Action, Peer};
 use crate::units::{MILLISECOND, Nanos, SECOND};
 
@@ -26,6 +28,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for the setup. With `--heartbeat=0`, registered brokers send nothing until the plan
 /// starts, and a NameServer removes a broker after 120 s without a heartbeat.
 const SETUP_LIMIT: Nanos = 100 * SECOND;
+/// A small `--timeout` is meant for the run, not for the first requests to a cold server.
+const LEAST_SETUP_WAIT: Nanos = 20 * SECOND;
 
 impl Core {
     /// Starts a task that connects and then serves the connection. Does nothing if the peer is
@@ -55,6 +59,13 @@ impl Core {
                         core.conns[slot].tls = tls;
                     }
                     Err(error) => {
+                        if matches!(core.stage, Stage::Setup { .. })
+                            && error.kind() == ErrorKind::ConnectionRefused
+                        {
+                            core.run.abort(format!(
+                                "the server at {addr} went away before the run began"
+                            ));
+                        }
                         core.disconnected(slot, &format!("cannot connect: {error}"));
                         return;
                     }
@@ -113,6 +124,12 @@ impl Core {
         let Stage::Setup { ready, began, .. } = self.stage else {
             return;
         };
+        let limit = Op::Register.time_limit(&self.run.plan.options);
+        let mut requests = self.conns.iter().flat_map(|conn| &conn.in_flight);
+        if requests.any(|request| now > request.sent.at + limit.max(LEAST_SETUP_WAIT)) {
+            self.run
+                .abort("the server stopped answering before the run began".to_owned());
+        }
         if ready >= self.peers.len() {
             self.stage = Stage::Ready;
             let _ = self.messages.send(Message::Ready);

@@ -27,6 +27,7 @@ const SHORTEST: Nanos = MILLISECOND / 2;
 /// Longer waits cannot be attributed, because older samples are dropped.
 const HISTORY: Nanos = 2 * SECOND;
 const LIST_THREADS_EVERY: Nanos = SECOND / 2;
+const READ_ATTEMPTS: usize = 3;
 /// Reading the counters may use 1/50 of a CPU.
 const COST_ONE_IN: Nanos = 50;
 /// A thread with less than 1/10 of the CPU time of the busiest one is a background thread.
@@ -75,13 +76,16 @@ fn watch(stalls: &Weak<Stalls>, cpu: usize) -> Option<()> {
             host::thread_cpu(),
         );
         // The counters fit together only if this thread was not preempted while it read them.
-        let now = loop {
+        let mut read_at = None;
+        for _ in 0..READ_ATTEMPTS {
             sentinel.read_counters();
             let now = host::now();
             if std::mem::replace(&mut waited, own_wait()?) == waited {
-                break now;
+                read_at = Some(now);
+                break;
             }
-        };
+        }
+        let now = read_at.unwrap_or(woke_at);
         let cost = host::thread_cpu() - cpu_before;
         let stalls = stalls.upgrade()?;
         let add = |length: Nanos, until: Nanos| {
@@ -95,7 +99,7 @@ fn watch(stalls: &Weak<Stalls>, cpu: usize) -> Option<()> {
             stalls.frozen.fetch_add(frozen, Relaxed);
             sentinel.accounted += frozen;
         }
-        let waited_for_others = sentinel.prove_waits(now);
+        let waited_for_others = read_at.map_or(0, |now| sentinel.prove_waits(now));
         if waited_for_others > 0 {
             let overlap = if frozen >= SHORTEST { frozen } else { 0 };
             add(waited_for_others + overlap, now);

@@ -122,10 +122,12 @@ pub fn decide(
         kinds().find(|(_, of)| is_slow(of.slow - of.doubtful, of.latency.0.len()))
         && !is_busy
     {
+        let worst = total.ops.iter().max_by_key(|(_, of)| of.slow);
+        let worst = worst.map(|(op, _)| op.title()).unwrap_or_default();
         let slow = format!(
             "{:.1} % of the {kind} failed or took longer than {}, although neither the machine nor \
-             the tool stood still",
-            (of.slow - of.doubtful) as f64 * 100.0 / of.latency.0.len() as f64,
+             the tool stood still; most often: {worst}",
+            (of.slow - of.doubtful) as f64 * 100.0 / of.with_stalls.0.len() as f64,
             options.slow
         );
         reasons.push((Verdict::Slow, slow));
@@ -163,6 +165,10 @@ pub fn decide(
             Verdict::Unclear,
             format!("the tool sent requests {delay} late (p99); --late-limit is {limit}"),
         ));
+    }
+    if done == 0 {
+        let why = "no request was due in the measured time: use a longer --duration";
+        reasons.push((Verdict::Unclear, why.to_owned()));
     }
     let is_enough =
         !is_busy && !is_any_slow(|of| of.slow) && clean >= ENOUGH.min((done / 2).max(1));

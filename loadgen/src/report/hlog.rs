@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fs::File;
+use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -13,6 +14,8 @@ use crate::judge::measure::Interval;
 use crate::report::first_names::OPS;
 use crate::units::Nanos;
 
+const COMMENT: &[u8] = b"#latencies of all requests from their due time, in microseconds\n";
+
 pub(crate) struct HistogramLog {
     file: File,
     /// The start of the first second; `None` until the header is written.
@@ -21,7 +24,9 @@ pub(crate) struct HistogramLog {
 
 impl HistogramLog {
     pub(crate) fn create(path: &Path) -> Result<Self, String> {
-        let file = File::create(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        // Writing at once reveals a full disk before the run.
+        let file = File::create(path).and_then(|mut file| file.write_all(COMMENT).map(|()| file));
+        let file = file.map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Self { file, began: None })
     }
 
@@ -36,7 +41,6 @@ impl HistogramLog {
         builder.with_max_value_divisor(1000.0);
         let began = *self.began.get_or_insert_with(|| {
             let time = SystemTime::now() - Duration::from_nanos(host::now().saturating_sub(from));
-            builder.add_comment("latencies of all requests from their due time, in microseconds");
             builder.with_start_time(time).with_base_time(time);
             from
         });

@@ -99,10 +99,11 @@ impl Chart<'_> {
                 .x_label_formatter(x_text)
                 .y_label_formatter(y_text)
                 .draw()?;
-            for (at, text) in &self.events {
+            for ((at, text), top) in self.events.iter().zip([4, 20].into_iter().cycle()) {
                 chart.draw_series(LineSeries::new([(*at, y.start), (*at, y.end)], TEXT))?;
                 let style = ("sans-serif", 13).into_font().color(&TEXT);
-                let text = EmptyElement::at((*at, y.end)) + Text::new(text.clone(), (6, 4), style);
+                let text =
+                    EmptyElement::at((*at, y.end)) + Text::new(text.clone(), (6, top), style);
                 chart.draw_series([text])?;
             }
             for (points, style) in &self.curves {

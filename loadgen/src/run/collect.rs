@@ -330,7 +330,19 @@ impl<'a> Collector<'a> {
                 after,
             }
         });
-        let (verdict, reasons) = decide(&plan.options, &self.total, &self.findings, &self.machine);
+        let (verdict, mut reasons) =
+            decide(&plan.options, &self.total, &self.findings, &self.machine);
+        if plan.options.lose > 0.0
+            && !self
+                .findings
+                .milestones
+                .contains_key(&Milestone::BrokerGone)
+        {
+            reasons.push(
+                "no lost broker was seen to disappear, so this run does not measure removals"
+                    .to_owned(),
+            );
+        }
         RunResult {
             exit_code: verdict.exit_code(),
             verdict,

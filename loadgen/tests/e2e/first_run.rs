@@ -1,10 +1,12 @@
 //! What a new user meets: no server, a protected one, or one that real brokers use.
 
 use std::fs;
+use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use loadgen::drive::probe::list_brokers;
 use loadgen::drive::server::{self, default_target};
+use loadgen::node::Node;
 use testkit::harness::{Home, Server, binary};
 use testkit::requests::Broker;
 
@@ -133,4 +135,41 @@ fn a_real_broker_stops_the_run() {
         );
         assert_eq!(list_brokers(server.address).unwrap(), ["broker-0"]);
     }
+}
+
+#[test]
+fn files_that_cannot_be_written_cost_no_result() {
+    let server = Server::start();
+    expect(
+        &server,
+        "--json=no/run.json",
+        1,
+        "the folder does not exist",
+    );
+    expect(&server, "--hlog=/dev/full", 1, "/dev/full: No space");
+    expect(
+        &server,
+        "--json=/dev/full --html=run.html",
+        1,
+        "/dev/full: No space",
+    );
+    assert!(server.home.read("run.html").contains("<svg"));
+}
+
+#[test]
+fn a_server_that_dies_during_the_setup_ends_the_run() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let running = start(listener.local_addr().unwrap(), &[]);
+    let (mut probe, _) = listener.accept().unwrap();
+    drop(listener);
+    let (mut node, mut request) = (Node::default(), [0; 1024]);
+    let (connection, length) = (node.connect(), probe.read(&mut request).unwrap());
+    probe
+        .write_all(&node.receive(connection, &request[..length], 0))
+        .unwrap();
+    let (code, text, _) = running.end();
+    assert!(
+        code == 1 && text.contains("went away before the run began"),
+        "{text}"
+    );
 }
