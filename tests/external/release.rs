@@ -11,6 +11,8 @@ use std::process::Command;
 use testkit::harness::{Home, binary, target};
 
 const RELEASE: &str = "34c2380";
+/// Must be as in the build of the workspace, or the dependencies are built again.
+const DEBUG: &str = "CARGO_PROFILE_DEV_DEBUG";
 const INSTALL: &str = "cargo install --debug --locked --root .";
 
 /// A folder outside the checkout.
@@ -37,7 +39,12 @@ fn run(home: &Home, script: &str) -> String {
         .env("version", env!("CARGO_PKG_VERSION"))
         .env("CARGO_BUILD_BUILD_DIR", target())
         .env("CARGO_TARGET_DIR", home.path("target"))
-        .env("CARGO_PROFILE_DEV_DEBUG", "line-tables-only")
+        .env(
+            DEBUG,
+            std::env::var(DEBUG)
+                .as_deref()
+                .unwrap_or("line-tables-only"),
+        )
         .env("CARGO_INCREMENTAL", "0")
         .output()
         .unwrap();
