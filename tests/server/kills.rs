@@ -70,6 +70,8 @@ struct Series {
     brokers: Vec<Simulated>,
     /// All topics that ever existed.
     topics: BTreeSet<String>,
+    /// Pairs of topic and broker name that were deleted at some time.
+    deleted: BTreeSet<(String, String)>,
 }
 
 impl Series {
@@ -86,6 +88,7 @@ impl Series {
         let mut series = Self {
             rng: Rng::new(series, 0),
             topics: topics.cloned().collect(),
+            deleted: BTreeSet::new(),
             brokers,
             server,
         };
@@ -170,6 +173,7 @@ impl Series {
         };
         for broker in &mut self.brokers {
             if broker.topics.remove(&topic) {
+                self.deleted.insert((topic.clone(), broker.name.clone()));
                 broker.changes += 1;
                 broker.register();
             }
@@ -239,10 +243,16 @@ impl Series {
             self.shown_brokers().iter().all(|(topic, shown)| {
                 let brokers = self.brokers.iter();
                 let owners = brokers.filter(|broker| broker.topics.contains(topic));
-                let is_deleted = owners.clone().next().is_none();
-                let living = owners.clone().filter(|broker| broker.peer.is_some());
+                let may_remain = |name: &String| {
+                    let is_living =
+                        |broker: &Simulated| broker.name == *name && broker.peer.is_some();
+                    !with_deleted
+                        && self.brokers.iter().any(is_living)
+                        && self.deleted.contains(&(topic.clone(), name.clone()))
+                };
+                let living = owners.filter(|broker| broker.peer.is_some());
                 let living: BTreeSet<_> = living.map(|broker| broker.name.clone()).collect();
-                *shown == living || (is_deleted && !with_deleted)
+                living.is_subset(shown) && shown.difference(&living).all(may_remain)
             })
         });
     }
