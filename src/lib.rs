@@ -14,6 +14,10 @@ pub mod route;
 #[doc(hidden)]
 pub mod session;
 #[doc(hidden)]
+#[cfg_attr(
+    not(feature = "server"),
+    expect(dead_code, reason = "only the server reloads settings")
+)]
 pub mod settings;
 #[doc(hidden)]
 pub mod transport;

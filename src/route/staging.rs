@@ -67,7 +67,7 @@ pub async fn stage_settings(
 }
 
 /// Checks the bodies of requests that change settings (318).
-pub async fn stage_settings_for(
+pub(crate) async fn stage_settings_for(
     launch: &Launch,
     current: &Settings,
     bodies: impl IntoIterator<Item = (Origin, bytes::Bytes)>,

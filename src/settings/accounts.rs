@@ -89,7 +89,7 @@ impl Accounts {
     }
 
     /// Names the accounts that are valid, but hardly meant so.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let warn = |(name, account): (&String, &Account)| {
             let secret = &*account.secret_key;
             let cause = if EXAMPLE_SECRETS.contains(&secret) {
@@ -113,7 +113,7 @@ impl Accounts {
     }
 
     /// Reads the file. Errors name the line and never a secret key.
-    pub fn from_file(file: &[u8]) -> Result<Self, Vec<String>> {
+    pub(crate) fn from_file(file: &[u8]) -> Result<Self, Vec<String>> {
         let lines = trimmed_lines(file).map_err(|error| vec![error.to_string()])?;
         let mut accounts: BTreeMap<String, Account> = BTreeMap::new();
         let mut problems = Vec::new();

@@ -5,7 +5,7 @@ use super::keys::{self, Effect};
 
 /// The command line of the server. The default is a start with `-c` and without `-D`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Launch {
+pub(crate) struct Launch {
     store: Store,
     /// Keys that the command line sets. It wins over the file.
     defined: Vec<String>,
@@ -22,7 +22,11 @@ enum Store {
 
 impl Launch {
     /// `file` is the argument of `-c`.
-    pub fn new(file: Option<&str>, defines: &[(String, String)], settings: &Settings) -> Self {
+    pub(crate) fn new(
+        file: Option<&str>,
+        defines: &[(String, String)],
+        settings: &Settings,
+    ) -> Self {
         let store = match file {
             Some(path) if path == settings.config_store_path => Store::SameFile,
             Some(_) => Store::OtherFile,
@@ -34,7 +38,7 @@ impl Launch {
 
     /// Copies into newly `read` settings what requests have changed and the files cannot show, so
     /// that a reload does not undo it.
-    pub fn keep_requested(&self, current: &Settings, read: &mut Settings) {
+    pub(crate) fn keep_requested(&self, current: &Settings, read: &mut Settings) {
         let has_no_file = self.store == Store::NoFileIsRead;
         for key in keys::with_value().filter(|key| !key.refused_by_update()) {
             if has_no_file || self.defines(key.name) {

@@ -87,14 +87,14 @@ impl Settings {
 
 /// A problem or a warning.
 #[derive(Clone, Debug)]
-pub struct Finding {
+pub(crate) struct Finding {
     origin: Option<Origin>,
     text: String,
 }
 
 impl Finding {
     /// The message with the path of its file.
-    pub fn in_files(&self, file: &str, tls_file: &str) -> String {
+    pub(crate) fn in_files(&self, file: &str, tls_file: &str) -> String {
         match self.origin {
             Some(Origin::File(line)) => format!("{file:?}, line {line}: {}", self.text),
             Some(Origin::TlsFile(line)) => format!("{tls_file:?}, line {line}: {}", self.text),
@@ -115,17 +115,17 @@ impl fmt::Display for Finding {
 /// The result of [`load`].
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Loaded {
+pub(crate) struct Loaded {
     /// All valid values. If there are problems, these settings only serve to find more of them.
-    pub settings: Settings,
-    pub problems: Vec<Finding>,
-    pub warnings: Vec<Finding>,
+    pub(crate) settings: Settings,
+    pub(crate) problems: Vec<Finding>,
+    pub(crate) warnings: Vec<Finding>,
     /// Whether a source sets `tls.config.file`.
-    pub names_tls_file: bool,
+    pub(crate) names_tls_file: bool,
 }
 
 /// Reads all sources. If a path can be read in two ways, `exists` decides.
-pub fn load(
+pub(crate) fn load(
     sources: &Sources<'_>,
     surroundings: &Surroundings,
     exists: &dyn Fn(&Path) -> bool,

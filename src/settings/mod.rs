@@ -16,13 +16,13 @@
 
 pub mod accounts;
 pub mod keys;
-pub mod launch;
+pub(crate) mod launch;
 pub mod limits;
 pub mod listing;
 pub mod load;
 pub mod print;
 pub mod properties;
-pub mod protection;
+pub(crate) mod protection;
 pub mod text;
 pub mod update;
 pub mod values;
@@ -214,12 +214,12 @@ pub struct ClientTls {
 
 impl Settings {
     /// `tls.protocols`: Java's names of the allowed TLS versions. Empty means all.
-    pub fn tls_protocols(&self) -> Vec<&str> {
+    pub(crate) fn tls_protocols(&self) -> Vec<&str> {
         self.names("tls.protocols")
     }
 
     /// `tls.ciphers`: names of the allowed cipher suites. Empty means all.
-    pub fn tls_ciphers(&self) -> Vec<&str> {
+    pub(crate) fn tls_ciphers(&self) -> Vec<&str> {
         self.names("tls.ciphers")
     }
 

@@ -20,7 +20,7 @@ use thiserror::Error;
 
 use super::text;
 
-pub use saved::update_file;
+pub(crate) use saved::update_file;
 pub(super) use saved::{Line, read_file};
 
 /// What may stand between key and value. ISO-8859-1 has only the first two.

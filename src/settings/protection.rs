@@ -60,7 +60,7 @@ pub(super) fn meant_key(key: &str, value: &str) -> Option<&'static str> {
 }
 
 /// The protective key that a word such as `key=value` names, exactly or nearly.
-pub fn key_in_word(word: &str) -> Option<&'static str> {
+pub(crate) fn key_in_word(word: &str) -> Option<&'static str> {
     let (key, value) = word.split_once('=').unwrap_or((word, ""));
     meant_key(key, value)
 }
@@ -169,7 +169,7 @@ pub(super) fn black_list_problems(settings: &Settings) -> impl Iterator<Item = S
 }
 
 /// Describes each protection that `old` has and `new` lacks.
-pub fn losses(old: &Settings, new: &Settings) -> Vec<String> {
+pub(crate) fn losses(old: &Settings, new: &Settings) -> Vec<String> {
     let allows_more = |old: &AddressRanges, new: &AddressRanges| {
         !old.0.is_empty() && (new.0.is_empty() || !covers(old, new))
     };

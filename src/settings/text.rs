@@ -30,7 +30,7 @@ impl TextError {
 const MIXED: &str = "the file is damaged or mixes encodings; save it as UTF-8";
 
 /// Removes the byte order mark, and converts UTF-16 and UTF-32 to UTF-8. All other bytes stay.
-pub fn decode(file: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
+pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
     let encoding = Encoding::of(file);
     let mark = encoding.encode(BYTE_ORDER_MARK);
     let content = file.strip_prefix(&*mark).unwrap_or(file);
@@ -98,7 +98,7 @@ pub(super) fn encode_like(file: &[u8], text: &[u8]) -> Vec<u8> {
 
 /// Whether an editor shows `c` as a space or not at all: no-break, wide and zero-width spaces,
 /// direction marks, the byte order marks of concatenated files, and the Ctrl-Z that `copy` appends.
-pub fn is_blank(c: char) -> bool {
+pub(crate) fn is_blank(c: char) -> bool {
     c.is_whitespace()
         || matches!(c, '\u{1a}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}' | '\u{feff}')
 }

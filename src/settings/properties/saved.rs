@@ -79,7 +79,7 @@ fn split_comment(value: &[u8]) -> (&[u8], &[u8]) {
 
 /// [`update`](super::update) for a file. The file keeps its encoding, its line ends, and the comments
 /// behind changed values.
-pub fn update_file(file: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, String> {
+pub(crate) fn update_file(file: &[u8], changes: &[(String, String)]) -> Result<Vec<u8>, String> {
     let old = text::decode(file).map_err(|error| error.to_string())?;
     let mut entries = Vec::new();
     for logical in Dialect::Saved.scan(&old) {
