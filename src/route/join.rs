@@ -60,6 +60,24 @@ pub(crate) fn write_entries(
     out.push(b'}');
 }
 
+impl Snapshot {
+    /// The same for a name in all snapshots of a process.
+    #[inline]
+    pub(crate) fn topic_hash(&self, name: &str) -> u64 {
+        self.hash(name)
+    }
+
+    #[inline]
+    pub(crate) fn hashed_topic_id(&self, hash: u64, name: &str) -> Option<u32> {
+        self.topics.names.id(hash, name)
+    }
+
+    /// The names of all topics, in no order.
+    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.topics.names.iter().map(|(_, name)| name)
+    }
+}
+
 struct RouteWriter<'a> {
     snapshot: &'a Snapshot,
     query: RouteQuery<'a>,

@@ -2,8 +2,8 @@
 //! memory budgets, counters.
 
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
 use arc_swap::ArcSwap;
@@ -21,6 +21,7 @@ use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
 use crate::server::numbers::{CoreNumbers, Latencies, NamedCounters};
 use crate::server::reload::Reloads;
+use crate::session::census::{Census, Report};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::limits::Limits;
@@ -93,6 +94,8 @@ pub(super) struct CoreShared {
     /// Shows the watchdog that the core still runs.
     pub(super) beat: ProgressCounter,
     pub(super) numbers: CachePadded<CoreNumbers>,
+    /// Set when the core starts.
+    pub(super) census: OnceLock<Arc<Census>>,
 }
 
 /// Sockets that may wait for another core. Further ones stay on the core that accepted them.
@@ -111,6 +114,7 @@ impl Default for CoreShared {
             frames_waiting: AtomicUsize::new(0),
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
+            census: OnceLock::new(),
         }
     }
 }
@@ -145,6 +149,13 @@ impl Shared {
     /// The counters of each core.
     pub(super) fn numbers(&self) -> Vec<&CoreNumbers> {
         self.cores.iter().map(|core| &*core.numbers).collect()
+    }
+
+    /// The clients of all cores, and the topics that they ask for. Not for serving cores.
+    #[allow(dead_code, reason = "for the status page")]
+    pub(super) fn census(&self) -> Report<'_> {
+        let cores = self.cores.iter().filter_map(|core| core.census.get());
+        Report::new(cores.map(|census| &**census), self.clock.mono_ms())
     }
 
     /// Bytes that all connections keep between turns.

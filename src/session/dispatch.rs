@@ -1,6 +1,8 @@
 //! Calls the function for each request code. A request is answered at once, becomes a command for
 //! the writer or a job, or is refused (`DefaultRequestProcessor`, `ClientRequestProcessor`).
 
+use bytes::Bytes;
+
 use super::access::needed_role;
 use super::admin::{get_config, get_kv, kv_list};
 use super::inventory::{list_namespaces, list_unconfirmed};
@@ -15,6 +17,7 @@ use crate::route::query;
 use crate::settings::accounts::Role;
 use crate::wire::answers;
 use crate::wire::codes::{remark, request, response, version};
+use crate::wire::frame::Frame;
 use crate::wire::header::{ExtFields, Header};
 use crate::wire::json::{self, JsonError};
 use crate::wire::model::{DataVersion, QueueShape};
@@ -25,18 +28,23 @@ const NAME_TOO_LONG: &str = "a name in the request is too long";
 impl Session {
     pub(super) fn dispatch(
         &mut self,
+        frame: &Frame<'_>,
         header: &Header<'_>,
-        body: Body<'_>,
+        large_frame: Option<&Bytes>,
         is_verified: Option<bool>,
         env: &Env<'_>,
         out: &mut Output,
     ) -> Option<Next> {
+        let body = Body {
+            bytes: frame.body,
+            large_frame,
+        };
         let reply = Reply::to(header, env);
         let role = needed_role(header.code);
         // Most requests are reads that anyone may send, and they must not pay for the others.
         if role > Role::Client || env.snapshot.settings.require_signature.include(role) {
             match self.check_sender(role, header, body, is_verified, env) {
-                Ok(None) => {}
+                Ok(None) => self.note_permitted(role, frame, header, env),
                 Ok(Some(job)) => return Some(Next::Run(Job::Verify(job))),
                 Err(remark) => {
                     let (code, remark) = (response::NO_PERMISSION, Some(&*remark));
@@ -129,7 +137,7 @@ impl Session {
             return None;
         }
         let name = header.ext.get("topic");
-        let Some((topic, id)) = name.zip(name.and_then(|name| env.snapshot.topic_id(name))) else {
+        let Some((topic, id)) = name.zip(name.and_then(|name| self.find_topic(name, env))) else {
             if env.cluster_test
                 && let Some(next) = self.query_upstream(header, env)
             {

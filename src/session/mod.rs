@@ -15,6 +15,11 @@
 pub mod access;
 mod admin;
 mod audit;
+#[cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, reason = "only the server reads the counts")
+)]
+pub(crate) mod census;
 mod dispatch;
 pub mod fields;
 mod inventory;
@@ -22,6 +27,7 @@ pub mod jobs;
 pub mod notice;
 mod register;
 mod reply;
+mod sender;
 pub mod tally;
 pub mod upstream;
 
@@ -49,6 +55,7 @@ use crate::wire::reply::{Output, ReplyExt};
 
 use access::needed_role;
 use audit::{Subject, setting_names};
+use census::Connected;
 use jobs::{DigestKeys, Job};
 use reply::Reply;
 use tally::{AuditRecord, RegistrationResult, Tally};
@@ -191,6 +198,8 @@ pub struct Session {
     is_writing_file: bool,
     /// The peer's address, if it is known.
     peer: Option<IpAddr>,
+    /// Where requests are counted, from the first one on.
+    client: Option<Connected>,
 }
 
 impl Session {
@@ -205,6 +214,7 @@ impl Session {
             registered: false,
             is_writing_file: false,
             peer: None,
+            client: None,
         }
     }
 
@@ -360,16 +370,13 @@ impl Session {
         // Used in place, because a header is large.
         match &Header::parse(frame, &env.limits.frame) {
             Ok(header) if header.is_response() => None,
-            Ok(header) => self.dispatch(
-                header,
-                Body {
-                    bytes: frame.body,
-                    large_frame,
-                },
-                is_verified,
-                env,
-                out,
-            ),
+            Ok(header) => {
+                // A request comes here again after its signature was verified.
+                if is_verified.is_none() {
+                    self.count_request(frame, header, env);
+                }
+                self.dispatch(frame, header, large_frame, is_verified, env, out)
+            }
             Err(error) => Some(Next::Close((*error).into())),
         }
     }

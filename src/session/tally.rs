@@ -5,6 +5,8 @@ use std::cell::{Cell, RefCell};
 
 use smallvec::SmallVec;
 
+use super::census::Counter;
+
 /// Records of the connections of one core.
 #[derive(Debug, Default)]
 pub struct Tally {
@@ -15,6 +17,7 @@ pub struct Tally {
     registrations: [Cell<u64>; RegistrationResult::ALL.len()],
     too_large: Cell<u64>,
     audit: RefCell<Vec<AuditRecord>>,
+    pub(super) counter: Counter,
 }
 
 /// One kind of answered request.
@@ -69,6 +72,14 @@ pub struct AuditRecord {
 }
 
 impl Tally {
+    #[cfg(feature = "server")]
+    pub(crate) fn with_counter(counter: Counter) -> Self {
+        Self {
+            counter,
+            ..Self::default()
+        }
+    }
+
     #[inline]
     pub(super) fn add_answered(&self, answered: Answered) {
         let (latest, count) = self.latest.get();

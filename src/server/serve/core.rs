@@ -24,6 +24,7 @@ use crate::route::snapshot::Snapshot;
 use crate::rt;
 use crate::server::remote::upstream::QuerySender;
 use crate::server::shared::{CoreShared, SharedRef};
+use crate::session::census::{Capacity, Counter};
 use crate::session::tally::Tally;
 use crate::transport::Failure;
 use crate::wire::reply::Output;
@@ -86,6 +87,9 @@ pub(crate) struct Core {
 impl Core {
     pub(crate) fn new(index: usize, shared: SharedRef, upstream: Option<QuerySender>) -> Self {
         let snapshot = RefCell::new(Cache::new(Arc::clone(&shared.published)));
+        let counter = Counter::new(Capacity::of_one_in(shared.cores.len()));
+        let census = &shared.cores[index].census;
+        census.get_or_init(|| Arc::clone(counter.census()));
         Self {
             index,
             next_conn: Cell::new(index as u64 + shared.cores.len() as u64),
@@ -100,7 +104,7 @@ impl Core {
             jobs: Jobs::default(),
             frame_memory: RefCell::default(),
             bodies: UnsentBodies::new(shared.hasher.clone()),
-            tally: Tally::default(),
+            tally: Tally::with_counter(counter),
             upstream,
             unanswered: Cell::default(),
             snapshot,

@@ -1,0 +1,127 @@
+//! Counts who sends requests: clients, the topics that they read, and the absent topics that they
+//! ask for.
+//!
+//! Each core has a [`Census`] of a fixed size, which only that core writes, through its [`Counter`].
+//! Other threads read it with a [`Report`]. The core never waits for them, and allocates only for the
+//! first request of a connection. A table that is full drops its rarest entries, and reports then
+//! say that they are estimates.
+
+mod clients;
+mod identity;
+mod names;
+mod report;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+pub(super) use clients::Connected;
+use clients::{Directory, Records};
+pub(super) use identity::Identity;
+use names::Names;
+#[allow(unused_imports, reason = "for the status page")]
+pub(crate) use report::{AbsentTopic, Client, Listed, Program, Reader, Report};
+use table::Table;
+
+/// How long a client, a reader or an absent topic is listed after its last request.
+pub(crate) const RETENTION_MS: u64 = 600_000;
+
+/// Sizes of the tables of one core.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Capacity {
+    clients: usize,
+    /// Pairs of an existing topic and a client.
+    readers: usize,
+    absent_topics: usize,
+    /// Pairs of an absent topic and a client.
+    askers: usize,
+}
+
+impl Capacity {
+    /// The cores share one budget, as they share the connections.
+    pub(crate) fn of_one_in(cores: usize) -> Self {
+        let parts = cores.next_power_of_two().min(32);
+        Self {
+            clients: 32_768 / parts,
+            readers: 131_072 / parts.max(4),
+            absent_topics: 4096 / parts.max(4),
+            askers: 32_768 / parts.max(4),
+        }
+    }
+}
+
+/// The counts of one core.
+#[derive(Debug)]
+pub(crate) struct Census {
+    clients: Records,
+    readers: Table,
+    absent_topics: Table,
+    /// By slot of `absent_topics`.
+    absent_names: Names,
+    /// Apart from `readers`, so that a flood of absent topics does not displace those.
+    askers: Table,
+}
+
+/// The writing side of a [`Census`].
+#[derive(Debug)]
+pub(crate) struct Counter {
+    census: Arc<Census>,
+    directory: RefCell<Directory>,
+}
+
+impl Default for Counter {
+    fn default() -> Self {
+        Self::new(Capacity::of_one_in(32))
+    }
+}
+
+impl Counter {
+    pub(crate) fn new(capacity: Capacity) -> Self {
+        let census = Census {
+            clients: Records::new(capacity.clients),
+            readers: Table::new(capacity.readers),
+            absent_topics: Table::new(capacity.absent_topics),
+            absent_names: Names::new(capacity.absent_topics),
+            askers: Table::new(capacity.askers),
+        };
+        Self {
+            census: Arc::new(census),
+            directory: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn census(&self) -> &Arc<Census> {
+        &self.census
+    }
+
+    /// Counts a connection of this client, until the result is dropped.
+    pub(super) fn connect(&self, identity: Identity, now_ms: u64) -> Connected {
+        let mut directory = self.directory.borrow_mut();
+        directory.connect(&self.census.clients, identity, now_ms)
+    }
+
+    /// Counts a route request for an existing topic.
+    #[inline]
+    pub(super) fn add_read(&self, topic_hash: u64, client: &Connected, now_ms: u64) {
+        let key = pair_key(topic_hash, client.id());
+        self.census.readers.count(key, now_ms, |_| {});
+    }
+
+    /// Counts a route request for an absent topic.
+    pub(super) fn add_miss(&self, topic: &str, topic_hash: u64, client: &Connected, now_ms: u64) {
+        let census = &*self.census;
+        let store_name = |slot| census.absent_names.store(slot, topic);
+        let topic_key = pair_key(topic_hash, u32::MAX);
+        census.absent_topics.count(topic_key, now_ms, store_name);
+        let key = pair_key(topic_hash, client.id());
+        census.askers.count(key, now_ms, |_| {});
+    }
+}
+
+/// The upper half names the topic. Ids are never 0, so no key is.
+#[inline]
+fn pair_key(topic_hash: u64, client_id: u32) -> u64 {
+    topic_hash << 32 | u64::from(client_id)
+}

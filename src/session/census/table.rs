@@ -1,0 +1,125 @@
+//! A set-associative table of counters. One thread writes it, and any thread may read it.
+
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU32, AtomicU64, fence};
+
+use super::RETENTION_MS;
+
+const WAYS: usize = 8;
+const FREE: u64 = 0;
+/// Times are stored in units of 1,024 ms.
+const TICK_SHIFT: u32 = 10;
+const RETENTION_TICKS: u32 = (RETENTION_MS >> TICK_SHIFT) as u32;
+
+#[derive(Debug, Default)]
+struct Slot {
+    key: AtomicU64,
+    count: AtomicU32,
+    last_tick: AtomicU32,
+}
+
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Bucket([Slot; WAYS]);
+
+#[derive(Debug)]
+pub(super) struct Table {
+    buckets: Box<[Bucket]>,
+    /// Until this time, an entry that was displaced would still be listed.
+    incomplete_until_ms: AtomicU64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Entry {
+    pub(super) key: u64,
+    pub(super) count: u64,
+    pub(super) last_ms: u64,
+}
+
+impl Table {
+    pub(super) fn new(slots: usize) -> Self {
+        Self {
+            buckets: (0..slots / WAYS).map(|_| Bucket::default()).collect(),
+            incomplete_until_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// Adds one to the counter of `key`, which is not 0. If the key is new, `on_insert` gets its slot
+    /// before readers see it.
+    #[inline]
+    pub(super) fn count(&self, key: u64, now_ms: u64, on_insert: impl FnOnce(usize)) {
+        let mixed = key.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+        let index = ((mixed * self.buckets.len() as u64) >> 32) as usize;
+        let slots = &self.buckets[index].0;
+        match slots.iter().find(|slot| slot.key.load(Relaxed) == key) {
+            Some(slot) => {
+                let count = slot.count.load(Relaxed).saturating_add(1);
+                slot.count.store(count, Relaxed);
+                slot.last_tick.store(tick(now_ms), Relaxed);
+            }
+            None => self.insert(index, key, now_ms, on_insert),
+        }
+    }
+
+    /// Takes a free or expired slot, or else the one with the lowest count.
+    #[inline(never)]
+    fn insert(&self, index: usize, key: u64, now_ms: u64, on_insert: impl FnOnce(usize)) {
+        let slots = &self.buckets[index].0;
+        let is_unused = |slot: &Slot| {
+            slot.key.load(Relaxed) == FREE || has_expired(slot.last_tick.load(Relaxed), now_ms)
+        };
+        let way = slots.iter().position(is_unused).unwrap_or_else(|| {
+            self.incomplete_until_ms
+                .store(now_ms + RETENTION_MS, Relaxed);
+            let rarest = (0..WAYS).min_by_key(|way| slots[*way].count.load(Relaxed));
+            rarest.unwrap_or_default()
+        });
+        let slot = &slots[way];
+        // The key is the sequence number of a seqlock: see `entries`.
+        slot.key.store(FREE, Relaxed);
+        fence(Release);
+        slot.count.store(1, Relaxed);
+        slot.last_tick.store(tick(now_ms), Relaxed);
+        on_insert(index * WAYS + way);
+        slot.key.store(key, Release);
+    }
+
+    /// The entries that have not expired, each with what `read` returns for its slot. An entry that is
+    /// replaced meanwhile is left out.
+    pub(super) fn entries<T>(
+        &self,
+        now_ms: u64,
+        read: impl Fn(usize) -> T,
+    ) -> impl Iterator<Item = (Entry, T)> {
+        let slots = self.buckets.iter().flat_map(|bucket| &bucket.0);
+        slots.enumerate().filter_map(move |(index, slot)| {
+            let key = slot.key.load(Acquire);
+            let last_tick = slot.last_tick.load(Relaxed);
+            if key == FREE || has_expired(last_tick, now_ms) {
+                return None;
+            }
+            let entry = Entry {
+                key,
+                count: slot.count.load(Relaxed).into(),
+                last_ms: u64::from(last_tick) << TICK_SHIFT,
+            };
+            let value = read(index);
+            fence(Acquire);
+            (slot.key.load(Relaxed) == key).then_some((entry, value))
+        })
+    }
+
+    /// Whether entries may be missing, and counts too low.
+    pub(super) fn is_incomplete(&self, now_ms: u64) -> bool {
+        now_ms < self.incomplete_until_ms.load(Relaxed)
+    }
+}
+
+#[inline]
+fn tick(now_ms: u64) -> u32 {
+    (now_ms >> TICK_SHIFT) as u32
+}
+
+fn has_expired(last_tick: u32, now_ms: u64) -> bool {
+    tick(now_ms).saturating_sub(last_tick) > RETENTION_TICKS
+}
