@@ -127,6 +127,11 @@ impl Connection {
         self.session.set_peer(peer);
     }
 
+    /// The connection was accepted on this port, which may choose a view.
+    pub fn set_local_port(&mut self, port: u16) {
+        self.session.set_local_port(port);
+    }
+
     /// Handles received requests until one needs an [`Action`] or nothing more can be handled now.
     /// `received` has the new bytes; it is empty if another event made this call necessary. If this
     /// returns `None`, `received` has been handled or stored.

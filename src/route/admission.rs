@@ -56,6 +56,7 @@ impl Table {
         let kv = &self.next.kv;
         topic_bytes
             + broker_bytes
+            + self.overlay.bytes()
             + entries * memory::ENTRY_BYTES
             + mapping_entries * memory::MAPPING_ENTRY_BYTES
             + self.shape_uses.len() * memory::SHAPE_BYTES

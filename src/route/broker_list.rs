@@ -35,15 +35,20 @@ pub(crate) struct BrokerList {
     requests: Arc<AtomicU32>,
 }
 
+/// Adds or replaces the entry of a group.
+pub(super) fn list_group(listing: &mut Listing<Name>, group: &Group) {
+    listing.set(group.name.clone(), |format, out| {
+        out.push(b',');
+        format.write_string(out, &group.name);
+        out.push(b':');
+        out.extend_from_slice(&group.fragments.broker.get(format)[1..]);
+    });
+}
+
 impl BrokerListWriter {
     pub(super) fn set_group(&mut self, group: &Group) {
         self.has_changed = true;
-        self.groups.set(group.name.clone(), |format, out| {
-            out.push(b',');
-            format.write_string(out, &group.name);
-            out.push(b':');
-            out.extend_from_slice(&group.fragments.broker.get(format)[1..]);
-        });
+        list_group(&mut self.groups, group);
     }
 
     pub(super) fn remove_group(&mut self, name: &Name) {
@@ -101,13 +106,22 @@ impl BrokerList {
 
     /// The body of the answer, in parts.
     pub(crate) fn parts(&self, format: JsonFormat) -> impl Iterator<Item = Bytes> {
+        self.parts_with(&self.groups, format)
+    }
+
+    /// The same with other entries for the groups.
+    pub(super) fn parts_with<'a>(
+        &'a self,
+        groups: &'a Chunks,
+        format: JsonFormat,
+    ) -> impl Iterator<Item = Bytes> + use<'a> {
         let end: &[u8] = match self.clusters.is_empty() {
             true => b"}}",
             false => b"]}}",
         };
         let text = |text: &'static [u8]| std::iter::once(Bytes::from_static(text));
         text(b"{\"brokerAddrTable\":{")
-            .chain(without_separator(&self.groups, format, b","))
+            .chain(without_separator(groups, format, b","))
             .chain(text(b"},\"clusterAddrTable\":{"))
             .chain(without_separator(&self.clusters, format, BETWEEN_CLUSTERS))
             .chain(text(end))

@@ -6,11 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use super::audience::Audience;
 use super::group::Group;
 use super::kv::ORDER_TOPIC_CONFIG;
 use super::snapshot::Snapshot;
 use super::topic::{Pair, Topic};
 use super::{JsonFormat, Name};
+use crate::wire::fastjson;
+use crate::wire::model::PERM_WRITE;
 
 /// Topics that the members of a group use to find each other. Their routes never show an acting
 /// master (`TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`).
@@ -26,15 +29,29 @@ pub struct RouteQuery<'a> {
     pub order_conf: bool,
 }
 
-/// Appends the route of a topic to `out`.
+/// Appends the route of a topic to `out`, without views and drains.
 pub fn write_route(snapshot: &Snapshot, topic: &Topic, query: RouteQuery<'_>, out: &mut Vec<u8>) {
     let entries = topic.pairs.iter().copied();
-    write_entries(snapshot, &topic.name, entries, query, out);
+    let audience = Audience::raw(snapshot);
+    write_entries_for(snapshot, &audience, &topic.name, entries, query, out);
 }
 
-/// Appends the route of a topic with these entries to `out`.
+/// Appends the route of a topic with these entries to `out`, as a client without a view gets it.
 pub(crate) fn write_entries(
     snapshot: &Snapshot,
+    topic: &str,
+    entries: impl Iterator<Item = Pair> + Clone,
+    query: RouteQuery<'_>,
+    out: &mut Vec<u8>,
+) {
+    let audience = Audience::client(snapshot, None);
+    write_entries_for(snapshot, &audience, topic, entries, query, out);
+}
+
+/// The same for any audience.
+pub(crate) fn write_entries_for(
+    snapshot: &Snapshot,
+    audience: &Audience<'_>,
     topic: &str,
     entries: impl Iterator<Item = Pair> + Clone,
     query: RouteQuery<'_>,
@@ -44,6 +61,7 @@ pub(crate) fn write_entries(
         && !topic.starts_with(SYNC_BROKER_MEMBER_GROUP_PREFIX);
     let writer = RouteWriter {
         snapshot,
+        audience,
         query,
         acting,
     };
@@ -80,6 +98,7 @@ impl Snapshot {
 
 struct RouteWriter<'a> {
     snapshot: &'a Snapshot,
+    audience: &'a Audience<'a>,
     query: RouteQuery<'a>,
     acting: bool,
 }
@@ -87,12 +106,15 @@ struct RouteWriter<'a> {
 impl<'a> RouteWriter<'a> {
     /// Whether all entries are shown as they are, which is usual.
     fn is_plain(&self) -> bool {
-        !self.acting && self.query.zone.is_none()
+        !self.acting && self.query.zone.is_none() && self.audience.drains.is_empty()
     }
 
     /// The group of an entry and the JSON of its broker, if the route shows the entry.
     fn shown(&self, pair: Pair) -> Option<(&'a Group, &'a [u8])> {
-        let group = &**self.snapshot.group(pair.group)?;
+        if self.audience.is_hidden(pair.group) {
+            return None;
+        }
+        let group = &**self.audience.groups.get(pair.group)?;
         let acting = self.acting_fragment(group, pair);
         let zone = self.query.zone;
         let is_shown = zone.is_none_or(|zone| in_zone(group, acting.is_some(), zone));
@@ -111,7 +133,7 @@ impl<'a> RouteWriter<'a> {
     fn write_broker_datas(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"brokerDatas\":");
         let start = out.len();
-        let (groups, format) = (&self.snapshot.groups, self.query.format);
+        let (groups, format) = (self.audience.groups, self.query.format);
         if self.is_plain() {
             let groups = entries.filter_map(|pair| groups.get(pair.group));
             groups.for_each(|group| out.extend_from_slice(group.fragments.broker.get(format)));
@@ -126,10 +148,28 @@ impl<'a> RouteWriter<'a> {
         out.extend_from_slice(b",\"queueDatas\":");
         let start = out.len();
         match self.query.zone {
-            None => self.write_queues(entries, out),
-            Some(_) => self.write_queues(entries.filter(|pair| self.shown(*pair).is_some()), out),
+            None if self.audience.drains.is_empty() => self.write_queues(entries, out),
+            _ => entries.for_each(|pair| self.write_if_shown(pair, out)),
         }
         end_list(out, start);
+    }
+
+    /// Writes one `QueueData`, without the permission to write if its group is drained.
+    fn write_if_shown(&self, pair: Pair, out: &mut Vec<u8>) {
+        let shape = self.snapshot.shapes.get(pair.shape);
+        let Some(((group, _), shape)) = self.shown(pair).zip(shape) else {
+            return;
+        };
+        out.extend_from_slice(group.fragments.queue_head.get(self.query.format));
+        let mut tail = &*shape.tail;
+        if self.audience.drain(pair.group).is_some() {
+            out.extend_from_slice(b",\"perm\":");
+            fastjson::write_i32(out, shape.queues.perm & !PERM_WRITE);
+            // The permission is the first field of the tail.
+            let next_field = memchr::memchr(b',', &tail[1..]);
+            tail = next_field.map_or(tail, |at| &tail[1 + at..]);
+        }
+        out.extend_from_slice(tail);
     }
 
     fn write_queues(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {

@@ -229,6 +229,11 @@ impl Namespace {
         }
     }
 
+    /// Keys and values, in ascending order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.table.iter().map(|(key, value)| (&**key, &**value))
+    }
+
     /// The answer to 219, `{"table":{…}}` (`KVTable`). A published namespace already has it, from
     /// [`Kv::file_text`] or [`Kv::from_file`].
     pub fn body(&self) -> Bytes {

@@ -72,6 +72,14 @@ pub(super) fn of_group(group: &Group) -> usize {
     of_broker_text(&group.name) + of_broker_text(zone) + members.sum::<usize>()
 }
 
+/// The copy of a group in one view.
+pub(super) fn of_mapped_group(group: &Group) -> usize {
+    let addrs = group.members.iter().map(|m| 512 + of_broker_text(&m.addr));
+    let zone = group.zone_name.as_deref().unwrap_or_default();
+    let texts = [&group.name, &group.cluster, zone].map(of_broker_text);
+    2048 + addrs.chain(texts).sum::<usize>()
+}
+
 /// What an edit leaves to old snapshots: a list of this many records, and a node of the tree.
 pub(super) fn discarded_by_edit(records: usize) -> u64 {
     (10 * records + 512 * records.min(1)) as u64

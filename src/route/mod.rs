@@ -15,8 +15,10 @@
 //! date) and the times of heartbeats (see [`liveness`]).
 
 mod admission;
+pub(crate) mod audience;
 mod broker_list;
 pub mod command;
+pub(crate) mod drain;
 pub(crate) mod footprint;
 pub mod group;
 pub mod index;
@@ -28,6 +30,7 @@ pub mod liveness;
 mod memory;
 mod names;
 mod order;
+mod overlay;
 pub mod overview;
 mod page;
 pub mod query;

@@ -12,6 +12,7 @@ use super::index::{Index, Slots};
 use super::kv::Kv;
 use super::liveness::Live;
 use super::memory::Size;
+use super::overlay::Overlay;
 use super::topic::{Mappings, Shape, Topic};
 use super::topic_views::TopicViews;
 use super::topics::{Entries, Topics};
@@ -47,6 +48,7 @@ pub struct Snapshot {
     pub(super) groups_with_filter_servers: usize,
     pub(super) hasher: RandomState,
     pub(crate) broker_list: BrokerList,
+    pub(crate) overlay: Option<Arc<Overlay>>,
     pub(crate) size: Size,
     pub(super) topics: Topics,
     topic_views: TopicViews,
@@ -113,6 +115,7 @@ impl Snapshot {
             groups_with_filter_servers: 0,
             hasher,
             broker_list: BrokerList::default(),
+            overlay: None,
             size: Size::default(),
             topics: Topics::default(),
             topic_views: TopicViews::default(),
@@ -132,6 +135,10 @@ impl Snapshot {
             pace.step(8 * FREE_UNITS).await;
         }
         free_each(self.groups.into_unshared(), pace).await;
+        let overlay = self.overlay.and_then(Arc::into_inner);
+        for mapped in overlay.into_iter().flat_map(|overlay| overlay.mapped) {
+            free_each(mapped.groups.into_unshared(), pace).await;
+        }
         free_each(self.group_names.into_unshared(), pace).await;
         for cluster in self.clusters.into_unshared().filter_map(Arc::into_inner) {
             free_each(cluster.brokers.into_unshared(), pace).await;

@@ -17,6 +17,7 @@ use super::kv::Kv;
 use super::liveness::{Live, deadline_ms};
 use super::memory;
 use super::order::GroupOrder;
+use super::overlay::OverlayWriter;
 use super::snapshot::{Cluster, GroupName, LiveEntry, Snapshot};
 use super::{Name, Now, PerFormat};
 use crate::settings::Settings;
@@ -59,6 +60,7 @@ pub struct Table {
     pub(super) memberships: HashMap<u32, Membership, RandomState>,
     pub(super) order: GroupOrder,
     broker_list: BrokerListWriter,
+    pub(super) overlay: OverlayWriter,
     pub(super) shape_uses: HashMap<QueueShape, (u32, usize), RandomState>,
     /// For each broker name and topic: how often static mappings refer to the name, as the one that
     /// they are for or the one that registered them.
@@ -87,8 +89,13 @@ pub(super) struct Membership {
 impl Table {
     /// Empty tables. `hasher` must have random keys, because names come from untrusted peers.
     pub fn new(hasher: RandomState, settings: Arc<Settings>, kv: Arc<Kv>, limits: &Limits) -> Self {
+        let mut next = Snapshot::new(hasher.clone(), settings, kv);
+        let mut overlay = OverlayWriter::default();
+        overlay.set_views(&next.settings);
+        overlay.settle(&mut next.overlay);
         Self {
-            next: Snapshot::new(hasher.clone(), settings, kv),
+            next,
+            overlay,
             limits: limits.clone(),
             restoring_bytes: None,
             old_snapshots_bytes: 0,
@@ -193,6 +200,7 @@ impl Table {
     pub(super) fn settle(&mut self) {
         self.settled_epoch = self.epoch;
         self.next.size.bytes = self.estimated_bytes();
+        self.overlay.settle(&mut self.next.overlay);
         if let Some(list) = self.broker_list.take_changed() {
             self.next.broker_list = list;
             self.next.cluster_info = PerFormat::default();
@@ -223,12 +231,17 @@ impl Table {
     /// Replaces the settings. The next registration of each broker then goes to the writer even if
     /// it is unchanged.
     pub fn set_settings(&mut self, settings: Arc<Settings>) {
+        self.overlay
+            .update_views(&self.next.settings, &settings, &self.next.groups);
         self.next.settings = settings;
         self.next.settings_epoch = self.new_epoch();
+        self.settle();
         self.dirty = true;
     }
 
     pub fn set_kv(&mut self, kv: Arc<Kv>) {
+        self.overlay
+            .update_drains(&self.next.kv, &kv, &self.next.groups);
         self.next.kv = kv;
         self.settle();
         self.dirty = true;
@@ -287,6 +300,8 @@ impl Table {
         self.group_ids.give(id);
         self.order.remove(&group.name);
         self.broker_list.remove_group(&group.name);
+        self.overlay
+            .update_group(id, &self.next.groups, &self.next.kv);
     }
 
     /// Changes a group, gives it a new epoch and renders its JSON again.
@@ -309,6 +324,8 @@ impl Table {
         self.next.groups_with_filter_servers -= usize::from(had.0);
         self.filter_bytes += has.1;
         self.filter_bytes -= had.1;
+        self.overlay
+            .update_group(id, &self.next.groups, &self.next.kv);
     }
 
     /// Gives the group a new epoch. The next registration of its brokers then goes to the writer

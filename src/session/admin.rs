@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::reply::Reply;
 use super::{Body, Env, Next, Session};
 use crate::route::command::{Change, Command, KvChange};
+use crate::route::drain;
 use crate::settings::listing::listing;
 use crate::wire::codes::{remark, response};
 use crate::wire::header::Header;
@@ -24,8 +25,12 @@ impl Session {
             return None;
         };
         change.value = header.ext.get("value").map(str::to_owned);
-        if change.value.is_none() {
-            reply.error(out, remark::VALUE_NULL);
+        let refusal = match &change.value {
+            Some(value) => drain::refusal(&change.namespace, value),
+            None => Some(remark::VALUE_NULL),
+        };
+        if let Some(remark) = refusal {
+            reply.error(out, remark);
             return None;
         }
         self.persist(header, Change::Kv(change))

@@ -5,14 +5,16 @@ use bytes::Bytes;
 
 use super::access::needed_role;
 use super::admin::{get_config, get_kv, kv_list};
+use super::audience::wants_raw_tables;
 use super::inventory::{list_namespaces, list_unconfirmed};
 use super::jobs::{BodyJob, BodyKind, Job};
 use super::reply::Reply;
 use super::upstream::no_route;
 use super::{Body, Env, Next, Session};
 use crate::route::JsonFormat;
+use crate::route::audience::Audience;
 use crate::route::command::{Command, Unregistration};
-use crate::route::join::{RouteQuery, write_entries};
+use crate::route::join::{RouteQuery, write_entries_for};
 use crate::route::query;
 use crate::settings::accounts::Role;
 use crate::wire::answers;
@@ -61,7 +63,10 @@ impl Session {
             request::UNREGISTER_BROKER => {
                 return self.submit(header, Command::Unregister(unregistration(&header.ext)));
             }
-            request::GET_BROKER_CLUSTER_INFO => return broker_list(header, env, reply, out),
+            request::GET_BROKER_CLUSTER_INFO => {
+                let audience = self.audience(env.snapshot, wants_raw_tables(header));
+                return broker_list(header, &audience, env, reply, out);
+            }
             request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {
                 if !env.snapshot.settings.enable_all_topic_list {
                     reply.error(out, remark::DISABLED);
@@ -137,7 +142,12 @@ impl Session {
             return None;
         }
         let name = header.ext.get("topic");
-        let Some((topic, id)) = name.zip(name.and_then(|name| self.find_topic(name, env))) else {
+        let is_raw = wants_raw_tables(header);
+        let id = name.and_then(|name| match is_raw {
+            true => env.snapshot.topic_id(name),
+            false => self.find_topic(name, env),
+        });
+        let Some((topic, id)) = name.zip(id) else {
             if env.cluster_test
                 && let Some(next) = self.query_upstream(header, env)
             {
@@ -155,8 +165,10 @@ impl Session {
             zone: zone(&header.ext),
             order_conf: env.cluster_test || settings.order_message_enable,
         };
+        let audience = self.audience(env.snapshot, is_raw);
         reply.write(out, response::SUCCESS, None, ReplyExt::None, |body| {
-            write_entries(env.snapshot, topic, env.snapshot.entries(id), query, body);
+            let entries = env.snapshot.entries(id);
+            write_entries_for(env.snapshot, &audience, topic, entries, query, body);
         });
         None
     }
@@ -310,6 +322,7 @@ fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut 
 /// GET_BROKER_CLUSTER_INFO (106)
 fn broker_list(
     header: &Header<'_>,
+    audience: &Audience<'_>,
     env: &Env<'_>,
     reply: Reply<'_>,
     out: &mut Output,
@@ -319,6 +332,10 @@ fn broker_list(
         return None;
     }
     let (snapshot, format) = (env.snapshot, requested_format(header));
+    if let Some(parts) = audience.mapped_broker_list(snapshot, format) {
+        reply.shared(out, ReplyExt::None, parts);
+        return None;
+    }
     let is_joined = snapshot.cluster_info.get(format).get().is_some();
     if is_joined || snapshot.broker_list.count_request() {
         return large_answer(header, BodyKind::ClusterInfo(format), env, reply, out);

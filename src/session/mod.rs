@@ -14,6 +14,7 @@
 
 pub mod access;
 mod admin;
+pub(crate) mod audience;
 mod audit;
 #[cfg_attr(
     not(feature = "server"),
@@ -54,6 +55,7 @@ use crate::wire::header::{Header, HeaderError};
 use crate::wire::reply::{Output, ReplyExt};
 
 use access::needed_role;
+use audience::ChosenView;
 use audit::{Subject, setting_names};
 use census::Connected;
 use jobs::{DigestKeys, Job};
@@ -198,6 +200,8 @@ pub struct Session {
     is_writing_file: bool,
     /// The peer's address, if it is known.
     peer: Option<IpAddr>,
+    local_port: Option<u16>,
+    view: Option<ChosenView>,
     /// Where requests are counted, from the first one on.
     client: Option<Connected>,
 }
@@ -214,6 +218,8 @@ impl Session {
             registered: false,
             is_writing_file: false,
             peer: None,
+            local_port: None,
+            view: None,
             client: None,
         }
     }
@@ -221,6 +227,7 @@ impl Session {
     /// Requests come from this address.
     pub fn set_peer(&mut self, peer: IpAddr) {
         self.peer = Some(peer);
+        self.view = None;
     }
 
     /// Handles the complete frames at the start of `input`.

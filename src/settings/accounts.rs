@@ -82,6 +82,12 @@ impl Accounts {
         least.map(|(access_key, account)| (access_key.clone(), account.clone()))
     }
 
+    /// The account that may do most, with its access key.
+    pub(crate) fn most(&self) -> Option<(String, Account)> {
+        let most = self.0.iter().max_by_key(|(_, account)| account.role);
+        most.map(|(access_key, account)| (access_key.clone(), account.clone()))
+    }
+
     /// The accounts that had a lower role in `old`.
     pub(super) fn promoted_since(&self, old: &Self) -> impl Iterator<Item = (&str, Role)> {
         let roles = self.0.iter().map(|(name, account)| (&**name, account.role));

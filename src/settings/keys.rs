@@ -121,6 +121,7 @@ impl Syntax {
             _ if find(name).is_none() || is_secret(name) => Self::Free,
             "productEnvName" | "rocketmqHome" | "rocketmq.home.dir" => Self::Free,
             "user.home" | "tls.config.file" | "namesrv.accounts" | "namesrv.log" => Self::Path,
+            "namesrv.views" => Self::Path,
             _ if name.ends_with("Path") => Self::Path,
             _ => Self::Strict,
         }

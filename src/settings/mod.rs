@@ -26,6 +26,7 @@ pub(crate) mod protection;
 pub mod text;
 pub mod update;
 pub mod values;
+pub(crate) mod views;
 
 #[cfg(test)]
 mod tests;
@@ -153,7 +154,7 @@ pub struct Settings {
     pub warm_from: Servers,
 
     /// Keys without a field that were set, with their values in Java's format: those without effect
-    /// here, `tls.protocols` and `tls.ciphers`.
+    /// here, `tls.protocols`, `tls.ciphers`, and `namesrv.views` with the content of its file.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that 319 shows: unknown ones, and known ones
     /// that are not fields of Java's classes. Values are not trimmed, as in Java. Passwords are never stored here.

@@ -147,6 +147,7 @@ pub fn reload(current: &Settings, read: &Settings) -> Reload {
             "listenPort" if read.listen_port == 0 => true,
             // The same file may say something else.
             "namesrv.accounts" if read.accounts != current.accounts => false,
+            "namesrv.views" if read.views_text() != current.views_text() => false,
             _ => value == key.value(current),
         };
         if is_same {
@@ -160,6 +161,7 @@ pub fn reload(current: &Settings, read: &Settings) -> Reload {
     }
     settings.extra.clone_from(&read.extra);
     settings.accounts.clone_from(&read.accounts);
+    settings.copy_views(read);
     Reload { settings, changes }
 }
 

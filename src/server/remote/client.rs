@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
 use crate::server::threads;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign};
+use crate::session::audience::RAW_TABLES;
 use crate::settings::accounts::{Account, Accounts};
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::wire::answers::{self, ClusterInfo};
@@ -26,6 +27,9 @@ const RECEIVE_BYTES: usize = 256 * 1024;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// An address that does not answer must leave time for the next one.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+
+/// Java ignores this field, and has neither views nor drains.
+const RAW: (&str, &str) = (RAW_TABLES, "true");
 
 /// A request without a body.
 #[derive(Clone, Copy, Debug)]
@@ -170,14 +174,15 @@ impl Client {
         Ok(())
     }
 
-    /// Requests the routes of these topics. Calls `take` for each answer, with its topic. A route that
-    /// is too large is an error.
+    /// Requests the routes of these topics, without views and drains. Calls `take` for each answer,
+    /// with its topic. A route that is too large is an error.
     pub(crate) fn ask_routes(
         &mut self,
         topics: &BTreeSet<String>,
         mut take: impl FnMut(&str, Answer<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let ext: Vec<_> = topics.iter().map(|topic| [("topic", &**topic)]).collect();
+        let ext = topics.iter().map(|topic| [("topic", &**topic), RAW]);
+        let ext: Vec<_> = ext.collect();
         let code = request::GET_ROUTEINFO_BY_TOPIC;
         let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
         self.ask_all(&requests, |at, answer| {
@@ -245,7 +250,10 @@ impl Client {
                 continue;
             }
             if header.code == response::NO_PERMISSION {
-                let reason = "requests must be signed there: set namesrv.accounts";
+                let mut reason = remark_of(&frame).unwrap_or_default();
+                if self.account.is_none() && !reason.contains("namesrv.adminAllow") {
+                    reason = "requests must be signed there: set namesrv.accounts".to_owned();
+                }
                 return Err(io::Error::other(reason));
             }
             let body = std::str::from_utf8(frame.body).map_err(io::Error::other)?;
@@ -292,11 +300,11 @@ fn frame_error(error: FrameError) -> io::Error {
     }
 }
 
-/// Every broker that the server knows (106).
+/// Every broker that the server knows (106), at the address that it has registered.
 pub(super) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
     let code = request::GET_BROKER_CLUSTER_INFO;
     let mut info = ClusterInfo::default();
-    client.ask_all(&[Request { code, ext: &[] }], |_, answer| {
+    client.ask_all(&[Request { code, ext: &[RAW] }], |_, answer| {
         info = ClusterInfo::parse(answer.success()?).map_err(io::Error::other)?;
         Ok(())
     })?;

@@ -97,7 +97,7 @@ pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
 
 /// Escapes control characters and invisible ones, so that text from a peer can neither command the
 /// terminal nor forge a line.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     let mut escaped = String::new();
     for character in text.chars() {
         match character {
@@ -322,7 +322,7 @@ fn route_text(body: &str) -> Result<String, JsonError> {
 }
 
 /// With `orderMessageEnable=true`, a route has the order configuration, and producers follow it.
-fn order_in_route(body: &str) -> Result<Option<String>, JsonError> {
+pub(super) fn order_in_route(body: &str) -> Result<Option<String>, JsonError> {
     const FIELD: &str = "orderTopicConf";
     if !body.contains(FIELD) {
         return Ok(None);

@@ -1,11 +1,12 @@
 //! Reads the tables of other NameServers, Java's or ours, over the normal protocol: to fill an
-//! empty server, to compare several, and for `clusterTest`.
+//! empty server, to compare several, to drain a broker, and for `clusterTest`.
 //!
-//! Invariant: no request is sent that changes the other server's tables or keeps a broker alive
-//! there.
+//! Invariant: only `drain` sends a request that changes the other server, and no request keeps a
+//! broker alive there.
 
 pub(crate) mod client;
 pub(crate) mod copy;
 pub(crate) mod diff;
+pub(crate) mod drain;
 mod kv;
 pub(crate) mod upstream;

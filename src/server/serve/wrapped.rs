@@ -76,6 +76,9 @@ impl Task {
         if let Some(peer) = self.peer() {
             self.connection.set_peer(peer.ip());
         }
+        if let Ok(local) = self.stream.local_addr() {
+            self.connection.set_local_port(local.port());
+        }
         match (protocol, &shared.tls) {
             (Protocol::Frames, _) if mode == TlsMode::Enforcing => Err(Failure::TlsRequired),
             (Protocol::Frames, _) => {

@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use chrono::{TimeDelta, Utc};
-use clap::Parser;
 
 use super::checks::{self, Plan};
 use super::cli::{Cli, Command};
 use super::inputs::{Inputs, Review, is_empty};
+use super::operations;
 use super::port::Inherited;
 use super::reread::Rereader;
 use super::run::{self, FAILED};
@@ -31,8 +31,8 @@ const JAVA_LOG_UTC_OFFSET_HOURS: i64 = 8;
 /// Runs the program; returns its status.
 pub fn main(args: impl Iterator<Item = OsString>) -> i32 {
     let inherited = Inherited::take();
-    let options = match Cli::try_parse_from(args).and_then(Cli::check_spare_words) {
-        Ok(options) => options,
+    let (options, operation) = match operations::parse(args) {
+        Ok(parsed) => parsed,
         Err(message) => {
             // Printing fails if the reader has closed the pipe, which does not matter.
             let _ = message.print();
@@ -42,6 +42,9 @@ pub fn main(args: impl Iterator<Item = OsString>) -> i32 {
     let result = match &options.command {
         Some(Command::Health) => return ask_for_health(&options),
         Some(Command::Diff { all, servers }) => compare(&options, servers, *all),
+        None if let Some(operation) = operation => read_settings(&options)
+            .and_then(|review| review.with_credentials().into_settings())
+            .and_then(|settings| operation.run(&options, &settings)),
         None if options.print => print_as_java(&options),
         None if options.check => return check(&options),
         None => start(&options, inherited),
@@ -177,6 +180,7 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
         launch: launch.clone(),
         store_path: settings.config_store_path.clone(),
         had_content: !is_empty(&content),
+        view_ports: settings.view_ports(),
     };
     let for_requests = rereader.clone();
     let vet = Arc::new(move |old: &[u8], new: &[u8]| for_requests.vet(old, new));

@@ -111,23 +111,32 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     let mut port_in_use = None;
     let (cpus, max_connections) = check_machine(plan, &mut problems);
     let addr = resolve(&plan.settings, &mut problems);
-    if let Some(addr) = addr {
-        inherited.keep_matching(addr, &plan.settings);
-    }
-    let spare_listeners = inherited.len().saturating_sub(cpus.serving.len());
-    let max_connections = max_connections.saturating_sub(spare_listeners);
-    let port = addr.and_then(|addr| match reserve_port(addr, &mut inherited) {
-        Ok(port) => Some(port),
-        Err(error) => {
-            let problem = cannot_listen(addr, &error);
+    let view_ports = plan.settings.view_ports();
+    let at_port = |port| Some(SocketAddr::new(addr?.ip(), port));
+    let addrs = addr
+        .into_iter()
+        .chain(view_ports.into_iter().filter_map(at_port));
+    let with_listeners = |addr| (addr, inherited.take_matching(addr, &plan.settings));
+    let wanted: Vec<_> = addrs.map(with_listeners).collect();
+    // Closes the listeners that the settings no longer ask for.
+    drop(inherited);
+    let spare = |(_, kept): &(_, Inherited)| kept.len().saturating_sub(cpus.serving.len());
+    let max_connections = max_connections.saturating_sub(wanted.iter().map(spare).sum());
+    let mut ports = wanted.into_iter().map(|(addr, mut inherited)| {
+        let reserved = reserve_port(addr, &mut inherited).map_err(|error| {
+            let problem = cannot_listen(addr, &plan.settings, &error);
             match error.kind() {
                 io::ErrorKind::AddrInUse | io::ErrorKind::ResourceBusy => {
                     port_in_use = Some(problem);
                 }
                 _ => problems.push(problem),
             }
-            None
-        }
+        });
+        reserved.ok()
+    });
+    let port = ports.next().flatten().and_then(|mut port| {
+        port.of_views = ports.collect::<Option<_>>()?;
+        Some(port)
     });
     let tls = Tls::load(&plan.settings).map_err(|problem| problems.push(problem));
     match (addr, port, tls) {
@@ -148,7 +157,9 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
 /// Returns the CPUs, and the number of connections that there are descriptors for.
 pub(super) fn check_machine(plan: &Plan, problems: &mut Vec<String>) -> (Cpus, usize) {
     let cpus = assign_cpus(plan, problems);
-    let own = OTHER_DESCRIPTORS + CORE_DESCRIPTORS * cpus.serving.len();
+    // A view's port has a listener on each core, and two sockets that reserve it.
+    let of_views = plan.settings.view_ports().len() * (cpus.serving.len() + 2);
+    let own = OTHER_DESCRIPTORS + CORE_DESCRIPTORS * cpus.serving.len() + of_views;
     let max_connections = check_descriptors(plan.limits.connections, own, problems);
     (cpus, max_connections)
 }
@@ -165,7 +176,7 @@ pub(super) fn check_address(settings: &Settings, problems: &mut Vec<String>) {
     if let Err(error) = bound
         && error.kind() != io::ErrorKind::AddrInUse
     {
-        problems.push(cannot_listen(addr, &error));
+        problems.push(cannot_listen(addr, settings, &error));
     }
 }
 
@@ -173,16 +184,21 @@ pub(super) fn is_loopback(settings: &Settings) -> bool {
     resolve(settings, &mut Vec::new()).is_some_and(|addr| addr.ip().is_loopback())
 }
 
-fn cannot_listen(addr: SocketAddr, error: &io::Error) -> String {
+fn cannot_listen(addr: SocketAddr, settings: &Settings, error: &io::Error) -> String {
+    let change = match addr.port() == settings.listen_port {
+        true => "set listenPort",
+        false => "change the port in namesrv.views",
+    };
     let fix = match error.kind() {
         io::ErrorKind::AddrNotAvailable => {
             "this machine does not have the address: correct bindAddress (`ip address` \
                      lists those that it has)"
+                .to_owned()
         }
         io::ErrorKind::PermissionDenied => {
-            "a port below 1024 needs CAP_NET_BIND_SERVICE, or set listenPort"
+            format!("a port below 1024 needs CAP_NET_BIND_SERVICE, or {change}")
         }
-        _ => "stop the program that listens there, or set listenPort",
+        _ => format!("stop the program that listens there, or {change}"),
     };
     format!("cannot listen on {addr}: {error}; {fix}")
 }

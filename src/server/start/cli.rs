@@ -48,14 +48,15 @@ pub struct Cli {
     #[arg(long, value_name = "FILE")]
     log: Option<String>,
 
-    /// Accepted without effect, as by Java
+    /// The servers for `drain` and `undrain`. A server accepts it without effect, as Java's does
     #[arg(
         short = 'n',
         long = "namesrvAddr",
         value_name = "ADDRESSES",
-        hide = true
+        hide = true,
+        global = true
     )]
-    _namesrv_addr: Option<String>,
+    pub(super) namesrv_addr: Option<String>,
 
     /// Ignored with a warning. Java ignores them, and so they have spread through guides
     #[arg(hide = true)]
@@ -116,7 +117,15 @@ impl Cli {
     }
 
     fn meant_by(&self, word: &str) -> Option<String> {
-        const COMMANDS: [&str; 5] = ["health", "diff", "help", "--check", "--version"];
+        const COMMANDS: [&str; 7] = [
+            "health",
+            "diff",
+            "drain",
+            "undrain",
+            "help",
+            "--check",
+            "--version",
+        ];
         // Web pages turn hyphens into dashes.
         let name = word
             .trim_start_matches(['–', '—', '－', '−'])

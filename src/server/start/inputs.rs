@@ -56,6 +56,7 @@ impl Inputs {
     pub(super) fn review(&self, content: &[u8]) -> Review {
         let mut review = self.settings(content).with_credentials();
         review.check_certificates();
+        review.read_views();
         review.warnings.extend(files::warnings(&review.settings));
         review
     }
@@ -152,6 +153,20 @@ impl Review {
             warnings.push("everyone can read this file; protect it with chmod 600".to_owned());
         }
         self.warnings.extend(warnings.into_iter().map(name));
+    }
+
+    fn read_views(&mut self) {
+        let Some(path) = self.settings.views_path().map(str::to_owned) else {
+            return;
+        };
+        let name = |text: String| format!("namesrv.views {path:?}: {text}");
+        match fs::read(&path).map(|file| self.settings.set_views(&file)) {
+            Ok(Ok(warnings)) => self.warnings.extend(warnings.into_iter().map(name)),
+            Ok(Err(problems)) => self.problems.extend(problems.into_iter().map(name)),
+            Err(error) => self
+                .problems
+                .push(format!("namesrv.views {path:?} cannot be read: {error}")),
+        }
     }
 
     fn check_certificates(&mut self) {

@@ -6,6 +6,7 @@ pub mod cli;
 mod inputs;
 #[cfg(test)]
 mod limits_tests;
+mod operations;
 mod port;
 mod reread;
 mod run;

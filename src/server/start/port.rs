@@ -46,11 +46,13 @@ impl Inherited {
         Self(listeners)
     }
 
-    /// Closes the listeners that differ from those that the settings ask for.
-    pub(super) fn keep_matching(&mut self, addr: SocketAddr, settings: &Settings) {
+    /// Takes out the listeners that are as the settings ask for.
+    pub(super) fn take_matching(&mut self, addr: SocketAddr, settings: &Settings) -> Self {
         let wanted = name(settings);
-        self.0
-            .retain(|(name, listener)| *name == wanted && listens_on(listener, addr));
+        let matching = self.0.extract_if(.., |(name, listener)| {
+            *name == wanted && listens_on(listener, addr)
+        });
+        Self(matching.collect())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -83,6 +85,8 @@ fn listens_on(listener: &OwnedFd, addr: SocketAddr) -> bool {
 pub(super) struct Port {
     /// The requested port, or the one that the kernel chose for port 0.
     pub(super) port: u16,
+    /// The ports of the views, at the same address. They are opened and stored with this one.
+    pub(super) of_views: Vec<Self>,
     /// Until the cores take them.
     inherited: Arc<Mutex<Vec<OwnedFd>>>,
     /// Copies of the cores' listeners, until they are stored.
@@ -107,6 +111,7 @@ impl Port {
             port: probe
                 .as_ref()
                 .map_or_else(|| addr.port(), |probe| probe.port),
+            of_views: Vec::new(),
             inherited: Arc::new(Mutex::new(listeners.collect())),
             unstored: Mutex::default(),
             _probe: probe,
@@ -154,12 +159,20 @@ impl Port {
             lock(&self.unstored).push(listener.try_clone()?);
             of_cores[index % cores].push(listener);
         }
+        for port in &self.of_views {
+            let more = port.listen(SocketAddr::new(addr.ip(), port.port), settings, cores)?;
+            for (listeners, more) in of_cores.iter_mut().zip(more) {
+                listeners.extend(more);
+            }
+        }
         Ok(of_cores)
     }
 
     /// Leaves the listeners with systemd, once the start has succeeded. Returns whether they were sent.
     pub(super) fn store(&self, settings: &Settings) -> bool {
-        let listeners = take(&mut *lock(&self.unstored));
+        let ports = self.of_views.iter().chain([self]);
+        let listeners = ports.flat_map(|port| take(&mut *lock(&port.unstored)));
+        let listeners: Vec<_> = listeners.collect();
         let fds: Vec<_> = listeners.iter().map(AsFd::as_fd).collect();
         systemd::store(&name(settings), &fds)
     }

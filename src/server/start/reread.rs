@@ -15,6 +15,8 @@ pub(super) struct Rereader {
     /// Whether the `-c` file had content at the start. A full disk can leave it empty later, and an
     /// empty file restricts nobody.
     pub(super) had_content: bool,
+    /// The further ports that the start has opened.
+    pub(super) view_ports: Vec<u16>,
 }
 
 impl Rereader {
@@ -36,7 +38,21 @@ impl Rereader {
         for loss in losses(current, &read) {
             tracing::warn!("{loss}");
         }
+        self.warn_of_view_ports(&read);
         Ok(read)
+    }
+
+    fn warn_of_view_ports(&self, read: &Settings) {
+        let wanted = read.view_ports();
+        for port in wanted.iter().filter(|port| !self.view_ports.contains(port)) {
+            tracing::warn!("namesrv.views: restart the server to listen on the port {port}");
+        }
+        for port in self.view_ports.iter().filter(|port| !wanted.contains(port)) {
+            tracing::warn!(
+                "namesrv.views: no view has the port {port} now; until a restart it stays open, \
+                 and answers like listenPort"
+            );
+        }
     }
 
     /// Refuses to replace the `old` content of the file if a start would find new problems.

@@ -4,6 +4,7 @@
 use super::{Effect, Group, JavaType, Key, Kind, Place};
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
+use crate::settings::views;
 
 use Effect::{AtOnce, AtRestart, Never};
 use Group::{Jvm, Namesrv, NettyClient, NettyServer, Own};
@@ -348,4 +349,17 @@ pub static KEYS: &[Key] = &[
         "NameServers from which an empty server copies its tables at the start"),
     key("namesrv.trustedProxies", Own, form!(RANGES, trusted_proxies), AtOnce,
         "proxies whose PROXY header names the client, for namesrv.adminAllow and the log"),
+    key(
+        views::KEY,
+        Own,
+        Kind::Optional(Place {
+            get: |s| s.views_path().map(str::to_owned),
+            set: |s, path| match path {
+                Some(path) => drop(s.inert.insert(views::KEY, path)),
+                None => drop(s.inert.remove(views::KEY)),
+            },
+        }),
+        AtOnce,
+        "file of the views, which give clients in other networks other addresses of the brokers",
+    ),
 ];

@@ -185,3 +185,18 @@ fn descriptors_that_are_announced_but_missing_are_ignored() {
         assert_eq!(server.connect().ask(&route("t")), no_route("t"));
     }
 }
+
+#[test]
+fn port_of_a_view_stays_open_until_the_view_is_gone() {
+    let (files, [view]) = (Home::new(), free_ports());
+    let path = files.path("views").display().to_string();
+    std::fs::write(&path, format!("[outside]\nport={view}\n*=h")).unwrap();
+    let view = SocketAddr::from(([127, 0, 0, 1], view));
+    let (store, server, port) = running(&[("namesrv.views", &path)]);
+    let home = server.kill();
+    let mut client = waiting_client(view);
+    let server = store.start(home, &[("listenPort", &port), ("namesrv.views", &path)]);
+    assert_eq!(client.answer().1, no_route("t"));
+    let _server = store.start(server.kill(), &[("listenPort", &port)]);
+    wait_for_refusal(view);
+}

@@ -1,0 +1,123 @@
+//! The commands that an operator sends to running NameServers, beside those of [`Cli`]. They have an
+//! enum of their own, because a further variant would break code that matches on the released one.
+
+use std::ffi::OsString;
+
+use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
+
+use super::cli::Cli;
+use crate::route::drain::Drain;
+use crate::server::remote::client::Identity;
+use crate::server::remote::drain::{self, Order};
+use crate::server::tls::client_tls;
+use crate::settings::Settings;
+use crate::settings::values::Servers;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Operation {
+    /// Keep all queues of a broker read-only, until `undrain`. Exits with 1 if it refuses and
+    /// changes nothing, and with 2 if a server could not be changed
+    Drain {
+        #[command(flatten)]
+        target: Target,
+        /// Leave the broker out of clients' routes. Its messages are then not consumed
+        #[arg(long)]
+        hide: bool,
+        /// Drain even if a topic is left without a writable queue, or no server knows the broker
+        #[arg(long)]
+        force: bool,
+    },
+
+    /// Let producers send to a drained broker again. Exits like `drain`
+    Undrain {
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Target {
+    /// The brokerName of a master and its slaves
+    broker: String,
+    /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
+    #[arg(value_name = "HOST:PORT", value_parser = servers)]
+    servers: Vec<Servers>,
+}
+
+fn servers(text: &str) -> Result<Servers, &'static str> {
+    text.parse().map_err(|_| "write host:port")
+}
+
+/// Reads the command line.
+pub(super) fn parse(
+    args: impl Iterator<Item = OsString>,
+) -> Result<(Cli, Option<Operation>), clap::Error> {
+    let mut matches = Operation::augment_subcommands(Cli::command()).try_get_matches_from(args)?;
+    let mut operation = None;
+    if matches
+        .subcommand_name()
+        .is_some_and(Operation::has_subcommand)
+    {
+        operation = Some(Operation::from_arg_matches(&matches)?);
+        matches.remove_subcommand();
+    }
+    let options = Cli::from_arg_matches(&matches)?.check_spare_words()?;
+    Ok((options, operation))
+}
+
+impl Operation {
+    /// Returns the status of the process. The settings say how the servers are reached, with TLS and
+    /// signatures.
+    pub(super) fn run(&self, options: &Cli, settings: &Settings) -> Result<i32, Vec<String>> {
+        let (target, drain, force) = match self {
+            Self::Drain {
+                target,
+                hide,
+                force,
+            } => {
+                let drain = if *hide {
+                    Drain::Hidden
+                } else {
+                    Drain::ReadOnly
+                };
+                (target, Some(drain), *force)
+            }
+            Self::Undrain { target } => (target, None, false),
+        };
+        let order = Order {
+            broker: &target.broker,
+            drain,
+            force,
+        };
+        let servers = target.servers(options, settings).map_err(|e| vec![e])?;
+        let identity = Identity {
+            tls: client_tls(settings).map_err(|problem| vec![problem])?,
+            account: settings.accounts.most(),
+            own_addr: None,
+        };
+        Ok(drain::run(order, &servers, &identity))
+    }
+}
+
+impl Target {
+    /// Never this machine's server by default: a drain on one of several servers only seems to work.
+    fn servers(&self, options: &Cli, settings: &Settings) -> Result<Vec<String>, String> {
+        let mut all: Vec<_> = self
+            .servers
+            .iter()
+            .flat_map(|list| list.0.clone())
+            .collect();
+        let default = settings.production.namesrv_addr.as_ref();
+        let default = default.filter(|_| all.is_empty());
+        if let Some(list) = options.namesrv_addr.as_ref().or(default) {
+            let listed = servers(list).map_err(|hint| format!("the servers {list:?}: {hint}"))?;
+            all.extend(listed.0);
+        }
+        if all.is_empty() {
+            let problem =
+                "name all NameServers after the broker, as host:port, or set NAMESRV_ADDR";
+            return Err(problem.to_owned());
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,188 @@
+//! Reads the file of the views, and finds what overlaps in it.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use ipnet::IpNet;
+
+use super::{ANY_HOST, Address, MAX_VIEWS, View};
+use crate::settings::text::{begins_comment, is_blank};
+use crate::settings::values::AddressRanges;
+
+const MAX_NAME_BYTES: usize = 64;
+/// The longest name in the DNS.
+const MAX_HOST_BYTES: usize = 253;
+
+/// Returns the views, or all problems.
+pub(super) fn parse(text: &str) -> Result<Vec<View>, Vec<String>> {
+    let (mut views, mut problems) = (Vec::new(), Vec::new());
+    for (index, line) in text.lines().enumerate() {
+        if let Err(problem) = read_line(without_comment(line), &mut views) {
+            problems.push(format!("line {}: {problem}", index + 1));
+        }
+    }
+    if views.len() > MAX_VIEWS {
+        problems.push(format!("there are more than {MAX_VIEWS} views"));
+    }
+    // A line that was refused would cause further problems here.
+    if problems.is_empty() {
+        for (index, view) in views.iter().enumerate() {
+            problems.extend(missing_part(view));
+            problems.extend(views[..index].iter().filter_map(|old| overlap(old, view)));
+        }
+    }
+    match problems.is_empty() {
+        true => Ok(views),
+        false => Err(problems),
+    }
+}
+
+fn without_comment(line: &str) -> &str {
+    let mut starts = line.char_indices().map(|(at, _)| line.split_at(at));
+    let comment = starts.find(|(before, rest)| {
+        before.chars().next_back().is_none_or(is_blank) && begins_comment(rest.as_bytes())
+    });
+    let code = comment.map_or(line, |(before, _)| before);
+    code.trim_matches(is_blank)
+}
+
+fn read_line(line: &str, views: &mut Vec<View>) -> Result<(), String> {
+    if line.is_empty() {
+        return Ok(());
+    }
+    let Some((key, value)) = line.split_once('=') else {
+        let name = line
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
+        let name = name.ok_or("write [name] to begin a view, or a line with =")?;
+        return begin_view(name.trim_matches(is_blank), views);
+    };
+    let view = views.last_mut();
+    let view = view.ok_or("a view must begin first, with a line such as [outside]")?;
+    let (key, value) = (key.trim_matches(is_blank), value.trim_matches(is_blank));
+    match key {
+        "port" if view.port.is_some() => Err("this view has a port already".to_owned()),
+        "port" => {
+            view.port = Some(port(value).ok_or("the port must be a number from 1 to 65535")?);
+            Ok(())
+        }
+        "clients" => add_ranges(&mut view.clients, value),
+        "except" => add_ranges(&mut view.except, value),
+        _ => add_rule(view, key, value),
+    }
+}
+
+fn begin_view(name: &str, views: &mut Vec<View>) -> Result<(), String> {
+    let is_known = views.iter().any(|view| view.name == name);
+    views.push(View {
+        name: name.to_owned(),
+        ..View::default()
+    });
+    if !is_word(name) || name.len() > MAX_NAME_BYTES {
+        return Err(format!(
+            "the name of a view has up to {MAX_NAME_BYTES} letters, digits, dots, hyphens and underscores"
+        ));
+    }
+    match is_known {
+        true => Err(format!("there is a view {name} already")),
+        false => Ok(()),
+    }
+}
+
+fn add_ranges(ranges: &mut AddressRanges, text: &str) -> Result<(), String> {
+    let more = text
+        .parse::<AddressRanges>()
+        .ok()
+        .filter(|r| !r.0.is_empty());
+    let more = more.ok_or("write addresses or ranges, such as 10.1.0.0/16, 192.0.2.7")?;
+    ranges.0.extend(more.0);
+    Ok(())
+}
+
+fn add_rule(view: &mut View, from: &str, to: &str) -> Result<(), String> {
+    let mut keys = ["port", "clients", "except"].into_iter();
+    if let Some(key) = keys.find(|key| strsim::osa_distance(key, &from.to_lowercase()) <= 1) {
+        return Err(format!("did you mean {key}?"));
+    }
+    let from = match from {
+        ANY_HOST => Address::new(from, None),
+        _ => address(from)?,
+    };
+    let to = address(to)?;
+    if from.port.is_some() != to.port.is_some() {
+        return Err("give a port on both sides, or on neither to keep the port".to_owned());
+    }
+    let problem = format!("this view maps {from} already");
+    view.rules.insert(from, to).map_or(Ok(()), |_| Err(problem))
+}
+
+fn address(text: &str) -> Result<Address, String> {
+    let is_host = |host: &str| {
+        let is_numeric = host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
+        match host.strip_prefix('[').and_then(|ip| ip.strip_suffix(']')) {
+            Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
+            None if is_numeric => host.parse::<Ipv4Addr>().is_ok(),
+            None => is_word(host) && host.len() <= MAX_HOST_BYTES,
+        }
+    };
+    if is_host(text) {
+        return Ok(Address::new(text, None));
+    }
+    let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host));
+    let address = parts.and_then(|(host, digits)| Some(Address::new(host, Some(port(digits)?))));
+    address.ok_or_else(|| format!("{text:?} is neither a host nor host:port ([::1] for IPv6)"))
+}
+
+fn port(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|port| *port != 0)
+}
+
+fn is_word(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    !text.is_empty() && text.bytes().all(is_allowed)
+}
+
+fn missing_part(view: &View) -> Option<String> {
+    let missing = if view.clients.0.is_empty() && !view.except.0.is_empty() {
+        "has except, but no clients"
+    } else if view.clients.0.is_empty() && view.port.is_none() {
+        "applies to nobody; give it a port or clients"
+    } else if view.rules.is_empty() {
+        "maps no address; add lines such as 10.0.0.5:10911 = mq.example.com:30911"
+    } else {
+        return None;
+    };
+    Some(format!("view {} {missing}", view.name))
+}
+
+/// Finds connections that both views claim.
+fn overlap(a: &View, b: &View) -> Option<String> {
+    let both = format!("the views {} and {} overlap", a.name, b.name);
+    if let Some(port) = a.port.filter(|_| a.port == b.port) {
+        return Some(format!("{both}: both have the port {port}"));
+    }
+    let excepted = [&a.except.0[..], &b.except.0[..]].concat();
+    // Two ranges are either apart, or one contains the other.
+    let inner = |x: &View, y: &View| {
+        let is_in = |ranges: &[IpNet], range: &IpNet| ranges.iter().any(|r| r.contains(range));
+        let mut ranges = x.clients.0.iter().copied();
+        ranges.find(|range| is_in(&y.clients.0, range) && !is_in(&excepted, range))
+    };
+    let range = inner(a, b).or_else(|| inner(b, a))?;
+    Some(format!(
+        "{both}: both have clients in {range}; add except = {range} to one"
+    ))
+}
+
+/// Warns of brokers that clients would look for at the same address. That is right only while at
+/// most one of them is registered.
+pub(super) fn shared_addresses(view: &View) -> Vec<String> {
+    let mut first_by_advertised = BTreeMap::new();
+    let exact = view.rules.iter().filter(|(from, _)| from.port.is_some());
+    let warnings = exact.filter_map(|(from, to)| {
+        let first = *first_by_advertised.entry(to).or_insert(from);
+        let name = &view.name;
+        (first != from).then(|| format!("view {name} maps both {first} and {from} to {to}"))
+    });
+    warnings.collect()
+}

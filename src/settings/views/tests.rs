@@ -1,0 +1,88 @@
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use super::*;
+
+fn views(text: &str) -> Vec<View> {
+    let mut settings = Settings::default();
+    assert_eq!(settings.set_views(text.as_bytes()), Ok(Vec::new()));
+    settings.views()
+}
+
+#[test]
+fn exact_rule_wins_over_host_and_host_over_any() {
+    let text = "# comment\r\n[a] # comment\r\nport=1\r\n10.0.0.1:1 = x:2\r\n10.0.0.1 = y\r\n\
+                [FD00:0::1] = [::2]\r\nBroker-0.svc = z // comment\r\n[b]\nport=2\n* = any";
+    let views = views(text);
+    let cases = [
+        ("10.0.0.1:1", Some("x:2")),
+        ("10.0.0.1:7", Some("y:7")),
+        ("fd00:0:0:0:0:0:0:1:7", Some("[::2]:7")),
+        ("[fd00::1]:7", Some("[::2]:7")),
+        ("broker-0.SVC:7", Some("z:7")),
+        ("10.0.0.11:1", None),
+        ("10.0.0.1", None),
+    ];
+    for (registered, advertised) in cases {
+        assert_eq!(views[0].advertised(registered).as_deref(), advertised);
+    }
+    assert_eq!(views[1].advertised("h:7").as_deref(), Some("any:7"));
+}
+
+#[test]
+fn port_wins_over_ranges_and_except_over_clients() {
+    let views = views(
+        "[world]\nclients=0.0.0.0/0\nexcept=10.0.0.0/8\n*=a\n\
+         [office]\nclients=10.1.0.0/16\nport=7\n*=b",
+    );
+    let choice = |port, client: &str| choose(&views, Some(port), client.parse().ok());
+    assert_eq!(choice(9876, "192.0.2.1"), Some(0));
+    assert_eq!(choice(7, "192.0.2.1"), Some(1));
+    assert_eq!(choice(9876, "::ffff:10.1.0.1"), Some(1));
+    assert_eq!(choice(9876, "10.2.0.1"), None);
+    assert_eq!(choose(&views, None, None), None);
+}
+
+#[test]
+fn each_mistake_is_one_problem() {
+    let many: String = (1..=17)
+        .map(|n| format!("[v{n}]\nport={n}\n*=h\n"))
+        .collect();
+    let cases = [
+        (" \n", "it is empty"),
+        ("port=1", "line 1: a view must begin first"),
+        ("[a b]\nport=1\n*=h", "line 1: the name of a view"),
+        ("[a]\nport=1\n*=h\n[a]", "line 4: there is a view a"),
+        ("[a]\nport=0\n*=h", "line 2: the port must be"),
+        ("[a]\nport=1\nport=2\n*=h", "line 3: this view has a port"),
+        ("[a]\nclient=10.0.0.1\n*=h", "line 2: did you mean clients?"),
+        ("[a]\nclients=10.0.0.1/8\n*=h", "line 2: write addresses"),
+        ("[a]\nport=1\nh:1 g:1", "line 3: write [name]"),
+        ("[a]\nport=1\nh:1=g", "line 3: give a port on both sides"),
+        ("[a]\nport=1\n10.0.0.256=g", "is neither a host nor"),
+        ("[a]\nport=1\nh=*", "is neither a host nor"),
+        ("[a]\nport=1\nh=\"g", "is neither a host nor"),
+        ("[a]\nport=1\nh=g\nH=f", "line 4: this view maps h already"),
+        ("[a]\n*=h", "applies to nobody"),
+        ("[a]\nport=1\nexcept=::1\n*=h", "has except, but no clients"),
+        ("[a]\nport=1", "maps no address"),
+        ("[a]\nport=9876\n*=h", "listenPort uses the port"),
+        ("[a]\nport=9886\n*=h", "namesrv.adminAddress uses the port"),
+        ("[a]\nport=1\n*=h\n[b]\nport=1\n*=h", "both have the port 1"),
+        (
+            "[a]\nclients=10.1.0.0/16\n*=h\n[b]\nclients=10.0.0.0/8\nexcept=10.1.0.0/17\n*=h",
+            "both have clients in 10.1.0.0/16",
+        ),
+        (&many, "more than 16 views"),
+    ];
+    for (text, words) in cases {
+        let problems = Settings::default().set_views(text.as_bytes()).unwrap_err();
+        let is_found = matches!(&problems[..], [problem] if problem.contains(words));
+        assert!(is_found, "{text}: {problems:?}");
+    }
+}
+
+#[test]
+fn two_brokers_at_one_address_are_a_warning() {
+    let warnings = Settings::default().set_views(b"[a]\nport=1\nx:1=h:1\ny:1=h:1\nx=h\ny=h");
+    assert_eq!(warnings.unwrap(), ["view a maps both x:1 and y:1 to h:1"]);
+}
