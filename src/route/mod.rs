@@ -23,6 +23,7 @@ pub(crate) mod footprint;
 pub mod group;
 pub mod index;
 pub mod join;
+pub(crate) mod journal;
 pub mod kv;
 pub(crate) mod kv_file;
 mod listing;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::group::{Group, Member};
-use super::records::Mask;
+use super::records::{Mask, bit_of, page_of};
 use super::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use super::topic::{Pair, Shape, Topic};
 use crate::wire::pace::Pace;
@@ -80,6 +80,39 @@ impl Snapshot {
             pace.step(WALK_UNITS).await;
         }
         brokers
+    }
+
+    /// Calls `visit` with the id and name of each topic, and whether it has an entry that `is_wanted`
+    /// accepts. Topics share their records, so this is much cheaper than reading each topic.
+    pub(crate) async fn visit_topics<'a>(
+        &'a self,
+        is_wanted: impl Fn(&Group, &Shape) -> bool,
+        mut visit: impl FnMut(u32, &'a str, bool),
+        pace: &Pace,
+    ) {
+        let (mut page, mut wanted) = (None, 0);
+        for (id, name) in self.topics.names.iter() {
+            if page.replace(page_of(id)) != Some(page_of(id)) {
+                wanted = 0;
+                for list in self.topics.page(page_of(id)).lists() {
+                    for record in list.iter() {
+                        if record.topics & !wanted != 0
+                            && let Some(group) = self.group(record.group)
+                            && let Some(shape) = self.shapes.get(record.shape)
+                            && is_wanted(group, shape)
+                        {
+                            wanted |= record.topics;
+                        }
+                    }
+                    pace.step(WALK_UNITS * list.len()).await;
+                }
+            }
+            visit(id, name, wanted & bit_of(id) != 0);
+        }
+    }
+
+    pub(crate) fn has_cluster(&self, name: &str) -> bool {
+        self.cluster(name).is_some()
     }
 
     /// The oldest last heartbeat of all brokers.

@@ -149,6 +149,7 @@ impl Table {
         for record in found.records() {
             self.release_shape(record.shape, record.topics.count_ones());
         }
+        self.note_row(group, page, &old, &new);
         let (old, new) = (old.topics(), new.topics());
         if new != old {
             self.count_entries(group, page, old, new);

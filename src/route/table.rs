@@ -13,6 +13,7 @@ use super::broker_list::BrokerListWriter;
 use super::command::{Command, Effects, Envelope, Event, Outcome, RemovalReason};
 use super::group::{Group, Member};
 use super::index::{IdPool, Index};
+use super::journal::Journal;
 use super::kv::Kv;
 use super::liveness::{Live, deadline_ms};
 use super::memory;
@@ -61,6 +62,7 @@ pub struct Table {
     pub(super) order: GroupOrder,
     broker_list: BrokerListWriter,
     pub(super) overlay: OverlayWriter,
+    pub(super) journal: Journal,
     pub(super) shape_uses: HashMap<QueueShape, (u32, usize), RandomState>,
     /// For each broker name and topic: how often static mappings refer to the name, as the one that
     /// they are for or the one that registered them.
@@ -110,6 +112,7 @@ impl Table {
             memberships: HashMap::with_hasher(hasher.clone()),
             order: GroupOrder::default(),
             broker_list: BrokerListWriter::default(),
+            journal: Journal::default(),
             shape_uses: HashMap::with_hasher(hasher.clone()),
             mapped: HashMap::with_hasher(hasher),
             filter_bytes: 0,
@@ -129,6 +132,7 @@ impl Table {
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
+        self.note_command(&envelope.command);
         let outcome = match envelope.command {
             Command::Register(r) => {
                 self.register(now, *r, envelope.origin.conn, effects, pace)
@@ -199,6 +203,7 @@ impl Table {
     /// Ends a command: `next` is then complete, and can be published.
     pub(super) fn settle(&mut self) {
         self.settled_epoch = self.epoch;
+        self.journal.end_command();
         self.next.size.bytes = self.estimated_bytes();
         self.overlay.settle(&mut self.next.overlay);
         if let Some(list) = self.broker_list.take_changed() {

@@ -94,6 +94,7 @@ impl Table {
         drop(current);
         self.left(group, &member, why, effects);
         if alone {
+            self.journal.last_broker_left(group, why);
             self.remove_group_and_topics(group, pace).await;
             return;
         }

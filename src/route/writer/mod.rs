@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::Now;
 use super::command::{Command, Effects, Envelope, Origin, Outcome};
+use super::journal::Notes;
 use super::snapshot::Snapshot;
 use super::table::Table;
 use crate::settings::launch::Launch;
@@ -130,6 +131,11 @@ impl Writer {
     /// See [`Table::count_old_snapshots`].
     pub(crate) fn count_old_snapshots(&mut self, old: &[Arc<Snapshot>]) -> usize {
         self.table.count_old_snapshots(old.iter().map(|old| &**old))
+    }
+
+    /// See [`Table::take_notes`].
+    pub(crate) fn take_notes(&mut self) -> Notes {
+        self.table.take_notes()
     }
 
     /// Ends the current batch, and returns what the caller must do next.
