@@ -39,6 +39,23 @@ groups:
           summary: "{{ $value }} broker names in {{ $labels.cluster }} have no master"
           description: "Their topics can be read and not written. Start the master, or let a slave take over."
 
+      - alert: TopicsLost
+        expr: rocketmq_nameserver_lost_topics > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} topics have lost their routes at {{ $labels.instance }}"
+          description: "The status page names them and their brokers. Start the brokers, or delete the topics if nobody needs them."
+
+      - alert: TopicsNoLongerWritable
+        # Only an increase, because some topics are read-only on purpose.
+        expr: rocketmq_nameserver_unwritable_topics - min_over_time(rocketmq_nameserver_unwritable_topics[1h]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} more topics have no writable queue at {{ $labels.instance }}"
+          description: "The status page names them, and namesrv why TOPIC gives the reason."
+
       - alert: NameServersDisagree
         # If all servers knew as many brokers as the one that knows most, the sum would be this product. A server
         # that does not know the cluster has no series for it.

@@ -139,6 +139,24 @@ tests:
         exp_samples:
           - { labels: '{alertname="NameServerTablesNearlyFull", instance="a"}', value: 1 }
 
+  - name: lost topics fire, and unwritable ones only if they are new
+    interval: 15s
+    input_series:
+      - series: rocketmq_nameserver_lost_topics{instance="a"}
+        values: 0x4 3x20
+      - series: rocketmq_nameserver_lost_topics{instance="b"}
+        values: 0x24
+      - series: rocketmq_nameserver_unwritable_topics{instance="a"}
+        values: 2x24
+      - series: rocketmq_nameserver_unwritable_topics{instance="b"}
+        values: 2x4 5x20
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="TopicsLost", instance="a"}', value: 1 }
+          - { labels: '{alertname="TopicsNoLongerWritable", instance="b"}', value: 1 }
+
   - name: only new losses of log lines fire
     interval: 15s
     input_series:

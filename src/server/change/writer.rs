@@ -15,7 +15,7 @@ use crate::route::snapshot::Snapshot;
 use crate::route::writer::{Action, Phase, Reload, Writer};
 use crate::rt;
 use crate::server::beat::BEAT;
-use crate::server::observe::{log, table_changed};
+use crate::server::observe::{inbox, log, table_changed};
 use crate::server::shared::{Answer, SharedRef, Submitted};
 use crate::server::slices::in_slices;
 use crate::wire::codes::response;
@@ -129,6 +129,10 @@ impl WriterTask {
     async fn act(&mut self) {
         let pace = Pace::default();
         while let Some(action) = in_slices(self.writer.next_action(&pace)).await {
+            // Notes follow the snapshot that they describe, and precede the answers.
+            if !matches!(action, Action::Publish(_)) {
+                inbox::add_notes(self.writer.take_notes());
+            }
             match action {
                 Action::Publish(new) => self.retired.push(self.shared.published.swap(new)),
                 Action::Answer(answers) => {

@@ -20,6 +20,7 @@ use tracing::{info, warn};
 
 use super::history::{History, SAMPLE_INTERVAL, lock};
 use super::pages;
+use super::recorder::Recorder;
 use crate::rt;
 use crate::server::shared::SharedRef;
 use crate::server::threads;
@@ -49,9 +50,13 @@ struct Site {
 /// use, the server starts without it and tries again later.
 pub(crate) fn start(shared: &SharedRef) -> io::Result<Option<SocketAddr>> {
     let settings = &shared.published.load().settings;
+    if settings.admin_host_port().is_none() && settings.metrics_host_port().is_none() {
+        return Ok(None);
+    }
     let history = Arc::new(Mutex::new(History::default()));
+    let recorder = Recorder::start(shared)?;
     let admin = settings.admin_host_port().map(|address| {
-        let mut router = pages::all(Arc::clone(shared), Arc::clone(&history));
+        let mut router = pages::all(Arc::clone(shared), Arc::clone(&history), &recorder);
         let is_loopback = |address: SocketAddr| address.ip().is_loopback();
         if address.starts_with("localhost:") || address.parse().is_ok_and(is_loopback) {
             router = router.layer(middleware::from_fn(pages::refuse_other_names));
@@ -59,18 +64,16 @@ pub(crate) fn start(shared: &SharedRef) -> io::Result<Option<SocketAddr>> {
         Site::new("status page", address, router)
     });
     let metrics = settings.metrics_host_port().map(|address| {
-        let router = pages::health_and_metrics(Arc::clone(shared));
+        let router = pages::health_and_metrics(Arc::clone(shared), &recorder);
         Site::new("health and metrics", address, router)
     });
     let listener = admin.as_ref().and_then(|site| site.listener.as_ref());
     let page = listener.and_then(|listener| listener.local_addr().ok());
     let sites: Vec<_> = admin.into_iter().chain(metrics).collect();
-    if !sites.is_empty() {
-        let shared = Arc::clone(shared);
-        threads::spawn("namesrv-http", move || {
-            run(sites, remember(Arc::clone(&shared), history))
-        })?;
-    }
+    let shared = Arc::clone(shared);
+    threads::spawn("namesrv-http", move || {
+        run(sites, remember(shared, history));
+    })?;
     Ok(page)
 }
 

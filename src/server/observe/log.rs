@@ -14,7 +14,8 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use super::recent::{KeepRecent, LISTING};
+use super::inbox;
+use super::recent::{KeepRecent, LOG_ONLY};
 use crate::connection::EndReason;
 use crate::route::command::{BrokerRef, Event, RemovalReason};
 use crate::route::kv::Kv;
@@ -256,7 +257,15 @@ pub(crate) fn audited(peer: Option<SocketAddr>, record: AuditRecord) {
     let name = names.find(|(known, _)| *known == code);
     let request = name.map_or("unknown", |(_, name)| *name);
     let peer = shown(peer);
+    if code == request::DELETE_TOPIC_IN_NAMESRV && refusal.is_none() {
+        inbox::add_deleter(&subject, &peer, account.as_deref());
+    }
+    // The status page has these as "broker registered", "topics changed" and "broker removed".
+    let has_own_event = matches!(code, request::REGISTER_BROKER | request::UNREGISTER_BROKER);
     match refusal {
+        None if has_own_event => {
+            info!(target: LOG_ONLY, peer, account, request, subject, "change made");
+        }
         None => info!(peer, account, request, subject, "change made"),
         Some(reason) => warn!(peer, account, request, subject, reason, "request refused"),
     }
@@ -335,7 +344,7 @@ pub(crate) fn settings_remark(remark: &str) {
 /// Lists the key-value tables, as Java does.
 pub(super) fn kv_tables(kv: &Kv) {
     for (namespace, key, value) in kv.entries() {
-        info!(target: LISTING, namespace, key, value, "key-value entry");
+        info!(target: LOG_ONLY, namespace, key, value, "key-value entry");
     }
 }
 

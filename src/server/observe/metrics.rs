@@ -9,6 +9,8 @@ use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily};
 use prometheus::{Encoder, TextEncoder};
 
+use super::outage::Outage;
+use super::recorder::Present;
 use super::{fullness, health, removal_word};
 use crate::connection::memory::Budget;
 use crate::route::command::RemovalReason;
@@ -24,11 +26,12 @@ use families::Family;
 const JAVA_FIRST_BOUND_US: u64 = 1_000;
 
 /// The whole page.
-pub(super) async fn text(shared: SharedRef) -> Vec<u8> {
+pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
     let mut page = Page::default();
     page.requests(&shared);
     page.connections(&shared);
     page.tables(&shared).await;
+    page.outage(&Outage::of(&present).await);
     page.changes(&shared);
     page.queues(&shared);
     page.server(&shared);
@@ -125,6 +128,16 @@ impl Page {
             oldest.map(|seen| (&[][..], now_ms.saturating_sub(seen) as f64 / 1000.0)),
         );
         self.gauge(&families::KV_ENTRIES, single(snapshot.kv.len() as f64));
+    }
+
+    fn outage(&mut self, outage: &Outage<'_>) {
+        for (family, count) in [
+            (&families::MISSING_BROKERS, outage.missing_brokers.len()),
+            (&families::LOST_TOPICS, outage.lost_topics.len()),
+            (&families::UNWRITABLE_TOPICS, outage.unwritable_topics.len()),
+        ] {
+            self.gauge(family, single(count as f64));
+        }
     }
 
     fn changes(&mut self, shared: &Shared) {

@@ -1,17 +1,27 @@
 //! Information for operators: the log, the HTTP pages, and notices to systemd.
 
+mod absent;
+mod brokers;
+mod clients;
 mod fullness;
 pub(super) mod health;
 mod history;
 pub(super) mod http;
+pub(super) mod inbox;
 pub(super) mod log;
 mod metrics;
+mod outage;
 mod pages;
 mod recent;
+pub(super) mod recorder;
 mod status;
 pub(super) mod summary;
 pub(super) mod systemd;
 mod tables;
+mod topics;
+mod why;
+mod words;
+mod writable;
 
 use crate::route::command::{Event, RemovalReason};
 use crate::server::shared::Shared;

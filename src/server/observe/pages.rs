@@ -4,27 +4,32 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::{Query, Request, State};
-use axum::http::header::{CONTENT_TYPE, HOST};
+use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
-use axum::response::{Html, IntoResponse, Response};
-use axum::routing::get;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get};
 use axum::{Extension, Router};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 
 use super::history::{History, lock};
+use super::recorder::Recorder;
 use super::tables::{self, Window};
-use super::{health, metrics, status};
+use super::{brokers, clients, health, metrics, status, topics, why};
 use crate::route::snapshot::Snapshot;
 use crate::server::shared::SharedRef;
 
 type Server = State<SharedRef>;
 type Remembered = Extension<Arc<Mutex<History>>>;
+type Recorded = Extension<Arc<Recorder>>;
+
+/// Names on the page come from peers. Even if one became markup, it could run and load nothing.
+const PAGE_POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'";
 
 /// The paths for Kubernetes and Prometheus.
-pub(super) fn health_and_metrics(shared: SharedRef) -> Router {
+pub(super) fn health_and_metrics(shared: SharedRef, recorder: &Arc<Recorder>) -> Router {
     Router::new()
         // The watchdog ends the process if a core or the writer is stuck, so a process that answers
         // is alive.
@@ -32,22 +37,50 @@ pub(super) fn health_and_metrics(shared: SharedRef) -> Router {
         .route("/readyz", get(readyz))
         .route("/metrics", get(show_metrics))
         .with_state(shared)
+        .layer(Extension(Arc::clone(recorder)))
 }
 
 /// All paths.
-pub(super) fn all(shared: SharedRef, history: Arc<Mutex<History>>) -> Router {
+pub(super) fn all(
+    shared: SharedRef,
+    history: Arc<Mutex<History>>,
+    recorder: &Arc<Recorder>,
+) -> Router {
     Router::new()
-        .route("/", get(async || Html(include_str!("status.html"))))
+        .route("/", file("text/html", include_str!("page/index.html")))
+        .route("/page.css", file("text/css", include_str!("page/page.css")))
+        .route("/parts.js", script(include_str!("page/parts.js")))
+        .route("/summary.js", script(include_str!("page/summary.js")))
+        .route("/views.js", script(include_str!("page/views.js")))
+        .route("/page.js", script(include_str!("page/page.js")))
         .route("/status", get(show_status))
         .route("/clusters", get(clusters))
-        .route("/brokers", get(brokers))
-        .route("/topics", get(topics))
+        .route("/brokers", get(list_brokers))
+        .route("/topics", get(list_topics))
         .route("/route", get(route))
+        .route("/why", get(explain))
+        .route("/clients", get(clients::list))
+        .route("/readers", get(clients::readers))
+        .route("/reads", get(clients::reads))
+        .route("/absent-topics", get(clients::absent_topics))
         .route("/kv", get(kv))
         .route("/settings", get(settings))
         .with_state(Arc::clone(&shared))
         .layer(Extension(history))
-        .merge(health_and_metrics(shared))
+        .layer(Extension(Arc::clone(recorder)))
+        .merge(health_and_metrics(shared, recorder))
+}
+
+fn file(media_type: &str, text: &'static str) -> MethodRouter<SharedRef> {
+    let headers = [
+        (CONTENT_TYPE, format!("{media_type}; charset=utf-8")),
+        (CONTENT_SECURITY_POLICY, PAGE_POLICY.to_owned()),
+    ];
+    get(async move || (headers, text))
+}
+
+fn script(text: &'static str) -> MethodRouter<SharedRef> {
+    file("text/javascript", text)
 }
 
 /// For pages that only this machine may read. Another site could otherwise let its name lead here, and
@@ -78,9 +111,9 @@ async fn readyz(State(shared): Server) -> Response {
     }
 }
 
-async fn show_metrics(State(shared): Server) -> Response {
+async fn show_metrics(State(shared): Server, Extension(recorder): Recorded) -> Response {
     local(async move {
-        let text = metrics::text(shared).await;
+        let text = metrics::text(shared, recorder.present()).await;
         ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response()
     })
     .await
@@ -101,21 +134,51 @@ fn local(
     }
 }
 
-async fn show_status(State(shared): Server, Extension(history): Remembered) -> Response {
+async fn show_status(
+    State(shared): Server,
+    Extension(history): Remembered,
+    Extension(recorder): Recorded,
+) -> Response {
+    let present = recorder.present();
     let report = lock(&history).report();
-    local(async move { tables::json(&status::status(shared, report).await) }).await
+    local(async move { tables::json(&status::status(&shared, &present, report).await) }).await
 }
 
 async fn clusters(State(shared): Server) -> Response {
     tables::clusters(snapshot(&shared))
 }
 
-async fn brokers(State(shared): Server, Query(window): Query<Window>) -> Response {
-    tables::brokers(snapshot(&shared), shared.clock.mono_ms(), window)
+async fn list_brokers(
+    State(shared): Server,
+    Extension(recorder): Recorded,
+    Query(query): Query<brokers::Query>,
+) -> Response {
+    brokers::list(shared, recorder.present(), query)
 }
 
-async fn topics(State(shared): Server, Query(window): Query<Window>) -> Response {
-    tables::topics(snapshot(&shared), window)
+async fn list_topics(
+    Extension(recorder): Recorded,
+    Query(query): Query<topics::Query>,
+) -> Response {
+    topics::list(recorder.present(), query)
+}
+
+async fn explain(
+    State(shared): Server,
+    Extension(history): Remembered,
+    Extension(recorder): Recorded,
+    Query(query): Query<why::Query>,
+) -> Response {
+    let limit = shared.limits.name_bytes;
+    if query.topic.is_empty() || query.topic.len() > limit {
+        let remark = format!("topic must be a name of 1 to {limit} bytes\n");
+        return (StatusCode::BAD_REQUEST, remark).into_response();
+    }
+    tables::in_pieces(async move |pieces| {
+        let (present, events) = (recorder.present(), lock(&history).events());
+        let not_ready = health::not_ready(&shared);
+        pieces.object(&why::explain(&present, &query, &events, not_ready).await)
+    })
 }
 
 #[derive(Deserialize)]
@@ -125,7 +188,7 @@ struct RouteQuery {
 }
 
 async fn route(State(shared): Server, Query(query): Query<RouteQuery>) -> Response {
-    match tables::route(&snapshot(&shared), &query.topic) {
+    match tables::route(&snapshot(&shared), &query.topic, None) {
         Some(body) => ([(CONTENT_TYPE, "application/json")], body).into_response(),
         None => (
             StatusCode::NOT_FOUND,

@@ -12,9 +12,9 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Target of log lines that only list existing entries. The status page does not show them as
-/// events.
-pub(super) const LISTING: &str = "listing";
+/// Target of log lines that the status page does not show: they list existing entries, or repeat
+/// another event.
+pub(super) const LOG_ONLY: &str = "log_only";
 
 /// Events for the HTTP thread, which collects them every few seconds. If there are too many, the
 /// oldest are dropped.
@@ -28,7 +28,7 @@ pub(super) struct LogEvent {
     pub(super) time: i64,
     pub(super) is_warning: bool,
     message: String,
-    fields: BTreeMap<&'static str, String>,
+    pub(super) fields: BTreeMap<&'static str, String>,
 }
 
 /// The events since the last call, oldest first.
@@ -36,12 +36,26 @@ pub(super) fn take() -> impl Iterator<Item = LogEvent> {
     std::iter::from_fn(|| LOGGED.pop())
 }
 
+/// Adds an event that has no line in the log.
+pub(super) fn add(
+    time: i64,
+    message: &str,
+    fields: impl IntoIterator<Item = (&'static str, String)>,
+) {
+    LOGGED.force_push(LogEvent {
+        time,
+        is_warning: false,
+        message: message.to_owned(),
+        fields: fields.into_iter().collect(),
+    });
+}
+
 /// Keeps each event of the log until [`take`].
 pub(super) struct KeepRecent;
 
 impl<S: Subscriber> Layer<S> for KeepRecent {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if event.metadata().target() == LISTING {
+        if event.metadata().target() == LOG_ONLY {
             return;
         }
         let mut logged = LogEvent {

@@ -15,9 +15,9 @@ use crate::route::JsonFormat;
 use crate::route::join::{RouteQuery, write_entries};
 use crate::route::overview::Broker;
 use crate::route::snapshot::Snapshot;
+use crate::session::census::Listed;
 use crate::settings::Settings;
 use crate::settings::keys::{Effect, with_value};
-use crate::wire::model::{PERM_READ, PERM_WRITE};
 use crate::wire::pace::Pace;
 
 /// Size after which a part of the page is sent.
@@ -33,13 +33,13 @@ const ROWS: usize = 100;
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Window {
     /// Part of a name or address. Upper and lower case are equal.
-    search: String,
-    offset: usize,
-    limit: Option<usize>,
+    pub(super) search: String,
+    pub(super) offset: usize,
+    pub(super) limit: Option<usize>,
 }
 
 impl Window {
-    fn finds(&self, texts: &[&str]) -> bool {
+    pub(super) fn finds(&self, texts: &[&str]) -> bool {
         let wanted = self.search.to_lowercase();
         wanted.is_empty()
             || texts
@@ -61,7 +61,7 @@ struct ClusterRow<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct BrokerRow<'a> {
+pub(super) struct BrokerRow<'a> {
     cluster: &'a str,
     broker_name: &'a str,
     broker_id: i64,
@@ -81,17 +81,6 @@ struct VersionRow {
     counter: i64,
     state_version: i64,
     timestamp: i64,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct TopicRow<'a> {
-    topic: &'a str,
-    clusters: Vec<&'a str>,
-    /// Broker names with queues of the topic.
-    brokers: usize,
-    read_queues: i64,
-    write_queues: i64,
 }
 
 #[derive(Serialize)]
@@ -126,18 +115,7 @@ pub(super) fn clusters(snapshot: Arc<Snapshot>) -> Response {
     })
 }
 
-/// Live brokers, by name and id.
-pub(super) fn brokers(snapshot: Arc<Snapshot>, now_ms: u64, window: Window) -> Response {
-    in_pieces(async move |pieces| {
-        let pace = Pace::default();
-        let mut brokers = snapshot.brokers(&pace).await;
-        brokers.retain(|b| window.finds(&[&b.group.name, &b.member.addr, &b.member.cluster]));
-        let rows = brokers.iter().map(|broker| broker_row(broker, now_ms));
-        pieces.table("brokers", &window, rows).await
-    })
-}
-
-fn broker_row<'a>(broker: &Broker<'a>, now_ms: u64) -> BrokerRow<'a> {
+pub(super) fn broker_row<'a>(broker: &Broker<'a>, now_ms: u64) -> BrokerRow<'a> {
     let live = broker.live;
     // A broker whose clock has stopped is about to be removed from the tables.
     let silent_ms = live
@@ -165,47 +143,11 @@ fn seconds(ms: i64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// All topics, by name.
-pub(super) fn topics(snapshot: Arc<Snapshot>, window: Window) -> Response {
-    in_pieces(async move |pieces| {
-        let mut topics = snapshot.sorted_topic_ids(&Pace::default()).await;
-        topics.retain(|(name, _)| window.finds(&[name]));
-        let rows = topics
-            .iter()
-            .map(|(name, id)| topic_row(&snapshot, name, *id));
-        pieces.table("topics", &window, rows).await
-    })
-}
-
-fn topic_row<'a>(snapshot: &'a Snapshot, topic: &'a str, id: u32) -> TopicRow<'a> {
-    let mut row = TopicRow {
-        topic,
-        clusters: Vec::new(),
-        brokers: 0,
-        read_queues: 0,
-        write_queues: 0,
-    };
-    for (group, shape) in snapshot.resolved(snapshot.entries(id)) {
-        row.brokers += 1;
-        let queues = shape.queues;
-        if !row.clusters.contains(&&*group.cluster) {
-            row.clusters.push(&group.cluster);
-        }
-        if queues.perm & PERM_READ != 0 {
-            row.read_queues += i64::from(queues.read_queues);
-        }
-        if queues.perm & PERM_WRITE != 0 {
-            row.write_queues += i64::from(queues.write_queues);
-        }
-    }
-    row
-}
-
 /// The route of a topic, as current clients get it (105).
-pub(super) fn route(snapshot: &Snapshot, topic: &str) -> Option<Vec<u8>> {
+pub(super) fn route(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -> Option<Vec<u8>> {
     let query = RouteQuery {
         format: JsonFormat::Standard,
-        zone: None,
+        zone,
         order_conf: snapshot.settings.order_message_enable,
     };
     let mut body = Vec::new();
@@ -258,7 +200,7 @@ pub(super) fn json(value: &impl Serialize) -> Response {
 }
 
 /// Sends a page while it is being written.
-fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static) -> Response {
+pub(super) fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static) -> Response {
     let (sender, mut receiver) = mpsc::channel(1);
     let mut pieces = Pieces {
         buffer: Vec::new(),
@@ -284,23 +226,59 @@ fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static) -> Re
 }
 
 /// A page that is being written.
-struct Pieces {
+pub(super) struct Pieces {
     buffer: Vec<u8>,
     sender: mpsc::Sender<Bytes>,
 }
 
 impl Pieces {
     /// Writes `{"total":…,"NAME":[rows]}` with the rows that `window` selects.
-    async fn table<R: Serialize>(
+    pub(super) async fn table<R: Serialize>(
         &mut self,
         name: &str,
         window: &Window,
         rows: impl ExactSizeIterator<Item = R>,
     ) -> Option<()> {
-        let start = format!("{{\"total\":{},\"{name}\":[", rows.len());
+        self.table_of(name, window, rows, |row| row).await
+    }
+
+    /// The same for rows that are costly: `to_row` is called only for the selected items.
+    pub(super) async fn table_of<T, R: Serialize>(
+        &mut self,
+        name: &str,
+        window: &Window,
+        items: impl ExactSizeIterator<Item = T>,
+        to_row: impl FnMut(T) -> R,
+    ) -> Option<()> {
+        self.buffer.push(b'{');
+        self.rows(name, window, items, to_row).await
+    }
+
+    /// The same for counts of the census, with `isEstimate` before the other fields.
+    pub(super) async fn counted_table<'a, T, R: Serialize>(
+        &mut self,
+        name: &str,
+        window: &Window,
+        listed: &'a Listed<T>,
+        to_row: impl FnMut(&'a T) -> R,
+    ) -> Option<()> {
+        let start = format!("{{\"isEstimate\":{},", listed.is_estimate);
+        self.buffer.extend_from_slice(start.as_bytes());
+        self.rows(name, window, listed.items.iter(), to_row).await
+    }
+
+    async fn rows<T, R: Serialize>(
+        &mut self,
+        name: &str,
+        window: &Window,
+        items: impl ExactSizeIterator<Item = T>,
+        to_row: impl FnMut(T) -> R,
+    ) -> Option<()> {
+        let start = format!("\"total\":{},\"{name}\":[", items.len());
         self.buffer.extend_from_slice(start.as_bytes());
         let limit = window.limit.unwrap_or(ROWS);
-        for (index, row) in rows.skip(window.offset).take(limit).enumerate() {
+        let rows = items.skip(window.offset).take(limit).map(to_row);
+        for (index, row) in rows.enumerate() {
             self.buffer
                 .extend_from_slice(if index > 0 { b",\n" } else { b"\n" });
             serde_json::to_writer(&mut self.buffer, &row).ok()?;
@@ -309,6 +287,13 @@ impl Pieces {
             }
         }
         self.buffer.extend_from_slice(b"\n]}\n");
+        Some(())
+    }
+
+    /// Writes a page that is a single object.
+    pub(super) fn object(&mut self, value: &impl Serialize) -> Option<()> {
+        serde_json::to_writer(&mut self.buffer, value).ok()?;
+        self.buffer.push(b'\n');
         Some(())
     }
 

@@ -29,7 +29,7 @@ use crate::server::change::tables::{self, Saver};
 use crate::server::change::writer::WriterTask;
 use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
-use crate::server::observe::{http, log, systemd};
+use crate::server::observe::{http, inbox, log, recorder, systemd};
 use crate::server::reload::Reloads;
 use crate::server::remote::client::Identity;
 use crate::server::remote::{copy, upstream};
@@ -101,6 +101,7 @@ pub(crate) fn run(
             };
             saver.stop(&shared);
             shared.stop();
+            recorder::flush();
             // Cores notice the end only at their next sweep, for which new clients should not wait.
             let is_over =
                 || is_port_stored && shared.is_over() || cores.iter().all(CoreHandle::is_finished);
@@ -278,6 +279,7 @@ pub(crate) fn start(
         copy::fill(&settings.warm_from.0, &identity, &mut table, limits, clock)
     };
     table.begin_service(clock.now());
+    inbox::open(&mut table);
     let cores = checked.cpus.serving.len();
     let tls_connections = limits.tls_connections.min(checked.max_connections);
     let mailbox_places = settings.default_thread_pool_queue_capacity as usize;

@@ -248,7 +248,7 @@ fn memory_of_a_large_request_is_in_use_until_it_has_come() {
 }
 
 /// Metrics that the tests above check, and those that need no test.
-const KNOWN: [&str; 33] = [
+const KNOWN: &[&str] = &[
     "rocketmq_rpc_latency_milliseconds",
     "rocketmq_rpc_latency_microseconds",
     "rocketmq_nameserver_received_bytes_total",
@@ -278,6 +278,9 @@ const KNOWN: [&str; 33] = [
     "rocketmq_nameserver_writer_queue_limit",
     "rocketmq_nameserver_up",
     "rocketmq_nameserver_build_info",
+    "rocketmq_nameserver_missing_brokers",
+    "rocketmq_nameserver_lost_topics",
+    "rocketmq_nameserver_unwritable_topics",
     "process_cpu_seconds_total",
     "process_resident_memory_bytes",
     "process_open_fds",

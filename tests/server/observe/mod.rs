@@ -1,10 +1,16 @@
 //! What an operator sees of a running server: health, metrics, tables, log.
 
+mod browser;
+mod clients;
+mod cluster;
 mod health;
 mod http;
 mod log;
 mod metrics;
+mod outage;
+mod page;
 mod prometheus;
 mod released;
 pub(crate) mod site;
 mod tables;
+mod why;

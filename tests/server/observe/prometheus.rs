@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::observe::site::{Site, get};
+use crate::observe::site::{Site, escaped, get};
 use testkit::harness::{Home, PATIENCE, wait_until};
 use testkit::requests::{BROKER, route};
 
@@ -94,7 +94,7 @@ impl Prometheus {
 
     /// The result of a query.
     fn query(&self, query: &str) -> Vec<Value> {
-        let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let query = escaped(query);
         let (status, text) = get(&format!("{}/api/v1/query?query={query}", self.url));
         assert_eq!(status, 200, "{text}");
         let answer: Value = serde_json::from_str(&text).unwrap();

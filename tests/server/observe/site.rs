@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use testkit::harness::{PATIENCE, Server, wait_until};
+use testkit::process::poll;
 
 pub(crate) struct Site {
     pub(crate) server: Server,
@@ -47,6 +48,12 @@ impl Site {
         assert_eq!(status, 200, "{path}: {text}");
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}: {text}"))
     }
+
+    /// Requests a page until `is_right` accepts it.
+    pub(crate) fn json_when(&self, path: &str, is_right: impl Fn(&Value) -> bool) -> Value {
+        let found = poll(PATIENCE, || Some(self.json(path)).filter(&is_right));
+        found.unwrap_or_else(|| panic!("{path} stays {:#}", self.json(path)))
+    }
 }
 
 /// The address in a line of the log.
@@ -73,4 +80,15 @@ pub(crate) fn get(url: &str) -> (u16, String) {
     let mut response = ureq::Agent::from(config).get(url).call().unwrap();
     let text = response.body_mut().read_to_string().unwrap();
     (response.status().as_u16(), text)
+}
+
+/// `text` as a value in a URL.
+pub(crate) fn escaped(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
+/// One field of each row.
+pub(crate) fn column<'a>(rows: &'a Value, field: &str) -> Vec<&'a str> {
+    let rows = rows.as_array().unwrap().iter();
+    rows.map(|row| row[field].as_str().unwrap()).collect()
 }

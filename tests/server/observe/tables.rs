@@ -72,7 +72,8 @@ fn topics_are_sorted_and_can_be_searched() {
     let expected = json!({
         "total": 1,
         "topics": [{
-            "topic": "Payments", "clusters": ["c"], "brokers": 3, "readQueues": 24, "writeQueues": 24
+            "topic": "Payments", "clusters": ["c"], "brokers": 3, "readQueues": 24, "writeQueues": 24,
+            "health": "ok"
         }]
     });
     assert_eq!(found, expected);

@@ -62,6 +62,12 @@ families! {
         "Broker names whose master is missing: their topics can only be read.";
     TOPICS: GAUGE, "rocketmq_nameserver_topics", &["cluster"],
         "Topics with queues in the cluster.";
+    MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
+        "Brokers that left within a day without unregistering, and have not returned.";
+    LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],
+        "Topics that lost their route with such a broker, and have not returned.";
+    UNWRITABLE_TOPICS: GAUGE, "rocketmq_nameserver_unwritable_topics", &[],
+        "Topics with a route but no queue that a producer can write to.";
     OLDEST_HEARTBEAT_AGE_SECONDS: GAUGE, "rocketmq_nameserver_oldest_heartbeat_age_seconds", &[],
         "Time since the last heartbeat of the broker that has been silent longest.";
     KV_ENTRIES: GAUGE, "rocketmq_nameserver_kv_entries", &[],

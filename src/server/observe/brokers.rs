@@ -1,0 +1,147 @@
+//! `/brokers`: live and absent brokers with their health.
+
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+
+use super::absent::brokers::AbsentBroker;
+use super::recorder::Present;
+use super::tables::{BrokerRow, Window, broker_row, in_pieces};
+use crate::route::overview::Broker;
+use crate::server::shared::SharedRef;
+use crate::wire::pace::Pace;
+
+/// A broker is late after this share of its timeout: 75 of the usual 120 seconds, when it has missed
+/// two registrations.
+const LATE_SHARE: f64 = 0.625;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Query {
+    search: String,
+    offset: usize,
+    limit: Option<usize>,
+    /// Without it, only live brokers are listed, by name. With it, the worst come first.
+    health: Option<Health>,
+    /// A whole broker name.
+    name: Option<String>,
+}
+
+/// From worst to best. The first two only select rows.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Health {
+    All,
+    Problem,
+    Missing,
+    NoMaster,
+    Late,
+    Up,
+    Unregistered,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct AbsentRow<'a> {
+    cluster: &'a str,
+    broker_name: &'a str,
+    broker_id: i64,
+    broker_addr: &'a str,
+    /// Milliseconds since 1970.
+    time: i64,
+    reason: &'static str,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    #[serde(flatten)]
+    live: Option<BrokerRow<'a>>,
+    #[serde(flatten)]
+    absent: Option<AbsentRow<'a>>,
+    health: Health,
+    /// Of its last registration, such as `5.3.3`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release: Option<String>,
+}
+
+enum Item<'a> {
+    Live(Broker<'a>),
+    Absent(&'a AbsentBroker),
+}
+
+impl Health {
+    fn selects(self, health: Self) -> bool {
+        match self {
+            Self::All => true,
+            Self::Problem => health <= Self::Late,
+            wanted => wanted == health,
+        }
+    }
+}
+
+pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Response {
+    let window = Window {
+        search: query.search,
+        offset: query.offset,
+        limit: query.limit,
+    };
+    in_pieces(async move |pieces| {
+        let now_ms = present.now.mono_ms;
+        let is_found = |name: &str, addr: &str, cluster: &str| {
+            query.name.as_ref().is_none_or(|wanted| wanted == name)
+                && window.finds(&[name, addr, cluster])
+        };
+        let live = present.snapshot.brokers(&Pace::default()).await.into_iter();
+        let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
+        let mut items: Vec<_> = live.map(|b| (health(&b, now_ms), Item::Live(b))).collect();
+        if let Some(wanted) = query.health {
+            let absent = present.absent.brokers.ledger.iter();
+            let absent = absent.filter(|b| is_found(&b.name, &b.addr, &b.cluster));
+            items.extend(absent.map(|broker| match broker.is_missing() {
+                true => (Health::Missing, Item::Absent(broker)),
+                false => (Health::Unregistered, Item::Absent(broker)),
+            }));
+            items.retain(|(health, _)| wanted.selects(*health));
+            items.sort_by_key(|(health, _)| *health);
+        }
+        let programs = shared.census().brokers();
+        let to_row = |(health, item)| match item {
+            Item::Live(broker) => Row {
+                live: Some(broker_row(&broker, now_ms)),
+                absent: None,
+                health,
+                release: (broker.live.conn).and_then(|conn| programs.get(&conn)?.release()),
+            },
+            Item::Absent(broker) => Row {
+                live: None,
+                absent: Some(absent_row(broker)),
+                health,
+                release: None,
+            },
+        };
+        let items = items.into_iter();
+        pieces.table_of("brokers", &window, items, to_row).await
+    })
+}
+
+fn health(broker: &Broker<'_>, now_ms: u64) -> Health {
+    let seen_ms = broker.live.live.last_seen_ms();
+    let silent_ms = seen_ms.map_or(0, |seen_ms| now_ms.saturating_sub(seen_ms));
+    if !broker.group.has_master() {
+        Health::NoMaster
+    } else if silent_ms as f64 > broker.live.timeout_ms as f64 * LATE_SHARE {
+        Health::Late
+    } else {
+        Health::Up
+    }
+}
+
+pub(super) fn absent_row(broker: &AbsentBroker) -> AbsentRow<'_> {
+    AbsentRow {
+        cluster: &broker.cluster,
+        broker_name: &broker.name,
+        broker_id: broker.id,
+        broker_addr: &broker.addr,
+        time: broker.time,
+        reason: broker.departure.phrase(),
+    }
+}

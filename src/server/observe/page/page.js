@@ -1,0 +1,120 @@
+/* Shows the view that the address names, and refreshes the page. */
+import { $, get, make } from "./parts.js";
+import { showSilence, showStatus } from "./summary.js";
+import { VIEWS } from "./views.js";
+
+const REFRESH_MS = 5000, ROWS = 50;
+
+/* Rows of the tables for which more were requested. */
+const limits = new Map();
+const pager = {
+  limit: table => limits.get(table) ?? ROWS,
+  showMore(table) {
+    limits.set(table, 4 * pager.limit(table));
+    showView();
+  },
+};
+let newestRequest = 0, silentSince = null, timer = null;
+
+/* An address that was typed by hand may have a bare %, as in %RETRY%group. */
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
+function place() {
+  const [, name, part = "", search = ""] = location.hash.match(/^#?([^/?]*)(?:\/([^?]*))?(?:\?(.*))?$/);
+  const view = VIEWS.get(name);
+  if (!view || view.list && !part) return { name: view?.list ?? "brokers", part: "", search: "" };
+  const isPartKnown = view.list || Object.hasOwn(view.filters ?? {}, part);
+  return { name, part: isPartKnown ? decoded(part) : "", search: decoded(search) };
+}
+
+const hashOf = ({ name, part, search }) =>
+  `#${name}${part && `/${encodeURIComponent(part)}`}${search && `?${encodeURIComponent(search)}`}`;
+
+/* Runs `change`, which replaces elements, and puts the focus on the successor of the one that had it. */
+function keepingFocus(change) {
+  const focused = document.activeElement, area = focused.closest("[id]");
+  change();
+  if (focused.isConnected || !area) return;
+  const isSuccessor = other => other.href === focused.href && other.textContent === focused.textContent;
+  [...area.querySelectorAll("a, button")].find(isSuccessor)?.focus({ preventScroll: true });
+}
+
+function showTools(here) {
+  const view = VIEWS.get(here.name);
+  document.body.className = view.list ? "detail" : "";
+  for (const tab of $("tools").querySelectorAll("a")) {
+    tab.ariaCurrent = tab.hash === `#${view.list ?? here.name}` ? "page" : null;
+  }
+  Object.assign($("search"), { hidden: !view.field, placeholder: `${view.field} ( / )`, ariaLabel: view.field });
+  const filter = ([part, title]) => make("a", { href: hashOf({ ...here, part }), "aria-current": part === here.part && "true" }, title);
+  keepingFocus(() => $("filters").replaceChildren(...Object.entries(view.filters ?? {}).map(filter)));
+}
+
+async function showView() {
+  const here = place(), request = ++newestRequest;
+  showTools(here);
+  let elements;
+  try {
+    elements = await VIEWS.get(here.name).show(here, pager);
+  } catch (error) {
+    // While the server is silent, its last answer is the best that there is.
+    if (silentSince && $("view").dataset.place === hashOf(here)) return;
+    elements = make("div", { class: "more bad" }, `This view cannot be shown: ${error.message}`);
+  }
+  if (request !== newestRequest) return;
+  keepingFocus(() => $("view").replaceChildren(...make("div", {}, elements).childNodes));
+  $("view").dataset.place = hashOf(here);
+}
+
+async function refresh() {
+  if (!document.hidden) {
+    try {
+      const status = await get("status");
+      silentSince = null;
+      // Selected text stays selected.
+      if (getSelection().isCollapsed) {
+        keepingFocus(() => showStatus(status));
+        await showView();
+      }
+    } catch (error) {
+      silentSince ??= Date.now();
+      showSilence(silentSince, error);
+    }
+  }
+  clearTimeout(timer);
+  timer = setTimeout(refresh, REFRESH_MS);
+}
+
+function followAddress() {
+  limits.clear();
+  $("search").value = place().search;
+  return showView();
+}
+
+/* On a phone, the problems and numbers can fill the first screen. */
+function scrollToView() {
+  const { top } = $("tables").getBoundingClientRect();
+  if (location.hash && (top < 0 || top > innerHeight * 0.7)) $("tables").scrollIntoView();
+}
+
+$("search").addEventListener("input", event => {
+  history.replaceState(null, "", hashOf({ ...place(), search: event.target.value }));
+  limits.clear();
+  showView();
+});
+addEventListener("keydown", event => {
+  if (event.key === "/" && document.activeElement !== $("search")) {
+    event.preventDefault();
+    $("search").focus();
+  }
+});
+addEventListener("hashchange", () => followAddress().then(scrollToView));
+document.addEventListener("visibilitychange", refresh);
+followAddress();
+refresh().then(scrollToView);

@@ -1,0 +1,118 @@
+/* The parts that every view has: the verdict, the numbers and the last events. */
+import { $, clock, count, duration, link, make, number, role } from "./parts.js";
+
+/* Events of one kind within this time are one entry: a cold start registers thousands of brokers. */
+const GROUP_MS = 10000, GROUPS = 60, LINES_OF_GROUP = 3;
+/* The server drops older events. */
+const KEPT_EVENTS = 200;
+
+const latency = us => us == null ? "–" : us < 1000 ? `${number(us)} µs` : `${(us / 1000).toFixed(us < 1e4 ? 1 : 0)} ms`;
+
+export function showStatus(status) {
+  showVerdict(status);
+  document.title = `${status.problems.length ? "⚠ " : ""}${status.address} – namesrv`;
+  $("address").textContent = status.address;
+  $("uptime").textContent = `version ${status.version}, up ${duration(status.uptimeSeconds)}`;
+  showNumbers(status);
+  const isCut = status.events.length >= KEPT_EVENTS;
+  $("events").replaceChildren(...grouped(status.events).slice(0, GROUPS).map(group =>
+    eventItem(group, isCut && group.includes(status.events.findLast(event => event.isWarning === group[0].isWarning)))));
+}
+
+export function showSilence(since, error) {
+  setVerdict("bad", make("strong", {}, "No answer from the server"),
+    `Since ${clock(since)}: ${error.message}. The rest of this page is out of date.`);
+  document.title = "⚠ No answer – namesrv";
+}
+
+/* A screen reader speaks the verdict whenever it is replaced. */
+function setVerdict(kind, ...children) {
+  const verdict = $("verdict"), next = make("div", {}, children);
+  verdict.className = kind;
+  if (next.textContent !== verdict.textContent) verdict.replaceChildren(...next.childNodes);
+}
+
+function showVerdict({ problems, problemLinks, brokers }) {
+  const problem = text => [text, Object.hasOwn(problemLinks, text) ? [" ", make("a", { href: problemLinks[text] }, "Show")] : null];
+  if (problems.length > 1) {
+    setVerdict("bad", make("strong", {}, `${problems.length} things need attention`),
+      make("ul", {}, problems.map(text => make("li", {}, problem(text)))));
+  } else if (problems.length) {
+    setVerdict("bad", make("strong", {}, problem(problems[0])));
+  } else if (brokers) {
+    setVerdict("good", make("strong", {}, `All well: ${count(brokers, "broker is", "brokers are")} up`));
+  } else {
+    setVerdict("", make("strong", {}, "Ready, without any broker yet"));
+  }
+}
+
+function showNumbers(status) {
+  const last = status.load.at(-1) || {};
+  const tile = (name, value, note) => make("div", { class: "card" }, make("h2", { class: "quiet" }, name), make("b", {}, value), make("span", { class: "quiet" }, note));
+  const chart = (name, value, note, values) => make("div", { class: "card wide" },
+    make("h2", { class: "quiet" }, name),
+    make("div", { class: "chart" }, make("div", {}, make("b", {}, value), make("div", { class: "quiet" }, note)), line(values)));
+  const alarm = (amount, word, href) => amount > 0 && make("a", { class: "bad", href }, `${number(amount)} ${word}`);
+  $("numbers").replaceChildren(
+    tile("Brokers", number(status.brokers), alarm(status.lost.length, "missing", "#brokers/missing") || `in ${count(status.clusters, "cluster")}`),
+    tile("Topics", number(status.topics), alarm(status.lostTopics, "lost", "#topics/lost")
+      || alarm(status.unwritableTopics, "not writable", "#topics/unwritable") || "none lost"),
+    chart("Requests a second", last.requestsPerSecond == null ? "–" : number(last.requestsPerSecond), count(status.connections, "connection"), status.load.map(load => load.requestsPerSecond)),
+    chart("99 % answered within", latency(last.p99Us), `half within ${latency(last.medianUs)}`, status.load.map(load => load.p99Us)));
+}
+
+/* The chart of the last 15 minutes. For a younger server it spans at least one minute. */
+function line(values) {
+  const POINTS = Math.max(values.length, 12), HEIGHT = 72, top = Math.max(...values, 1e-9);
+  const x = at => at + POINTS - values.length, y = value => HEIGHT - 3 - (HEIGHT - 6) * value / top;
+  const runs = [];
+  values.forEach((value, at) => {
+    if (value == null) return;
+    if (at === 0 || values[at - 1] == null) runs.push([]);
+    runs.at(-1).push(`${x(at)} ${y(value).toFixed(1)}`);
+  });
+  const begin = run => run[0].split(" ")[0], end = run => run.at(-1).split(" ")[0];
+  return make("svg", { viewBox: `0 0 ${POINTS - 1} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+    make("path", { class: "area", d: runs.map(run => `M${begin(run)} ${HEIGHT}L${run.join("L")}L${end(run)} ${HEIGHT}Z`).join("") }),
+    make("path", { d: runs.map(run => `M${run.join("L")}`).join("") }));
+}
+
+function grouped(events) {
+  const groups = [], open = new Map();
+  for (const event of events) {
+    const kind = JSON.stringify([event.message, event.fields.reason, event.fields.request]), group = open.get(kind);
+    if (group && group.at(-1).time - event.time < GROUP_MS) {
+      group.push(event);
+    } else {
+      groups.push([event]);
+      open.set(kind, groups.at(-1));
+    }
+  }
+  return groups;
+}
+
+function eventItem(group, isCut) {
+  const [first] = group, more = group.length - LINES_OF_GROUP;
+  return make("li", {},
+    make("time", { title: new Date(first.time).toLocaleString() }, clock(first.time)),
+    make("span", { class: first.isWarning ? "bad" : null }, first.message),
+    group.slice(0, LINES_OF_GROUP).map(event => make("p", {}, describe(event))),
+    more > 0 ? make("p", {}, `and ${isCut ? "at least " : ""}${number(more)} more`) : null);
+}
+
+function describe({ message, fields }) {
+  const name = () => link("broker", fields.broker);
+  const broker = () => [name(), ` (${role(fields.id)}) at ${fields.addr} in ${fields.cluster}`];
+  const sender = fields.account ? `${fields.peer} (account ${fields.account})` : fields.peer;
+  switch (message) {
+    case "broker registered": return broker();
+    case "broker removed": return [broker(), `: ${fields.reason}`];
+    case "topics vanished": return ["with ", name(), `: ${fields.topics}`];
+    case "topics changed": return [name(), " ",
+      ["added", "removed", "changed"].filter(kind => fields[kind]).map(kind => `${kind} ${fields[kind]}`).join("; ")];
+    case "connection closed": return `${fields.peer}: ${fields.why}`;
+    case "change made": return `${fields.request} ${fields.subject} by ${sender}`;
+    case "request refused": return `${fields.reason}: ${fields.request} ${fields.subject} by ${sender}`;
+    default: return Object.entries(fields).map(([field, value]) => `${field} ${value}`).join(", ");
+  }
+}

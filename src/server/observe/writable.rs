@@ -1,0 +1,64 @@
+//! Whether producers can write to a topic. They choose queues as
+//! `MQClientInstance.topicRouteData2TopicPublishInfo` does.
+
+use serde::Serialize;
+
+use crate::route::group::Group;
+use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::snapshot::Snapshot;
+use crate::route::topic::Shape;
+use crate::wire::pace::Pace;
+
+/// `TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`
+const MEMBER_TOPIC_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
+
+/// Why producers do not write to the queues of a topic at one broker name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Obstacle {
+    NoMaster,
+    ReadOnly,
+    NoWriteQueues,
+}
+
+pub(super) fn obstacle(group: &Group, shape: &Shape) -> Option<Obstacle> {
+    if !group.has_master() {
+        Some(Obstacle::NoMaster)
+    } else if !shape.is_writable() {
+        Some(Obstacle::ReadOnly)
+    } else {
+        (shape.queues.write_queues <= 0).then_some(Obstacle::NoWriteQueues)
+    }
+}
+
+/// The `orderTopicConf` in the route of a topic. Producers then use its queues, and ignore permissions.
+pub(super) fn order_conf<'a>(snapshot: &'a Snapshot, topic: &str) -> Option<&'a str> {
+    let conf = snapshot.kv.get(ORDER_TOPIC_CONFIG, topic)?;
+    (snapshot.settings.order_message_enable && !conf.is_empty()).then_some(conf)
+}
+
+/// Whether a broker creates this topic for its own use. Such a topic comes and goes with the broker,
+/// and may have no permissions, so it is never a problem of its own.
+pub(super) fn is_private_to(topic: &str, broker_name: &str) -> bool {
+    topic.strip_prefix(MEMBER_TOPIC_PREFIX).unwrap_or(topic) == broker_name
+}
+
+/// Whether the topic is private to a broker, or stands for a cluster.
+pub(super) fn is_internal(snapshot: &Snapshot, topic: &str) -> bool {
+    let owner = topic.strip_prefix(MEMBER_TOPIC_PREFIX).unwrap_or(topic);
+    snapshot.group_named(owner).is_some() || snapshot.has_cluster(topic)
+}
+
+/// The topics of applications that have no writable queue, by name.
+pub(super) async fn unwritable_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
+    let mut topics = Vec::new();
+    let visit = |_, name, is_writable: bool| {
+        if !is_writable && !is_internal(snapshot, name) && order_conf(snapshot, name).is_none() {
+            topics.push(name);
+        }
+    };
+    let is_writable = |group: &Group, shape: &Shape| obstacle(group, shape).is_none();
+    snapshot.visit_topics(is_writable, visit, pace).await;
+    topics.sort_unstable();
+    topics
+}

@@ -1,0 +1,118 @@
+//! The pages that say who is there.
+
+use std::net::SocketAddr;
+
+use serde_json::json;
+use socket2::{Domain, Socket, Type};
+
+use super::cluster::master;
+use super::site::{Site, column};
+use testkit::peer::Peer;
+use testkit::request::Request;
+use testkit::requests::route;
+
+/// A connection from 127.0.0.`host`.
+pub(super) fn connect_from(site: &Site, host: u8) -> Peer {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    let own = SocketAddr::from(([127, 0, 0, host], 0));
+    socket.bind(&own.into()).unwrap();
+    socket.connect(&site.server.address.into()).unwrap();
+    Peer::from_stream(socket.into())
+}
+
+fn old_route(topic: &str) -> Request {
+    let mut request = route(topic).with("AccessKey", "shop");
+    request.version = 401;
+    request
+}
+
+/// 127.0.0.2 is busy, with two connections. 127.0.0.3 is old, and names an account.
+fn with_clients(site: &Site) -> [Peer; 4] {
+    let broker = master(site, "b", &["orders", "payments"]);
+    let [mut busy, mut second, mut old] = [2, 2, 3].map(|host| connect_from(site, host));
+    for _ in 0..50 {
+        busy.ask(&route("orders"));
+        second.ask(&route("ordres"));
+    }
+    for topic in ["orders", "payments", "payments", "ordres", "later"] {
+        old.ask(&old_route(topic));
+    }
+    [broker, busy, second, old]
+}
+
+#[test]
+fn clients_are_listed_with_release_and_account_and_the_busiest_first() {
+    let site = Site::start();
+    let _peers = with_clients(&site);
+    let page = site.json("/clients?role=client");
+    assert_eq!(page["isEstimate"], false);
+    let rows = &page["clients"];
+    assert_eq!(column(rows, "address"), ["127.0.0.2", "127.0.0.3"]);
+    assert_eq!(column(rows, "release"), ["5.3.3", "4.9.4"]);
+    assert_eq!(column(rows, "language"), ["JAVA", "JAVA"]);
+    assert_eq!([&rows[0]["connections"], &rows[0]["requests"]], [2, 100]);
+    assert!(rows[0]["requestsPerSecond"].as_f64().unwrap() > 0.0);
+    assert_eq!(
+        [&rows[1]["account"], &rows[1]["isAccountVerified"]],
+        [&json!("shop"), &json!(false)]
+    );
+    for query in ["search=4.9", "search=SHOP", "address=127.0.0.3"] {
+        let found = site.json(&format!("/clients?{query}"));
+        assert_eq!(column(&found["clients"], "address"), ["127.0.0.3"]);
+    }
+    assert_eq!(site.get("/clients?address=nonsense").0, 400);
+    assert_eq!(site.json("/brokers")["brokers"][0]["release"], "5.3.3");
+}
+
+#[test]
+fn topics_have_their_readers_and_clients_their_topics() {
+    let site = Site::start();
+    let _peers = with_clients(&site);
+    let readers = site.json("/readers?topic=orders");
+    assert_eq!(
+        column(&readers["readers"], "address"),
+        ["127.0.0.2", "127.0.0.3"]
+    );
+    let reads = json!([{"topic": "payments", "requests": 2}, {"topic": "orders", "requests": 1}]);
+    assert_eq!(site.json("/reads?address=127.0.0.3")["topics"], reads);
+
+    let _creator = master(&site, "c", &["later"]);
+    connect_from(&site, 3).ask(&old_route("later"));
+    let reader = site.json("/readers?topic=later")["readers"][0].take();
+    assert_eq!(
+        [&reader["requests"], &reader["requestsWithoutRoute"]],
+        [2, 1]
+    );
+    let absent = site.json("/absent-topics")["topics"].take();
+    assert_eq!(column(&absent, "topic"), ["ordres"]);
+    assert_eq!([&absent[0]["requests"], &absent[0]["clients"]], [51, 2]);
+    assert_eq!(
+        column(&absent[0]["busiestClients"], "address"),
+        ["127.0.0.2", "127.0.0.3"]
+    );
+    assert_eq!(
+        site.json("/absent-topics?address=127.0.0.3")["topics"][0]["requests"],
+        1
+    );
+
+    let metrics = site.get("/metrics").1;
+    assert!(
+        !["127.0.0.", "orders", "ordres", "shop"]
+            .iter()
+            .any(|name| metrics.contains(name))
+    );
+}
+
+#[test]
+fn flood_of_absent_topics_makes_the_list_an_estimate() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    for batch in 0..20 {
+        let frame = |number| route(&format!("t-{batch}-{number}")).json_frame();
+        peer.send(&(0..100).flat_map(frame).collect::<Vec<_>>());
+        peer.answers(100);
+    }
+    let page = site.json("/absent-topics?limit=0");
+    assert_eq!(page["isEstimate"], true);
+    assert!(page["total"].as_u64().unwrap() < 2000);
+}

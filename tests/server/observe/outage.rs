@@ -1,0 +1,258 @@
+//! What the JSON pages say about an outage, before and after a restart.
+
+use std::fs;
+
+use super::cluster::{
+    deletion, master, problems, registration, registration_with, restartable, send, unregistration,
+    wait_for_missing,
+};
+use super::site::{Site, column};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
+use testkit::request::Request;
+
+fn file_name(site: &Site) -> String {
+    format!("kv/missing-{}", site.server.address.port())
+}
+
+#[test]
+fn every_missing_broker_is_listed_and_found() {
+    let site = Site::start();
+    let _up = master(&site, "a-up", &["t"]);
+    let names: Vec<_> = (10..42).map(|number| format!("b{number}")).collect();
+    drop(send(
+        &site,
+        names.iter().map(|name| registration(name, 0, 1, &["t"])),
+    ));
+    wait_for_missing(&site, 32);
+    let all = site.json("/brokers?health=all");
+    assert_eq!(column(&all["brokers"], "brokerName")[..32], names);
+    assert_eq!(all["brokers"][32]["health"], "up");
+    let found = site.json("/brokers?health=all&search=B41");
+    assert_eq!(
+        column(&found["brokers"], "reason"),
+        ["its connection closed"]
+    );
+    for (query, total) in [
+        ("", 1),
+        ("health=up", 1),
+        ("health=problem", 32),
+        ("health=all&name=b1", 0),
+    ] {
+        assert_eq!(
+            site.json(&format!("/brokers?{query}"))["total"],
+            total,
+            "{query}"
+        );
+    }
+    let (status, reason) = site.get("/brokers?health=dead");
+    assert!(status == 400 && reason.contains("missing"), "{reason}");
+}
+
+#[test]
+fn silent_broker_is_late_before_it_is_missing() {
+    let site = Site::with(&[("scanNotActiveBrokerInterval", "3600000")]);
+    let _up = master(&site, "up", &[]);
+    let hasty = registration("silent", 0, 1, &[]).with("heartbeatTimeoutMillis", "50");
+    let _silent = send(&site, [hasty]);
+    let late = site.json_when("/brokers?health=late", |page| page["total"] == 1);
+    assert_eq!(column(&late["brokers"], "brokerName"), ["silent"]);
+}
+
+#[test]
+fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return() {
+    let site = Site::start();
+    let _slave = send(&site, [registration("half", 1, 1, &[])]);
+    let start = || {
+        [
+            master(&site, "half", &["shared", "stuck"]),
+            master(&site, "gone", &["shared", "only"]),
+        ]
+    };
+    let (_up, failing) = (master(&site, "up", &["shared"]), start());
+    assert_eq!(problems(&site), [""; 0]);
+    drop(failing);
+    wait_for_missing(&site, 2);
+    let expected = [
+        "1 broker name has no broker left: gone.",
+        "1 topic has lost its route: only.",
+        "1 topic has no writable queue: stuck.",
+        "1 of 2 broker names in c have no master: their topics can only be read.",
+    ];
+    assert_eq!(problems(&site)[1..], expected);
+    let broken = site.json("/topics?health=problem");
+    assert_eq!(column(&broken["topics"], "topic"), ["only", "stuck"]);
+    assert_eq!(column(&broken["topics"], "health"), ["lost", "unwritable"]);
+    let own = site.json("/topics?health=problem&broker=half");
+    assert_eq!(column(&own["topics"], "topic"), ["stuck"]);
+    let metrics = site.get("/metrics").1;
+    for line in ["missing_brokers 2", "lost_topics 1", "unwritable_topics 1"] {
+        assert!(
+            metrics.contains(&format!("\nrocketmq_nameserver_{line}\n")),
+            "{line}"
+        );
+    }
+    let _back = start();
+    wait_for_missing(&site, 0);
+    assert_eq!(problems(&site), [""; 0]);
+}
+
+#[test]
+fn planned_removals_are_no_problem() {
+    let site = Site::start();
+    let _polite = send(
+        &site,
+        [
+            registration("polite", 0, 1, &["t"]),
+            unregistration("polite", 0),
+        ],
+    );
+    site.json_when("/brokers?health=unregistered", |page| page["total"] == 1);
+    assert_eq!(problems(&site), [""; 0]);
+
+    // This one unregisters over a new connection, after its old one has closed.
+    drop(master(&site, "late", &["u", "v"]));
+    wait_for_missing(&site, 1);
+    send(&site, [deletion("v")]);
+    assert_eq!(problems(&site)[2], "1 topic has lost its route: u.");
+    send(&site, [unregistration("late", 0)]);
+    assert_eq!(problems(&site), [""; 0]);
+}
+
+#[test]
+fn registration_is_one_event_and_a_change_names_its_topics() {
+    let site = Site::with(&[("deleteTopicWithBrokerRegistration", "true")]);
+    let more = ["grown", "same", "n1", "n2", "n3", "n4", "n5", "n6", "n7"];
+    let _broker = send(
+        &site,
+        [
+            registration("b", 0, 1, &["grown", "same", "old"]),
+            registration_with("b", 0, 2, &more, |topic| {
+                topic.write += i32::from(topic.name == "grown")
+            }),
+            Request::new(205).with("brokerName", "b"),
+        ],
+    );
+    site.server.wait_for_log(&["WIPE_WRITE_PERM_OF_BROKER"]);
+    let status = site.json_when("/status", |status| {
+        status["events"].to_string().contains("WIPE")
+    });
+    let mut events = status["events"].as_array().unwrap().clone();
+    events
+        .retain(|event| event["fields"]["broker"] == "b" || event["fields"]["request"].is_string());
+    events.sort_by_key(|event| event["message"].to_string());
+    let events = events.into();
+    assert_eq!(
+        column(&events, "message"),
+        ["broker registered", "change made", "topics changed"]
+    );
+    let expected = serde_json::json!({
+        "broker": "b", "added": "n1, n2, n3, n4, n5 and 2 more", "removed": "old", "changed": "grown"
+    });
+    assert_eq!(events[2]["fields"], expected);
+}
+
+#[test]
+fn restart_remembers_what_was_missing() {
+    let site = restartable();
+    let _up = master(&site, "up", &["deleted"]);
+    drop(master(&site, "gone", &["only"]));
+    send(&site, [deletion("deleted")]);
+    wait_for_missing(&site, 1);
+    site.json_when("/why?topic=deleted", |why| why["deletedBy"].is_string());
+    let record = |site: &Site| {
+        let summary = |topic| site.json(&format!("/why?topic={topic}"))["summary"].take();
+        let summaries = ["only", "deleted", "never"].map(summary);
+        (
+            site.json("/status")["lost"].take(),
+            summaries,
+            problems(site),
+        )
+    };
+    let before = record(&site);
+    let site = site.restart();
+    wait_for_missing(&site, 1);
+    assert_eq!(record(&site), before);
+
+    let _back = master(&site, "gone", &["only"]);
+    wait_for_missing(&site, 0);
+    let site = site.restart();
+    site.json_when("/why?topic=deleted", |why| why["verdict"] == "deleted");
+    assert_eq!(problems(&site), [""; 0]);
+}
+
+#[test]
+#[ignore = "waits: the record is saved once a second"]
+fn crash_remembers_what_was_missing() {
+    let site = restartable();
+    drop(master(&site, "gone", &["only"]));
+    let path = site.server.home.path(&file_name(&site));
+    wait_until("the broker is in the file", PATIENCE, || {
+        String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).contains("gone-0.example")
+    });
+    let home = site.server.kill();
+    fs::remove_file(home.path("namesrv.log")).unwrap();
+    // The saved tables may be older, and still have the broker.
+    let _ = fs::remove_file(path.to_string_lossy().replace("missing-", "tables-"));
+    let site = Site::of(Server::in_home(home));
+    wait_for_missing(&site, 1);
+    assert_eq!(site.json("/why?topic=only")["verdict"], "lost");
+}
+
+#[test]
+fn unusable_file_does_not_stop_the_start() {
+    let site = restartable();
+    let name = file_name(&site);
+    let path = site.server.home.path(&name);
+    let start = |home: Home| {
+        fs::remove_file(home.path("namesrv.log")).unwrap();
+        Site::of(Server::in_home(home))
+    };
+    let mut home = site.server.kill();
+    fs::create_dir_all(home.path("kv")).unwrap();
+    for (bytes, reason) in [(100, "is damaged"), (1 << 30, "is too large")] {
+        fs::File::create(&path).unwrap().set_len(bytes).unwrap();
+        let site = start(home);
+        site.server
+            .wait_for_log(&["WARN", &name, reason, ".unreadable"]);
+        assert_eq!(
+            fs::metadata(path.with_extension("unreadable"))
+                .unwrap()
+                .len(),
+            bytes
+        );
+        home = site.server.kill();
+    }
+    // Now it can be neither read nor written.
+    fs::create_dir(&path).unwrap();
+    let mut site = start(home);
+    drop(master(&site, "gone", &["only"]));
+    wait_for_missing(&site, 1);
+    site.server.signal("TERM");
+    site.server
+        .wait_for_log(&["WARN", &name, "cannot be written"]);
+    assert!(site.server.wait_for_end(PATIENCE).success());
+}
+
+#[test]
+#[ignore = "heavy: loses 40 MB of topic names"]
+fn record_of_lost_topics_is_limited_and_says_so() {
+    let site = restartable();
+    let names: Vec<_> = (0..40_000)
+        .map(|number| format!("{number:01000}"))
+        .collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let requests = names.chunks(4000).map(|some| registration("b", 0, 1, some));
+    drop(send(&site, requests));
+    wait_for_missing(&site, 1);
+    let check = |site: &Site| {
+        let kept = site.json("/status")["lostTopics"].as_u64().unwrap();
+        assert!((10_000..(16 << 20) / 1000).contains(&kept), "{kept}");
+        assert!(problems(site)[2].starts_with(&format!("At least {kept} topics")));
+    };
+    check(&site);
+    let site = site.restart();
+    wait_for_missing(&site, 1);
+    check(&site);
+    let file = fs::metadata(site.server.home.path(&file_name(&site)));
+    assert!(file.unwrap().len() < 16 << 20);
+}

@@ -1,0 +1,254 @@
+//! The status page in Chromium.
+
+use super::browser::{Browser, DESKTOP, PHONE};
+use super::clients::connect_from;
+use super::cluster::{deletion, registration, restartable, send, unregistration, wait_for_missing};
+use super::site::{Site, escaped};
+use testkit::harness::{Server, target};
+use testkit::peer::Peer;
+use testkit::ports::free_ports;
+use testkit::request::Request;
+use testkit::requests::{put_kv, route};
+
+/// A name that breaks out of elements, attributes and addresses, if the page lets it.
+fn marked(name: &str) -> String {
+    format!("{name}\"'><img src=x onerror=alert(1)>&amp;#/?%")
+}
+
+fn with_fields(mut request: Request, fields: &[(&str, &str)]) -> Request {
+    request
+        .ext
+        .retain(|(key, _)| fields.iter().all(|(other, _)| other != key));
+    fields
+        .iter()
+        .fold(request, |request, (key, value)| request.with(key, value))
+}
+
+fn marked_broker(name: &str, id: i64, counter: i64, topics: &[&str]) -> Request {
+    let topics: Vec<_> = topics.iter().map(|topic| marked(topic)).collect();
+    let topics: Vec<_> = topics.iter().map(String::as_str).collect();
+    let keys = ["clusterName", "__ZONE_NAME", "haServerAddr"];
+    let values = ["cluster", "zone", "ha"].map(marked);
+    let fields: Vec<_> = keys
+        .into_iter()
+        .zip(values.iter().map(String::as_str))
+        .collect();
+    with_fields(registration(&marked(name), id, counter, &topics), &fields)
+}
+
+/// Waits for a view, and checks that its names have stayed text, and that it fits a phone.
+#[track_caller]
+fn expect(browser: &Browser, parts: &[&str]) {
+    browser.wait_for("#view", parts);
+    assert_eq!(browser.evaluate("document.images.length", ""), 0);
+    browser.resize(PHONE);
+    assert_fits(browser);
+    browser.resize(DESKTOP);
+}
+
+#[track_caller]
+fn assert_fits(browser: &Browser) {
+    let too_wide = "[...document.querySelectorAll('html, #view, #events')]\
+        .filter(part => part.scrollWidth > part.clientWidth).map(part => part.id || 'page').join()";
+    assert_eq!(
+        browser.evaluate(too_wide, ""),
+        "",
+        "{}",
+        browser.evaluate("location.hash", "")
+    );
+}
+
+#[test]
+#[ignore = "tools: Chromium"]
+fn page_shows_a_whole_outage_with_markup_in_every_name() {
+    let [port, page_port] = free_ports();
+    let admin = format!("127.0.0.1:{page_port}");
+    let site = Site::of(Server::with(&[
+        ("listenPort", &port.to_string()),
+        ("namesrv.adminAddress", &admin),
+    ]));
+    let [last, only, stuck, typo] = ["b69", "only", "stuck", "onyl"].map(marked);
+    let failing = || {
+        let mut requests = vec![marked_broker("half", 0, 1, &["shared", "stuck"])];
+        requests.extend((10..69).map(|n| marked_broker(&format!("b{n}"), 0, 1, &["shared"])));
+        requests.push(marked_broker("b69", 0, 1, &["shared", "only"]));
+        requests
+    };
+    let _lasting = send(
+        &site,
+        [
+            marked_broker("half", 1, 1, &[]),
+            marked_broker("up", 0, 1, &["shared", "old"]),
+            marked_broker("up", 0, 2, &["shared", "old", "new"]),
+            deletion(&marked("old")),
+            put_kv(&marked("namespace"), &marked("key"), &marked("value")),
+        ],
+    );
+    let rack = send(&site, failing());
+    let browser = Browser::start();
+    browser.open(&site.url);
+    expect(
+        &browser,
+        &["50 of 63", &marked("b10"), &marked("cluster"), "5.3.3"],
+    );
+    let events = browser.wait_for("#events", &[&format!("added {}", marked("new"))]);
+    assert!(!events.contains("REGISTER_BROKER"), "{events}");
+
+    // The open page notices the outage by itself.
+    drop(rack);
+    let mut client = connect_from(&site, 2);
+    for topic in [&only, &typo, &marked("shared")] {
+        client.ask(&route(topic).with("AccessKey", &marked("account")));
+    }
+    let outage = [
+        "61 brokers are missing",
+        "60 broker names have no broker left",
+        &format!("1 topic has lost its route: {only}"),
+        &format!("1 topic has no writable queue: {stuck}"),
+    ];
+    browser.wait_for("#verdict", &outage);
+    browser.click("#numbers", "61 missing");
+    expect(&browser, &["50 of 61", "its connection closed"]);
+    browser.click("#view", "Show more");
+    expect(&browser, &["61 of 61", &last]);
+    browser.search("b69\"'><");
+    expect(&browser, &["1 of 1", &last]);
+
+    browser.click("#view", &last);
+    expect(
+        &browser,
+        &[&format!("Broker {last}"), "missing for", "lost at"],
+    );
+    browser.click("#view", &only);
+    browser.wait_for("#view", &[&format!("Topic {only}")]);
+    browser.reload();
+    expect(
+        &browser,
+        &[&format!("lost with broker {last}"), "got no route"],
+    );
+    browser.click("#view", "127.0.0.2");
+    expect(
+        &browser,
+        &[
+            &marked("account"),
+            "2 topics without a route",
+            &marked("shared"),
+        ],
+    );
+    browser.click("#view", &typo);
+    expect(&browser, &[&format!("Similar names: {only}")]);
+
+    browser.click("#tools", "Topics");
+    expect(&browser, &["Write queues"]);
+    browser.click("#filters", "Problems");
+    expect(&browser, &["2 of 2", &only, &stuck]);
+    browser.click("#view", &stuck);
+    expect(
+        &browser,
+        &[&format!("No master: {}", marked("half")), &marked("zone")],
+    );
+    let open = |place: &str, parts: &[&str]| {
+        browser.open(&format!("{}/#{place}", site.url));
+        expect(&browser, parts);
+    };
+    open(
+        &format!("topic/{}?west", escaped(&marked("new"))),
+        &["the zone hides all its brokers"],
+    );
+    open(
+        &format!("broker/{}", escaped(&marked("up"))),
+        &[&marked("ha")],
+    );
+    open("topics/removed?old", &[&marked("old"), "by 127.0.0.1:"]);
+    open("topics/asked", &[&typo, "by 127.0.0.2"]);
+    open("clients/client", &["JAVA 5.3.3", "not verified"]);
+    open("kv", &[&marked("value")]);
+    open("topic/%RETRY%g", &["Topic %RETRY%g"]);
+    open("settings", &["listenPort"]);
+    assert_eq!(browser.errors(), [""; 0]);
+
+    let site = site.restart();
+    wait_for_missing(&site, 61);
+    browser.reload();
+    browser.wait_for("#verdict", &outage);
+    let _rack = send(&site, failing());
+    wait_for_missing(&site, 0);
+    browser.reload();
+    browser.wait_for("#verdict.good", &["All well: 63 brokers are up"]);
+}
+
+/// Registers masters and slaves in four clusters. Returns a connection for each 50 broker names.
+fn large_cluster(site: &Site) -> Vec<Peer> {
+    let member = |number: usize, id: usize| {
+        let cluster = ["shop-eu", "shop-us", "payments", "analytics"][number / 625];
+        let kinds = ["orders", "invoices", "shipments", "audit-log"];
+        let topics = kinds.map(|kind| format!("{kind}-{}", number / 5));
+        let topics = topics.each_ref().map(String::as_str);
+        let request = registration(&format!("{cluster}-{number:04}"), id as i64, 1, &topics);
+        let addr = format!("10.{}.{}.{}:10911", 20 + id, number / 250, number % 250 + 1);
+        let fields = [
+            ("clusterName", cluster),
+            ("brokerAddr", &addr),
+            ("haServerAddr", &addr.replace("10911", "10912")),
+            ("heartbeatTimeoutMillis", "3600000"),
+        ];
+        with_fields(request, &fields)
+    };
+    let rack = |(rack, id): (usize, usize)| send(site, (0..50).map(|n| member(rack * 50 + n, id)));
+    (0..50)
+        .flat_map(|rack| [(rack, 0), (rack, 1)])
+        .map(rack)
+        .collect()
+}
+
+#[test]
+#[ignore = "manual: Chromium; writes pictures of 5,000 brokers to target/tmp/page"]
+fn page_with_5000_brokers_fits_desktop_and_phone() {
+    let site = restartable();
+    // A server that starts with tables is ready at once.
+    let _before = send(&site, [registration("first", 0, 1, &[])]);
+    let site = site.restart();
+    let mut racks = large_cluster(&site);
+    send(&site, [unregistration("first", 0)]);
+    let mut clients: Vec<_> = (2..60).map(|host| connect_from(&site, host)).collect();
+    let mut poll_routes = || {
+        for (number, client) in clients.iter_mut().enumerate() {
+            for topic in
+                ["orders-130", "orders-400", "ordres-1", "invoices-7"].repeat(1 + 40 / (number + 1))
+            {
+                let mut request = route(topic).with("AccessKey", ["shop", "billing"][number % 2]);
+                request.version = [479, 401, 453][number % 3];
+                client.ask(&request);
+            }
+        }
+    };
+    let browser = Browser::start();
+    let take = |name: &str, place: &str, part: &str| {
+        for (device, size) in [("desktop", DESKTOP), ("phone", PHONE)] {
+            browser.resize(size);
+            browser.open("about:blank");
+            browser.open(&format!("{}/#{place}", site.url));
+            browser.wait_for("#view", &[part]);
+            browser.wait_for("#uptime", &["version"]);
+            browser.screenshot(&target().join(format!("tmp/page/{name}-{device}.png")));
+            assert_fits(&browser);
+        }
+    };
+    poll_routes();
+    take("well", "brokers/up", "50 of 5,000");
+    // The masters of one rack fail, and all brokers of another.
+    racks.remove(80);
+    racks.drain(26..28);
+    wait_for_missing(&site, 150);
+    poll_routes();
+    take("outage", "", "missing for");
+    take("missing", "brokers/missing", "50 of 150");
+    take("topics", "topics/problem", "lost at");
+    take("asked", "topics/asked", "ordres-1");
+    take("clients", "clients", "JAVA");
+    take("broker", "broker/analytics-2000", "no master");
+    take("lost-topic", "topic/orders-130", "lost with broker");
+    take("unwritable-topic", "topic/orders-400", "no writable queue");
+    take("client", "client/127.0.0.2", "without a route");
+    assert_eq!(browser.errors(), [""; 0]);
+}

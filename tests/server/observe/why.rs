@@ -1,0 +1,191 @@
+//! `/why`: each reason why clients cannot use a topic.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::cluster::{
+    deletion, master, problems, registration, registration_with, send, unregistration,
+    wait_for_missing,
+};
+use super::site::{Site, column, escaped};
+use testkit::harness::Home;
+use testkit::request::Request;
+use testkit::requests::{no_route, put_kv, route, signed};
+
+fn why(site: &Site, topic: &str) -> Value {
+    site.json(&format!("/why?topic={}", escaped(topic)))
+}
+
+#[track_caller]
+fn assert_says(why: &Value, verdict: &str, parts: &[&str]) {
+    assert_eq!(why["verdict"], verdict, "{why:#}");
+    let text = format!("{} {}", why["summary"], why["reasons"]);
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in {text}");
+    }
+}
+
+#[test]
+fn unknown_topic_gets_the_nearest_names() {
+    let site = Site::start();
+    let _broker = master(&site, "b", &["orders", "payments"]);
+    let answer = why(&site, "ordres");
+    assert_says(
+        &answer,
+        "never_seen",
+        &["no broker has registered it here since 2", "not ready"],
+    );
+    assert_eq!(answer["nearest"], json!(["orders"]));
+    assert_says(
+        &why(&site, "orders"),
+        "ok",
+        &["8 writable queues on 1 broker name"],
+    );
+    for query in [
+        "",
+        "topic=",
+        &format!("topic={}", "x".repeat(1025)),
+        "topic=t&zoen=a",
+    ] {
+        assert_eq!(site.get(&format!("/why?{query}")).0, 400, "{query}");
+    }
+}
+
+#[test]
+fn lost_topic_names_its_last_broker_and_the_time() {
+    let site = Site::start();
+    let [first, last] = ["first", "last"].map(|name| master(&site, name, &["t"]));
+    drop(first);
+    wait_for_missing(&site, 1);
+    assert_says(&why(&site, "t"), "ok", &[]);
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    let before_ms = now_ms();
+    drop(last);
+    wait_for_missing(&site, 2);
+    let answer = why(&site, "t");
+    let parts = [
+        "lost with broker last at 2",
+        "its connection closed",
+        "has not returned",
+    ];
+    assert_says(&answer, "lost", &parts);
+    assert!((before_ms..=now_ms()).contains(&answer["time"].as_u64().unwrap()));
+    assert_eq!(site.server.connect().ask(&route("t")), no_route("t"));
+    let _empty = master(&site, "last", &[]);
+    assert_says(
+        &why(&site, "t"),
+        "lost",
+        &["is back, but has not registered this topic"],
+    );
+}
+
+#[test]
+fn removed_topics_say_how() {
+    let site = Site::with(&[("deleteTopicWithBrokerRegistration", "true")]);
+    let mut broker = send(
+        &site,
+        [
+            registration("b", 0, 1, &["t", "u"]),
+            registration("b", 0, 2, &["u"]),
+        ],
+    );
+    assert_says(
+        &why(&site, "t"),
+        "removed",
+        &["broker b registered without it"],
+    );
+    broker.ask(&unregistration("b", 0));
+    assert_says(
+        &why(&site, "u"),
+        "removed",
+        &["its last broker, b, unregistered at"],
+    );
+}
+
+#[test]
+fn deleted_topic_names_the_peer_and_its_account() {
+    let files = Home::new();
+    fs::write(files.path("accounts"), "ops secret-of-ops admin\n").unwrap();
+    let accounts = &files.path("accounts").display().to_string();
+    let site = Site::with(&[
+        ("namesrv.requireSignature", "changes"),
+        ("namesrv.accounts", accounts),
+    ]);
+    let long = "x".repeat(200);
+    let topics = ["t", "t2", "with blank", &long];
+    let _broker = master(&site, "b", &topics);
+    let delete = |topic| send(&site, [signed(deletion(topic), "ops", "secret-of-ops")]);
+    for (topic, admin) in topics.map(|topic| (topic, delete(topic))) {
+        // Deleting it again changes nothing, so that is not the answer.
+        delete(topic);
+        let path = format!("/why?topic={}", escaped(topic));
+        let answer = site.json_when(&path, |why| why["deletedBy"].is_string());
+        let peer = admin.stream.local_addr().unwrap();
+        assert_says(
+            &answer,
+            "deleted",
+            &[&format!("deleted by {peer} (account ops) at 2")],
+        );
+    }
+}
+
+#[test]
+fn unwritable_topic_has_a_reason_for_each_broker() {
+    let site = Site::with(&[("orderMessageEnable", "true")]);
+    let admin = send(
+        &site,
+        [
+            registration("headless", 1, 1, &[]),
+            registration("wiped", 0, 1, &["t"]),
+            registration_with("empty", 0, 1, &["t"], |topic| topic.write = 0),
+            Request::new(205).with("brokerName", "wiped"),
+        ],
+    );
+    drop(master(&site, "headless", &["t"]));
+    wait_for_missing(&site, 1);
+    let wipe = format!(
+        "{} sent wipeWritePerm for wiped",
+        admin.stream.local_addr().unwrap()
+    );
+    let answer = site.json_when("/why?topic=t", |why| why.to_string().contains(&wipe));
+    let parts = [
+        "No master: headless.",
+        "headless-0.example:10911, was removed",
+        "writeQueueNums is 0: empty.",
+    ];
+    assert_says(&answer, "unwritable", &parts);
+    assert_eq!(
+        column(&answer["queues"], "obstacle"),
+        ["no_write_queues", "no_master", "read_only"]
+    );
+
+    send(&site, [put_kv("ORDER_TOPIC_CONFIG", "t", "wiped:4")]);
+    assert_says(&why(&site, "t"), "ok", &["orderTopicConf", "wiped:4"]);
+    assert!(!problems(&site).concat().contains("writable"));
+}
+
+#[test]
+fn zone_can_hide_a_topic() {
+    let site = Site::start();
+    let in_zone = |name, zone, topics| registration(name, 0, 1, topics).with("__ZONE_NAME", zone);
+    let _brokers = send(
+        &site,
+        [
+            in_zone("e", "east", &["t", "u"]),
+            in_zone("w", "west", &["u"]),
+        ],
+    );
+    let hidden = site.json("/why?topic=t&zone=west");
+    assert_says(
+        &hidden,
+        "hidden_by_zone",
+        &["Hidden in zone west: e (zone east)."],
+    );
+    assert_says(
+        &site.json("/why?topic=u&zone=WEST"),
+        "ok",
+        &["8 writable queues"],
+    );
+    assert_says(&why(&site, "t"), "ok", &["only in these zones: east."]);
+}
