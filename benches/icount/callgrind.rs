@@ -20,6 +20,9 @@ const FOLDER: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/icount");
 pub(crate) struct Count {
     pub(crate) gate: String,
     pub(crate) instructions: u64,
+    /// Atomic read-modify-write instructions. Every lock needs one.
+    pub(crate) atomics: u64,
+    pub(crate) allocates: bool,
 }
 
 /// Counts the gates of a world, in their order.
@@ -38,6 +41,7 @@ pub(crate) fn count(world: &str) -> Result<Vec<Count>, String> {
         // such a burst falls into a gate.
         .env("GLIBC_TUNABLES", "glibc.malloc.mxfast=0")
         .args(["--tool=callgrind", "-q", "--collect-atstart=no"])
+        .args(["--collect-bus=yes", "--compress-strings=no"])
         .arg(format!("--toggle-collect={MEASURED}"))
         .arg(format!("--dump-after={MEASURED}"))
         .arg(format!("--callgrind-out-file={}", file.display()))
@@ -55,17 +59,29 @@ pub(crate) fn count(world: &str) -> Result<Vec<Count>, String> {
         .map(|(gate, number)| {
             let file = folder.join(format!("out.{number}"));
             let text = fs::read_to_string(&file).map_err(|e| format!("gate {gate}: {e}"))?;
-            let instructions = total(&text)
+            let (instructions, atomics) = totals(&text)
                 .ok_or_else(|| format!("gate {gate}: the output of callgrind has no total"))?;
-            let gate = gate.to_owned();
-            Ok(Count { gate, instructions })
+            Ok(Count {
+                gate: gate.to_owned(),
+                instructions,
+                atomics,
+                allocates: text.lines().any(is_allocator),
+            })
         })
         .collect()
 }
 
-/// The sum over all functions, which is the last line of a file. `None` for 0, because then
-/// callgrind did not find the function.
-fn total(text: &str) -> Option<u64> {
+/// Instructions and atomic ones of all functions, from the last line of a file. `None` for no
+/// instructions, because then callgrind did not find the function.
+fn totals(text: &str) -> Option<(u64, u64)> {
     let line = text.lines().find_map(|line| line.strip_prefix("totals:"))?;
-    line.trim().parse().ok().filter(|count| *count > 0)
+    let mut counts = line.split_whitespace().map_while(|word| word.parse().ok());
+    let instructions = counts.next().filter(|count| *count > 0)?;
+    Some((instructions, counts.next().unwrap_or(0)))
+}
+
+/// Whether a line begins the costs of one of the C library's functions that allocate.
+fn is_allocator(line: &str) -> bool {
+    let function = line.strip_prefix("fn=").unwrap_or_default();
+    ["malloc", "calloc", "realloc", "posix_memalign"].contains(&function)
 }

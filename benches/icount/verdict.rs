@@ -36,7 +36,9 @@ pub(crate) fn judge(counts: &[Count], only_some: bool) -> ExitCode {
     let mut failed = 0;
     for count in counts {
         let before = accepted.get(&count.gate).copied();
-        let (fails, text) = if update {
+        let (fails, text) = if let Some(fault) = fault_of_route_read(count) {
+            (true, format!("FAILED: {fault}"))
+        } else if update {
             (false, format!("was {}", before.unwrap_or(0)))
         } else {
             verdict(count, before)
@@ -64,6 +66,18 @@ pub(crate) fn judge(counts: &[Count], only_some: bool) -> ExitCode {
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
+}
+
+/// A route read must neither lock nor allocate, whatever count is accepted.
+fn fault_of_route_read(count: &Count) -> Option<&'static str> {
+    match count {
+        _ if !count.gate.starts_with("route/") => None,
+        Count {
+            allocates: true, ..
+        } => Some("it allocates"),
+        Count { atomics: 1.., .. } => Some("it locks, or changes a shared counter"),
+        _ => None,
+    }
 }
 
 /// Whether a gate fails, and what to print.
@@ -139,7 +153,13 @@ fn read_accepted() -> Result<BTreeMap<String, u64>, String> {
 /// One line for each gate, in the order of counting.
 fn write_accepted(counts: &[Count]) -> ExitCode {
     let mut text = "{".to_owned();
-    for (i, Count { gate, instructions }) in counts.iter().enumerate() {
+    for (
+        i,
+        Count {
+            gate, instructions, ..
+        },
+    ) in counts.iter().enumerate()
+    {
         let comma = if i > 0 { "," } else { "" };
         // Writing to a string cannot fail.
         let _ = write!(text, "{comma}\n  \"{gate}\": {instructions}");

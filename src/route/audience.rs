@@ -17,8 +17,8 @@ pub(crate) struct Audience<'a> {
     listed: Option<&'a Chunks>,
     /// By group id; empty if no drain applies.
     pub(super) drains: &'a [Option<Drain>],
-    /// Whether [`Drain::Hidden`] hides a group. Otherwise it is read-only.
-    hides: bool,
+    /// Whether any group is hidden. If not, [`Drain::Hidden`] means read-only.
+    pub(super) hides: bool,
 }
 
 impl<'a> Audience<'a> {
@@ -49,7 +49,7 @@ impl<'a> Audience<'a> {
         Self {
             groups: mapped.map_or(&snapshot.groups, |mapped| &mapped.groups),
             listed: mapped.map(|mapped| &mapped.listed),
-            hides: true,
+            hides: snapshot.overlay.as_ref().is_some_and(|o| o.has_hidden),
             ..Self::broker(snapshot)
         }
     }

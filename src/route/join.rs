@@ -106,7 +106,7 @@ struct RouteWriter<'a> {
 impl<'a> RouteWriter<'a> {
     /// Whether all entries are shown as they are, which is usual.
     fn is_plain(&self) -> bool {
-        !self.acting && self.query.zone.is_none() && self.audience.drains.is_empty()
+        !self.acting && self.query.zone.is_none() && !self.audience.hides
     }
 
     /// The group of an entry and the JSON of its broker, if the route shows the entry.
@@ -148,43 +148,49 @@ impl<'a> RouteWriter<'a> {
         out.extend_from_slice(b",\"queueDatas\":");
         let start = out.len();
         match self.query.zone {
-            None if self.audience.drains.is_empty() => self.write_queues(entries, out),
-            _ => entries.for_each(|pair| self.write_if_shown(pair, out)),
+            None if self.audience.drains.is_empty() => self.write_queues::<false>(entries, out),
+            None => self.write_queues::<true>(entries, out),
+            Some(_) => {
+                self.write_queues::<true>(entries.filter(|pair| self.shown(*pair).is_some()), out);
+            }
         }
         end_list(out, start);
     }
 
-    /// Writes one `QueueData`, without the permission to write if its group is drained.
-    fn write_if_shown(&self, pair: Pair, out: &mut Vec<u8>) {
-        let shape = self.snapshot.shapes.get(pair.shape);
-        let Some(((group, _), shape)) = self.shown(pair).zip(shape) else {
-            return;
-        };
-        out.extend_from_slice(group.fragments.queue_head.get(self.query.format));
-        let mut tail = &*shape.tail;
-        if self.audience.drain(pair.group).is_some() {
-            out.extend_from_slice(b",\"perm\":");
-            fastjson::write_i32(out, shape.queues.perm & !PERM_WRITE);
-            // The permission is the first field of the tail.
-            let next_field = memchr::memchr(b',', &tail[1..]);
-            tail = next_field.map_or(tail, |at| &tail[1 + at..]);
-        }
-        out.extend_from_slice(tail);
-    }
-
-    fn write_queues(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+    fn write_queues<const MAY_BE_DRAINED: bool>(
+        &self,
+        entries: impl Iterator<Item = Pair>,
+        out: &mut Vec<u8>,
+    ) {
         let (snapshot, format) = (self.snapshot, self.query.format);
         // Nearly all entries of a topic have the same shape, so its JSON is looked up once.
         entries.fold((u32::MAX, &[][..]), |(last_shape, mut tail), pair| {
             if pair.shape != last_shape {
                 tail = snapshot.shapes.get(pair.shape).map_or(&[], |s| &s.tail);
             }
-            if let Some(group) = snapshot.group(pair.group) {
+            if MAY_BE_DRAINED && self.audience.drain(pair.group).is_some() {
+                self.write_drained_queue(pair, out);
+            } else if let Some(group) = snapshot.group(pair.group) {
                 out.extend_from_slice(group.fragments.queue_head.get(format));
                 out.extend_from_slice(tail);
             }
             (pair.shape, tail)
         });
+    }
+
+    /// Writes a `QueueData` without the permission to write, unless its group is hidden.
+    #[cold]
+    fn write_drained_queue(&self, pair: Pair, out: &mut Vec<u8>) {
+        let shape = self.snapshot.shapes.get(pair.shape);
+        let Some(((group, _), shape)) = self.shown(pair).zip(shape) else {
+            return;
+        };
+        out.extend_from_slice(group.fragments.queue_head.get(self.query.format));
+        out.extend_from_slice(b",\"perm\":");
+        fastjson::write_i32(out, shape.queues.perm & !PERM_WRITE);
+        // The permission is the first field of the tail.
+        let next_field = memchr::memchr(b',', &shape.tail[1..]);
+        out.extend_from_slice(next_field.map_or(&[], |at| &shape.tail[1 + at..]));
     }
 
     /// Only brokers before 5.0 have filter servers, so this is nearly always empty.

@@ -25,6 +25,8 @@ pub(crate) struct Overlay {
     pub(super) mapped: Vec<MappedGroups>,
     /// By group id. It ends with the last drained group.
     pub(super) drains: Arc<Vec<Option<Drain>>>,
+    /// Whether `drains` contains [`Drain::Hidden`]. Without that, routes need no filter.
+    pub(super) has_hidden: bool,
 }
 
 /// All groups as one view shows them.
@@ -97,6 +99,7 @@ impl OverlayWriter {
         for (mapped, listing) in self.next.mapped.iter_mut().zip(&mut self.listings) {
             mapped.listed = listing.share();
         }
+        self.next.has_hidden = self.next.drains.contains(&Some(Drain::Hidden));
         let has_effect = !self.next.views.is_empty() || !self.next.drains.is_empty();
         *overlay = has_effect.then(|| Arc::new(self.next.clone()));
     }

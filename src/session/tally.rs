@@ -18,6 +18,8 @@ pub struct Tally {
     too_large: Cell<u64>,
     audit: RefCell<Vec<AuditRecord>>,
     pub(super) counter: Counter,
+    /// A buffer for the remark of "no route", so that this answer needs no allocation.
+    pub(super) spare_remark: RefCell<String>,
 }
 
 /// One kind of answered request.

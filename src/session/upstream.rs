@@ -10,6 +10,8 @@
 //!
 //! Deliberately absent: finding the other server, connecting to it, and waiting for it.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 
 use super::reply::Reply;
@@ -76,7 +78,14 @@ impl Session {
 /// The answer "no route" (17), with the topic in its remark.
 pub(super) fn no_route(reply: Reply<'_>, topic: Option<&str>, out: &mut Output) {
     let topic = topic.unwrap_or("null");
-    let remark = [remark::ROUTE_MISS_PREFIX, topic, remark::ROUTE_MISS_SUFFIX].concat();
-    let code = response::TOPIC_NOT_EXIST;
-    reply.empty(out, code, Some(&remark));
+    let spare = reply.env.tally.map(|tally| &tally.spare_remark);
+    let mut remark = spare.map(RefCell::take).unwrap_or_default();
+    remark.clear();
+    remark.push_str(remark::ROUTE_MISS_PREFIX);
+    remark.push_str(topic);
+    remark.push_str(remark::ROUTE_MISS_SUFFIX);
+    reply.empty(out, response::TOPIC_NOT_EXIST, Some(&remark));
+    if let Some(spare) = spare.filter(|_| topic.len() <= reply.env.limits.name_bytes) {
+        spare.replace(remark);
+    }
 }
