@@ -9,6 +9,7 @@
 )]
 
 mod broken_bytes;
+mod clients;
 mod cluster_test;
 mod codes;
 mod container;

@@ -1,10 +1,9 @@
 //! Views: clients in other networks get other addresses of the brokers.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 
-use socket2::{Domain, Socket, Type};
-
+use crate::clients::connect_from;
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
@@ -41,13 +40,6 @@ pub(crate) fn register(mut peer: Peer, broker: Broker<'_>, topics: &[&str]) -> P
 
 pub(crate) fn body(peer: &mut Peer, request: &Request) -> String {
     String::from_utf8(peer.ask(request).body.unwrap()).unwrap()
-}
-
-fn connect_from(source: [u8; 4], server: &Server) -> Peer {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
-    socket.connect(&server.address.into()).unwrap();
-    Peer::from_stream(TcpStream::from(socket))
 }
 
 #[test]

@@ -24,7 +24,13 @@ const ROUTES_LIMIT: Duration = Duration::from_secs(60);
 /// Names that one message lists.
 const SHOWN: usize = 20;
 /// Brokers write into these topics by themselves, whatever routes say.
-const BROKERS_OWN_PREFIXES: [&str; 3] = ["%RETRY%", "%DLQ%", "rmq_sys_"];
+const BROKERS_OWN_PREFIXES: [&str; 5] = [
+    "%RETRY%",
+    "%DLQ%",
+    "rmq_sys_",
+    "RMQ_SYS_TRANS_",
+    "RMQ_SYS_ROCKSDB_TRANS_",
+];
 
 /// Exit status: nothing was changed.
 const REFUSED: i32 = 1;

@@ -86,6 +86,13 @@ impl Client {
             .collect()
     }
 
+    /// Checks that a message cannot be sent, and returns the exception.
+    pub(crate) fn failure_of_send(&mut self) -> String {
+        let Self { topic, servers, .. } = self;
+        let command = format!("send {servers} {topic} {topic}-failing 1 lost-");
+        self.shell.try_ask(&command, LIMIT).unwrap_err().join("\n")
+    }
+
     fn send_to(&mut self, topic: &str, count: u32) -> Vec<(Queue, String)> {
         let (run, servers) = (self.runs, &self.servers);
         self.runs += 1;

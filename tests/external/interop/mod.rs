@@ -9,6 +9,7 @@
 //! - peers that sign their requests, and a server that refuses all others (`signed.rs`);
 //! - two of our servers that restart while brokers and clients work (`restarts.rs`);
 //! - TLS with certificates on both sides (`secure.rs`);
+//! - a drained broker (`drain.rs`), and clients in another network (`views.rs`), only if asked for;
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
 //! - failover by a controller and by DLedger (`controller.rs`, only in the full matrix);
@@ -37,6 +38,7 @@ pub(crate) mod client;
 mod cluster;
 mod controller;
 mod day;
+mod drain;
 mod files;
 mod languages;
 mod network;
@@ -52,6 +54,7 @@ mod signed;
 mod standby;
 mod traffic;
 mod twins;
+mod views;
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -132,6 +135,18 @@ fn failover_works_in_a_dledger_group() {
 #[ignore = "manual: needs Java and minutes"]
 fn grpc_client_sends_and_receives_through_the_proxy() {
     with_peers(proxy::run);
+}
+
+#[test]
+#[ignore = "manual: needs Java and a minute"]
+fn drained_broker_gets_no_message_until_it_is_undrained() {
+    with_ours(drain::run);
+}
+
+#[test]
+#[ignore = "manual: needs Java, root and a minute"]
+fn clients_in_another_network_work_through_a_view() {
+    with_ours(views::run);
 }
 
 #[test]
