@@ -1,4 +1,4 @@
-//! `namesrv drain` and `namesrv undrain`.
+//! The commands `drain`, `undrain` and `why`.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use crate::views::{body, register, server_with_view};
 use testkit::answer::Answer;
 use testkit::harness::{Ended, Home, PATIENCE, Server};
 use testkit::peer::Peer;
-use testkit::ports::refusing_address;
+use testkit::ports::{free_ports, refusing_address};
 use testkit::request::{Body, MappingSpec, Request};
 use testkit::requests::{
     BROKER, Broker, CLUSTER_INFO, SECOND_BROKER, accepted, delete_kv, get_kv, put_kv, route,
@@ -162,6 +162,23 @@ fn server_that_is_down_is_reported_and_the_others_are_drained() {
     ];
     assert_ended(&ended, 2, &lines);
     assert_eq!(perms(&mut server.connect(), "t"), "ba=4 bb=6");
+}
+
+#[test]
+fn why_asks_the_status_page_of_the_server_with_the_same_settings() {
+    let [port] = free_ports();
+    let server = Server::with(&[("namesrv.adminAddress", &format!("127.0.0.1:{port}"))]);
+    let _broker = register(server.connect(), BROKER, &["orders", "u"]);
+    let why = |topic| server.home.run(&["why", topic, "-c", "namesrv.properties"]);
+    assert_ended(&why("orders"), 0, &["orders"]);
+    assert_ended(&why("ordres"), 1, &["Similar names: orders"]);
+    let down = refusing_address();
+    assert_ended(&run(&format!("why t {down}"), &[]), 2, &["no answer"]);
+    assert_ended(
+        &run(&format!("why t -n {down}"), &[]),
+        255,
+        &["status pages"],
+    );
 }
 
 #[test]

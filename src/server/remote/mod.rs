@@ -10,3 +10,4 @@ pub(crate) mod diff;
 pub(crate) mod drain;
 mod kv;
 pub(crate) mod upstream;
+pub(crate) mod why;

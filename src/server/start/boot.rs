@@ -42,9 +42,9 @@ pub fn main(args: impl Iterator<Item = OsString>) -> i32 {
     let result = match &options.command {
         Some(Command::Health) => return ask_for_health(&options),
         Some(Command::Diff { all, servers }) => compare(&options, servers, *all),
-        None if let Some(operation) = operation => read_settings(&options)
-            .and_then(|review| review.with_credentials().into_settings())
-            .and_then(|settings| operation.run(&options, &settings)),
+        None if let Some(operation) = operation => {
+            read_settings(&options).and_then(|review| operation.run(&options, review))
+        }
         None if options.print => print_as_java(&options),
         None if options.check => return check(&options),
         None => start(&options, inherited),

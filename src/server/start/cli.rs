@@ -117,11 +117,12 @@ impl Cli {
     }
 
     fn meant_by(&self, word: &str) -> Option<String> {
-        const COMMANDS: [&str; 7] = [
+        const COMMANDS: [&str; 8] = [
             "health",
             "diff",
             "drain",
             "undrain",
+            "why",
             "help",
             "--check",
             "--version",

@@ -6,9 +6,11 @@ use std::ffi::OsString;
 use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
 
 use super::cli::Cli;
+use super::inputs::Review;
 use crate::route::drain::Drain;
 use crate::server::remote::client::Identity;
 use crate::server::remote::drain::{self, Order};
+use crate::server::remote::why;
 use crate::server::tls::client_tls;
 use crate::settings::Settings;
 use crate::settings::values::Servers;
@@ -32,6 +34,18 @@ pub(super) enum Operation {
     Undrain {
         #[command(flatten)]
         target: Target,
+    },
+
+    /// Explain why a topic has no route or no writable queue. Exits with 0 if its route is usable,
+    /// with 1 if not, and with 2 if a server does not answer
+    Why {
+        topic: String,
+        /// Explain the route that clients of this zone get
+        #[arg(long)]
+        zone: Option<String>,
+        /// Addresses of status pages. By default that of the server with the same settings
+        #[arg(value_name = "HOST:PORT")]
+        pages: Vec<String>,
     },
 }
 
@@ -66,10 +80,9 @@ pub(super) fn parse(
 }
 
 impl Operation {
-    /// Returns the status of the process. The settings say how the servers are reached, with TLS and
-    /// signatures.
-    pub(super) fn run(&self, options: &Cli, settings: &Settings) -> Result<i32, Vec<String>> {
-        let (target, drain, force) = match self {
+    /// Returns the status of the process.
+    pub(super) fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
+        match self {
             Self::Drain {
                 target,
                 hide,
@@ -80,26 +93,47 @@ impl Operation {
                 } else {
                     Drain::ReadOnly
                 };
-                (target, Some(drain), *force)
+                target.change(Some(drain), *force, options, review)
             }
-            Self::Undrain { target } => (target, None, false),
-        };
-        let order = Order {
-            broker: &target.broker,
-            drain,
-            force,
-        };
-        let servers = target.servers(options, settings).map_err(|e| vec![e])?;
-        let identity = Identity {
-            tls: client_tls(settings).map_err(|problem| vec![problem])?,
-            account: settings.accounts.most(),
-            own_addr: None,
-        };
-        Ok(drain::run(order, &servers, &identity))
+            Self::Undrain { target } => target.change(None, false, options, review),
+            // Otherwise the answer of this machine's server would seem to be that of the named one.
+            Self::Why { pages, .. } if pages.is_empty() && options.namesrv_addr.is_some() => {
+                let problem = "why asks status pages, not the servers of -n; name their addresses \
+                               after the topic";
+                Err(vec![problem.to_owned()])
+            }
+            Self::Why { topic, zone, pages } => {
+                let settings = review.into_settings()?;
+                Ok(why::run(topic, zone.as_deref(), pages, &settings))
+            }
+        }
     }
 }
 
 impl Target {
+    /// The settings say how the servers are reached, with TLS and signatures.
+    fn change(
+        &self,
+        drain: Option<Drain>,
+        force: bool,
+        options: &Cli,
+        review: Review,
+    ) -> Result<i32, Vec<String>> {
+        let settings = review.with_credentials().into_settings()?;
+        let servers = self.servers(options, &settings).map_err(|e| vec![e])?;
+        let identity = Identity {
+            tls: client_tls(&settings).map_err(|problem| vec![problem])?,
+            account: settings.accounts.most(),
+            own_addr: None,
+        };
+        let order = Order {
+            broker: &self.broker,
+            drain,
+            force,
+        };
+        Ok(drain::run(order, &servers, &identity))
+    }
+
     /// Never this machine's server by default: a drain on one of several servers only seems to work.
     fn servers(&self, options: &Cli, settings: &Settings) -> Result<Vec<String>, String> {
         let mut all: Vec<_> = self
