@@ -1,13 +1,18 @@
 //! `/brokers`: live and absent brokers with their health.
 
+use std::collections::BTreeMap;
+
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
 use super::absent::brokers::AbsentBroker;
 use super::recorder::Present;
 use super::tables::{BrokerRow, Window, broker_row, in_pieces};
+use crate::route::drain::Drain;
 use crate::route::overview::Broker;
+use crate::route::snapshot::Snapshot;
 use crate::server::shared::SharedRef;
+use crate::session::census::Program;
 use crate::wire::pace::Pace;
 
 /// A broker is late after this share of its timeout: 75 of the usual 120 seconds, when it has missed
@@ -26,12 +31,15 @@ pub(super) struct Query {
     name: Option<String>,
 }
 
-/// From worst to best. The first two only select rows.
+/// From worst to best. Those before `Missing` only select rows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Health {
     All,
     Problem,
+    Drained,
+    /// By at least one view.
+    Unmapped,
     Missing,
     NoMaster,
     Late,
@@ -52,6 +60,7 @@ pub(super) struct AbsentRow<'a> {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Row<'a> {
     #[serde(flatten)]
     live: Option<BrokerRow<'a>>,
@@ -61,6 +70,11 @@ struct Row<'a> {
     /// Of its last registration, such as `5.3.3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     release: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drain: Option<&'static str>,
+    /// The address in each view, by its name. `None` if the view has no rule for this broker.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    advertised_addrs: BTreeMap<&'a str, Option<String>>,
 }
 
 enum Item<'a> {
@@ -68,11 +82,34 @@ enum Item<'a> {
     Absent(&'a AbsentBroker),
 }
 
+impl Item<'_> {
+    fn drain(&self, snapshot: &Snapshot) -> Option<Drain> {
+        snapshot.kv.drain_of(match self {
+            Self::Live(broker) => &broker.group.name,
+            Self::Absent(broker) => &broker.name,
+        })
+    }
+
+    fn advertised_addrs<'s>(&self, snapshot: &'s Snapshot) -> BTreeMap<&'s str, Option<String>> {
+        let Self::Live(broker) = self else {
+            return BTreeMap::new();
+        };
+        let views = snapshot.views().iter();
+        let addrs = views.map(|view| (&*view.name, view.advertised(&broker.member.addr)));
+        addrs.collect()
+    }
+}
+
 impl Health {
-    fn selects(self, health: Self) -> bool {
+    fn selects(self, health: Self, item: &Item<'_>, snapshot: &Snapshot) -> bool {
         match self {
             Self::All => true,
             Self::Problem => health <= Self::Late,
+            Self::Drained => item.drain(snapshot).is_some(),
+            Self::Unmapped => item
+                .advertised_addrs(snapshot)
+                .values()
+                .any(Option::is_none),
             wanted => wanted == health,
         }
     }
@@ -85,12 +122,12 @@ pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Respons
         limit: query.limit,
     };
     in_pieces(async move |pieces| {
-        let now_ms = present.now.mono_ms;
+        let (snapshot, now_ms) = (&*present.snapshot, present.now.mono_ms);
         let is_found = |name: &str, addr: &str, cluster: &str| {
             query.name.as_ref().is_none_or(|wanted| wanted == name)
                 && window.finds(&[name, addr, cluster])
         };
-        let live = present.snapshot.brokers(&Pace::default()).await.into_iter();
+        let live = snapshot.brokers(&Pace::default()).await.into_iter();
         let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
         let mut items: Vec<_> = live.map(|b| (health(&b, now_ms), Item::Live(b))).collect();
         if let Some(wanted) = query.health {
@@ -100,27 +137,35 @@ pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Respons
                 true => (Health::Missing, Item::Absent(broker)),
                 false => (Health::Unregistered, Item::Absent(broker)),
             }));
-            items.retain(|(health, _)| wanted.selects(*health));
+            items.retain(|(health, item)| wanted.selects(*health, item, snapshot));
             items.sort_by_key(|(health, _)| *health);
         }
         let programs = shared.census().brokers();
-        let to_row = |(health, item)| match item {
-            Item::Live(broker) => Row {
-                live: Some(broker_row(&broker, now_ms)),
-                absent: None,
-                health,
-                release: (broker.live.conn).and_then(|conn| programs.get(&conn)?.release()),
-            },
-            Item::Absent(broker) => Row {
-                live: None,
-                absent: Some(absent_row(broker)),
-                health,
-                release: None,
-            },
-        };
+        let to_row = |(health, item)| row(&present, &programs, health, &item);
         let items = items.into_iter();
         pieces.table_of("brokers", &window, items, to_row).await
     })
+}
+
+/// `programs` are those of the brokers' connections.
+fn row<'a>(
+    present: &'a Present,
+    programs: &BTreeMap<u64, Program>,
+    health: Health,
+    item: &Item<'a>,
+) -> Row<'a> {
+    let (live, absent) = match *item {
+        Item::Live(broker) => (Some(broker), None),
+        Item::Absent(broker) => (None, Some(broker)),
+    };
+    Row {
+        live: live.map(|broker| broker_row(&broker, present.now.mono_ms)),
+        absent: absent.map(absent_row),
+        health,
+        release: live.and_then(|broker| programs.get(&broker.live.conn?)?.release()),
+        drain: item.drain(&present.snapshot).map(Drain::mark),
+        advertised_addrs: item.advertised_addrs(&present.snapshot),
+    }
 }
 
 fn health(broker: &Broker<'_>, now_ms: u64) -> Health {

@@ -127,6 +127,8 @@ impl Page {
             &families::OLDEST_HEARTBEAT_AGE_SECONDS,
             oldest.map(|seen| (&[][..], now_ms.saturating_sub(seen) as f64 / 1000.0)),
         );
+        let drained = snapshot.kv.drained_brokers().count();
+        self.gauge(&families::DRAINED_BROKER_GROUPS, single(drained as f64));
         self.gauge(&families::KV_ENTRIES, single(snapshot.kv.len() as f64));
     }
 

@@ -28,7 +28,13 @@ pub(super) struct LogEvent {
     pub(super) time: i64,
     pub(super) is_warning: bool,
     message: String,
-    pub(super) fields: BTreeMap<&'static str, String>,
+    fields: BTreeMap<&'static str, String>,
+}
+
+impl LogEvent {
+    pub(super) fn field(&self, name: &str) -> Option<&str> {
+        self.fields.get(name).map(String::as_str)
+    }
 }
 
 /// The events since the last call, oldest first.

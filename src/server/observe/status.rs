@@ -9,8 +9,11 @@ use super::brokers::{self, AbsentRow};
 use super::history::Report;
 use super::outage::Outage;
 use super::recorder::Present;
+use super::words::{count, few};
 use super::{fullness, health};
+use crate::route::drain::Drain;
 use crate::route::overview::ClusterSize;
+use crate::route::snapshot::Snapshot;
 use crate::server::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
 use crate::wire::pace::Pace;
@@ -26,8 +29,10 @@ pub(super) struct Status<'a> {
     uptime_seconds: u64,
     /// Problems that an operator should solve; empty if all is well.
     problems: Vec<String>,
-    /// For a problem that has one: the part of the status page that lists what it concerns.
-    problem_links: BTreeMap<String, &'static str>,
+    /// Drains and gaps in views. They may be intended, so they are no problems.
+    notices: Vec<String>,
+    /// For a problem or notice that has one: the part of the status page that lists what it concerns.
+    links: BTreeMap<String, &'static str>,
     /// Missing brokers, newest first.
     lost: Vec<AbsentRow<'a>>,
     lost_broker_names: usize,
@@ -55,12 +60,14 @@ pub(super) async fn status<'a>(
     let mut linked = outage.problems();
     linked.extend(without_master(&sizes));
     let problems = problems(shared, &linked, &report);
+    let notices = notices(snapshot);
     Status {
         version: env!("CARGO_PKG_VERSION"),
         address: format!("{}:{}", settings.bind_address, settings.listen_port),
         uptime_seconds: shared.clock.up_ms() / 1000,
         problems,
-        problem_links: linked.into_iter().collect(),
+        notices: notices.iter().map(|(text, _)| text.clone()).collect(),
+        links: linked.into_iter().chain(notices).collect(),
         lost: outage
             .missing_brokers
             .iter()
@@ -89,6 +96,38 @@ fn without_master(
         );
         (text, "#brokers/no_master")
     })
+}
+
+fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
+    let mut notices = Vec::new();
+    for (drain, state) in [
+        (Drain::ReadOnly, "drained"),
+        (Drain::Hidden, "drained and hidden from consumers"),
+    ] {
+        let drained = snapshot.kv.drained_brokers();
+        let names: Vec<_> = drained
+            .filter_map(|(name, own)| (own == drain).then_some(name))
+            .collect();
+        if !names.is_empty() {
+            let subject = count(names.len(), "broker name is", "broker names are");
+            let text = format!("{subject} {state}: {}.", few(&names));
+            notices.push((text, "#brokers/drained"));
+        }
+    }
+    for view in snapshot.views() {
+        let unmapped = snapshot.unmapped_brokers(view);
+        let addrs: Vec<_> = unmapped.iter().map(|(_, member)| &member.addr).collect();
+        if !addrs.is_empty() {
+            let text = format!(
+                "View {} does not map {}, so its clients get the registered address: {}.",
+                view.name,
+                count(addrs.len(), "broker", "brokers"),
+                few(&addrs)
+            );
+            notices.push((text, "#brokers/unmapped"));
+        }
+    }
+    notices
 }
 
 fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<String> {

@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 
+use crate::route::drain::Drain;
 use crate::route::group::Group;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
@@ -16,12 +17,23 @@ const MEMBER_TOPIC_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Obstacle {
+    /// By `namesrv drain --hide`.
+    Hidden,
+    Drained,
     NoMaster,
     ReadOnly,
     NoWriteQueues,
 }
 
-pub(super) fn obstacle(group: &Group, shape: &Shape) -> Option<Obstacle> {
+pub(super) fn obstacle(snapshot: &Snapshot, group: &Group, shape: &Shape) -> Option<Obstacle> {
+    match snapshot.kv.drain_of(&group.name) {
+        Some(Drain::Hidden) => Some(Obstacle::Hidden),
+        Some(Drain::ReadOnly) => Some(Obstacle::Drained),
+        None => registered_obstacle(group, shape),
+    }
+}
+
+fn registered_obstacle(group: &Group, shape: &Shape) -> Option<Obstacle> {
     if !group.has_master() {
         Some(Obstacle::NoMaster)
     } else if !shape.is_writable() {
@@ -49,15 +61,29 @@ pub(super) fn is_internal(snapshot: &Snapshot, topic: &str) -> bool {
     snapshot.group_named(owner).is_some() || snapshot.has_cluster(topic)
 }
 
+/// Brokers write to these topics themselves, which a drain does not prevent.
+fn is_filled_by_brokers(topic: &str) -> bool {
+    let prefixes = ["%RETRY%", "%DLQ%", "rmq_sys_"];
+    prefixes.iter().any(|prefix| topic.starts_with(prefix))
+}
+
 /// The topics of applications that have no writable queue, by name.
 pub(super) async fn unwritable_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
+    let is_only_drained = |id| {
+        let mut entries = snapshot.resolved(snapshot.entries(id));
+        entries.any(|(group, shape)| registered_obstacle(group, shape).is_none())
+    };
     let mut topics = Vec::new();
-    let visit = |_, name, is_writable: bool| {
-        if !is_writable && !is_internal(snapshot, name) && order_conf(snapshot, name).is_none() {
+    let visit = |id, name, is_writable: bool| {
+        let is_usable = is_writable
+            || is_internal(snapshot, name)
+            || order_conf(snapshot, name).is_some()
+            || is_filled_by_brokers(name) && is_only_drained(id);
+        if !is_usable {
             topics.push(name);
         }
     };
-    let is_writable = |group: &Group, shape: &Shape| obstacle(group, shape).is_none();
+    let is_writable = |group: &Group, shape: &Shape| obstacle(snapshot, group, shape).is_none();
     snapshot.visit_topics(is_writable, visit, pace).await;
     topics.sort_unstable();
     topics

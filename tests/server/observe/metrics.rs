@@ -278,6 +278,7 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_writer_queue_limit",
     "rocketmq_nameserver_up",
     "rocketmq_nameserver_build_info",
+    "rocketmq_nameserver_drained_broker_groups",
     "rocketmq_nameserver_missing_brokers",
     "rocketmq_nameserver_lost_topics",
     "rocketmq_nameserver_unwritable_topics",

@@ -9,6 +9,7 @@ use super::cluster::{
 use super::site::{Site, column};
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::request::Request;
+use testkit::requests::put_kv;
 
 fn file_name(site: &Site) -> String {
     format!("kv/missing-{}", site.server.address.port())
@@ -255,4 +256,31 @@ fn record_of_lost_topics_is_limited_and_says_so() {
     check(&site);
     let file = fs::metadata(site.server.home.path(&file_name(&site)));
     assert!(file.unwrap().len() < 16 << 20);
+}
+
+#[test]
+fn drained_and_unmapped_brokers_are_notices() {
+    let files = Home::new();
+    let rules = "[outside]\nclients = 192.0.2.0/24\nmapped-0.example = mq.example\n";
+    fs::write(files.path("views"), rules).unwrap();
+    let site = Site::with(&[("namesrv.views", files.path("views").to_str().unwrap())]);
+    let _brokers = ["mapped", "forgotten"].map(|name| master(&site, name, &["t"]));
+    send(&site, [put_kv("NAMESRV_DRAIN", "mapped", "hide")]);
+    let notices = serde_json::json!([
+        "1 broker name is drained and hidden from consumers: mapped.",
+        "View outside does not map 1 broker, so its clients get the registered address: \
+         forgotten-0.example:10911.",
+    ]);
+    assert_eq!(site.json("/status")["notices"], notices);
+    assert_eq!(problems(&site), [""; 0]);
+    let drained = site.json("/brokers?health=drained")["brokers"].take();
+    assert_eq!(column(&drained, "drain"), ["hide"]);
+    assert_eq!(drained[0]["advertisedAddrs"]["outside"], "mq.example:10911");
+    let unmapped = site.json("/brokers?health=unmapped")["brokers"].take();
+    assert_eq!(column(&unmapped, "brokerName"), ["forgotten"]);
+    assert!(
+        site.get("/metrics")
+            .1
+            .contains("_drained_broker_groups 1\n")
+    );
 }

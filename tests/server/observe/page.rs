@@ -2,9 +2,9 @@
 
 use super::browser::{Browser, DESKTOP, PHONE};
 use super::clients::connect_from;
-use super::cluster::{deletion, registration, restartable, send, unregistration, wait_for_missing};
+use super::cluster::{deletion, registration, send, unregistration, wait_for_missing};
 use super::site::{Site, escaped};
-use testkit::harness::{Server, target};
+use testkit::harness::{Home, Server, target};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::request::Request;
@@ -96,6 +96,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
 
     // The open page notices the outage by itself.
     drop(rack);
+    wait_for_missing(&site, 61);
     let mut client = connect_from(&site, 2);
     for topic in [&only, &typo, &marked("shared")] {
         client.ask(&route(topic).with("AccessKey", &marked("account")));
@@ -173,8 +174,12 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     browser.wait_for("#verdict", &outage);
     let _rack = send(&site, failing());
     wait_for_missing(&site, 0);
+    send(&site, [put_kv("NAMESRV_DRAIN", &marked("b10"), "readonly")]);
     browser.reload();
-    browser.wait_for("#verdict.good", &["All well: 63 brokers are up"]);
+    let drained = format!("1 broker name is drained: {}", marked("b10"));
+    browser.wait_for("#verdict.good", &["All well: 63 brokers are up", &drained]);
+    browser.click("#verdict", "Show");
+    expect(&browser, &["1 of 1", &marked("b10"), "drained"]);
 }
 
 /// Registers masters and slaves in four clusters. Returns a connection for each 50 broker names.
@@ -204,7 +209,14 @@ fn large_cluster(site: &Site) -> Vec<Peer> {
 #[test]
 #[ignore = "manual: Chromium; writes pictures of 5,000 brokers to target/tmp/page"]
 fn page_with_5000_brokers_fits_desktop_and_phone() {
-    let site = restartable();
+    let files = Home::new();
+    let rules = "[outside]\nclients = 192.0.2.0/24\n* = mq.example.com\n";
+    std::fs::write(files.path("views"), rules).unwrap();
+    let (views, [port]) = (files.path("views"), free_ports());
+    let site = Site::with(&[
+        ("listenPort", &port.to_string()),
+        ("namesrv.views", views.to_str().unwrap()),
+    ]);
     // A server that starts with tables is ready at once.
     let _before = send(&site, [registration("first", 0, 1, &[])]);
     let site = site.restart();
@@ -237,6 +249,10 @@ fn page_with_5000_brokers_fits_desktop_and_phone() {
     poll_routes();
     take("well", "brokers/up", "50 of 5,000");
     // The masters of one rack fail, and all brokers of another.
+    send(
+        &site,
+        [put_kv("NAMESRV_DRAIN", "analytics-2000", "readonly")],
+    );
     racks.remove(80);
     racks.drain(26..28);
     wait_for_missing(&site, 150);

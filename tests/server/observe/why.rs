@@ -114,8 +114,9 @@ fn deleted_topic_names_the_peer_and_its_account() {
     ]);
     let long = "x".repeat(200);
     let topics = ["t", "t2", "with blank", &long];
-    let _broker = master(&site, "b", &topics);
-    let delete = |topic| send(&site, [signed(deletion(topic), "ops", "secret-of-ops")]);
+    let as_ops = |request| send(&site, [signed(request, "ops", "secret-of-ops")]);
+    let _broker = as_ops(registration("b", 0, 1, &topics));
+    let delete = |topic| as_ops(deletion(topic));
     for (topic, admin) in topics.map(|topic| (topic, delete(topic))) {
         // Deleting it again changes nothing, so that is not the answer.
         delete(topic);
@@ -188,4 +189,39 @@ fn zone_can_hide_a_topic() {
         &["8 writable queues"],
     );
     assert_says(&why(&site, "t"), "ok", &["only in these zones: east."]);
+}
+
+#[test]
+fn drained_and_hidden_brokers_are_named_with_the_sender() {
+    let site = Site::start();
+    let _brokers = [
+        master(&site, "a", &["both", "only-a", "%RETRY%g"]),
+        master(&site, "b", &["both", "only-b"]),
+    ];
+    let admin = send(&site, [put_kv("NAMESRV_DRAIN", "a", "readonly")]);
+    let drained = format!("{} drained a at", admin.stream.local_addr().unwrap());
+    let answer = site.json_when("/why?topic=only-a", |why| {
+        why.to_string().contains(&drained)
+    });
+    assert_says(&answer, "unwritable", &["Drained: a."]);
+    assert_says(
+        &why(&site, "both"),
+        "ok",
+        &["8 writable queues", "Drained: a."],
+    );
+    assert_eq!(problems(&site), ["1 topic has no writable queue: only-a."]);
+
+    send(&site, [put_kv("NAMESRV_DRAIN", "b", "hide")]);
+    for query in ["topic=only-b", "topic=only-b&zone=east"] {
+        assert_says(
+            &site.json(&format!("/why?{query}")),
+            "hidden_by_drain",
+            &["drain --hide"],
+        );
+    }
+    assert_says(
+        &why(&site, "both"),
+        "unwritable",
+        &["Drained: a.", "either: b."],
+    );
 }

@@ -62,6 +62,8 @@ families! {
         "Broker names whose master is missing: their topics can only be read.";
     TOPICS: GAUGE, "rocketmq_nameserver_topics", &["cluster"],
         "Topics with queues in the cluster.";
+    DRAINED_BROKER_GROUPS: GAUGE, "rocketmq_nameserver_drained_broker_groups", &[],
+        "Broker names that are drained, whether or not they are registered.";
     MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
         "Brokers that left within a day without unregistering, and have not returned.";
     LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],

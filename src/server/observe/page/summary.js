@@ -32,18 +32,13 @@ function setVerdict(kind, ...children) {
   if (next.textContent !== verdict.textContent) verdict.replaceChildren(...next.childNodes);
 }
 
-function showVerdict({ problems, problemLinks, brokers }) {
-  const problem = text => [text, Object.hasOwn(problemLinks, text) ? [" ", make("a", { href: problemLinks[text] }, "Show")] : null];
-  if (problems.length > 1) {
-    setVerdict("bad", make("strong", {}, `${problems.length} things need attention`),
-      make("ul", {}, problems.map(text => make("li", {}, problem(text)))));
-  } else if (problems.length) {
-    setVerdict("bad", make("strong", {}, problem(problems[0])));
-  } else if (brokers) {
-    setVerdict("good", make("strong", {}, `All well: ${count(brokers, "broker is", "brokers are")} up`));
-  } else {
-    setVerdict("", make("strong", {}, "Ready, without any broker yet"));
-  }
+function showVerdict({ problems, notices, links, brokers }) {
+  const linked = text => [text, Object.hasOwn(links, text) && [" ", make("a", { href: links[text] }, "Show")]];
+  const list = (texts, kind) => texts.length > 0 && make("ul", { class: kind }, texts.map(text => make("li", {}, linked(text))));
+  const well = brokers ? `All well: ${count(brokers, "broker is", "brokers are")} up` : "Ready, without any broker yet";
+  const title = problems.length > 1 ? `${problems.length} things need attention` : problems.length ? linked(problems[0]) : well;
+  setVerdict(problems.length ? "bad" : brokers ? "good" : "",
+    make("strong", {}, title), problems.length > 1 && list(problems), list(notices, "quiet"));
 }
 
 function showNumbers(status) {

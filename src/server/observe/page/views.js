@@ -43,7 +43,11 @@ function brokerState(row) {
   return make("span", { class: row.health === "late" && "warn", title }, ago(row.secondsSinceHeartbeat));
 }
 
-const brokerTags = row => [tag(role(row.brokerId)), row.health === "no_master" && tag("no master", "bad")];
+const DRAINS = { readonly: "drained", hide: "hidden" };
+const advertised = row => Object.entries(row.advertisedAddrs ?? {});
+const brokerTags = row => [tag(role(row.brokerId)), row.health === "no_master" && tag("no master", "bad"),
+  row.drain && tag(DRAINS[row.drain], "warn"), advertised(row).some(([, address]) => address == null) && tag("not mapped", "warn")];
+const viewNotes = row => advertised(row).map(([view, address]) => note(`view ${view}: `, address ?? make("span", { class: "warn" }, "no rule")));
 
 const BROKER_COLUMNS = [
   ["Broker", row => [link("broker", row.brokerName), brokerTags(row), narrowNote(row.brokerAddr)]],
@@ -61,7 +65,7 @@ async function brokers({ part, search }, pager) {
 
 const MEMBER_COLUMNS = [
   ["Address", row => [word(row.brokerAddr), brokerTags(row), row.haServerAddr && note("HA ", row.haServerAddr),
-    row.zoneName && note("zone ", row.zoneName), narrowNote(row.cluster, " ", row.release)]],
+    viewNotes(row), row.zoneName && note("zone ", row.zoneName), narrowNote(row.cluster, " ", row.release)]],
   ["Cluster", row => word(row.cluster), "wide-only"],
   ["Release", row => [word(row.release ?? ""), row.dataVersion && note(`data version ${row.dataVersion.counter}`)], "wide-only"],
   ["Last heard", brokerState, "number"],
@@ -122,13 +126,13 @@ async function topics({ part, search }, pager) {
     !page.total && !part && question];
 }
 
-const OBSTACLES = { no_master: "no master", read_only: "read-only", no_write_queues: "no write queues" };
+const OBSTACLES = { hidden: "hidden", drained: "drained", no_master: "no master", read_only: "read-only", no_write_queues: "no write queues" };
 const addresses = row => Object.entries(row.brokerAddrs).map(([id, address]) => make("div", {}, word(address), tag(role(id))));
 const QUEUE_COLUMNS = [
   ["Broker", row => [link("broker", row.brokerName), row.obstacle && tag(OBSTACLES[row.obstacle], "bad"),
     row.isInZone === false && tag("not in the zone", "bad"), row.zoneName && note("zone ", row.zoneName)]],
   ["Addresses", addresses, "wide-only"],
-  ["Read", row => row.perm & 4 ? number(row.readQueues) : "no", "number"],
+  ["Read", row => row.perm & 4 && row.obstacle !== "hidden" ? number(row.readQueues) : "no", "number"],
   ["Write", row => row.obstacle ? "no" : number(row.writeQueues), "number"],
 ];
 
@@ -211,7 +215,10 @@ async function settings({ search }, pager) {
 export const VIEWS = new Map(Object.entries({
   brokers: {
     show: brokers, field: "Search",
-    filters: { "": "All", problem: "Problems", missing: "Missing", no_master: "No master", late: "Late", up: "Up", unregistered: "Unregistered" },
+    filters: {
+      "": "All", problem: "Problems", missing: "Missing", no_master: "No master", late: "Late", up: "Up",
+      drained: "Drained", unmapped: "Not mapped", unregistered: "Unregistered",
+    },
   },
   topics: {
     show: topics, field: "Search",

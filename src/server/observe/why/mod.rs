@@ -36,6 +36,7 @@ enum Verdict {
     Removed,
     Unwritable,
     HiddenByZone,
+    HiddenByDrain,
 }
 
 #[derive(Serialize)]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Explanation, Query, Queues, Verdict};
+use crate::route::drain;
 use crate::route::group::Group;
 use crate::route::snapshot::Snapshot;
 use crate::route::topic::Shape;
@@ -29,15 +30,22 @@ pub(super) fn explain<'a>(
     // As on the wire, a blank zone is none.
     let zone = query.zone.as_deref().filter(|zone| !zone.trim().is_empty());
     let in_zone = zone.map(|zone| names_in_route(snapshot, topic, zone));
-    let row = |(group, shape): (&'a Group, &Shape)| Queues {
-        broker_name: &group.name,
-        broker_addrs: group.members.iter().map(|m| (m.id, &*m.addr)).collect(),
-        zone_name: group.zone_name.as_deref(),
-        perm: shape.queues.perm,
-        read_queues: shape.queues.read_queues,
-        write_queues: shape.queues.write_queues,
-        obstacle: obstacle(group, shape),
-        is_in_zone: in_zone.as_ref().map(|names| names.contains(&*group.name)),
+    let row = |(group, shape): (&'a Group, &Shape)| {
+        let obstacle = obstacle(snapshot, group, shape);
+        // A hidden broker is in no route, so a route says nothing about its zone.
+        let in_zone = in_zone
+            .as_ref()
+            .filter(|_| obstacle != Some(Obstacle::Hidden));
+        Queues {
+            broker_name: &group.name,
+            broker_addrs: group.members.iter().map(|m| (m.id, &*m.addr)).collect(),
+            zone_name: group.zone_name.as_deref(),
+            perm: shape.queues.perm,
+            read_queues: shape.queues.read_queues,
+            write_queues: shape.queues.write_queues,
+            obstacle,
+            is_in_zone: in_zone.map(|names| names.contains(&*group.name)),
+        }
     };
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
     let (verdict, summary) = judge(snapshot, topic, zone, &rows);
@@ -62,8 +70,12 @@ fn names_in_route(snapshot: &Snapshot, topic: &str, zone: &str) -> BTreeSet<Stri
 }
 
 impl Queues<'_> {
+    fn is_in_other_zone(&self) -> bool {
+        self.is_in_zone == Some(false)
+    }
+
     fn is_shown(&self) -> bool {
-        self.is_in_zone != Some(false)
+        !self.is_in_other_zone() && self.obstacle != Some(Obstacle::Hidden)
     }
 
     fn is_writable(&self) -> bool {
@@ -79,9 +91,13 @@ fn judge(
 ) -> (Verdict, String) {
     let place = zone.map_or_else(String::new, |zone| format!(" in zone {zone}"));
     let writable = || rows.iter().filter(|row| row.is_writable());
-    if zone.is_some() && !rows.iter().any(Queues::is_shown) {
+    let is_empty = !rows.iter().any(Queues::is_shown);
+    if is_empty && rows.iter().any(Queues::is_in_other_zone) {
         let summary = format!("{topic} has an empty route{place}: the zone hides all its brokers.");
         (Verdict::HiddenByZone, summary)
+    } else if is_empty {
+        let summary = format!("{topic} has an empty route: a drain hides all its brokers.");
+        (Verdict::HiddenByDrain, summary)
     } else if let Some(conf) = order_conf(snapshot, topic) {
         let summary = format!(
             "{topic} has a route{place}. Producers write to the queues of its orderTopicConf, \
@@ -103,7 +119,7 @@ fn judge(
 /// One sentence for each kind of obstacle, followed by what is known of its cause.
 fn obstacles(present: &Present, rows: &[Queues<'_>], events: &[LogEvent]) -> Vec<String> {
     let mut by_obstacle = BTreeMap::<Obstacle, Vec<&str>>::new();
-    for row in rows.iter().filter(|row| row.is_shown()) {
+    for row in rows.iter().filter(|row| !row.is_in_other_zone()) {
         if let Some(obstacle) = row.obstacle {
             let names = by_obstacle.entry(obstacle).or_default();
             names.push(row.broker_name);
@@ -113,6 +129,11 @@ fn obstacles(present: &Present, rows: &[Queues<'_>], events: &[LogEvent]) -> Vec
     for (obstacle, names) in by_obstacle {
         let list = few(&names);
         reasons.push(match obstacle {
+            Obstacle::Hidden => format!(
+                "Hidden by namesrv drain --hide, so consumers do not read there either: {list}. \
+                 namesrv undrain ends that."
+            ),
+            Obstacle::Drained => format!("Drained: {list}. namesrv undrain ends that."),
             Obstacle::NoMaster => format!("No master: {list}."),
             Obstacle::ReadOnly => format!(
                 "No write permission: {list}. The broker's brokerPermission, the topic's perm or \
@@ -121,6 +142,7 @@ fn obstacles(present: &Present, rows: &[Queues<'_>], events: &[LogEvent]) -> Vec
             Obstacle::NoWriteQueues => format!("writeQueueNums is 0: {list}."),
         });
         let detail = |name: &&str| match obstacle {
+            Obstacle::Hidden | Obstacle::Drained => last_drain(events, name),
             Obstacle::NoMaster => absent_master(present, name),
             Obstacle::ReadOnly => last_wipe(events, name),
             Obstacle::NoWriteQueues => None,
@@ -142,21 +164,38 @@ fn absent_master(present: &Present, name: &str) -> Option<String> {
 /// The last wipeWritePerm among the recent events, unless addWritePerm has followed it.
 fn last_wipe(events: &[LogEvent], name: &str) -> Option<String> {
     const WIPE: &str = "WIPE_WRITE_PERM_OF_BROKER";
-    fn field<'e>(event: &'e LogEvent, name: &str) -> Option<&'e str> {
-        event.fields.get(name).map(String::as_str)
-    }
-    let event = events.iter().find(|event| {
-        let request = field(event, "request");
-        !event.is_warning
-            && matches!(request, Some(WIPE | "ADD_WRITE_PERM_OF_BROKER"))
-            && field(event, "subject").is_some_and(|text| has_field(text, "brokerName", name))
-    })?;
-    let (sender, at) = (
-        sender(field(event, "peer")?, field(event, "account")),
-        time(event.time),
-    );
-    (field(event, "request") == Some(WIPE))
+    let requests = [WIPE, "ADD_WRITE_PERM_OF_BROKER"];
+    let event = last_change(events, &requests, &[("brokerName", name)])?;
+    let (sender, at) = (sender_of(event)?, time(event.time));
+    (event.field("request") == Some(WIPE))
         .then(|| format!("{sender} sent wipeWritePerm for {name} at {at}."))
+}
+
+fn last_drain(events: &[LogEvent], name: &str) -> Option<String> {
+    let fields = [("namespace", drain::NAMESPACE), ("key", name)];
+    let event = last_change(events, &["PUT_KV_CONFIG"], &fields)?;
+    let (sender, at) = (sender_of(event)?, time(event.time));
+    Some(format!("{sender} drained {name} at {at}."))
+}
+
+/// The newest audit record of one of these requests that succeeded and has all `fields`.
+fn last_change<'e>(
+    events: &'e [LogEvent],
+    requests: &[&str],
+    fields: &[(&str, &str)],
+) -> Option<&'e LogEvent> {
+    events.iter().find(|event| {
+        let [request, subject] = ["request", "subject"].map(|n| event.field(n).unwrap_or_default());
+        !event.is_warning
+            && requests.contains(&request)
+            && fields
+                .iter()
+                .all(|(field, value)| has_field(subject, field, value))
+    })
+}
+
+fn sender_of(event: &LogEvent) -> Option<String> {
+    Some(sender(event.field("peer")?, event.field("account")))
 }
 
 fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
@@ -165,7 +204,11 @@ fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
             Some(zone) => format!("{} (zone {zone})", row.broker_name),
             None => format!("{} (no zone)", row.broker_name),
         };
-        let hidden: Vec<_> = rows.iter().filter(|r| !r.is_shown()).map(place).collect();
+        let hidden: Vec<_> = rows
+            .iter()
+            .filter(|r| r.is_in_other_zone())
+            .map(place)
+            .collect();
         return (!hidden.is_empty()).then(|| format!("Hidden in zone {zone}: {}.", few(&hidden)));
     }
     let writable = rows.iter().filter(|row| row.is_writable());
