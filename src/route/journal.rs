@@ -230,3 +230,24 @@ fn same_queues(old: &Row, new: &Row) -> Mask {
     let same = pairs.filter(|(a, b)| a.0 == b.0);
     same.fold(0, |all, (a, b)| all | a.1 & b.1)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_beyond_the_limit_are_dropped_and_that_is_recorded() {
+        let mut journal = Journal {
+            limit_bytes: 2 * (NOTE_BYTES + 1),
+            ..Journal::default()
+        };
+        let mut push = || {
+            journal.push(Note::AbsentDeleted("t".into()));
+            (journal.notes.list.len(), journal.notes.is_incomplete)
+        };
+        assert_eq!(
+            [push(), push(), push()],
+            [(1, false), (2, false), (2, true)]
+        );
+    }
+}

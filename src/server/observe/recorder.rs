@@ -122,6 +122,7 @@ impl Recorder {
                 Item::Deleter { subject, sender } => absent.sign_deletion(&subject, &sender),
             }
         }
+        absent.excuse_topics();
         has_news
     }
 
@@ -183,7 +184,7 @@ fn follow(absent: &mut Absent, time: i64, notes: Vec<Note>) {
             }
             Note::AbsentDeleted(topic) => absent.deleted_again(time, topic),
             Note::Unregistered { broker_name, addr } => {
-                absent.unregistered(time, &broker_name, &addr);
+                absent.unregistered(time, broker_name, &addr);
             }
             Note::Changed(change) => recent::add(time, "topics changed", change_fields(&change)),
         }

@@ -180,6 +180,14 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     browser.wait_for("#verdict.good", &["All well: 63 brokers are up", &drained]);
     browser.click("#verdict", "Show");
     expect(&browser, &["1 of 1", &marked("b10"), "drained"]);
+
+    drop(site);
+    // The page refreshes at once when its tab is shown again.
+    browser.evaluate(
+        "document.dispatchEvent(new Event(arguments[0]))",
+        "visibilitychange",
+    );
+    browser.wait_for("#verdict.bad", &["No answer from the server"]);
 }
 
 /// Registers masters and slaves in four clusters. Returns a connection for each 50 broker names.

@@ -8,8 +8,9 @@ use super::cluster::{
     deletion, master, problems, registration, registration_with, send, unregistration,
     wait_for_missing,
 };
-use super::site::{Site, column, escaped};
+use super::site::{Site, column, escaped, url_in_log};
 use testkit::harness::Home;
+use testkit::ports::refusing_address;
 use testkit::request::Request;
 use testkit::requests::{no_route, put_kv, route, signed};
 
@@ -224,4 +225,57 @@ fn drained_and_hidden_brokers_are_named_with_the_sender() {
         "unwritable",
         &["Drained: a.", "either: b."],
     );
+}
+
+#[test]
+fn command_prints_the_answer_of_each_server_as_plain_text() {
+    let (knowing, empty, home) = (Site::start(), Site::start(), Home::new());
+    let _broker = master(&knowing, "b", &["orders", "ord\u{1b}ers", "a&b #%"]);
+    let address = knowing.url.trim_start_matches("http://");
+    let own = home.run(&[
+        "why",
+        "a&b #%",
+        &format!("-Dnamesrv.adminAddress={address}"),
+    ]);
+    let usable = "a&b #% has a route, with 8 writable queues on 1 broker name.\n";
+    assert_eq!((own.code, &*own.stdout), (Some(0), usable), "{own:?}");
+
+    let misspelt = home.run(&["why", "ordders", address]);
+    assert_eq!(misspelt.code, Some(1));
+    let similar = "\n  Similar names: ord\\u{1b}ers, orders\n";
+    assert!(misspelt.stdout.contains(similar), "{misspelt:?}");
+    let in_zone = home.run(&["why", "orders", "--zone", "east", address]);
+    assert!(
+        in_zone.stdout.contains("empty route in zone east"),
+        "{in_zone:?}"
+    );
+
+    let both = home.run(&["why", "orders", address, &empty.url]);
+    assert_eq!(both.code, Some(1));
+    for start in [
+        format!("{address}: orders has a route"),
+        format!("{}: orders has no route", empty.url),
+    ] {
+        assert!(
+            both.stdout.lines().any(|line| line.starts_with(&start)),
+            "{both:?}"
+        );
+    }
+}
+
+#[test]
+fn command_says_which_address_it_needs() {
+    let site = Site::with(&[("namesrv.metricsAddress", "127.0.0.1:0")]);
+    let metrics = url_in_log(&site.server, "health and metrics: ");
+    for (argument, hint) in [
+        (&*site.server.address.to_string(), "listenPort + 10"),
+        (&refusing_address().to_string(), "listenPort + 10"),
+        ("no address", "HOST:PORT"),
+        (&metrics, "namesrv.metricsAddress"),
+        ("-Dnamesrv.adminAddress=off", "no status page"),
+    ] {
+        let ended = site.server.home.run(&["why", "t", argument]);
+        assert_eq!((ended.code, &*ended.stdout), (Some(2), ""), "{ended:?}");
+        assert!(ended.stderr.contains(hint), "{ended:?}");
+    }
 }

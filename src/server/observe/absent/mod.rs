@@ -5,12 +5,13 @@ pub(super) mod file;
 mod ledger;
 pub(super) mod topics;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::mem::take;
 
 use super::words::has_field;
 use crate::route::Name;
 use crate::route::snapshot::Snapshot;
-use brokers::{AbsentBrokers, Departure};
+use brokers::{AbsentBroker, AbsentBrokers, Departure};
 use file::Content;
 use ledger::{Entry, Ledger};
 use topics::{AbsentTopic, Fate};
@@ -29,6 +30,8 @@ pub(super) struct Absent {
     began_time: i64,
     /// Deleted topics whose sender is not known yet, oldest first.
     unsigned: VecDeque<Name>,
+    /// Names of missing brokers that have unregistered since [`Self::excuse_topics`].
+    excused: Vec<Name>,
 }
 
 impl Absent {
@@ -39,6 +42,7 @@ impl Absent {
             topics: Ledger::new(limit_bytes),
             began_time: time,
             unsigned: VecDeque::new(),
+            excused: Vec::new(),
         }
     }
 
@@ -91,15 +95,29 @@ impl Absent {
         }
     }
 
-    /// When the last missing broker of a name unregisters, its topics no longer count as lost.
-    pub(super) fn unregistered(&mut self, time: i64, name: &Name, addr: &str) {
-        let was_missing = self.brokers.unregistered(time, name, addr);
-        if !was_missing || self.brokers.named(name).any(|broker| broker.is_missing()) {
+    pub(super) fn unregistered(&mut self, time: i64, name: Name, addr: &str) {
+        if self.brokers.unregistered(time, &name, addr) {
+            self.excused.push(name);
+        }
+    }
+
+    /// When the last missing broker of a name has unregistered, its topics no longer count as lost.
+    /// This reads all topics, so it is done once for many unregistrations.
+    pub(super) fn excuse_topics(&mut self) {
+        let mut names = BTreeSet::from_iter(take(&mut self.excused));
+        names.retain(|name| !self.brokers.named(name).any(AbsentBroker::is_missing));
+        if names.is_empty() {
             return;
         }
-        let own = |topic: &&AbsentTopic| topic.is_lost() && topic.broker_name() == Some(name);
-        for mut topic in self.topics.iter().filter(own).cloned().collect::<Vec<_>>() {
-            topic.fate = Fate::BrokerLeft(name.clone(), Departure::Unregistered);
+        let lost = self.topics.iter().filter(|topic| topic.is_lost());
+        let excused = lost.filter_map(|topic| {
+            let broker = names.get(topic.broker_name()?)?.clone();
+            Some(AbsentTopic {
+                fate: Fate::BrokerLeft(broker, Departure::Unregistered),
+                ..topic.clone()
+            })
+        });
+        for topic in excused.collect::<Vec<_>>() {
             self.topics.insert(topic);
         }
     }
