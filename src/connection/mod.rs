@@ -510,6 +510,14 @@ impl Connection {
         self.session.outstanding() > 0
     }
 
+    /// Since when nothing has happened, if the connection may be closed to make room for another.
+    #[cfg(feature = "server")]
+    pub(crate) fn evictable_since_ms(&self) -> Option<u64> {
+        let is_needed =
+            self.session.carries_broker() || self.waiting_requests() > 0 || self.large.is_some();
+        (!is_needed).then_some(self.active_ms)
+    }
+
     /// Whether received bytes are thrown away.
     pub fn is_ending(&self) -> bool {
         self.failure.is_some() || self.finished.is_some()

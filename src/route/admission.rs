@@ -3,8 +3,9 @@
 
 use std::collections::HashSet;
 
+use super::Name;
 use super::command::Registration;
-use super::group::filter_bytes;
+use super::group::{Member, filter_bytes};
 use super::memory::{self, Size};
 use super::snapshot::Snapshot;
 use super::table::{STEP_UNITS, Table};
@@ -109,6 +110,36 @@ impl Table {
         let entries = entries.map(|(name, queues)| (self.next.group_id(name), topic, *queues));
         self.exceeded_by_entries(Growth::default(), entries, pace)
             .await
+    }
+
+    /// The limit that copied brokers with these topics and mapping entries would exceed, if any.
+    pub(super) async fn exceeded_by_copy(
+        &self,
+        broker_name: &str,
+        new_members: &[&Member],
+        topics: &[(Name, QueueShape)],
+        mapping_entries: usize,
+        pace: &Pace,
+    ) -> Option<&'static str> {
+        if self.next.live.len() + new_members.len() > self.limits.brokers {
+            return Some("too many brokers");
+        }
+        let of_member = |member: &&Member| {
+            memory::of_member(&member.addr, member.filter_bytes)
+                + memory::of_broker_text(broker_name)
+                + memory::of_cluster_entry(&member.cluster)
+        };
+        let growth = Growth {
+            topics: 0,
+            entries: mapping_entries,
+            bytes: new_members.iter().map(of_member).sum::<usize>()
+                + mapping_entries * memory::MAPPING_ENTRY_BYTES,
+        };
+        let group = self.next.group_id(broker_name);
+        let entries = topics
+            .iter()
+            .map(|(name, queues)| (group, &**name, *queues));
+        self.exceeded_by_entries(growth, entries, pace).await
     }
 
     /// What a registration adds apart from its topics, or the limit that it exceeds.

@@ -25,7 +25,11 @@ impl Footprint {
         Self(file_bytes.saturating_mul(2))
     }
 
-    pub(super) fn bytes(self) -> usize {
+    pub(super) fn add_shapes(&mut self, count: usize) {
+        self.0 += count * memory::SHAPE_BYTES;
+    }
+
+    pub(crate) fn bytes(self) -> usize {
         self.0
     }
 
@@ -34,7 +38,7 @@ impl Footprint {
         self.0 += TOPIC_BYTES + 3 * name.len() + entries * ENTRY_BYTES;
     }
 
-    fn add_group(&mut self, group: &SavedGroup<'_>) {
+    pub(super) fn add_group(&mut self, group: &SavedGroup<'_>) {
         self.0 += memory::of_broker_text(group.name);
         for member in &group.members {
             let filters = names_bytes(member.filter_servers.iter().copied());
@@ -42,18 +46,16 @@ impl Footprint {
         }
     }
 
-    fn add_mapping(&mut self, info: &TopicQueueMappingInfo) {
+    pub(super) fn add_mapping(&mut self, info: &TopicQueueMappingInfo) {
         self.0 += mapping_entries(info) * memory::MAPPING_ENTRY_BYTES;
     }
 
-    /// The footprint of a file's content. Only one item at a time is decoded.
+    /// The footprint of a file in format 1. Only one item at a time is decoded.
     pub(crate) fn of_file(bytes: &[u8]) -> Result<Self, SavedError> {
         let (mut rest, mut sum) = (checked_content(bytes)?, Self::default());
         each(&mut rest, |group| sum.add_group(&group))?;
         each(&mut rest, |_: (&str, Vec<&str>)| ())?;
-        each(&mut rest, |_: QueueShape| {
-            sum.0 += memory::SHAPE_BYTES;
-        })?;
+        each(&mut rest, |_: QueueShape| sum.add_shapes(1))?;
         each(&mut rest, |(name, pairs): (&str, Vec<Pair>)| {
             sum.add_topic(name, pairs.len());
         })?;

@@ -4,12 +4,13 @@
 //! copies them. The epoch shows whether anything has changed that matters to a repeated
 //! registration.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use super::command::BrokerRef;
+use super::records::{Mask, ids_of};
 use super::{JsonFormat, Name, PerFormat};
 use crate::wire::model::MASTER_ID;
 use crate::wire::register::FilterServers;
@@ -44,6 +45,21 @@ pub struct Group {
     /// Restored topics that no registration has sent since.
     pub remembered_topics: BTreeSet<u32>,
     pub fragments: Fragments,
+}
+
+/// Remembered topics of one group that are removed at the same time.
+#[derive(Clone, Debug)]
+pub(super) struct Doubt {
+    pub(super) until_ms: u64,
+    /// By page. No mask is empty.
+    pub(super) topics: BTreeMap<u32, Mask>,
+}
+
+impl Doubt {
+    pub(super) fn ids(&self) -> impl Iterator<Item = u32> {
+        let pages = self.topics.iter();
+        pages.flat_map(|(page, topics)| ids_of(*page, *topics))
+    }
 }
 
 /// Fragments of JSON for this group. Each begins with the comma that separates it from the previous

@@ -132,6 +132,25 @@ impl<V> Index<V> {
 }
 
 impl<V> Index<V> {
+    /// The old and the new value of each key that may differ from `old`.
+    pub(super) fn changes<'a>(
+        &'a self,
+        old: &'a Self,
+        has_same_key: impl Fn(&V, &V) -> bool + Copy,
+    ) -> impl Iterator<Item = (Option<&'a V>, Option<&'a V>)> {
+        let values = |leaf: Option<&'a Arc<Leaf<V>>>| leaf.into_iter().flat_map(|leaf| leaf.iter());
+        let leaves = self.leaves.changes(&old.leaves);
+        let leaves = leaves.filter(|(_, old, new)| old.map(Arc::as_ptr) != new.map(Arc::as_ptr));
+        leaves.flat_map(move |(_, old, new)| {
+            let find = move |leaf: Option<&'a Arc<Leaf<V>>>, wanted: &V| {
+                values(leaf).find_map(|(_, value)| has_same_key(value, wanted).then_some(value))
+            };
+            let gone = values(old).filter(move |(_, value)| find(new, value).is_none());
+            let gone = gone.map(|(_, value)| (Some(value), None));
+            gone.chain(values(new).map(move |(_, value)| (find(old, value), Some(value))))
+        })
+    }
+
     /// Returns the values that no other version uses. Nodes are freed during the iteration, so the
     /// caller can pause between two values.
     pub fn into_unshared(self) -> impl Iterator<Item = V> {
@@ -236,6 +255,16 @@ impl<T> Slots<T> {
             let used = chunk.places().zip(chunk.iter());
             used.map(move |(place, value)| (first + place as u32, value))
         })
+    }
+
+    /// The ids whose value is not the one that `old` has.
+    pub(super) fn changed_ids<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = u32> {
+        let chunks = (0..self.chunks.len().max(old.chunks.len())).filter(move |chunk| {
+            let [old, new] = [old, self].map(|slots| slots.chunks.get(*chunk).map(Arc::as_ptr));
+            old != new
+        });
+        let ids = chunks.flat_map(|chunk| (chunk * FAN) as u32..((chunk + 1) * FAN) as u32);
+        ids.filter(move |id| old.get(*id).map(Arc::as_ptr) != self.get(*id).map(Arc::as_ptr))
     }
 
     /// As [`Index::into_unshared`].

@@ -60,8 +60,7 @@ impl TopicNames {
 
     #[inline]
     pub(super) fn name(&self, id: u32) -> Option<&str> {
-        let page = self.pages.get(page_of(id))?;
-        (page.header.used & bit_of(id) != 0).then(|| name_in(page, id))
+        used_name_in(self.pages.get(page_of(id))?, id)
     }
 
     #[inline]
@@ -100,6 +99,24 @@ impl TopicNames {
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &str)> + Clone {
         self.pages.iter().flat_map(|page| {
             ids_of(page.header.page, page.header.used).map(move |id| (id, name_in(page, id)))
+        })
+    }
+
+    /// The ids whose name differs from `old`, with the new name.
+    pub(super) fn changes<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = (u32, Option<&'a str>)> {
+        let pages = self.pages.changes(&old.pages);
+        pages.flat_map(|(page, old, new)| {
+            let is_shared = old
+                .zip(new)
+                .is_some_and(|(old, new)| Page::ptr_eq(old, new));
+            let ids = ids_of(page, if is_shared { 0 } else { Mask::MAX });
+            ids.filter_map(move |id| {
+                let [old, new] = [old, new].map(|page| used_name_in(page?, id));
+                (old != new).then_some((id, new))
+            })
         })
     }
 
@@ -208,6 +225,11 @@ impl TopicNames {
             self.buckets.set(index, bucket);
         }
     }
+}
+
+#[inline]
+fn used_name_in(page: &Page, id: u32) -> Option<&str> {
+    (page.header.used & bit_of(id) != 0).then(|| name_in(page, id))
 }
 
 #[inline]

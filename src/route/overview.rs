@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::group::{Group, Member};
+use super::liveness::Live;
 use super::records::{Mask, bit_of, page_of};
 use super::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use super::topic::{Pair, Shape, Topic};
@@ -118,7 +119,18 @@ impl Snapshot {
     /// The oldest last heartbeat of all brokers.
     pub fn oldest_heartbeat_ms(&self) -> Option<u64> {
         let live = self.live.iter();
-        live.filter_map(|entry| entry.live.last_seen_ms()).min()
+        let heard_ms = |live: &Live| live.heard_ms().or_else(|| live.last_seen_ms());
+        live.filter_map(|entry| heard_ms(&entry.live)).min()
+    }
+
+    /// The numbers of unconfirmed brokers, in the order of [`Source::ALL`](super::liveness::Source::ALL).
+    pub(crate) fn unconfirmed_by_source(&self) -> [usize; 3] {
+        let mut counts = [0; 3];
+        let entries = self.live.iter().filter(|entry| entry.is_remembered());
+        for entry in entries.take(self.unconfirmed_brokers) {
+            counts[entry.live.source() as usize] += 1;
+        }
+        counts
     }
 
     /// The groups that have queues of a topic, with the shape of these queues.

@@ -6,7 +6,7 @@
 
 use smallvec::SmallVec;
 
-use super::records::{Found, Mask, Record, Records, ids_of};
+use super::records::{Found, Iter, Mask, Record, Records, ids_of};
 
 /// A wider topic moves to the next list. It moves back below half of that.
 const MAX_WIDTHS: [u32; TIERS] = [64, 1024, u32::MAX];
@@ -45,6 +45,19 @@ impl Page {
 
     pub(super) fn lists(&self) -> impl Iterator<Item = &Records> {
         self.lists.iter().flatten()
+    }
+
+    /// The old and the new version of each list that `old` does not share.
+    pub(super) fn changed_lists<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = [Iter<'a>; 2]> {
+        let lists = old.lists.iter().zip(&self.lists);
+        let lists =
+            lists.filter(|lists| !matches!(lists, (Some(old), Some(new)) if old.ptr_eq(new)));
+        lists.map(|(old, new)| {
+            [old, new].map(|list| list.as_ref().map(Records::iter).unwrap_or_default())
+        })
     }
 
     /// The list that has the entries of a topic.

@@ -21,7 +21,7 @@ const PREFETCHED: usize = 32;
 
 impl Table {
     /// Stores the queues of a request, and creates missing topics. Without `overwrite`, entries
-    /// that were registered before stay as they are.
+    /// that exist stay as they are. All count as registered.
     pub(super) async fn register_queues<'a, T>(
         &mut self,
         group: u32,
@@ -66,20 +66,17 @@ impl Table {
         for some in rows.chunks(PREFETCHED) {
             self.next.topics.prefetch(some.iter().map(|row| row.0));
             for &(page, topics) in some {
-                let remembered = self.remembered(group, page);
-                let mut stored = 0;
+                let mut listed = 0;
                 let units = self.edit_row(group, page, |row| {
-                    let registered = row.topics() & !remembered;
+                    let existing = row.topics();
                     for same in topics.chunk_by(|a, b| a.1 == b.1) {
-                        let mut bits = same.iter().fold(0, |all, (id, _)| all | bit_of(*id));
-                        if !overwrite {
-                            bits &= !(registered | stored);
-                        }
-                        row.set(bits, same[0].1);
-                        stored |= bits;
+                        let bits = same.iter().fold(0, |all, (id, _)| all | bit_of(*id));
+                        let kept = if overwrite { 0 } else { existing | listed };
+                        row.set(bits & !kept, same[0].1);
+                        listed |= bits;
                     }
                 });
-                self.mark_registered(group, page, stored & remembered);
+                self.mark_registered(group, page, listed);
                 pace.step(units).await;
             }
         }

@@ -117,6 +117,15 @@ impl Records {
         }
     }
 
+    /// Whether both are the same allocation.
+    pub(super) fn ptr_eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Flat(one), Self::Flat(other)) => one.as_ptr() == other.as_ptr(),
+            (Self::Pieces(one), Self::Pieces(other)) => one.as_ptr() == other.as_ptr(),
+            _ => false,
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.stored_len() == 0
     }

@@ -12,6 +12,7 @@ use super::command::{
     Registration, RemovalReason,
 };
 use super::group::{Group, Member, names_bytes};
+use super::liveness::REGISTRATION_PERIOD_MS;
 use super::records::{bit_of, ids_of};
 use super::row::Row;
 use super::snapshot::LiveEntry;
@@ -64,8 +65,9 @@ impl Table {
     }
 
     /// A conflict: another address holds the broker id, is alive in the request's cluster, and has
-    /// a higher state version. The rest of the version is not compared. A holder that has expired,
-    /// or that was restored and has not registered since, does not count.
+    /// a higher state version. The rest of the version is not compared. A holder that has expired
+    /// does not count. An unconfirmed one counts for one registration period after a sign of life,
+    /// so that a rebuilt broker is not locked out.
     fn conflict(&self, now: Now, r: &Registration) -> Option<Event> {
         let id = &r.identity;
         let group = self.next.group_named(&id.broker_name)?;
@@ -73,7 +75,10 @@ impl Table {
             .member(id.broker_id)
             .filter(|m| *m.addr != *id.broker_addr)?;
         let live = self.next.live(&id.cluster, &holder.addr);
-        let live = live.filter(|entry| !entry.is_remembered())?;
+        let is_recent = |seen_ms: u64| now.mono_ms < seen_ms + REGISTRATION_PERIOD_MS;
+        let live = live.filter(|entry| {
+            !entry.is_remembered() || entry.live.last_seen_ms().is_some_and(is_recent)
+        })?;
         let state = |version: Option<DataVersion>| version.map_or(0, |v| v.state_version);
         let versions = (state(live.data_version), state(r.body.data_version));
         if versions.0 <= versions.1 {
@@ -164,8 +169,11 @@ impl Table {
             .await;
 
         let addr = self.member_addr(group, id.broker_id);
+        // A registration may have waited on a connection that the broker has already replaced.
+        let owner = before.as_ref().and_then(|entry| entry.conn);
+        let owner = owner.map_or(conn, |owner| owner.max(conn));
         let live = match &before {
-            Some(entry) if entry.conn == Some(conn) && entry.live.touch(now.mono_ms) => {
+            Some(entry) if entry.conn == Some(owner) && entry.live.touch(now.mono_ms) => {
                 Arc::clone(&entry.live)
             }
             _ => self.new_live(now),
@@ -173,7 +181,7 @@ impl Table {
         let ha_server_addr = r.ha_server_addr.as_deref().map(Name::from);
         let timeout_ms = r.heartbeat_timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
         let is_same = before.as_ref().is_some_and(|before| {
-            before.conn == Some(conn)
+            before.conn == Some(owner)
                 && before.ha_server_addr == ha_server_addr
                 && before.timeout_ms == timeout_ms
         });
@@ -183,7 +191,7 @@ impl Table {
             group,
             broker_id: id.broker_id,
             data_version: r.body.data_version,
-            conn: Some(conn),
+            conn: Some(owner),
             ha_server_addr: ha_server_addr.clone(),
             timeout_ms,
             live: Arc::clone(&live),
@@ -193,12 +201,17 @@ impl Table {
                 .notices
                 .extend(self.lower_id_notice(group, ha_server_addr));
         }
-        let is_repeatable = self.is_repeatable(&r, group, pace).await;
+        let is_change = !is_same || !same_version || epoch(self) != epoch_before;
+        if owner != conn {
+            // The next registration on the newest connection no longer repeats the last one.
+            self.renew_epoch(group);
+        }
+        let is_repeatable = owner == conn && self.is_repeatable(&r, group, pace).await;
         let snapshot = &self.next;
         let found = snapshot.group(group);
         Outcome::Registered(Registered {
             master: found.and_then(|g| snapshot.master_for(g, id.broker_id, &id.cluster)),
-            is_change: !is_same || !same_version || epoch(self) != epoch_before,
+            is_change,
             accepted: Accepted {
                 digest: r.digest.filter(|_| is_repeatable),
                 live,
@@ -324,12 +337,14 @@ impl Table {
         if id != MASTER_ID && !prime_slave {
             return;
         }
-        let read_only = id != MASTER_ID && current.enable_acting_master;
+        let is_wiped = self.wiped_without_version.remove(&group);
+        let read_only = is_wiped || id != MASTER_ID && current.enable_acting_master;
         drop(current);
+        self.stop_following_group(group);
         if self.next.settings.delete_topic_with_broker_registration && r.body.mappings.is_empty() {
             self.drop_unlisted(r, group, pace).await;
         }
-        self.expect_topics(group, now);
+        self.expect_mappings(group, now);
         let allowed = if read_only { !PERM_WRITE } else { !0 };
         let topics = &r.body.topics;
         let entry_of = |topic: &'r TopicConfig| {
@@ -344,6 +359,7 @@ impl Table {
         };
         self.register_queues(group, topics, entry_of, all, pace)
             .await;
+        self.doubt_unrepeated(group, now, pace).await;
         for (topic, mapping) in &r.body.mappings {
             self.put_mapping(group, topic, mapping, all);
             pace.step(STEP_UNITS + MAPPED_QUEUE_UNITS * mapping_entries(mapping))

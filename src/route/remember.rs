@@ -1,41 +1,64 @@
-//! How restored tables are replaced by new registrations.
+//! How tables are restored, and how registrations confirm them.
 //!
 //! After a restart, brokers need up to a minute to register again. Until then clients get the
-//! routes that were saved. A restored broker, topic or static mapping is *remembered* until a
-//! registration repeats it. Remembered entries count like all others, with one exception: their
-//! versions count as missing, so that the first registration of each broker replaces them.
+//! routes that were saved or copied. Such a broker, topic or static mapping is *remembered*, or
+//! unconfirmed, until a registration repeats it. Remembered entries count like all others, but they
+//! leave the tables after one grace period: [`Report`] has that of a broker, [`Doubt`] that of a topic.
 //!
 //! The marks are [`LiveEntry::conn`], [`Group::remembered_topics`] and [`Mapping::is_remembered`].
 //!
 //! [`Group::remembered_topics`]: super::group::Group::remembered_topics
+//! [`Doubt`]: super::group::Doubt
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::footprint::{Footprint, TOO_LARGE};
-use super::group::{Member, names_bytes};
+use smallvec::SmallVec;
+
+use super::doubt::REPEAT_MS;
+use super::footprint::TOO_LARGE;
+use super::group::names_bytes;
+use super::knowledge::{Ages, Inherited, Knowledge, Report};
+use super::liveness::Source;
 use super::page::Page;
 use super::records::{Mask, PAGE_TOPICS, Record, bit_of, ids_of, page_of};
-use super::saved::{Saved, SavedGroup, SavedMember};
+use super::saved::{Saved, SavedGroup};
 use super::snapshot::LiveEntry;
 use super::table::{STEP_UNITS, Table};
 use super::topic::{Mapping, mapping_entries};
 use super::{Name, Now};
 use crate::wire::pace::Pace;
 
-/// Some restored topics are never registered again, because they were deleted just before the
-/// restart. They are removed this long after the group's first registration with topics. Brokers
-/// register at least once a minute.
-const REPEAT_MS: u64 = 120_000;
-
 impl Table {
-    /// Fills empty tables with saved ones, without notices to brokers. If `saved` exceeds a limit,
-    /// this fails and the tables stay empty.
+    /// As [`Self::inherit`], for tables in format 1.
     pub fn restore(&mut self, saved: &Saved<'_>, now: Now) -> Result<(), &'static str> {
+        let ages = Ages::of_format_1(saved, now, 0);
+        self.fill(saved, &ages, Source::Restored, now)
+    }
+
+    /// Fills empty tables from a file or another server, without notices to brokers. If that exceeds
+    /// a limit, it fails and the tables stay empty.
+    pub fn inherit(
+        &mut self,
+        knowledge: &Knowledge<'_>,
+        source: Source,
+        now: Now,
+    ) -> Result<(), &'static str> {
+        self.fill(&knowledge.tables, &knowledge.ages, source, now)
+    }
+
+    fn fill(
+        &mut self,
+        saved: &Saved<'_>,
+        ages: &Ages,
+        source: Source,
+        now: Now,
+    ) -> Result<(), &'static str> {
         self.next.waiting_since_ms = Some(now.mono_ms);
         if !self.has_room_for(saved) {
             return Err("there are more brokers or topics than this server allows");
         }
-        if !self.can_restore(saved.footprint()) {
+        if saved.footprint().bytes() > self.restoring_bytes() {
             return Err(TOO_LARGE);
         }
         if !saved.groups.is_empty() {
@@ -46,8 +69,10 @@ impl Table {
             .iter()
             .map(|(name, _)| (*name, Name::from(*name)));
         let clusters = names.collect();
-        let groups = saved.groups.iter();
-        let groups = groups.map(|group| self.restore_group(group, &clusters, now));
+        self.next.currency.inherit(ages.complete_at_ms);
+        let groups = saved.groups.iter().zip(&ages.brokers);
+        let groups =
+            groups.map(|(group, reports)| self.restore_group(group, reports, &clusters, source));
         let groups: Vec<u32> = groups.collect();
         for (cluster, names) in &saved.clusters {
             for name in names {
@@ -57,6 +82,16 @@ impl Table {
             }
         }
         self.restore_topics(saved, &groups);
+        for doubt in &ages.doubts {
+            let names = doubt
+                .topics
+                .iter()
+                .map(|topic| saved.topics[*topic as usize].0);
+            let group = groups[doubt.group as usize];
+            let ids = names.filter_map(|name| self.next.topic_id(name));
+            let ids = ids.filter(|id| self.has_queues(group, *id)).collect();
+            self.add_doubt(group, doubt.until_ms, ids);
+        }
         for (topic, owner, info) in &saved.mappings {
             if let Some(bname) = &info.bname
                 && self.next.group_id(owner).is_some()
@@ -72,20 +107,15 @@ impl Table {
 
     /// From now on brokers can register. Tables that are still empty wait for them.
     pub fn begin_service(&mut self, now: Now) {
+        self.next.currency.listen_from(now.mono_ms);
         if let Some(since_ms) = &mut self.next.waiting_since_ms {
             *since_ms = now.mono_ms;
         }
     }
 
-    /// The memory that restoring may use, if it is limited.
-    pub(crate) fn restoring_bytes(&self) -> Option<usize> {
-        self.restoring_bytes
-    }
-
-    /// Whether the memory is enough to restore such tables.
-    pub(crate) fn can_restore(&self, footprint: Footprint) -> bool {
-        self.restoring_bytes
-            .is_none_or(|limit| footprint.bytes() <= limit)
+    /// The memory that restoring may use.
+    pub(crate) fn restoring_bytes(&self) -> usize {
+        self.restoring_bytes.unwrap_or(usize::MAX)
     }
 
     fn has_room_for(&self, saved: &Saved<'_>) -> bool {
@@ -103,49 +133,58 @@ impl Table {
     fn restore_group(
         &mut self,
         saved: &SavedGroup<'_>,
+        reports: &[Report],
         clusters: &BTreeMap<&str, Name>,
-        now: Now,
+        source: Source,
     ) -> u32 {
         let cluster = |name: &str| clusters.get(name).cloned().unwrap_or_else(|| name.into());
         let id = self.group_or_new(saved.name, &cluster(saved.cluster));
-        let member = |m: &SavedMember<'_>| {
-            let servers = m.filter_servers.iter().map(|name| Name::from(*name));
-            Member {
-                id: m.id,
-                addr: m.addr.into(),
-                cluster: cluster(m.cluster),
-                filter_bytes: names_bytes(m.filter_servers.iter().copied()),
-                filter_servers: (!m.filter_servers.is_empty()).then(|| servers.collect()),
-            }
-        };
-        let members: Vec<Member> = saved.members.iter().map(member).collect();
-        for (saved, member) in saved.members.iter().zip(&members) {
-            let silent_ms = saved
-                .unconfirmed_since_ms
-                .map_or(0, |since_ms| now.wall_ms.saturating_sub(since_ms).max(0));
-            let last_seen = Now {
-                mono_ms: now.mono_ms.saturating_sub(silent_ms.unsigned_abs()),
-                ..now
+        let mut members = SmallVec::new();
+        for (member, report) in saved.members.iter().zip(reports) {
+            // Brokers cannot have reached this process yet. Following a server grants no such period,
+            // because two servers would then renew each other's dead brokers for ever.
+            let timeout_since_ms = report.new_grace_ms.unwrap_or(report.timeout_since_ms);
+            let report = Report {
+                timeout_since_ms,
+                ..*report
             };
-            let live = self.new_live(last_seen);
-            self.insert_live_entry(LiveEntry {
-                cluster: member.cluster.clone(),
-                addr: member.addr.clone(),
-                group: id,
-                broker_id: member.id,
-                data_version: None,
-                conn: None,
-                ha_server_addr: saved.ha_server_addr.map(Name::from),
-                timeout_ms: saved.timeout_ms,
-                live,
-            });
+            let broker = Inherited::new(member, cluster(member.cluster), report);
+            self.insert_inherited(id, &broker, source);
+            members.push(broker.member);
         }
         self.change_group(id, |group| {
             group.enable_acting_master = saved.enable_acting_master;
             group.zone_name = saved.zone_name.map(Name::from);
-            group.members = members.into();
+            group.members = members;
         });
         id
+    }
+
+    /// Stores the live entry of a broker that has not registered here. A broker that the tables have
+    /// keeps its clock.
+    pub(super) fn insert_inherited(&mut self, group: u32, broker: &Inherited, source: Source) {
+        let (member, report) = (&broker.member, broker.report);
+        let before = self.next.live(&member.cluster, &member.addr).cloned();
+        let ha_before = before
+            .as_ref()
+            .and_then(|entry| entry.ha_server_addr.clone());
+        let live = match before {
+            Some(entry) => Arc::clone(&entry.live),
+            None => self.new_unheard_live(source, report.timeout_since_ms),
+        };
+        live.set_source(source);
+        live.learn(report.heard_ms, report.timeout_since_ms);
+        self.insert_live_entry(LiveEntry {
+            cluster: member.cluster.clone(),
+            addr: member.addr.clone(),
+            group,
+            broker_id: member.id,
+            data_version: report.data_version,
+            conn: None,
+            ha_server_addr: broker.ha_server_addr.clone().or(ha_before),
+            timeout_ms: broker.timeout_ms,
+            live,
+        });
     }
 
     /// Adds the entries of each page of topics in one step, because there may be millions.
@@ -208,18 +247,35 @@ impl Table {
     pub(super) fn mark_registered(&mut self, group: u32, page: u32, topics: Mask) {
         if topics != 0
             && topics & self.remembered(group, page) != 0
-            && let Some(group) = self.next.groups.get_mut(group)
+            && let Some(stored) = self.next.groups.get_mut(group)
         {
             for id in ids_of(page, topics) {
-                group.remembered_topics.remove(&id);
+                stored.remembered_topics.remove(&id);
             }
+            self.clear_doubts(group, page, topics);
             self.changed();
         }
     }
 
-    /// Called when a broker registers its topics. The group's other remembered topics are removed
-    /// after [`REPEAT_MS`].
-    pub(super) fn expect_topics(&mut self, group: u32, now: Now) {
+    /// Called for 205 and 327. Without a data version to compare with, the first registration would
+    /// count as a change of the broker and undo the wipe.
+    pub(super) fn note_write_perm(&mut self, group: u32, is_writable: bool) {
+        let lowest = self
+            .next
+            .group(group)
+            .and_then(|group| self.next.live_members(group).next());
+        let has_no_version =
+            lowest.is_some_and(|entry| entry.is_inherited() && entry.data_version.is_none());
+        if has_no_version && !is_writable {
+            self.wiped_without_version.insert(group);
+        } else {
+            self.wiped_without_version.remove(&group);
+        }
+    }
+
+    /// Called when a broker registers its topics. The group's other remembered mappings and clusters
+    /// are removed after [`REPEAT_MS`].
+    pub(super) fn expect_mappings(&mut self, group: u32, now: Now) {
         if let Some(group) = self.next.group(group)
             && !group.remembered_topics.is_empty()
         {
@@ -230,6 +286,7 @@ impl Table {
 
     /// Removes topics, mappings and clusters that no registration has repeated in time.
     pub(super) async fn forget_unrepeated(&mut self, now: Now, pace: &Pace) {
+        self.remove_doubted(now, pace).await;
         let due = self
             .forget_at
             .extract_if(.., |_, until| *until < now.mono_ms);
@@ -237,11 +294,6 @@ impl Table {
             let Some(id) = self.next.group_id(&name) else {
                 continue;
             };
-            let group = self.next.group(id);
-            let topics = group.map(|group| group.remembered_topics.clone());
-            for topic in topics.unwrap_or_default() {
-                pace.step(self.remove_queues(id, topic)).await;
-            }
             for topic in self.mapped_topics_of(&name) {
                 let goes = |mapping: &Mapping| mapping.is_remembered && mapping.owner == name;
                 self.remove_mappings(&topic, |_, mapping| goes(mapping));

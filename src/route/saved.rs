@@ -1,25 +1,18 @@
-//! The tables in the form in which they are saved to a file or copied from another NameServer.
-//!
-//! Versions of brokers and digests of registrations are left out on purpose: after a restart the
-//! first registration of each broker must replace what was restored, even if nothing changed.
+//! The content of the tables as plain lists, and format 1 of the file, which is their encoding.
+//! The server reads that format, and writes the one in [`tables_file`](super::tables_file).
 
-use std::convert::Infallible;
-
-use serde::ser::{SerializeSeq, Serializer};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::Now;
 use super::group::{Group, Member};
-use super::records::{PAGE_TOPICS, Records, ids_of, page_of};
 use super::snapshot::Snapshot;
 use super::topic::{Mapping, Pair};
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
 
-/// The first bytes of the file. Change the number whenever the encoding of [`Saved`] changes, and go
-/// on reading the encoding before it. Otherwise an upgrade would begin with empty tables.
-const MAGIC: &[u8] = b"namesrv tables 1\n";
+/// The first bytes of a file in format 1, which is released: the encoding of [`Saved`] must not change.
+pub(super) const MAGIC: &[u8] = b"namesrv tables 1\n";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
 
 /// The tables, without the parts that are computed from others.
@@ -82,16 +75,10 @@ pub enum SavedError {
 impl<'a> Saved<'a> {
     /// Collects the content of a snapshot.
     pub fn of(snapshot: &'a Snapshot, now: Now) -> Self {
-        let mut saved = Self::without_topics(snapshot, now);
-        let Ok(()) = SavedTopics(snapshot).each(|name, pairs| {
-            saved.topics.push((name, pairs.to_vec()));
-            Ok::<_, Infallible>(())
-        });
-        saved
-    }
-
-    fn without_topics(snapshot: &'a Snapshot, now: Now) -> Self {
-        let mut saved = Self::default();
+        let mut saved = Self {
+            topics: saved_topics(snapshot),
+            ..Self::default()
+        };
         for (_, group) in snapshot.groups.iter() {
             saved.groups.push(saved_group(snapshot, group, now));
         }
@@ -113,21 +100,12 @@ impl<'a> Saved<'a> {
 
     /// The file's content.
     pub fn encode(&self) -> Vec<u8> {
-        encode(self, 0)
-    }
-
-    /// The same as [`Self::of`] and [`Self::encode`], without a copy of all entries in between.
-    pub(crate) fn encode_snapshot(snapshot: &'a Snapshot, now: Now) -> Vec<u8> {
-        let Self {
-            groups,
-            clusters,
-            shapes,
-            mappings,
-            ..
-        } = Self::without_topics(snapshot, now);
-        let fields = (groups, clusters, shapes, SavedTopics(snapshot), mappings);
-        // Memory that is reserved and not written costs nothing; a buffer that grows is copied.
-        encode(&fields, snapshot.size.bytes / 4)
+        let mut bytes = [MAGIC, &[0; CHECKSUM_BYTES]].concat();
+        let start = bytes.len();
+        bytes = postcard::to_extend(self, bytes).expect("memory takes every byte");
+        let checksum = crc32fast::hash(&bytes[start..]);
+        bytes[MAGIC.len()..start].copy_from_slice(&checksum.to_le_bytes());
+        bytes
     }
 
     /// Reads a file's content.
@@ -144,17 +122,6 @@ impl<'a> Saved<'a> {
     }
 }
 
-fn encode(content: &impl Serialize, capacity: usize) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(capacity);
-    bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&[0; CHECKSUM_BYTES]);
-    let start = bytes.len();
-    bytes = postcard::to_extend(content, bytes).expect("memory takes every byte");
-    let checksum = crc32fast::hash(&bytes[start..]);
-    bytes[MAGIC.len()..start].copy_from_slice(&checksum.to_le_bytes());
-    bytes
-}
-
 /// The encoded [`Saved`] in a file's content.
 pub(super) fn checked_content(bytes: &[u8]) -> Result<&[u8], SavedError> {
     let rest = bytes.strip_prefix(MAGIC).ok_or(SavedError::Version)?;
@@ -164,40 +131,17 @@ pub(super) fn checked_content(bytes: &[u8]) -> Result<&[u8], SavedError> {
 }
 
 /// [`Saved::topics`] of a snapshot.
-struct SavedTopics<'a>(&'a Snapshot);
-
-impl<'a> SavedTopics<'a> {
-    /// Visits each topic. The records of a page are read once for all its topics.
-    fn each<E>(&self, mut visit: impl FnMut(&'a str, &[Pair]) -> Result<(), E>) -> Result<(), E> {
-        let snapshot = self.0;
-        let groups = positions(snapshot.groups.iter().map(|(id, _)| id));
-        let shapes = positions(snapshot.shapes.iter().map(|(id, _)| id));
-        let mut pairs: [Vec<Pair>; PAGE_TOPICS as usize] = Default::default();
-        let mut page = None;
-        for (id, name) in snapshot.topics.names.iter() {
-            if page.replace(page_of(id)) != Some(page_of(id)) {
-                pairs.iter_mut().for_each(Vec::clear);
-                let lists = snapshot.topics.page(page_of(id)).lists();
-                for record in lists.flat_map(Records::iter) {
-                    let pair = Pair {
-                        group: groups[record.group as usize],
-                        shape: shapes[record.shape as usize],
-                    };
-                    ids_of(0, record.topics).for_each(|slot| pairs[slot as usize].push(pair));
-                }
-            }
-            visit(name, &pairs[(id % PAGE_TOPICS) as usize])?;
-        }
-        Ok(())
-    }
-}
-
-impl Serialize for SavedTopics<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut list = serializer.serialize_seq(Some(self.0.topics.len()))?;
-        self.each(|name, pairs| list.serialize_element(&(name, pairs)))?;
-        list.end()
-    }
+fn saved_topics(snapshot: &Snapshot) -> Vec<(&str, Vec<Pair>)> {
+    let groups = positions(snapshot.groups.iter().map(|(id, _)| id));
+    let shapes = positions(snapshot.shapes.iter().map(|(id, _)| id));
+    let saved = |pair: Pair| Pair {
+        group: groups[pair.group as usize],
+        shape: shapes[pair.shape as usize],
+    };
+    let topics = snapshot.topics.names.iter();
+    topics
+        .map(|(id, name)| (name, snapshot.entries(id).map(saved).collect()))
+        .collect()
 }
 
 /// For each id, its position in `ids`, which must ascend.
@@ -210,7 +154,11 @@ fn positions(ids: impl Iterator<Item = u32>) -> Vec<u32> {
     positions
 }
 
-fn saved_group<'a>(snapshot: &'a Snapshot, group: &'a Group, now: Now) -> SavedGroup<'a> {
+pub(super) fn saved_group<'a>(
+    snapshot: &'a Snapshot,
+    group: &'a Group,
+    now: Now,
+) -> SavedGroup<'a> {
     let member = |member: &'a Member| {
         let live = snapshot.live(&member.cluster, &member.addr);
         let filter_servers = member.filter_servers.as_deref().unwrap_or_default();
@@ -282,7 +230,7 @@ mod tests {
         }
     }
 
-    /// If this fails, the encoding has changed: increase the number in [`MAGIC`].
+    /// If this fails, released files can no longer be read.
     #[test]
     fn other_bytes_need_another_number() {
         let expected = b"namesrv tables 1\nYC\xd1>\

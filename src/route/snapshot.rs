@@ -7,10 +7,11 @@ use ahash::RandomState;
 pub use super::SharedBody;
 use super::broker_list::BrokerList;
 use super::command::Master;
-use super::group::Group;
+use super::currency::Currency;
+use super::group::{Doubt, Group};
 use super::index::{Index, Slots};
 use super::kv::Kv;
-use super::liveness::Live;
+use super::liveness::{Live, Source};
 use super::memory::Size;
 use super::overlay::Overlay;
 use super::topic::{Mappings, Shape, Topic};
@@ -44,6 +45,11 @@ pub struct Snapshot {
     /// When these tables began to be filled by registrations alone; `None` if they were restored or
     /// copied.
     pub waiting_since_ms: Option<u64>,
+    pub(super) currency: Currency,
+    /// Number of brokers without a connection.
+    pub(super) unconfirmed_brokers: usize,
+    /// By group id. Nearly always empty.
+    pub(super) doubts: Slots<Vec<Doubt>>,
     /// Number of groups with filter servers, nearly always 0.
     pub(super) groups_with_filter_servers: usize,
     pub(super) hasher: RandomState,
@@ -85,8 +91,7 @@ pub struct LiveEntry {
     pub broker_id: i64,
     /// Data version of the last registration; `None` if that was `null`.
     pub data_version: Option<DataVersion>,
-    /// The connection of its last registration. A broker that was restored and has not registered
-    /// since has none.
+    /// The newest connection on which it registered. An unconfirmed broker has none.
     pub conn: Option<u64>,
     pub ha_server_addr: Option<Name>,
     /// The broker is removed after so long without a heartbeat.
@@ -96,9 +101,15 @@ pub struct LiveEntry {
 }
 
 impl LiveEntry {
-    /// Whether the broker was restored and has not registered since.
+    /// Whether the broker is unconfirmed: it was restored or copied, or has lost its connection, and
+    /// has not registered since.
     pub fn is_remembered(&self) -> bool {
         self.conn.is_none()
+    }
+
+    /// Whether the broker was restored or copied, and has not registered since.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.live.source() != Source::Registered
     }
 }
 
@@ -112,6 +123,9 @@ impl Snapshot {
             topic_list: Arc::default(),
             system_topic_list: Arc::default(),
             waiting_since_ms: Some(0),
+            currency: Currency::default(),
+            unconfirmed_brokers: 0,
+            doubts: Slots::default(),
             groups_with_filter_servers: 0,
             hasher,
             broker_list: BrokerList::default(),
@@ -194,9 +208,23 @@ impl Snapshot {
         !entry.is_remembered() && group.is_none_or(|g| g.remembered_topics.is_empty())
     }
 
-    /// Whether any broker was restored and has not registered since.
+    /// Whether any broker is unconfirmed.
     pub fn has_remembered_brokers(&self) -> bool {
-        self.live.iter().any(|entry| entry.is_remembered())
+        self.unconfirmed_brokers > 0
+    }
+
+    /// Whether the tables have every broker that has been registering for a period.
+    pub fn is_current(&self, now_ms: u64) -> bool {
+        self.currency.complete_at_ms(now_ms).is_some()
+    }
+
+    /// The live entries of a group's members, by ascending broker id.
+    pub(super) fn live_members<'a>(
+        &'a self,
+        group: &'a Group,
+    ) -> impl Iterator<Item = &'a Arc<LiveEntry>> {
+        let members = group.members.iter();
+        members.filter_map(|member| self.live(&member.cluster, &member.addr))
     }
 
     /// The master that a slave's registration is answered with: it must be registered under

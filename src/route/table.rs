@@ -3,7 +3,7 @@
 //! [`Table::apply`] works on a private copy of the last snapshot; [`Table::publish`] hands that
 //! copy out. Between the two nothing is visible, so a batch of commands appears at once.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use ahash::RandomState;
@@ -15,7 +15,7 @@ use super::group::{Group, Member};
 use super::index::{IdPool, Index};
 use super::journal::Journal;
 use super::kv::Kv;
-use super::liveness::{Live, deadline_ms};
+use super::liveness::{Live, Source, deadline_ms};
 use super::memory;
 use super::order::GroupOrder;
 use super::overlay::OverlayWriter;
@@ -69,12 +69,20 @@ pub struct Table {
     pub(super) mapped: HashMap<Name, HashMap<Name, usize, RandomState>, RandomState>,
     /// Memory that the names of filter servers take.
     pub(super) filter_bytes: usize,
-    /// Live brokers by the connection of their last registration, and the serial of their clock.
+    /// Live brokers by their connection, and the serial of their clock.
     brokers_by_conn: BTreeMap<(u64, u64), LiveKey>,
     /// Groups that lost their lowest broker id in the current command, with the removed member.
     pub(super) offline: BTreeMap<Name, Member>,
-    /// For each broker name: when the restored topics that were not registered again are removed.
+    /// For each broker name: when the restored mappings and clusters that were not registered again
+    /// are removed.
     pub(super) forget_at: BTreeMap<Name, u64>,
+    /// Groups that lost their write permission while the data version of their broker was unknown.
+    pub(super) wiped_without_version: BTreeSet<u32>,
+    /// If the tables follow another server: the broker names whose topics were registered here, or
+    /// changed or removed. If they are as many as the limit of brokers, all names count.
+    pub(super) known_directly: Option<HashSet<Name, RandomState>>,
+    /// Until then, a connection may have been closed because this server stood still.
+    pub(super) closes_excused_until_ms: u64,
     /// Live brokers by deadline. Heartbeats since the last check may have moved the real deadline.
     deadlines: BTreeMap<(u64, u64), LiveKey>,
 }
@@ -119,6 +127,9 @@ impl Table {
             brokers_by_conn: BTreeMap::new(),
             offline: BTreeMap::new(),
             forget_at: BTreeMap::new(),
+            wiped_without_version: BTreeSet::new(),
+            known_directly: None,
+            closes_excused_until_ms: 0,
             deadlines: BTreeMap::new(),
         }
     }
@@ -140,7 +151,7 @@ impl Table {
             }
             Command::Unregister(u) => self.unregister(&u, effects, pace).await,
             Command::Gone => {
-                self.connection_gone(envelope.origin.conn, effects, pace)
+                self.connection_gone(now, envelope.origin.conn, effects, pace)
                     .await
             }
             Command::DeleteTopic { topic, cluster } => {
@@ -168,11 +179,7 @@ impl Table {
     pub async fn tick(&mut self, now: Now, late_ms: u64, effects: &mut Effects, pace: &Pace) {
         if late_ms > STALL_MS {
             effects.events.push(Event::Stalled { late_ms });
-            self.next
-                .live
-                .iter()
-                .for_each(|e| e.live.add_grace(late_ms, now.mono_ms));
-            self.forget_at.values_mut().for_each(|at| *at += late_ms);
+            self.make_up_for_stall(now, late_ms);
         }
         while let Some((&(deadline, serial), _)) = self.deadlines.first_key_value()
             && deadline < now.mono_ms
@@ -183,9 +190,8 @@ impl Table {
             let Some(entry) = self.next.live(&key.0, &key.1).cloned() else {
                 continue;
             };
-            let last = entry.live.last_seen_ms().unwrap_or(0);
+            let silent_ms = entry.live.silent_ms(now.mono_ms);
             if entry.live.kill_if_expired(entry.timeout_ms, now.mono_ms) {
-                let silent_ms = now.mono_ms.saturating_sub(last);
                 self.remove_live(&entry, RemovalReason::Expired { silent_ms }, effects, pace)
                     .await;
                 let unused = |conn: &u64| self.brokers_of(*conn).next().is_none();
@@ -302,6 +308,7 @@ impl Table {
         self.next.size.broker_bytes -= memory::of_group(&group);
         self.next.size.discarded_bytes += memory::DISCARDED_BY_GROUP;
         self.next.groups.clear(id);
+        self.wiped_without_version.remove(&id);
         self.group_ids.give(id);
         self.order.remove(&group.name);
         self.broker_list.remove_group(&group.name);
@@ -422,7 +429,7 @@ impl Table {
 
     // Live brokers.
 
-    /// The live brokers whose last registration came over this connection.
+    /// The live brokers that belong to this connection.
     pub(super) fn brokers_of(&self, conn: u64) -> impl Iterator<Item = &LiveKey> {
         let brokers = self.brokers_by_conn.range((conn, 0)..=(conn, u64::MAX));
         brokers.map(|(_, key)| key)
@@ -436,6 +443,7 @@ impl Table {
             self.brokers_by_conn
                 .insert((conn, entry.live.serial), key.clone());
         }
+        self.next.unconfirmed_brokers += usize::from(entry.is_remembered());
         let entry = Arc::new(entry);
         self.file(&entry, key);
         let hash = self.next.hash_pair(&entry.cluster, &entry.addr);
@@ -469,6 +477,7 @@ impl Table {
         if let Some(conn) = entry.conn {
             self.brokers_by_conn.remove(&(conn, entry.live.serial));
         }
+        self.next.unconfirmed_brokers -= usize::from(entry.is_remembered());
         self.dirty = true;
         Some(entry)
     }
@@ -488,6 +497,11 @@ impl Table {
     pub(super) fn new_live(&mut self, now: Now) -> Arc<Live> {
         self.serial += 1;
         Arc::new(Live::new(self.serial, now.mono_ms))
+    }
+
+    pub(super) fn new_unheard_live(&mut self, source: Source, since_ms: u64) -> Arc<Live> {
+        self.serial += 1;
+        Arc::new(Live::unheard(self.serial, source, since_ms))
     }
 
     pub(super) fn changed(&mut self) {

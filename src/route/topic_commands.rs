@@ -47,6 +47,7 @@ impl Table {
                 .as_ref()
                 .is_none_or(|c| c.brokers.get(hash, |n| *n == name).is_some())
             {
+                self.stop_following_group(pair.group);
                 self.remove_queues(pair.group, id);
             }
             pace.step(CHANGE_UNITS).await;
@@ -75,6 +76,7 @@ impl Table {
             let Some(group) = self.next.group_id(name) else {
                 break;
             };
+            self.stop_following_group(group);
             self.register_queues(group, &[(topic, *shape)], |entry| *entry, true, pace)
                 .await;
         }
@@ -82,9 +84,8 @@ impl Table {
     }
 
     /// 205 removes the write permission from all topics of a broker name; 327 gives them read and
-    /// write permission. The next registration that brings these topics overwrites it. The answer
-    /// has the number of registered topics, changed or not. Remembered topics stay as they are,
-    /// because the broker will soon register them again.
+    /// write permission. The next registration with another data version overwrites it. The answer
+    /// has the number of topics, changed or not.
     pub(super) async fn set_write_perm(&mut self, name: &str, add: bool, pace: &Pace) -> Outcome {
         let key = if add {
             "addTopicCount"
@@ -99,11 +100,12 @@ impl Table {
             true => PERM_READ | PERM_WRITE,
             false => perm & !PERM_WRITE,
         };
-        let edit = |table: &Self, page: u32, row: &mut Row| {
-            let registered = row.topics() & !table.remembered(group, page);
-            count += registered.count_ones() as usize;
-            row.change_perm(registered, change);
+        let edit = |_: &Self, _: u32, row: &mut Row| {
+            count += row.topics().count_ones() as usize;
+            row.change_perm(row.topics(), change);
         };
+        self.stop_following_group(group);
+        self.note_write_perm(group, add);
         self.edit_rows(group, edit, pace).await;
         Outcome::Count(key, count)
     }

@@ -129,6 +129,40 @@ impl<T: Clone> Tree<T> {
         leaves.flatten().flatten()
     }
 
+    /// The index, the old and the new value of each slot that may differ from `old`. Nodes that both
+    /// versions share are skipped.
+    pub(super) fn changes<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = (u32, Option<&'a T>, Option<&'a T>)> {
+        let root = |tree: &'a Self| tree.root.as_deref().map(|node| (node, tree.shift));
+        let mut pending = vec![(0, self.shift.max(old.shift), [root(old), root(self)])];
+        let leaves = std::iter::from_fn(move || {
+            loop {
+                let (first, shift, nodes) = pending.pop()?;
+                if shift == 0 {
+                    return Some((first, nodes));
+                }
+                for slot in (0..FAN).rev() {
+                    let children = nodes.map(|node| child_of(node?, shift, slot));
+                    let [old, new] = children.map(|child| child.map(|(node, _)| &raw const *node));
+                    if old != new {
+                        pending.push((first | (slot as u32) << shift, shift - BITS, children));
+                    }
+                }
+            }
+        });
+        leaves.flat_map(|(first, nodes)| {
+            (0..FAN).filter_map(move |slot| {
+                let [old, new] = nodes.map(|node| match node? {
+                    (Node::Leaf(values), _) => values[slot].as_ref(),
+                    (Node::Inner(_), _) => None,
+                });
+                old.or(new).map(|_| (first + slot as u32, old, new))
+            })
+        })
+    }
+
     /// Returns the leaves that no other version uses. Inner nodes are freed during the iteration,
     /// so the caller can pause between two leaves.
     pub(super) fn into_unshared(self) -> impl Iterator<Item = [Option<T>; FAN]> {
@@ -150,6 +184,16 @@ impl<T: Clone> Tree<T> {
     #[inline]
     fn covers(&self, index: u32) -> bool {
         ((index >> self.shift) as usize) < FAN
+    }
+}
+
+/// A child of a node at `level`, with its shift. The root of a lower tree counts as the first child
+/// of each level above it.
+fn child_of<T>(parent: (&Node<T>, u32), level: u32, slot: usize) -> Option<(&Node<T>, u32)> {
+    match parent {
+        (_, shift) if shift < level => (slot == 0).then_some(parent),
+        (Node::Inner(children), shift) => Some((children[slot].as_deref()?, shift - BITS)),
+        (Node::Leaf(_), _) => None,
     }
 }
 
@@ -209,6 +253,14 @@ mod tests {
             for (tree, model) in &versions {
                 prop_assert!(tree.iter().eq(model.values()));
                 prop_assert!(ops.iter().all(|(index, _)| tree.get(*index) == model.get(index)));
+                for (other, expected) in &versions {
+                    let mut patched = model.clone();
+                    for (index, old, new) in other.changes(tree) {
+                        prop_assert_eq!(patched.remove(&index), old.copied());
+                        patched.extend(new.map(|new| (index, *new)));
+                    }
+                    prop_assert_eq!(&patched, expected);
+                }
             }
             for index in model.keys() {
                 tree.remove(*index);
@@ -224,6 +276,7 @@ mod tests {
         assert_eq!(tree.clone().into_unshared().count(), 0);
         let old = tree.clone();
         tree.set(7777, 0);
+        assert_eq!(tree.changes(&old).count(), FAN);
         assert_eq!(old.into_unshared().count(), 1);
     }
 }

@@ -1,13 +1,13 @@
 //! Removes brokers: on request, when their connection closes, or when they expire. All three share
 //! one path (`RouteInfoManager.unRegisterBroker` and `onChannelDestroy`).
 
-use super::Name;
 use super::command::{Effects, Event, MinBrokerIdNotice, Outcome, RemovalReason, Unregistration};
 use super::group::Member;
 use super::records::Mask;
 use super::row::Row;
 use super::snapshot::LiveEntry;
 use super::table::{CHANGE_UNITS, Table};
+use super::{Name, Now};
 use crate::wire::model::{MASTER_ID, PERM_WRITE};
 use crate::wire::pace::Pace;
 
@@ -44,15 +44,28 @@ impl Table {
         Outcome::Done
     }
 
-    /// Removes the brokers whose last registration came over the closed connection.
+    /// Removes the brokers that belong to the closed connection. A broker stays as unconfirmed if
+    /// the close does not show that it has ended.
     pub(super) async fn connection_gone(
         &mut self,
+        now: Now,
         conn: u64,
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
+        let is_excused = now.mono_ms < self.closes_excused_until_ms;
         for (cluster, addr) in self.brokers_of(conn).cloned().collect::<Vec<_>>() {
-            if let Some(entry) = self.next.live(&cluster, &addr).cloned() {
+            let Some(entry) = self.next.live(&cluster, &addr).cloned() else {
+                continue;
+            };
+            if is_excused || entry.live.senders.has_other_connection() {
+                self.insert_live_entry(LiveEntry {
+                    conn: None,
+                    ..LiveEntry::clone(&entry)
+                });
+                self.renew_epoch(entry.group);
+                pace.step(CHANGE_UNITS).await;
+            } else {
                 self.remove_live(&entry, RemovalReason::ConnectionClosed, effects, pace)
                     .await;
             }
@@ -68,6 +81,7 @@ impl Table {
         effects: &mut Effects,
         pace: &Pace,
     ) {
+        self.stop_following_group(entry.group);
         self.take_live(&entry.cluster, &entry.addr, None);
         self.detach(entry.group, &entry.addr, why, effects, pace)
             .await;

@@ -6,7 +6,7 @@ use crate::route::Now;
 
 /// Value of the monotonic clock at the start. It is above 0, because the last heartbeat of a
 /// restored broker may lie before the start.
-const START_MS: u64 = 600_000;
+const START_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {

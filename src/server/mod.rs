@@ -13,6 +13,7 @@ mod observe;
 mod outgoing;
 mod reload;
 mod remote;
+mod saving;
 mod serve;
 mod shared;
 mod slices;

@@ -14,6 +14,7 @@ use rustls::ServerConfig;
 
 use crate::connection::memory::Budget;
 use crate::route::command::{Envelope, Event, Origin, Outcome};
+use crate::route::follow::Corrections;
 use crate::route::snapshot::Snapshot;
 use crate::server::backlog::Backlog;
 use crate::server::beat::ProgressCounter;
@@ -21,6 +22,7 @@ use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
 use crate::server::numbers::{CoreNumbers, Latencies, NamedCounters};
 use crate::server::reload::Reloads;
+use crate::server::saving::Saving;
 use crate::session::census::{Census, Report};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
@@ -48,6 +50,12 @@ pub(super) struct Shared {
     /// Connections that may exist at once.
     pub(super) max_connections: usize,
     pub(super) connections: AtomicUsize,
+    pub(super) started_connections: AtomicU64,
+    /// The longest stall of a core that the writer does not know of yet.
+    pub(super) core_stall_ms: AtomicU64,
+    /// What the writer must change because of another NameServer.
+    pub(super) corrections: Mailbox<Corrections>,
+    pub(super) saving: Saving,
     /// The configuration of new TLS connections; `None` when TLS is disabled.
     pub(super) tls: Option<ArcSwap<ServerConfig>>,
     /// Connections with TLS.

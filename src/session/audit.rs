@@ -37,14 +37,19 @@ impl Subject for ExtFields<'_> {
             Some(format!("{name}={}", shorten(&value, LOGGED_BYTES)))
         };
         let fields: Vec<_> = FIELDS.iter().filter_map(field).collect();
-        let account = self.get(ACCESS_KEY).map(|key| shorten(key, LOGGED_BYTES));
         AuditRecord {
             request,
-            account: account.map(str::to_owned),
+            account: account_of(self),
             subject: fields.join(" "),
             refusal: None,
         }
     }
+}
+
+/// The account that a request names.
+pub(super) fn account_of(ext: &ExtFields<'_>) -> Option<String> {
+    let key = ext.get(ACCESS_KEY)?;
+    Some(shorten(key, LOGGED_BYTES).to_owned())
 }
 
 /// The subject of a 318.

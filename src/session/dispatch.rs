@@ -7,7 +7,7 @@ use super::access::needed_role;
 use super::admin::{get_config, get_kv, kv_list};
 use super::audience::wants_raw_tables;
 use super::inventory::{list_namespaces, list_unconfirmed};
-use super::jobs::{BodyJob, BodyKind, Job};
+use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job};
 use super::reply::Reply;
 use super::upstream::no_route;
 use super::{Body, Env, Next, Session};
@@ -21,8 +21,7 @@ use crate::wire::answers;
 use crate::wire::codes::{remark, request, response, version};
 use crate::wire::frame::Frame;
 use crate::wire::header::{ExtFields, Header};
-use crate::wire::json::{self, JsonError};
-use crate::wire::model::{DataVersion, QueueShape};
+use crate::wire::model::QueueShape;
 use crate::wire::reply::{Output, ReplyExt};
 
 const NAME_TOO_LONG: &str = "a name in the request is too long";
@@ -57,8 +56,8 @@ impl Session {
         }
         match header.code {
             request::GET_ROUTEINFO_BY_TOPIC => return self.route(header, env, reply, out),
-            request::QUERY_DATA_VERSION => query_data_version(header, body, env, reply, out),
-            request::BROKER_HEARTBEAT => heartbeat(header, env, reply, out),
+            request::QUERY_DATA_VERSION => self.query_data_version(header, body, env, reply, out),
+            request::BROKER_HEARTBEAT => self.heartbeat(header, env, reply, out),
             request::REGISTER_BROKER => return self.register(header, body, env, out),
             request::UNREGISTER_BROKER => {
                 return self.submit(header, Command::Unregister(unregistration(&header.ext)));
@@ -71,6 +70,10 @@ impl Session {
                 if !env.snapshot.settings.enable_all_topic_list {
                     reply.error(out, remark::DISABLED);
                     return None;
+                }
+                if header.ext.boolean(COPY_TABLES) == Some(true) && !header.is_oneway() {
+                    let job = BodyJob::of_tables(header.opaque, env.snapshot.clone(), env.now);
+                    return Some(Next::Run(Job::Body(job)));
                 }
                 return large_answer(header, BodyKind::TopicList, env, reply, out);
             }
@@ -248,63 +251,6 @@ fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
         .filter(|zone| on && !zone.trim().is_empty())
 }
 
-/// QUERY_DATA_VERSION (322): compares data versions. It also counts as a heartbeat, whatever the
-/// result.
-fn query_data_version(
-    header: &Header<'_>,
-    body: Body<'_>,
-    env: &Env<'_>,
-    reply: Reply<'_>,
-    out: &mut Output,
-) {
-    let (Some(cluster), Some(addr)) = (header.ext.get("clusterName"), header.ext.get("brokerAddr"))
-    else {
-        return reply.error(out, "clusterName or brokerAddr is missing");
-    };
-    let asked = match small_body(body, env).map(|text| parse_version(text, env.now.wall_ms)) {
-        Ok(Ok(asked)) => asked,
-        Ok(Err(_)) => return reply.error(out, "the body is not a DataVersion"),
-        Err(remark) => return reply.error(out, remark),
-    };
-    let known = env.snapshot.live(cluster, addr);
-    let stored = known.and_then(|entry| entry.data_version);
-    if let Some(entry) = known {
-        // If the clock has stopped, the broker is being removed, and `touch` does nothing. This
-        // request then counts as earlier than the removal.
-        entry.live.touch(env.now.mono_ms);
-    }
-    let confirmed = known.is_some_and(|entry| env.snapshot.is_confirmed(entry));
-    let changed = if confirmed && stored.is_some() && stored == asked {
-        "false"
-    } else {
-        "true"
-    };
-    let ext = [("changed", changed)];
-    reply.write(
-        out,
-        response::SUCCESS,
-        None,
-        ReplyExt::Fields(&ext),
-        |body| {
-            if let Some(stored) = stored {
-                query::write_data_version(body, &stored);
-            }
-        },
-    );
-}
-
-/// BROKER_HEARTBEAT (904): a heartbeat of an unknown broker is no error.
-fn heartbeat(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
-    let (Some(cluster), Some(addr)) = (header.ext.get("clusterName"), header.ext.get("brokerAddr"))
-    else {
-        return reply.error(out, "clusterName or brokerAddr is missing");
-    };
-    if let Some(entry) = env.snapshot.live(cluster, addr) {
-        entry.live.touch(env.now.mono_ms);
-    }
-    reply.success(out);
-}
-
 /// GET_BROKER_MEMBER_GROUP (901): the answer has the same leftover error text as in Java.
 fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
     let (cluster, broker) = (header.ext.get("clusterName"), header.ext.get("brokerName"));
@@ -415,24 +361,11 @@ fn unregistration(ext: &ExtFields<'_>) -> Unregistration {
 
 /// The body of a request that needs only a few bytes. As in Java, a body that is not UTF-8 counts
 /// as empty.
-fn small_body<'a>(body: Body<'a>, env: &Env<'_>) -> Result<&'a str, &'static str> {
+pub(super) fn small_body<'a>(body: Body<'a>, env: &Env<'_>) -> Result<&'a str, &'static str> {
     if body.bytes.len() > env.limits.small_body_bytes {
         return Err(remark::BODY_TOO_LARGE);
     }
     Ok(std::str::from_utf8(body.bytes).unwrap_or_default())
-}
-
-/// Parses the `DataVersion` in the body of a 322.
-fn parse_version(text: &str, now_ms: i64) -> Result<Option<DataVersion>, JsonError> {
-    let Some(value) = answers::object(text)? else {
-        return Ok(None);
-    };
-    let number = |key: &str| value.field(key).map_or(Ok(None), json::int64);
-    Ok(Some(DataVersion {
-        state_version: number("stateVersion")?.unwrap_or(0),
-        timestamp: number("timestamp")?.unwrap_or(now_ms),
-        counter: number("counter")?.unwrap_or(0),
-    }))
 }
 
 /// Reads `queueDatas` from a `TopicRouteData`.

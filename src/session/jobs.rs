@@ -16,13 +16,17 @@ use crate::route::SharedBody;
 use crate::route::command::{BodyFormat, Registration, RegistrationDigest};
 use crate::route::query::{self, Selection};
 use crate::route::snapshot::Snapshot;
-use crate::settings::limits::Limits;
+use crate::route::{Now, tables_file};
+use crate::settings::limits::{Limits, MAX_FRAME_BYTES};
 use crate::wire::codes::{remark, request};
 use crate::wire::frame::MAX_LENGTH;
 use crate::wire::header::ExtFields;
 use crate::wire::pace::{Pace, SLICE_UNITS};
 use crate::wire::register::{self, BodyLimits, RegisterBody, RegisterInput};
 use crate::wire::reply::Output;
+
+/// Ext field of a 206 that asks for the whole tables, in the form of their file.
+pub(crate) const COPY_TABLES: &str = "copyTables";
 
 pub(super) const BODY_CRC32: &str = "bodyCrc32";
 
@@ -84,6 +88,8 @@ pub struct BodyJob {
     pub(super) snapshot: Arc<Snapshot>,
     /// A larger answer cannot be sent.
     most_bytes: usize,
+    /// Set for [`COPY_TABLES`]: the time of the request.
+    copy_at: Option<Now>,
 }
 
 /// The kind of a large answer.
@@ -218,6 +224,17 @@ impl BodyJob {
             kind,
             snapshot,
             most_bytes: limits.frame.frame_bytes.max(MAX_LENGTH),
+            copy_at: None,
+        }
+    }
+
+    pub(super) fn of_tables(opaque: i32, snapshot: Arc<Snapshot>, now: Now) -> Self {
+        Self {
+            opaque,
+            kind: BodyKind::TopicList,
+            snapshot,
+            most_bytes: MAX_FRAME_BYTES,
+            copy_at: Some(now),
         }
     }
 
@@ -228,7 +245,7 @@ impl BodyJob {
 
     /// Whether both jobs make the same kind of answer.
     pub fn asks_for_same(&self, other: &Self) -> bool {
-        self.kind == other.kind
+        self.kind == other.kind && self.copy_at == other.copy_at
     }
 
     /// Finishes the job with `body`, which this job or an equal one has made.
@@ -240,6 +257,9 @@ impl BodyJob {
     /// is too large.
     pub async fn make(&self, pace: &Pace) -> Bytes {
         let snapshot = &*self.snapshot;
+        if let Some(now) = self.copy_at {
+            return tables_file::encode(snapshot, now, pace).await.into();
+        }
         // Another request may have made it while this one waited for its turn.
         let shared = self.kind.shared(snapshot);
         if let Some(body) = shared.and_then(|shared| shared.get()) {
@@ -279,7 +299,10 @@ impl Session {
             Done::Parsed(job, body) => self.parsed(*job, body, env, out),
             Done::Body(job, body) => {
                 let reply = Reply::later(job.kind.request_code(), job.opaque, false, env);
-                reply.made(out, body);
+                match job.copy_at {
+                    Some(_) => reply.tables(out, body),
+                    None => reply.made(out, body),
+                }
                 Next::Receive
             }
         }

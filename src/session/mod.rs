@@ -23,6 +23,7 @@ mod audit;
 pub(crate) mod census;
 mod dispatch;
 pub mod fields;
+mod heartbeat;
 mod inventory;
 pub mod jobs;
 pub mod notice;
@@ -47,6 +48,7 @@ use smallvec::SmallVec;
 
 use crate::route::Now;
 use crate::route::command::{Accepted, Change, Command, Envelope, Origin, Outcome, Refusal};
+use crate::route::senders::OpenConnection;
 use crate::route::snapshot::Snapshot;
 use crate::settings::limits::Limits;
 use crate::wire::codes::{remark, response};
@@ -200,6 +202,8 @@ pub struct Session {
     is_writing_file: bool,
     /// The peer's address, if it is known.
     peer: Option<IpAddr>,
+    /// Set once a broker was heard here that belongs to another connection, or to none.
+    open: Option<Arc<OpenConnection>>,
     local_port: Option<u16>,
     view: Option<ChosenView>,
     /// Where requests are counted, from the first one on.
@@ -218,6 +222,7 @@ impl Session {
             registered: false,
             is_writing_file: false,
             peer: None,
+            open: None,
             local_port: None,
             view: None,
             client: None,
@@ -298,7 +303,9 @@ impl Session {
 
     /// The writer has published the result of a command of this connection.
     pub fn outcome(&mut self, origin: Origin, outcome: Outcome, env: &Env<'_>, out: &mut Output) {
-        if let Some(record) = self.outstanding.pop_front()
+        let record = self.outstanding.pop_front();
+        let account = record.as_ref().and_then(|record| record.account.clone());
+        if let Some(record) = record
             && !matches!(&outcome, Outcome::Registered(registered) if !registered.is_change)
         {
             env.audit(record, refusal_of(&outcome));
@@ -319,6 +326,7 @@ impl Session {
             Outcome::Registered(registered) => {
                 env.count_registration(RegistrationResult::Applied);
                 reply.registered(out, registered.master.as_ref());
+                self.note_registration(&registered.accepted, account, env);
                 self.remember(registered.accepted, env.limits);
             }
             Outcome::Conflict(identity) => {

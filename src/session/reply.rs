@@ -8,8 +8,9 @@ use super::audit::Subject;
 use super::tally::Answered;
 use crate::route::command::Origin;
 use crate::settings::accounts::Role;
+use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::wire::codes::{remark, response};
-use crate::wire::frame::Framing;
+use crate::wire::frame::{FrameLimits, Framing};
 use crate::wire::header::{ExtFields, Header};
 use crate::wire::reply::{Output, ReplyExt, ReplySize};
 
@@ -142,6 +143,24 @@ impl<'a> Reply<'a> {
         }
         let size = out.replace_too_large(out.buf.len(), self.framing().serialize, self.opaque);
         self.count_written(out, response::SUCCESS, size);
+    }
+
+    /// Answers with the whole tables. Only other NameServers ask for them, and accept the largest frame.
+    pub(super) fn tables(self, out: &mut Output, body: Bytes) {
+        let limits = &FrameLimits {
+            frame_bytes: MAX_FRAME_BYTES,
+            ..FrameLimits::DEFAULT
+        };
+        let (framing, code) = (
+            Framing {
+                limits,
+                ..self.framing()
+            },
+            response::SUCCESS,
+        );
+        let size =
+            out.reply_shared_framed(framing, self.opaque, code, None, ReplyExt::None, [body]);
+        self.count_written(out, code, size);
     }
 
     /// Answers without ext fields and body.

@@ -23,7 +23,6 @@ use testkit::rng::Rng;
 const SERIES: u64 = 4;
 const KILLS: &str = "KILLS";
 const DEFAULT_KILLS: u64 = 20;
-/// The file is written every three seconds.
 const LONGEST_LIFE_MS: u64 = 4000;
 /// Pause between two requests, because other tests need the CPUs, too.
 const PAUSE: Duration = Duration::from_millis(1);

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::secure::{Authority, SecurePeer};
 use testkit::answer::Answer;
-use testkit::harness::{Ended, Home, Server, measured};
+use testkit::harness::{Ended, Home, PATIENCE, Server, measured};
 use testkit::request::Request;
 use testkit::requests::{
     BROKER, CLUSTER_INFO, Large, SECOND_BROKER, accepted, get_kv, no_route, put_kv, route,
@@ -185,7 +185,22 @@ impl Refusal {
     }
 }
 
-/// Forwards the requests of one connection to a server, unless `refuse` answers their code.
+/// The same server, but it does not know the request for its whole tables.
+pub(crate) fn as_java(server: &Server) -> SocketAddr {
+    behind(server, |_| None)
+}
+
+pub(crate) fn hanging_at_routes(server: &Server) -> SocketAddr {
+    behind(server, |code| {
+        if code == 105 {
+            thread::sleep(2 * PATIENCE);
+        }
+        None
+    })
+}
+
+/// Forwards the requests of one connection to a server, unless `refuse` answers their code. As Java
+/// does, it ignores `copyTables`.
 fn behind(
     server: &Server,
     mut refuse: impl FnMut(i64) -> Option<Refusal> + Send + 'static,
@@ -195,7 +210,10 @@ fn behind(
     let mut to = TcpStream::connect(server.address).unwrap();
     thread::spawn(move || {
         let (mut from, _) = listener.accept().unwrap();
-        while let Ok(frame) = read_frame(&mut from) {
+        while let Ok(mut frame) = read_frame(&mut from) {
+            if let Some(at) = frame.windows(10).position(|part| part == b"copyTables") {
+                frame[at] = b'_';
+            }
             // The requests have no bodies.
             let header: Value = serde_json::from_slice(&frame[8..]).unwrap();
             let answer = if let Some(refusal) = refuse(header["code"].as_i64().unwrap()) {

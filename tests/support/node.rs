@@ -36,6 +36,7 @@ impl Node {
         limits.outstanding_commands = 1;
         let setup = Setup {
             cores: 1,
+            saves_each_change: true,
             rule: skips_unchanged,
             settings: make(settings),
             limits,

@@ -143,11 +143,8 @@ fn a_list_that_is_edited_many_times_is_kept_by_a_snapshot_once() {
 #[test]
 fn the_footprint_of_a_file_is_known_before_it_is_decoded() {
     let (snapshot, now) = (full_table().snapshot(), Now::default());
-    let (saved, file) = (
-        Saved::of(&snapshot, now),
-        Saved::encode_snapshot(&snapshot, now),
-    );
-    assert_eq!(file, saved.encode());
+    let saved = Saved::of(&snapshot, now);
+    let file = saved.encode();
     assert_eq!(Footprint::of_file(&file), Ok(saved.footprint()));
     let bytes = saved.footprint().bytes();
     assert_eq!(table(0, bytes - 1).restore(&saved, now), Err(TOO_LARGE));

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::Now;
 use super::command::{Command, Effects, Envelope, Origin, Outcome};
+use super::follow::Corrections;
 use super::journal::Notes;
 use super::snapshot::Snapshot;
 use super::table::Table;
@@ -113,6 +114,19 @@ impl Writer {
         if phase == Phase::Serving {
             let effects = self.effects.get_or_insert_default();
             self.table.tick(now, late_ms, effects, pace).await;
+        }
+    }
+
+    /// A core has stood still for `late_ms`: see [`Table::excuse_closes`].
+    pub fn core_stalled(&mut self, now: Now, late_ms: u64) {
+        self.table.excuse_closes(now, late_ms);
+    }
+
+    /// Makes unconfirmed entries follow another NameServer.
+    pub async fn correct(&mut self, corrections: Corrections, now: Now, phase: Phase, pace: &Pace) {
+        if phase == Phase::Serving {
+            let effects = self.effects.get_or_insert_default();
+            self.table.correct(corrections, now, effects, pace).await;
         }
     }
 

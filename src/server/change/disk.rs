@@ -110,7 +110,7 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn folder_of(path: &Path) -> &Path {
+pub(super) fn folder_of(path: &Path) -> &Path {
     let parent = path.parent().filter(|parent| *parent != Path::new(""));
     parent.unwrap_or_else(|| Path::new("."))
 }
@@ -145,16 +145,23 @@ fn replace(path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
     result
 }
 
-fn replace_through(temporary: &Path, path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
+/// Creates a file with the owner and mode of `like`, if that exists. Also returns whether the owner
+/// could be kept.
+pub(super) fn create_like(temporary: &Path, like: &Path) -> io::Result<(File, bool)> {
     let original = if_found(fs::metadata(like))?;
     let mode = if original.is_some() { 0o600 } else { 0o666 };
     let mut options = File::options();
-    let mut file = options
+    let file = options
         .write(true)
         .create_new(true)
         .mode(mode)
         .open(temporary)?;
     let is_owner_kept = original.map_or(Ok(true), |original| copy_access(&original, &file))?;
+    Ok((file, is_owner_kept))
+}
+
+fn replace_through(temporary: &Path, path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
+    let (mut file, is_owner_kept) = create_like(temporary, like)?;
     file.write_all(content)?;
     file.sync_all()?;
     drop(file);

@@ -4,5 +4,6 @@
 pub(super) mod disk;
 pub(super) mod files;
 pub(super) mod notify;
+pub(super) mod saver;
 pub(super) mod tables;
 pub(super) mod writer;

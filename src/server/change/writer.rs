@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::files::{Files, Written};
 use super::notify::Notifier;
 use crate::route::command::{Command, Effects, Outcome};
+use crate::route::follow::Corrections;
 use crate::route::snapshot::Snapshot;
 use crate::route::writer::{Action, Phase, Reload, Writer};
 use crate::rt;
@@ -51,7 +52,13 @@ impl WriterTask {
                 self.tick(now - next_tick).await;
                 next_tick = self.shared.clock.mono_ms() + self.tick_ms;
             }
+            self.note_core_stall();
             match woken {
+                Woken::Corrections(corrections) => {
+                    let (now, pace) = (self.shared.clock.now(), Pace::default());
+                    in_slices(self.writer.correct(corrections, now, self.phase(), &pace)).await;
+                    self.act().await;
+                }
                 Woken::Command(first) => self.batch(first).await,
                 Woken::Written((file, result)) => {
                     let result = result.as_ref().copied().map_err(String::as_str);
@@ -81,6 +88,9 @@ impl WriterTask {
             if let Poll::Ready(step) = self.shared.reloads.poll_step(cx) {
                 return Poll::Ready(Woken::Reload(step));
             }
+            if let Poll::Ready(corrections) = self.shared.corrections.poll_pop(cx) {
+                return Poll::Ready(Woken::Corrections(corrections));
+            }
             if let Poll::Ready(envelope) = mailbox.poll_pop(cx) {
                 return Poll::Ready(Woken::Command(envelope));
             }
@@ -98,6 +108,7 @@ impl WriterTask {
             self.submitted_us
                 .extend((!matches!(envelope.command, Command::Persist(_))).then_some(at_us));
             let size_bytes = envelope.command.size_bytes();
+            self.note_core_stall();
             in_slices(
                 self.writer
                     .apply(envelope, clock.now(), self.phase(), &pace),
@@ -117,6 +128,14 @@ impl WriterTask {
         self.act().await;
     }
 
+    fn note_core_stall(&mut self) {
+        let stall_ms = &self.shared.core_stall_ms;
+        if stall_ms.load(Ordering::Relaxed) > 0 {
+            let late_ms = stall_ms.swap(0, Ordering::Relaxed);
+            self.writer.core_stalled(self.shared.clock.now(), late_ms);
+        }
+    }
+
     fn phase(&self) -> Phase {
         if self.shared.is_stopping() {
             Phase::Stopping
@@ -134,7 +153,10 @@ impl WriterTask {
                 inbox::add_notes(self.writer.take_notes());
             }
             match action {
-                Action::Publish(new) => self.retired.push(self.shared.published.swap(new)),
+                Action::Publish(new) => {
+                    self.retired.push(self.shared.published.swap(new));
+                    self.shared.saving.wake();
+                }
                 Action::Answer(answers) => {
                     self.time_publication();
                     self.answer(answers);
@@ -199,6 +221,7 @@ impl WriterTask {
 
 enum Woken {
     Command(Submitted),
+    Corrections(Corrections),
     Written(Written),
     Reload(Reload),
     /// Time for the tick, or for a beat.

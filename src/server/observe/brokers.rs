@@ -169,8 +169,7 @@ fn row<'a>(
 }
 
 fn health(broker: &Broker<'_>, now_ms: u64) -> Health {
-    let seen_ms = broker.live.live.last_seen_ms();
-    let silent_ms = seen_ms.map_or(0, |seen_ms| now_ms.saturating_sub(seen_ms));
+    let silent_ms = broker.live.live.silent_ms(now_ms);
     if !broker.group.has_master() {
         Health::NoMaster
     } else if silent_ms as f64 > broker.live.timeout_ms as f64 * LATE_SHARE {

@@ -6,27 +6,21 @@ use std::time::Duration;
 use crate::server::shared::Shared;
 use crate::settings::Settings;
 
-/// In this time brokers register that reach this server. Behind a Kubernetes service they can reach
-/// only ready servers, so waiting longer would lock both out.
-const REGISTER_MS: u64 = 30_000;
 /// How long `namesrv health` waits for an answer.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 
-/// Why the server is not ready for clients, if so.
+/// Why the server is not ready for clients, if so. Behind a Kubernetes service, brokers can reach only
+/// ready servers, so waiting longer than one registration period would lock both out.
 pub(super) fn not_ready(shared: &Shared) -> Option<&'static str> {
-    let waiting_since_ms = shared.published.load().waiting_since_ms;
-    let waiting_ms = waiting_since_ms.map(|since_ms| shared.clock.mono_ms() - since_ms);
-    reason(shared.is_leaving(), waiting_ms)
-}
-
-/// `waiting_ms` is how long brokers could register with tables that began empty.
-fn reason(is_leaving: bool, waiting_ms: Option<u64>) -> Option<&'static str> {
-    if is_leaving {
+    let snapshot = shared.published.load();
+    if shared.is_leaving() {
         Some("the server is shutting down")
-    } else if waiting_ms.is_some_and(|ms| ms < REGISTER_MS) {
+    } else if snapshot.is_current(shared.clock.mono_ms()) {
+        None
+    } else if snapshot.waiting_since_ms.is_some() {
         Some("the server began with empty tables, and brokers register within 30 s")
     } else {
-        None
+        Some("the tables may have missed changes, and brokers register within 30 s")
     }
 }
 
@@ -69,18 +63,5 @@ pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
         Ok(text)
     } else {
         Err(text)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_that_began_empty_is_ready_after_30_s() {
-        assert!(reason(false, Some(29_999)).is_some());
-        assert_eq!(reason(false, Some(30_000)), None);
-        assert_eq!(reason(false, None), None);
-        assert!(reason(true, None).is_some());
     }
 }

@@ -14,6 +14,7 @@ use super::recorder::Present;
 use super::{fullness, health, removal_word};
 use crate::connection::memory::Budget;
 use crate::route::command::RemovalReason;
+use crate::route::liveness::Source;
 use crate::route::overview::ClusterSize;
 use crate::server::log_queue::LOG_QUEUE;
 use crate::server::numbers::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
@@ -129,6 +130,16 @@ impl Page {
         );
         let drained = snapshot.kv.drained_brokers().count();
         self.gauge(&families::DRAINED_BROKER_GROUPS, single(drained as f64));
+        let unconfirmed = Source::ALL.iter().zip(snapshot.unconfirmed_by_source());
+        let unconfirmed = unconfirmed.map(|(source, count)| (source.name(), count as f64));
+        self.gauge_by(
+            &families::UNCONFIRMED_BROKERS,
+            unconfirmed.collect::<Vec<_>>(),
+        );
+        let is_saved = shared.saving.problem(now_ms).is_none();
+        self.gauge(&families::TABLES_SAVED, single(f64::from(is_saved)));
+        let age_seconds = shared.saving.age_ms(now_ms) as f64 / 1000.0;
+        self.gauge(&families::SAVED_TABLES_AGE_SECONDS, single(age_seconds));
         self.gauge(&families::KV_ENTRIES, single(snapshot.kv.len() as f64));
     }
 

@@ -38,6 +38,9 @@ pub(super) struct Status<'a> {
     lost_broker_names: usize,
     lost_topics: usize,
     unwritable_topics: usize,
+    /// Why the tables are not being saved; also among the problems.
+    saving_problem: Option<String>,
+    unconfirmed_brokers: usize,
     brokers: usize,
     broker_names: usize,
     topics: usize,
@@ -76,6 +79,8 @@ pub(super) async fn status<'a>(
         lost_broker_names: outage.lost_broker_names.len(),
         lost_topics: outage.lost_topics.len(),
         unwritable_topics: outage.unwritable_topics.len(),
+        saving_problem: shared.saving.problem(shared.clock.mono_ms()),
+        unconfirmed_brokers: snapshot.unconfirmed_by_source().iter().sum(),
         brokers,
         broker_names,
         topics,
@@ -148,6 +153,8 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
         ));
     }
     problems.extend(fullness::all(shared).filter_map(|usage| usage.warning()));
+    let saving = shared.saving.problem(shared.clock.mono_ms());
+    problems.extend(saving.map(|problem| format!("{problem}. A restart would lose changes.")));
     problems.extend(LOG_QUEUE.loss_warning());
     problems
 }

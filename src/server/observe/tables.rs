@@ -71,7 +71,12 @@ pub(super) struct BrokerRow<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     zone_name: Option<&'a str>,
     data_version: Option<VersionRow>,
-    seconds_since_heartbeat: f64,
+    /// `registered`, `restored` or `copied`.
+    source: &'static str,
+    /// Whether it has registered on a connection that is still open.
+    is_confirmed: bool,
+    /// When any server last heard it. Java does not tell that for a copy.
+    seconds_since_heartbeat: Option<f64>,
     seconds_until_expiry: f64,
 }
 
@@ -134,7 +139,10 @@ pub(super) fn broker_row<'a>(broker: &Broker<'a>, now_ms: u64) -> BrokerRow<'a> 
             state_version: version.state_version,
             timestamp: version.timestamp,
         }),
-        seconds_since_heartbeat: seconds(silent_ms),
+        source: live.live.source().name(),
+        is_confirmed: !live.is_remembered(),
+        seconds_since_heartbeat: (live.live.heard_ms())
+            .map(|heard_ms| seconds(now_ms.saturating_sub(heard_ms) as i64)),
         seconds_until_expiry: seconds(live.timeout_ms.saturating_sub(silent_ms)),
     }
 }

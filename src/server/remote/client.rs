@@ -7,6 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::route::tables_file::is_format_2;
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
 use crate::server::threads;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign};
@@ -46,6 +47,8 @@ pub(crate) struct Answer<'a> {
     /// Empty after a success.
     pub(crate) remark: &'a str,
     pub(crate) body: &'a str,
+    /// The body, instead of `body`, if it is tables in the form of their file.
+    pub(crate) tables: Option<&'a [u8]>,
 }
 
 /// The error for an answer that the other server has refused to send. `what` names the answer.
@@ -256,7 +259,9 @@ impl Client {
                 }
                 return Err(io::Error::other(reason));
             }
-            let body = std::str::from_utf8(frame.body).map_err(io::Error::other)?;
+            let tables = is_format_2(frame.body).then_some(frame.body);
+            let text = if tables.is_some() { &[] } else { frame.body };
+            let body = std::str::from_utf8(text).map_err(io::Error::other)?;
             let is_failure = header.code != response::SUCCESS;
             let remark = is_failure.then(|| remark_of(&frame)).flatten();
             let answer = Answer {
@@ -264,6 +269,7 @@ impl Client {
                 code: header.code,
                 remark: &remark.unwrap_or_default(),
                 body,
+                tables,
             };
             take(position, answer)?;
         }

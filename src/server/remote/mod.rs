@@ -8,6 +8,8 @@ pub(crate) mod client;
 pub(crate) mod copy;
 pub(crate) mod diff;
 pub(crate) mod drain;
+pub(crate) mod follower;
 mod kv;
+mod routes;
 pub(crate) mod upstream;
 pub(crate) mod why;

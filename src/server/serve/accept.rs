@@ -79,6 +79,13 @@ impl Core {
         }
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
         loop {
+            let longest_ms = if self.is_idle() {
+                IDLE_SWEEP_MS
+            } else {
+                SWEEP_MS
+            };
+            self.sweeper_due_ms
+                .set(self.shared.clock.mono_ms() + longest_ms);
             if !self.gone.borrow().is_empty() {
                 rt::sleep(Duration::from_millis(RETRY_MS)).await;
             } else if self.is_idle() {
@@ -86,6 +93,7 @@ impl Core {
             } else {
                 rt::sleep(Duration::from_millis(SWEEP_MS)).await;
             }
+            self.report_stall();
             self.flush_gone();
             let now_ms = self.shared.clock.mono_ms();
             if now_ms < next_sweep {
@@ -124,6 +132,10 @@ impl Core {
                     rt::sleep(ACCEPT_PAUSE).await;
                 }
             }
+            if self.shared.connections.load(Ordering::Relaxed) > self.shared.max_connections {
+                // An evicted connection must close first.
+                rt::yield_to_io().await;
+            }
             rt::yield_if_needed().await;
         }
     }
@@ -154,7 +166,7 @@ impl Core {
     fn welcome(self: &Rc<Self>, fd: OwnedFd) {
         count(&self.shared.counters.accepted);
         let total = self.shared.connections.fetch_add(1, Ordering::SeqCst);
-        if total >= self.shared.max_connections {
+        if total >= self.shared.max_connections && !self.evict_idle() {
             self.shared.connections.fetch_sub(1, Ordering::SeqCst);
             self.shared.counters.refused.add("connection");
             return;
@@ -180,6 +192,18 @@ impl Core {
         self.adopt(fd);
     }
 
+    fn evict_idle(&self) -> bool {
+        let now_ms = self.shared.clock.mono_ms();
+        let is_evicted = self
+            .evictions
+            .borrow_mut()
+            .evict(&self.links.borrow(), now_ms);
+        if is_evicted {
+            self.shared.counters.refused.add("idle_connection");
+        }
+        is_evicted
+    }
+
     fn adopt(self: &Rc<Self>, fd: OwnedFd) {
         self.own_shared()
             .connections
@@ -188,8 +212,13 @@ impl Core {
     }
 
     fn start(self: &Rc<Self>, fd: OwnedFd) {
-        let conn = self.next_conn.get();
-        self.next_conn.set(conn + self.shared.cores.len() as u64);
+        // A newer connection has a higher number, on whichever core it is.
+        let number = self
+            .shared
+            .started_connections
+            .fetch_add(1, Ordering::Relaxed)
+            + 1;
+        let conn = number * self.shared.cores.len() as u64 + self.index as u64;
         let idle = self.with_snapshot(|s| s.settings.server_channel_max_idle_time_seconds);
         let now_ms = self.shared.clock.mono_ms();
         let mut connection = Connection::new(self.index, conn, now_ms, u64::from(idle) * 1000);

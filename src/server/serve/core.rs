@@ -13,6 +13,7 @@ use ahash::RandomState;
 use arc_swap::Cache;
 
 use super::deadlines::Deadlines;
+use super::evict::Evictions;
 use super::jobs::Jobs;
 use super::link::{Link, Mail};
 use super::unsent::UnsentBodies;
@@ -21,6 +22,7 @@ use crate::connection::memory::FrameMemory;
 use crate::route::Now;
 use crate::route::command::Envelope;
 use crate::route::snapshot::Snapshot;
+use crate::route::stall::CLOSING_STALL_MS;
 use crate::rt;
 use crate::server::remote::upstream::QuerySender;
 use crate::server::shared::{CoreShared, SharedRef};
@@ -67,7 +69,9 @@ pub(crate) struct Core {
     snapshot: RefCell<Handle>,
     pub(crate) links: RefCell<HashMap<u64, Rc<Link>, RandomState>>,
     pub(crate) deadlines: Deadlines,
-    pub(crate) next_conn: Cell<u64>,
+    pub(super) evictions: RefCell<Evictions>,
+    /// When the task that sweeps should run next. If it is much later, the core has stood still.
+    pub(super) sweeper_due_ms: Cell<u64>,
     /// Wakes the task of each listener when the process begins to stop.
     pub(crate) acceptors: RefCell<BTreeMap<usize, Waker>>,
     /// Wakes the task that sweeps an idle core, when the core gets a connection or the process
@@ -92,7 +96,8 @@ impl Core {
         census.get_or_init(|| Arc::clone(counter.census()));
         Self {
             index,
-            next_conn: Cell::new(index as u64 + shared.cores.len() as u64),
+            evictions: RefCell::default(),
+            sweeper_due_ms: Cell::new(u64::MAX),
             acceptors: RefCell::default(),
             sweeper: Cell::default(),
             wall_offset_ms: Cell::new(shared.clock.now().wall_offset_ms()),
@@ -202,8 +207,24 @@ impl Core {
             .fetch_sub(1, Ordering::Relaxed);
         self.shared.connections.fetch_sub(1, Ordering::SeqCst);
         if let Some(envelope) = end_command {
+            // After a stall, connections may run before the task that sweeps.
+            self.report_stall();
             self.gone.borrow_mut().push_back(envelope);
             self.flush_gone();
+        }
+    }
+
+    /// Tells the writer if this core is so late that brokers may have given up their connections.
+    pub(super) fn report_stall(&self) {
+        let late_ms = self
+            .shared
+            .clock
+            .mono_ms()
+            .saturating_sub(self.sweeper_due_ms.get());
+        if late_ms >= CLOSING_STALL_MS {
+            self.shared
+                .core_stall_ms
+                .fetch_max(late_ms, Ordering::Relaxed);
         }
     }
 

@@ -1,6 +1,7 @@
 //! How the other tasks of a core reach a connection.
 
 use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
 use std::task::Waker;
 
 use super::handshake_step::HandshakeStep;
@@ -43,6 +44,10 @@ pub(crate) struct Link {
     pub(crate) bytes_under_way: Cell<usize>,
     /// Time since which the connection has kept bytes between turns, and their number.
     pub(crate) kept: Cell<Option<(u64, usize)>>,
+    /// The peer's address, if it is known.
+    pub(crate) address: Cell<Option<IpAddr>>,
+    /// See [`Connection::evictable_since_ms`](crate::connection::Connection::evictable_since_ms).
+    pub(crate) evictable_since_ms: Cell<Option<u64>>,
     /// Shared answer bodies that are not completely sent.
     pub(crate) bodies: HeldBodies,
 }
@@ -58,6 +63,8 @@ impl Link {
             next_check_ms: Cell::new(u64::MAX),
             bytes_under_way: Cell::default(),
             kept: Cell::default(),
+            address: Cell::default(),
+            evictable_since_ms: Cell::default(),
             bodies: HeldBodies::default(),
         }
     }

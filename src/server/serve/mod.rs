@@ -3,6 +3,7 @@
 pub(super) mod accept;
 pub(super) mod core;
 mod deadlines;
+mod evict;
 mod handshake_step;
 mod handshakes;
 pub(super) mod jobs;

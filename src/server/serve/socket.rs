@@ -40,6 +40,7 @@ pub(crate) fn serve(
         now: Now::default(),
         waiting_since_us: VecDeque::new(),
     };
+    task.link.address.set(task.peer().map(|peer| peer.ip()));
     async move {
         let reason = loop {
             match poll_fn(|cx| task.turn(cx)).await {
@@ -357,6 +358,7 @@ impl Task {
         let deadline_ms = connection.deadline_ms(self.now.mono_ms);
         core.deadlines
             .set(link, deadline_ms.min(self.open_until_ms));
+        link.evictable_since_ms.set(connection.evictable_since_ms());
         let granted = connection.granted_bytes();
         core.keep_frame_memory(link.id, granted, connection.is_receiving_frame());
         let wrapped_bytes = self.transport.kept_bytes();

@@ -75,6 +75,7 @@ impl Task {
         // A peer without an address is refused where a list limits addresses.
         if let Some(peer) = self.peer() {
             self.connection.set_peer(peer.ip());
+            self.link.address.set(Some(peer.ip()));
         }
         if let Ok(local) = self.stream.local_addr() {
             self.connection.set_local_port(local.port());

@@ -3,6 +3,7 @@
 mod boot;
 mod checks;
 pub mod cli;
+mod fill;
 mod inputs;
 #[cfg(test)]
 mod limits_tests;

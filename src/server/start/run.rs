@@ -4,7 +4,7 @@ use std::io;
 use std::iter;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
 use super::checks::{Checked, Plan, STOP_LIMIT, check_with};
+use super::fill::fill;
 use super::port::Inherited;
 use crate::connection::memory::Budget;
 use crate::route::table::Table;
@@ -25,14 +26,15 @@ use crate::server::backlog::Backlog;
 use crate::server::beat::ProgressCounter;
 use crate::server::change::files::{Files, load_kv};
 use crate::server::change::notify::Notifier;
-use crate::server::change::tables::{self, Saver};
+use crate::server::change::saver::Saver;
 use crate::server::change::writer::WriterTask;
 use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
 use crate::server::observe::{http, inbox, log, recorder, systemd};
 use crate::server::reload::Reloads;
 use crate::server::remote::client::Identity;
-use crate::server::remote::{copy, upstream};
+use crate::server::remote::upstream;
+use crate::server::saving::Saving;
 use crate::server::serve::core::Core;
 use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
 use crate::server::{complain, say, threads, watchdog};
@@ -47,6 +49,10 @@ pub(crate) const FAILED: i32 = 255;
 const HANDOVER_LINGER: Duration = Duration::from_millis(500);
 /// Time limit for closing the connections after that. The waiting clients give up after 3 s.
 const HANDOVER_LIMIT: Duration = Duration::from_millis(1500);
+/// Changes are saved as they happen, so only a disk that hangs needs longer at a stop.
+const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
+/// Results of following another server that may wait for the writer. One comes every few seconds.
+const WAITING_CORRECTIONS: usize = 4;
 
 /// Runs the server until it receives a signal to stop. Returns the exit status. `read_settings`
 /// reads the settings again after SIGHUP.
@@ -99,7 +105,6 @@ pub(crate) fn run(
             } else {
                 STOP_LIMIT
             };
-            saver.stop(&shared);
             shared.stop();
             recorder::flush();
             // Cores notice the end only at their next sweep, for which new clients should not wait.
@@ -236,27 +241,32 @@ fn is_told_to_stop(signals: &mut Signals) -> bool {
     signals.pending().any(|signal| signal != SIGHUP)
 }
 
-/// Waits up to `limit` until the connections have ended, and up to [`STOP_LIMIT`] until the tables are
-/// saved. Another signal ends the wait.
+/// Waits up to `limit` until the connections have ended, and then for the last save. Another signal
+/// ends the wait.
 fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &mut Signals) {
     let start = Instant::now();
-    let has_ended = || saver.is_finished() && is_over();
-    let limit = || {
-        if saver.is_finished() {
-            limit
-        } else {
-            STOP_LIMIT
+    let mut wait = |has_ended: &dyn Fn() -> bool, until: Instant| {
+        while Instant::now() < until && !has_ended() {
+            if is_told_to_stop(signals) {
+                tracing::info!(
+                    "received a second signal, stopping at once: unsent answers are lost"
+                );
+                return false;
+            }
+            thread::sleep(Duration::from_millis(5));
         }
+        true
     };
-    while start.elapsed() < limit() && !has_ended() {
-        if is_told_to_stop(signals) {
-            tracing::info!("received a second signal, stopping at once: unsent answers are lost");
-            return;
-        }
-        thread::sleep(Duration::from_millis(5));
+    if !wait(&is_over, start + limit) {
+        return;
     }
-    if !has_ended() {
-        tracing::warn!(limit = ?limit(), "the stop has timed out: unsent answers are lost");
+    if !is_over() {
+        tracing::warn!(?limit, "the stop has timed out: unsent answers are lost");
+    }
+    saver.stop();
+    let until = (Instant::now() + LAST_SAVE_LIMIT).min(start + STOP_LIMIT);
+    if wait(&|| saver.is_finished(), until) && !saver.is_finished() {
+        tracing::warn!("the last save of the tables has timed out");
     }
 }
 
@@ -270,14 +280,9 @@ pub(crate) fn start(
     let hasher = RandomState::with_seeds(a, b, c, d);
     let clock = Clock::start();
     let mut table = empty_table(plan, checked, &hasher)?;
-    tables::restore(settings, &mut table, clock.now());
     let mut identity = Identity::new(checked.tls.client.clone(), &settings.accounts);
     identity.own_addr = Some(checked.addr);
-    let copied_from = if table.snapshot().has_remembered_brokers() {
-        None
-    } else {
-        copy::fill(&settings.warm_from.0, &identity, &mut table, limits, clock)
-    };
+    let follower = fill(settings, identity, &mut table, limits, clock);
     table.begin_service(clock.now());
     inbox::open(&mut table);
     let cores = checked.cpus.serving.len();
@@ -291,6 +296,10 @@ pub(crate) fn start(
         cores: iter::repeat_with(CoreShared::default).take(cores).collect(),
         max_connections: checked.max_connections,
         connections: AtomicUsize::new(0),
+        started_connections: AtomicU64::new(0),
+        core_stall_ms: AtomicU64::new(0),
+        corrections: Mailbox::new(WAITING_CORRECTIONS),
+        saving: Saving::default(),
         tls: checked.tls.server.clone().map(ArcSwap::new),
         tls_connections: Budget::new(tls_connections),
         handshakes: Budget::new(limits.handshakes.min(tls_connections / 2)),
@@ -308,9 +317,9 @@ pub(crate) fn start(
         limits: limits.clone(),
     });
     let handles = start_cores(plan, checked, table, &shared)?;
-    if let Some(client) = copied_from {
-        copy::keep_listed(client, &shared).map_err(|error| {
-            format!("cannot start the thread that keeps copied brokers: {error}")
+    if let Some(follower) = follower {
+        follower.start(&shared).map_err(|error| {
+            format!("cannot start the thread that follows namesrv.warmFrom: {error}")
         })?;
     }
     if let Some(reason) = handles.iter().find_map(CoreHandle::no_io_uring) {

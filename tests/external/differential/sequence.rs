@@ -474,6 +474,9 @@ impl<'a> Sequence<'a> {
             conn = side.oracle.connect();
             side.links.insert(conn, Peer::connect(side.address));
         }
+        // The order in which our server accepts connections decides which of them is the newest.
+        let ours = self.ours.links.get_mut(&conn);
+        ours.map(|link| link.ask(&Request::new(101)));
         conn
     }
 
@@ -490,6 +493,11 @@ impl<'a> Sequence<'a> {
             if let Received::Frame(frame) = link.receive(Duration::from_nanos(1)) {
                 let text = String::from_utf8_lossy(&frame).into_owned();
                 return Err(format!("{}: nobody asked for {text}", side.name));
+            }
+            if side.name != "Java" {
+                // Whether this connection is still open decides what the next close does.
+                link.finish_sending();
+                link.end(PATIENCE);
             }
             drop(link);
             side.oracle.close(conn);

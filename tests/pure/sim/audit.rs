@@ -377,7 +377,7 @@ impl Auditor {
         }
         if gone {
             line.gone = true;
-            self.model.gone(conn);
+            self.model.gone(conn, now_ms);
             return Ok(());
         }
         let asked = self

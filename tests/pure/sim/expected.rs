@@ -38,7 +38,7 @@ pub(crate) fn expected_at(model: &Model, ask: &Ask, moment: u64) -> Answer {
         Ask::Heartbeat(_) => Answer::success(),
         Ask::Version(who, asked) => {
             let live = model.live_at(&who.place(), moment);
-            let same = live.is_some_and(|live| live.version == *asked);
+            let same = live.is_some_and(|live| live.version == *asked && live.conn.is_some());
             let answer = Answer::success().ext(&[("changed", if same { "false" } else { "true" })]);
             match live.map(|live| live.version) {
                 Some((state, counter)) => answer.body(format!(

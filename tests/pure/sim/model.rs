@@ -16,6 +16,11 @@ use testkit::answer::Answer;
 const DEFAULT_TIMEOUT_MS: i64 = 120_000;
 /// If a tick is later than this, the deadlines of all brokers move.
 const STALL_MS: u64 = 1000;
+/// After a tick that is this late, a close leaves its brokers unconfirmed for [`EXCUSED_MS`].
+const CLOSING_STALL_MS: u64 = 2000;
+const EXCUSED_MS: u64 = 5000;
+/// So long after its last heartbeat, an unconfirmed broker wins conflicts.
+const FENCE_MS: u64 = 30_000;
 
 /// Cluster and address, which identify a live broker.
 pub(crate) type Place = (String, String);
@@ -30,6 +35,7 @@ pub(crate) struct Model {
     /// The last heartbeat of each live broker, by the serial number of its clock.
     clocks: HashMap<u64, u64>,
     last_clock: u64,
+    closes_excused_until_ms: u64,
     touched: Touched,
     past_groups: Past<String, Option<Rc<Group>>>,
     past_lives: Past<Place, Option<Rc<Live>>>,
@@ -53,7 +59,8 @@ pub(crate) struct Live {
     pub(crate) version: (i64, i64),
     pub(crate) timeout_ms: i64,
     name: String,
-    conn: u64,
+    /// `None` while the broker is unconfirmed.
+    pub(crate) conn: Option<u64>,
     ha: String,
 }
 
@@ -114,10 +121,17 @@ impl Model {
         answer
     }
 
-    /// As the next change, removes the brokers that registered last on this connection.
-    pub(crate) fn gone(&mut self, conn: u64) {
+    /// As the next change, removes the brokers of this connection.
+    pub(crate) fn gone(&mut self, conn: u64, now_ms: u64) {
         self.seq += 1;
-        self.remove_lives(|live, _| live.conn == conn);
+        for (place, live) in &mut self.lives {
+            if now_ms < self.closes_excused_until_ms
+                && live.conn.take_if(|own| *own == conn).is_some()
+            {
+                self.touched.lives.insert(place.clone());
+            }
+        }
+        self.remove_lives(|live, _| live.conn == Some(conn));
         self.record();
     }
 
@@ -125,6 +139,9 @@ impl Model {
     /// left.
     pub(crate) fn tick(&mut self, now_ms: u64, late_ms: u64) -> BTreeSet<u64> {
         self.seq += 1;
+        if late_ms >= CLOSING_STALL_MS {
+            self.closes_excused_until_ms = now_ms + EXCUSED_MS;
+        }
         if late_ms > STALL_MS {
             for clock in self.clocks.values_mut() {
                 *clock = (*clock).max(now_ms.min(*clock + late_ms));
@@ -132,7 +149,7 @@ impl Model {
         }
         let removed = self.remove_lives(|live, clocks| live.is_expired(clocks, now_ms));
         self.record();
-        let mut closed: BTreeSet<u64> = removed.iter().map(|live| live.conn).collect();
+        let mut closed: BTreeSet<u64> = removed.iter().filter_map(|live| live.conn).collect();
         closed.retain(|conn| !self.has_live(*conn));
         closed
     }
@@ -153,7 +170,7 @@ impl Model {
 
     /// Whether the connection has registered a broker that is alive now.
     pub(crate) fn has_live(&self, conn: u64) -> bool {
-        self.lives.values().any(|live| live.conn == conn)
+        self.lives.values().any(|live| live.conn == Some(conn))
     }
 
     // Earlier states, and the moments at which they changed.
@@ -249,7 +266,7 @@ impl Model {
         let lowest = group.members.keys().next() == Some(&r.who.id);
         let brings = r.who.id == 0 || r.acting.is_some() && lowest;
         let has = |(topic, _): &(String, Queue)| group.topics.contains(topic);
-        live.is_some_and(|live| live.version == r.version)
+        live.is_some_and(|live| live.version == r.version && live.conn.is_some())
             && seated
             && (!brings || r.topics.iter().all(has))
     }
@@ -314,7 +331,8 @@ impl Model {
         if let Some(old) = holder.as_ref().filter(|old| **old != who.addr) {
             let old = (who.cluster.clone(), old.clone());
             let wins = self.lives.get(&old).is_some_and(|live| {
-                live.version.0 > r.version.0 && !live.is_expired(&self.clocks, now_ms)
+                let is_fenced = live.conn.is_some() || now_ms < self.clocks[&live.clock] + FENCE_MS;
+                is_fenced && live.version.0 > r.version.0 && !live.is_expired(&self.clocks, now_ms)
             });
             if wins {
                 self.remove_live(&place);
@@ -334,6 +352,7 @@ impl Model {
         group.members.retain(|_, addr| *addr != who.addr);
         group.members.insert(who.id, who.addr.clone());
         self.merge_topics(r, holder.is_none(), before.as_ref());
+        let conn = before.as_ref().and_then(|live| live.conn).max(Some(conn));
         let clock = match before {
             Some(live) if live.conn == conn => live.clock,
             _ => {

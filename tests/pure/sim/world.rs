@@ -444,6 +444,8 @@ impl<'a> World<'a> {
         }
         let core = (purpose % self.plan.setup.cores as u64) as usize;
         let conn = self.server.connect_by(core, socket);
+        // The model does not know that a heartbeat from the same address keeps a broker.
+        self.server.give_own_address(conn);
         // A broker that must never be removed has a good link.
         let is_slow = is_bad && purpose % 10 != 7 && rng.percent(5);
         let link = Link {
@@ -569,8 +571,9 @@ impl<'a> World<'a> {
         self.work_until(self.server.now_ms + SETTLE_MS)?;
         self.server.sweep();
         let left = self.server.snapshot().counts();
-        // A stop leaves the tables as they are.
-        let is_left_over = !self.plan.stops && left != (0, 0, 0);
+        // A stop leaves the tables as they are, and unconfirmed brokers wait for a tick.
+        let may_stay = self.plan.stops || self.server.snapshot().has_remembered_brokers();
+        let is_left_over = !may_stay && left != (0, 0, 0);
         if is_left_over || left.2 != self.auditor.alive() || self.server.waiting() > 0 {
             return Err(format!("topics, groups, brokers left: {left:?}"));
         }

@@ -95,8 +95,10 @@ pub struct Oracle {
     /// Java has stored a null. The effects of that are not modelled.
     poisoned: bool,
     births: u64,
-    /// When groups lose the restored topics that they have not registered again.
+    /// When groups lose the restored mappings and clusters that they have not registered again.
     forget_at: BTreeMap<String, i64>,
+    /// Restored groups that were wiped while they had no data version.
+    wiped: BTreeSet<String>,
     /// When the waiting time of `needWaitForService` began; `None` once tables were restored.
     waiting_since: Option<i64>,
 }
@@ -126,6 +128,13 @@ struct Live {
     timeout_ms: i64,
     version: Option<DataVersion>,
     conn: Conn,
+    /// The account of the last registration on `conn`.
+    account: Option<String>,
+    /// The last other connection on which that account was heard, while it is open.
+    other_conn: Option<Conn>,
+    is_restored: bool,
+    /// Whether this process has heard the broker.
+    is_heard: bool,
     ha: Option<String>,
     filters: Option<Vec<String>>,
     /// When its key was added: within a bucket, hash tables keep that order.
@@ -147,6 +156,8 @@ struct Queue {
     perm: i32,
     sys_flag: i32,
     remembered: bool,
+    /// When a remembered entry is removed, once its broker has registered without it.
+    until: Option<i64>,
 }
 
 #[derive(Clone, Debug)]
@@ -212,16 +223,16 @@ impl Oracle {
             312 => self.unit_topics(|flag| flag & 2 != 0),
             313 => self.unit_topics(|flag| flag & 2 != 0 && flag & 1 == 0),
             318 => self.update_config(req),
-            322 => self.query_data_version(req, now),
+            322 => self.query_data_version(conn, req, now),
             327 => self.add_write_perm(req),
             901 => self.member_group(req),
-            904 => self.heartbeat(req, now),
+            904 => self.heartbeat(conn, req, now),
             code => Answer::failure(3, &format!(" request type {code} not supported")),
         };
         (!req.oneway).then_some(answer)
     }
 
-    /// Closes the connection. Everything that was registered last on it is removed.
+    /// Closes the connection. The brokers that belong to it are removed.
     pub fn close(&mut self, conn: Conn) {
         self.unregister_conn(conn);
     }
@@ -298,16 +309,16 @@ impl Oracle {
         Answer::success()
     }
 
-    fn heartbeat(&mut self, req: &Request, now: i64) -> Answer {
+    fn heartbeat(&mut self, conn: Conn, req: &Request, now: i64) -> Answer {
         let (Some(cluster), Some(addr)) = (req.field("clusterName"), req.field("brokerAddr"))
         else {
             return Answer::refused();
         };
-        self.refresh(cluster, addr, now);
+        self.refresh(cluster, addr, conn, req, now);
         Answer::success()
     }
 
-    fn query_data_version(&mut self, req: &Request, now: i64) -> Answer {
+    fn query_data_version(&mut self, conn: Conn, req: &Request, now: i64) -> Answer {
         let Ok(asked) = query::read_version(req, now) else {
             return Answer::refused();
         };
@@ -320,7 +331,7 @@ impl Oracle {
             .get(&key(cluster, addr))
             .and_then(|live| live.version);
         let changed = stored.is_none() || stored != asked || !self.is_confirmed(cluster, addr);
-        self.refresh(cluster, addr, now);
+        self.refresh(cluster, addr, conn, req, now);
         let answer = Answer::success().ext(&[("changed", if changed { "true" } else { "false" })]);
         match stored {
             Some(version) => answer.body(json::data_version(&version)),
@@ -328,9 +339,13 @@ impl Oracle {
         }
     }
 
-    fn refresh(&mut self, cluster: &str, addr: &str, now: i64) {
+    fn refresh(&mut self, cluster: &str, addr: &str, conn: Conn, req: &Request, now: i64) {
         if let Some(live) = self.live.get_mut(&key(cluster, addr)) {
             live.last_ms = now;
+            live.is_heard = true;
+            if live.conn != conn && live.account.as_deref() == req.field("AccessKey") {
+                live.other_conn = Some(conn);
+            }
         }
     }
 
@@ -348,9 +363,10 @@ impl Oracle {
         let Some(name) = req.field("brokerName") else {
             return 0;
         };
+        self.note_wipe(name, req.code == 205);
         let mut count = 0;
         for queues in self.topics.values_mut() {
-            if let Some(queue) = queues.get_mut(name).filter(|queue| !queue.remembered) {
+            if let Some(queue) = queues.get_mut(name) {
                 queue.perm = change(queue.perm);
                 count += 1;
             }
@@ -385,6 +401,7 @@ impl Oracle {
                 perm,
                 sys_flag,
                 remembered: false,
+                until: None,
             };
             self.topics
                 .entry(topic.to_owned())

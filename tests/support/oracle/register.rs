@@ -22,6 +22,7 @@ pub(super) struct Registration {
     filters: FilterSpec,
     ha: Option<String>,
     zone: Option<String>,
+    account: Option<String>,
     /// `None` for brokers before 5.0.
     acting: Option<bool>,
     timeout_ms: i64,
@@ -220,23 +221,25 @@ impl Oracle {
                 }
             }
         }
-        self.expect_topics(&who.name, now);
+        self.expect_mappings(&who.name, now);
+        let mask_write = self.wiped.remove(&who.name) || mask_write;
         for t in &what.topics {
-            let queues = self.topics.get(&t.name); // S10b
-            let queue = queues.and_then(|queues| queues.get(&who.name));
-            if changed || queue.is_none_or(|queue| queue.remembered) {
-                let perm = if mask_write { t.perm & !2 } else { t.perm };
-                let queue = Queue {
-                    read: t.read,
-                    write: t.write,
-                    perm,
-                    sys_flag: t.sys_flag,
-                    remembered: false,
-                };
-                let queues = self.topics.entry(t.name.clone()).or_default();
-                queues.insert(who.name.clone(), queue);
+            let queues = self.topics.entry(t.name.clone()).or_default(); // S10b
+            let new = Queue {
+                read: t.read,
+                write: t.write,
+                perm: if mask_write { t.perm & !2 } else { t.perm },
+                sys_flag: t.sys_flag,
+                remembered: false,
+                until: None,
+            };
+            let queue = queues.entry(who.name.clone()).or_insert(new);
+            if changed {
+                *queue = new;
             }
+            (queue.remembered, queue.until) = (false, None);
         }
+        self.doubt_unrepeated(&who.name, now);
         for (topic, info) in &what.mappings {
             if changed || self.mapping_absent(topic, &info.bname) {
                 let mapping = Mapping {
@@ -268,11 +271,17 @@ impl Oracle {
             FilterSpec::Absent => None,
             FilterSpec::List(list) => (!list.is_empty()).then(|| list.clone()),
         };
+        let (conn, account, other_conn) =
+            self.owner(self.live.get(&key), conn, what.account.clone());
         let live = Live {
             last_ms: now,
             timeout_ms: what.timeout_ms,
             version: what.version,
             conn,
+            account,
+            other_conn,
+            is_restored: false,
+            is_heard: true,
             ha: what.ha.clone(),
             filters,
             born,
@@ -317,6 +326,7 @@ pub(super) fn read(req: &Request, now: i64, null: bool) -> Option<Registration> 
         mappings: Vec::new(),
         filters: FilterSpec::Absent,
         ha: req.field("haServerAddr").map(str::to_owned),
+        account: req.field("AccessKey").map(str::to_owned),
         zone: req.field("__ZONE_NAME").map(str::to_owned),
         acting: req
             .field("enableActingMaster")

@@ -6,22 +6,23 @@ use std::collections::BTreeSet;
 use super::{Conn, Live, Oracle};
 
 /// Connections are numbered from 1.
-const NO_CONN: Conn = 0;
+pub(super) const NO_CONN: Conn = 0;
 /// Time after a group's first registration with topics, until the topics that it did not repeat are
 /// removed.
 const REPEAT_MS: i64 = 120_000;
+/// So long after a sign of life, an unconfirmed broker wins conflicts of state versions.
+const FENCE_MS: i64 = 30_000;
 
 impl Oracle {
     /// Kills the server and starts it again with the saved tables.
     pub fn restart(&mut self, now_ms: u64) {
         let now = now_ms as i64;
         for live in self.live.values_mut() {
-            // A broker that has not registered since the last restart keeps its old heartbeat
-            if !live.is_remembered() {
+            // A broker that was not heard since the last restart gets no second grace period.
+            if live.is_heard {
                 live.last_ms = now;
             }
-            live.conn = NO_CONN;
-            live.version = None;
+            (live.conn, live.is_restored, live.is_heard) = (NO_CONN, true, false);
         }
         let queues = self
             .topics
@@ -31,6 +32,7 @@ impl Oracle {
         let mappings = self.mappings.values_mut().flat_map(|all| all.values_mut());
         mappings.for_each(|mapping| mapping.remembered = true);
         self.forget_at.clear();
+        self.wiped.clear();
         self.waiting_since = self.live.is_empty().then_some(now);
     }
 
@@ -54,18 +56,17 @@ impl Oracle {
 
     /// The part of the expiry scan that removes unrepeated topics.
     pub(super) fn forget_unrepeated(&mut self, now: i64) {
+        for (topic, queues) in self.topics.clone() {
+            for (name, queue) in queues {
+                if queue.until.is_some_and(|until| until < now) {
+                    self.remove_queue(&topic, &name);
+                }
+            }
+        }
         let due = self.forget_at.iter().filter(|(_, at)| **at < now);
         let due: BTreeSet<String> = due.map(|(name, _)| name.clone()).collect();
         self.forget_at.retain(|name, _| !due.contains(name));
         for name in due {
-            for topic in self.topics.keys().cloned().collect::<Vec<_>>() {
-                if self.topics[&topic]
-                    .get(&name)
-                    .is_some_and(|queue| queue.remembered)
-                {
-                    self.remove_queue(&topic, &name);
-                }
-            }
             for mappings in self.mappings.values_mut() {
                 mappings.retain(|_, mapping| mapping.owner != name || !mapping.remembered);
             }
@@ -87,8 +88,34 @@ impl Oracle {
         }
     }
 
-    /// Called when a broker registers its topics.
-    pub(super) fn expect_topics(&mut self, name: &str, now: i64) {
+    /// Called after a broker has registered its topics.
+    pub(super) fn doubt_unrepeated(&mut self, name: &str, now: i64) {
+        let queues = self
+            .topics
+            .values_mut()
+            .filter_map(|queues| queues.get_mut(name));
+        for queue in queues.filter(|queue| queue.remembered) {
+            queue.until.get_or_insert(now + REPEAT_MS);
+        }
+    }
+
+    /// Called for 205 and 327.
+    pub(super) fn note_wipe(&mut self, name: &str, is_wipe: bool) {
+        let lowest = self
+            .groups
+            .get(name)
+            .and_then(|group| group.members.values().next());
+        let live =
+            lowest.and_then(|member| self.live.get(&super::key(&member.cluster, &member.addr)));
+        if is_wipe && live.is_some_and(|live| live.is_restored && live.version.is_none()) {
+            self.wiped.insert(name.to_owned());
+        } else {
+            self.wiped.remove(name);
+        }
+    }
+
+    /// Called before a broker registers its topics.
+    pub(super) fn expect_mappings(&mut self, name: &str, now: i64) {
         if self.has_remembered_topics(name) {
             let until = now + REPEAT_MS;
             self.forget_at.entry(name.to_owned()).or_insert(until);
@@ -99,5 +126,9 @@ impl Oracle {
 impl Live {
     pub(super) fn is_remembered(&self) -> bool {
         self.conn == NO_CONN
+    }
+
+    pub(super) fn is_fenced(&self, now: i64) -> bool {
+        !self.is_remembered() || now < self.last_ms + FENCE_MS
     }
 }

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::query::Route;
+use super::restart::NO_CONN;
 use super::{
     Answer, Conn, DataVersion, Group, Live, Mapping, Member, Notification, Oracle, java, key,
 };
@@ -156,7 +157,7 @@ impl Oracle {
             return Some(old.version?.state > new?.state);
         }
         let state = |version: Option<DataVersion>| version.map_or(0, |v| v.state);
-        Some(!old.is_remembered() && !old.expired(now) && state(old.version) > state(new))
+        Some(old.is_fenced(now) && !old.expired(now) && state(old.version) > state(new))
     }
 
     /// **106 and 901 quote their keys on demand.** Java writes the ids bare for everyone; with
@@ -258,13 +259,38 @@ impl Oracle {
         Answer::success()
     }
 
-    /// **A closed connection takes all that it registered last.** Java finds one broker per
-    /// close event, and searches by the group's cluster.
+    /// **A closed connection takes all its brokers, except those that are heard on another one.**
+    /// These stay as unconfirmed. Java finds one broker per close event, and searches by the group's
+    /// cluster.
     pub(super) fn unregister_conn(&mut self, conn: Conn) {
         if self.java.has(Rule::Close) {
             return self.java_close(conn);
         }
+        for live in self.live.values_mut() {
+            live.other_conn.take_if(|other| *other == conn);
+            if live.conn == conn && live.other_conn.is_some() {
+                live.conn = NO_CONN;
+            }
+        }
         self.unregister_live(|live| live.conn == conn);
+    }
+
+    /// **A broker belongs to the newest connection on which it registered.** In Java it belongs to the
+    /// last one. Returns that connection, its account, and the other connection of that account.
+    pub(super) fn owner(
+        &self,
+        before: Option<&Live>,
+        conn: Conn,
+        account: Option<String>,
+    ) -> (Conn, Option<String>, Option<Conn>) {
+        match before.filter(|_| !self.java.has(Rule::Close)) {
+            Some(live) if live.conn == conn => (conn, account, live.other_conn),
+            Some(live) if live.conn > conn => {
+                let other = (live.account == account).then_some(conn);
+                (live.conn, live.account.clone(), other.or(live.other_conn))
+            }
+            _ => (conn, account, None),
+        }
     }
 
     /// **An expiry takes exactly the expired entries, and closes a connection when no other is
@@ -359,6 +385,7 @@ impl Oracle {
     /// `asked` is the cluster that a 104 or a live entry names.
     pub(super) fn remove_group_of(&mut self, name: &str, asked: Option<&str>) {
         self.groups.remove(name);
+        self.wiped.remove(name);
         let only = asked.filter(|_| self.java.has(Rule::ClusterSets));
         for (cluster, names) in &mut self.clusters {
             if only.is_none_or(|only| only == cluster) {

@@ -108,6 +108,9 @@ impl Server {
                 let old = replace(&mut self.published.0, snapshot);
                 self.past.retain(|s| s.strong_count() > 0);
                 self.past.push(Arc::downgrade(&old));
+                if self.setup.saves_each_change {
+                    self.save_tables();
+                }
             }
             Some(Action::Answer(answers)) => {
                 for (origin, outcome) in answers {

@@ -29,6 +29,7 @@ use namesrv::route::Now;
 use namesrv::route::command::{Envelope, Event, MinBrokerIdNotice, Origin, Outcome};
 use namesrv::route::snapshot::Snapshot;
 use namesrv::route::table::Table;
+use namesrv::route::tables_file::FileTracker;
 use namesrv::route::writer::{Action, Phase, Writer};
 use namesrv::session::jobs::{DigestKeys, Job};
 use namesrv::session::upstream::{UpstreamQuery, UpstreamReply};
@@ -55,6 +56,8 @@ pub struct Server {
     pub most_reserved_bytes: usize,
     pub frame_memory: Budget,
     pub disk: Disk,
+    /// The file with the tables.
+    saved: (FileTracker, Vec<u8>),
     writer: Writer,
     phase: Phase,
     setup: Setup,
@@ -125,6 +128,7 @@ impl Server {
             cores: (0..setup.cores).map(core).collect(),
             setup,
             disk: Disk::default(),
+            saved: Default::default(),
             writer: Writer::new(table),
             phase: Phase::Serving,
             seq: 0,
@@ -159,6 +163,12 @@ impl Server {
         self.sockets.insert(id, socket);
         self.turn(id, |_| {});
         id
+    }
+
+    /// Gives a connection an address that no other one has.
+    pub fn give_own_address(&mut self, conn: u64) {
+        let address = std::net::Ipv6Addr::from_bits(conn.into());
+        self.conn(conn).connection.set_peer(address.into());
     }
 
     /// Bytes of the peer have reached the kernel.

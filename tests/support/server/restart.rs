@@ -2,18 +2,34 @@
 
 use std::mem::take;
 
-use namesrv::route::saved::Saved;
+use namesrv::route::liveness::Source;
+use namesrv::route::tables_file::{Save, read_file};
 
 use super::Server;
 
 impl Server {
+    /// Brings the file with the tables up to date.
+    pub(super) fn save_tables(&mut self) {
+        let now = self.now();
+        let (tracker, file) = &mut self.saved;
+        match tracker.next(&self.published.0, now) {
+            Save::Replace(bytes) => *file = bytes,
+            Save::Append(bytes) => file.extend(bytes),
+            Save::Renew => {}
+        }
+    }
+
     /// The server is killed, and starts again with what it had saved at that moment. Writes that
     /// have not reached the disk are lost.
     pub fn restart(&mut self) {
-        let file = Saved::of(&self.published.0, self.now()).encode();
-        let saved = Saved::decode(&file).expect("what was encoded");
+        self.saved.0.include_all_clocks();
+        self.save_tables();
+        let now = self.now();
+        let saved = read_file(&self.saved.1, now.wall_ms, usize::MAX, now).expect("what was saved");
         let mut table = self.setup.table(&self.disk.files);
-        table.restore(&saved, self.now()).expect("what had room");
+        table
+            .inherit(&saved, Source::Restored, now)
+            .expect("what had room");
         let mut new = Self::with_table(self.setup.clone(), table);
         new.disk.files = take(&mut self.disk.files);
         new.now_ms = self.now_ms;

@@ -63,6 +63,8 @@ pub struct Setup {
     pub receive_bytes: usize,
     /// Seed for the keys of hashes and digests. Answers must not depend on it.
     pub keys: u64,
+    /// Otherwise the tables are saved only for a restart.
+    pub saves_each_change: bool,
     pub fault: Option<Fault>,
 }
 
@@ -97,6 +99,7 @@ impl Default for Setup {
             idle_ms: u64::MAX,
             receive_bytes: 64 * 1024,
             keys: 1,
+            saves_each_change: false,
             fault: None,
         }
     }

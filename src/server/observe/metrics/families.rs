@@ -72,6 +72,13 @@ families! {
         "Topics with a route but no queue that a producer can write to.";
     OLDEST_HEARTBEAT_AGE_SECONDS: GAUGE, "rocketmq_nameserver_oldest_heartbeat_age_seconds", &[],
         "Time since the last heartbeat of the broker that has been silent longest.";
+    UNCONFIRMED_BROKERS: GAUGE, "rocketmq_nameserver_unconfirmed_brokers", &["source"],
+        "Brokers in the routes that have not registered since they were restored or copied, or \
+         since they lost their connection (registered).";
+    TABLES_SAVED: GAUGE, "rocketmq_nameserver_tables_saved", &[],
+        "0 while saving the tables fails or hangs, otherwise 1.";
+    SAVED_TABLES_AGE_SECONDS: GAUGE, "rocketmq_nameserver_saved_tables_age_seconds", &[],
+        "Time since the file with the tables was last known to be up to date; normally below 1.";
     KV_ENTRIES: GAUGE, "rocketmq_nameserver_kv_entries", &[],
         "Entries of the key-value tables.";
     BROKERS_REMOVED_TOTAL: COUNTER, "rocketmq_nameserver_brokers_removed_total", &["reason"],

@@ -1,0 +1,137 @@
+//! The two requests that count as heartbeats, and which connection a broker is heard on.
+
+use super::audit::account_of;
+use super::dispatch::small_body;
+use super::reply::Reply;
+use super::{Body, Env, Session};
+use crate::route::command::Accepted;
+use crate::route::query;
+use crate::route::senders::Sender;
+use crate::route::snapshot::LiveEntry;
+use crate::wire::answers;
+use crate::wire::codes::response;
+use crate::wire::header::Header;
+use crate::wire::json::{self, JsonError};
+use crate::wire::model::DataVersion;
+use crate::wire::reply::{Output, ReplyExt};
+
+impl Session {
+    /// QUERY_DATA_VERSION (322): compares data versions. It also counts as a heartbeat, whatever the
+    /// result.
+    pub(super) fn query_data_version(
+        &mut self,
+        header: &Header<'_>,
+        body: Body<'_>,
+        env: &Env<'_>,
+        reply: Reply<'_>,
+        out: &mut Output,
+    ) {
+        let (Some(cluster), Some(addr)) =
+            (header.ext.get("clusterName"), header.ext.get("brokerAddr"))
+        else {
+            return reply.error(out, "clusterName or brokerAddr is missing");
+        };
+        let asked = match small_body(body, env).map(|text| parse_version(text, env.now.wall_ms)) {
+            Ok(Ok(asked)) => asked,
+            Ok(Err(_)) => return reply.error(out, "the body is not a DataVersion"),
+            Err(remark) => return reply.error(out, remark),
+        };
+        let known = env.snapshot.live(cluster, addr);
+        let stored = known.and_then(|entry| entry.data_version);
+        if let Some(entry) = known {
+            self.hear(entry, header, env);
+        }
+        let confirmed = known.is_some_and(|entry| env.snapshot.is_confirmed(entry));
+        let changed = if confirmed && stored.is_some() && stored == asked {
+            "false"
+        } else {
+            "true"
+        };
+        let ext = [("changed", changed)];
+        reply.write(
+            out,
+            response::SUCCESS,
+            None,
+            ReplyExt::Fields(&ext),
+            |body| {
+                if let Some(stored) = stored {
+                    query::write_data_version(body, &stored);
+                }
+            },
+        );
+    }
+
+    /// BROKER_HEARTBEAT (904): a heartbeat of an unknown broker is no error.
+    pub(super) fn heartbeat(
+        &mut self,
+        header: &Header<'_>,
+        env: &Env<'_>,
+        reply: Reply<'_>,
+        out: &mut Output,
+    ) {
+        let (Some(cluster), Some(addr)) =
+            (header.ext.get("clusterName"), header.ext.get("brokerAddr"))
+        else {
+            return reply.error(out, "clusterName or brokerAddr is missing");
+        };
+        if let Some(entry) = env.snapshot.live(cluster, addr) {
+            self.hear(entry, header, env);
+        }
+        reply.success(out);
+    }
+
+    fn hear(&mut self, entry: &LiveEntry, header: &Header<'_>, env: &Env<'_>) {
+        // If the clock has stopped, the broker is being removed, and `touch` does nothing. This
+        // request then counts as earlier than the removal.
+        entry.live.touch(env.now.mono_ms);
+        if entry.conn != Some(self.conn) {
+            let sender = self.sender(account_of(&header.ext));
+            entry
+                .live
+                .senders
+                .note_other(&sender, self.open.get_or_insert_default());
+        }
+    }
+
+    /// The writer has accepted a registration that `account` has sent over this connection.
+    pub(super) fn note_registration(
+        &mut self,
+        accepted: &Accepted,
+        account: Option<String>,
+        env: &Env<'_>,
+    ) {
+        let (senders, sender) = (&accepted.live.senders, self.sender(account));
+        let entry = env.snapshot.live(&accepted.cluster, &accepted.addr);
+        if entry.is_some_and(|entry| entry.conn == Some(self.conn)) {
+            senders.set_owner(sender);
+        } else {
+            senders.note_other(&sender, self.open.get_or_insert_default());
+        }
+    }
+
+    /// Whether a broker has registered over this connection, or has been heard on it.
+    #[cfg(feature = "server")]
+    pub(crate) fn carries_broker(&self) -> bool {
+        self.registered || self.open.is_some()
+    }
+
+    fn sender(&self, account: Option<String>) -> Sender {
+        Sender {
+            address: self.peer,
+            account,
+        }
+    }
+}
+
+/// Parses the `DataVersion` in the body of a 322.
+fn parse_version(text: &str, now_ms: i64) -> Result<Option<DataVersion>, JsonError> {
+    let Some(value) = answers::object(text)? else {
+        return Ok(None);
+    };
+    let number = |key: &str| value.field(key).map_or(Ok(None), json::int64);
+    Ok(Some(DataVersion {
+        state_version: number("stateVersion")?.unwrap_or(0),
+        timestamp: number("timestamp")?.unwrap_or(now_ms),
+        counter: number("counter")?.unwrap_or(0),
+    }))
+}
