@@ -4,6 +4,7 @@
 //! The server is the real one without its sockets (`support/server`). An auditor with its own model
 //! of the tables checks every answer (`sim/audit.rs`, `sim/model.rs`). `sim/races.rs` repeats the
 //! races that the Java NameServer loses, one by one. `sim/storage.rs` adds crashes and reloads.
+//! `sim/fleet` has several servers.
 //!
 //! `SIM_SEEDS=10000 cargo test --release --test pure sim::seeds` runs longer, `SIM_SEED=7` starts with
 //! another seed. A failure prints the command that repeats it.
@@ -11,6 +12,7 @@
 mod audit;
 mod client;
 mod expected;
+mod fleet;
 mod model;
 mod peer;
 mod process;
@@ -20,6 +22,7 @@ mod storage;
 mod world;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
@@ -42,17 +45,25 @@ fn many_seeds_keep_the_guarantees() {
 
 fn check_seeds(count: u64) {
     let first = number("SIM_SEED", 1);
-    let end = first + number("SIM_SEEDS", count);
-    let next = AtomicU64::new(first);
+    check_all(first..first + number("SIM_SEEDS", count), |seed| {
+        let replay = format!("SIM_SEED={seed} SIM_SEEDS=1 cargo test --test pure sim::seeds");
+        let report = run(seed, &plan_of(seed));
+        report
+            .map(drop)
+            .map_err(|why| format!("{why}\n\nreplay with: {replay}"))
+    });
+}
+
+/// Checks these seeds on all CPUs, up to the first failure.
+fn check_all(seeds: Range<u64>, check: impl Fn(u64) -> Result<(), String> + Sync) {
+    let next = AtomicU64::new(seeds.start);
     let work = || {
         while let seed = next.fetch_add(1, Ordering::Relaxed)
-            && seed < end
+            && seed < seeds.end
         {
-            if let Err(why) = run(seed, &plan_of(seed)) {
-                next.store(end, Ordering::Relaxed);
-                let replay =
-                    format!("SIM_SEED={seed} SIM_SEEDS=1 cargo test --test pure sim::seeds");
-                panic!("{why}\n\nreplay with: {replay}");
+            if let Err(why) = check(seed) {
+                next.store(seeds.end, Ordering::Relaxed);
+                panic!("{why}");
             }
         }
     };
