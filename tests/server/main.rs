@@ -13,6 +13,7 @@ mod clients;
 mod cluster_test;
 mod codes;
 mod container;
+mod current;
 mod cut_off;
 mod drain;
 mod field;

@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use crate::current::ready_site;
 use crate::observe::site::{Site, get, url_in_log};
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::requests::BROKER;
@@ -9,7 +10,7 @@ use testkit::requests::BROKER;
 /// The first broker is not enough: if Kubernetes then stopped the old server, clients would miss the
 /// others.
 #[test]
-fn server_with_restored_tables_is_ready_at_once() {
+fn only_a_server_with_current_tables_is_ready_at_once() {
     let site = Site::start();
     assert_eq!(site.get("/livez"), (200, "ok\n".to_owned()));
     let (status, reason) = site.get("/readyz");
@@ -18,7 +19,8 @@ fn server_with_restored_tables_is_ready_at_once() {
     let mut peer = site.server.connect();
     peer.ask(&BROKER.register(1, &["t", "u"]));
     assert_eq!(site.get("/readyz").0, 503);
-    assert_eq!(site.restart().get("/readyz"), (200, "ready\n".to_owned()));
+    let site = ready_site(&[]).restart();
+    assert_eq!(site.get("/readyz"), (200, "ready\n".to_owned()));
 }
 
 #[test]
@@ -46,9 +48,7 @@ fn command_tells_whether_the_server_is_ready() {
         "{}",
         before.stderr
     );
-    let mut peer = site.server.connect();
-    peer.ask(&BROKER.register(1, &["t", "u"]));
-    let site = site.restart();
+    let site = ready_site(&[]);
     let health = health(&site);
     let after = health();
     assert_eq!((after.code, &*after.stdout), (Some(0), "ready\n"));

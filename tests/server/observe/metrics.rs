@@ -260,6 +260,9 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_connections_moved_total",
     "rocketmq_nameserver_connections_closed_total",
     "rocketmq_nameserver_brokers",
+    "rocketmq_nameserver_unconfirmed_brokers",
+    "rocketmq_nameserver_tables_saved",
+    "rocketmq_nameserver_saved_tables_age_seconds",
     "rocketmq_nameserver_broker_groups",
     "rocketmq_nameserver_broker_groups_without_master",
     "rocketmq_nameserver_topics",
@@ -300,9 +303,12 @@ fn no_metric_is_without_a_test() {
         .filter(|name| !KNOWN.contains(name) && !name.starts_with("process_"))
         .collect();
     assert!(unknown.is_empty(), "{unknown:?}");
-    // Only a server with restored tables is ready at once.
+    // Only a server with current tables is ready at once.
     assert_eq!(site.metric("rocketmq_nameserver_up", &[]), 0.0);
-    assert_eq!(site.restart().metric("rocketmq_nameserver_up", &[]), 1.0);
+    assert_eq!(
+        crate::current::ready_site(&[]).metric("rocketmq_nameserver_up", &[]),
+        1.0
+    );
 }
 
 #[test]

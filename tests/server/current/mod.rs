@@ -1,0 +1,139 @@
+//! Old knowledge never passes for new: after a restart, after a copy, and after the server has stood
+//! still.
+
+mod copies;
+mod restarts;
+mod saving;
+mod stalls;
+
+use std::fs::{self, File};
+use std::time::{Duration, SystemTime};
+
+use namesrv::route::saved::{Saved, SavedGroup, SavedMember};
+use namesrv::route::topic::Pair;
+use namesrv::wire::answers::RouteData;
+use namesrv::wire::model::QueueShape;
+use serde_json::Value;
+
+use crate::observe::site::Site;
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
+use testkit::peer::Peer;
+use testkit::request::{Body, Request};
+use testkit::requests::{BROKER, Broker, accepted, route};
+
+/// The port in this name is 0, because the kernel chooses the real one.
+const TABLES: &str = "kv/tables-0";
+const NINE_MINUTES: Duration = Duration::from_secs(540);
+
+/// A server that is ready at once, because it starts with a fresh file. That has [`BROKER`] with the
+/// topics `t` and `u`, in format 1.
+pub(crate) fn ready_site(settings: &[(&str, &str)]) -> Site {
+    let home = Home::new();
+    write_ready_home(&home, settings);
+    start(home)
+}
+
+fn write_ready_home(home: &Home, settings: &[(&str, &str)]) {
+    home.write_settings(&[&[("namesrv.adminAddress", "127.0.0.1:0")], settings].concat());
+    let member = SavedMember {
+        id: 0,
+        addr: BROKER.addr,
+        cluster: "c",
+        filter_servers: Vec::new(),
+        ha_server_addr: None,
+        timeout_ms: 120_000,
+        unconfirmed_since_ms: None,
+    };
+    let saved = Saved {
+        groups: vec![SavedGroup {
+            name: BROKER.name,
+            cluster: "c",
+            enable_acting_master: false,
+            zone_name: None,
+            members: vec![member],
+        }],
+        clusters: vec![("c", vec![BROKER.name])],
+        shapes: vec![QueueShape {
+            read_queues: 8,
+            write_queues: 8,
+            perm: 6,
+            topic_sys_flag: 0,
+        }],
+        topics: ["t", "u"]
+            .map(|name| (name, vec![Pair { group: 0, shape: 0 }]))
+            .into(),
+        mappings: Vec::new(),
+    };
+    fs::create_dir_all(home.path("kv")).unwrap();
+    fs::write(home.path(TABLES), saved.encode()).unwrap();
+}
+
+fn start(home: Home) -> Site {
+    let _ = fs::remove_file(home.path("namesrv.log"));
+    Site::of(Server::in_home(home))
+}
+
+/// Registers over a new connection, which must stay open.
+#[must_use]
+fn register(site: &Site, request: &Request) -> Peer {
+    let mut peer = site.server.connect();
+    assert_eq!(peer.ask(request).code, accepted().code);
+    peer
+}
+
+fn with_state_version(mut registration: Request, state: i64) -> Request {
+    if let Body::Register(spec) = &mut registration.body {
+        spec.data_version.as_mut().unwrap().state = state;
+    }
+    registration
+}
+
+fn route_data(site: &Site, topic: &str) -> RouteData {
+    let body = site
+        .server
+        .connect()
+        .ask(&route(topic))
+        .body
+        .unwrap_or_default();
+    RouteData::parse(str::from_utf8(&body).unwrap()).unwrap()
+}
+
+fn has_route(site: &Site, topic: &str) -> bool {
+    site.server.connect().ask(&route(topic)).code == 0
+}
+
+fn is_ready(site: &Site) -> bool {
+    site.get("/readyz").0 == 200
+}
+
+/// The row of a broker in `/brokers`, or null.
+fn broker_row(site: &Site, broker: Broker<'_>) -> Value {
+    let list = site.json("/brokers");
+    let mut rows = list["brokers"].as_array().unwrap().iter();
+    rows.find(|row| row["brokerAddr"] == broker.addr)
+        .cloned()
+        .unwrap_or_default()
+}
+
+fn file_has(home: &Home, text: &str) -> bool {
+    let bytes = fs::read(home.path(TABLES)).unwrap_or_default();
+    bytes
+        .windows(text.len())
+        .any(|part| part == text.as_bytes())
+}
+
+/// Kills the server once its file has `text`.
+fn kill_after_saving(site: Site, text: &str) -> Home {
+    wait_until("the tables are saved", PATIENCE, || {
+        file_has(&site.server.home, text)
+    });
+    site.server.kill()
+}
+
+fn age_file(home: &Home, age: Duration) {
+    let file = File::options()
+        .append(true)
+        .open(home.path(TABLES))
+        .unwrap();
+    file.set_modified(SystemTime::now() - age).unwrap();
+}

@@ -1,0 +1,109 @@
+//! The server's own trouble removes no living broker.
+
+use std::net::{SocketAddr, TcpStream};
+use std::thread::sleep;
+
+use socket2::{Domain, Socket, Type};
+
+use super::*;
+use testkit::requests::{SECOND_BROKER, no_route};
+
+/// Closes a connection, and returns when the writer has handled that.
+fn close(site: &Site, mut peer: Peer) {
+    peer.finish_sending();
+    peer.is_closed_silently();
+    let no_change = Request::new(216).with("topic", "none");
+    assert_eq!(site.server.connect().ask(&no_change).code, 0);
+}
+
+fn connect_from(site: &Site, host: u8) -> Peer {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket
+        .bind(&SocketAddr::from(([127, 0, 0, host], 0)).into())
+        .unwrap();
+    socket.connect(&site.server.address.into()).unwrap();
+    Peer::from_stream(TcpStream::from(socket))
+}
+
+#[test]
+#[ignore = "waits: the server is frozen for three seconds"]
+fn close_during_a_freeze_leaves_the_broker_unconfirmed() {
+    let site = Site::start();
+    let broker = register(&site, &BROKER.register(1, &["t", "u"]));
+    site.server.signal("STOP");
+    sleep(Duration::from_secs(3));
+    broker.finish_sending();
+    site.server.signal("CONT");
+    close(&site, broker);
+    assert!(has_route(&site, "t"));
+    let row = broker_row(&site, BROKER);
+    assert_eq!(
+        (&row["source"], &row["isConfirmed"]),
+        (&"registered".into(), &false.into())
+    );
+}
+
+#[test]
+fn registration_on_an_older_connection_does_not_take_the_broker() {
+    let site = Site::start();
+    let registration = BROKER.register(1, &["t", "u"]);
+    let mut old = register(&site, &registration);
+    let new = register(&site, &registration);
+    assert_eq!(old.ask(&registration), accepted());
+    close(&site, old);
+    assert!(has_route(&site, "t"));
+    close(&site, new);
+    assert!(!has_route(&site, "t"));
+}
+
+#[test]
+fn only_the_same_sender_on_another_connection_keeps_a_broker() {
+    let site = Site::start();
+    for (host, account, is_kept) in [(2, "a", false), (1, "b", false), (1, "a", true)] {
+        let own = register(
+            &site,
+            &BROKER.register(1, &["t", "u"]).with("AccessKey", "a"),
+        );
+        let mut other = connect_from(&site, host);
+        assert_eq!(
+            other
+                .ask(&BROKER.heartbeat().with("AccessKey", account))
+                .code,
+            0
+        );
+        close(&site, own);
+        assert_eq!(has_route(&site, "t"), is_kept, "{host} {account}");
+        close(&site, other);
+        assert_eq!(has_route(&site, "t"), is_kept, "{host} {account}");
+    }
+}
+
+#[test]
+#[ignore = "waits: until connections count as idle"]
+fn leaking_client_makes_room_for_a_new_broker() {
+    let home = Home::new();
+    home.write_settings(&[
+        ("namesrv.adminAddress", "127.0.0.1:0"),
+        ("namesrv.cores", "1"),
+    ]);
+    let site = Site::of(Server::in_shell(home, "ulimit -n 566; exec \"$0\" \"$@\""));
+    // The server reserves 266 descriptors. The oldest connections are a broker on the host that
+    // leaks, and a client on another.
+    let mut broker = connect_from(&site, 2);
+    assert_eq!(broker.ask(&BROKER.register(1, &["t", "u"])), accepted());
+    let mut client = connect_from(&site, 3);
+    assert_eq!(client.ask(&route("t")).code, 0);
+    let mut leaked: Vec<Peer> = (0..298).map(|_| connect_from(&site, 2)).collect();
+    assert_eq!(leaked[297].ask(&route("x")), no_route("x"));
+    sleep(Duration::from_millis(1200));
+    let mut new = connect_from(&site, 4);
+    assert_eq!(
+        new.try_ask(&SECOND_BROKER.register(1, &["v", "w"])).ok(),
+        Some(accepted())
+    );
+    leaked[0].is_closed_silently();
+    leaked.extend((0..290).map(|_| connect_from(&site, 2)));
+    assert_eq!(leaked.last_mut().unwrap().ask(&route("t")).code, 0);
+    assert_eq!(client.ask(&route("v")).code, 0);
+    assert_eq!(broker.ask(&route("t")).code, 0);
+}
