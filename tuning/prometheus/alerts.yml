@@ -116,6 +116,14 @@ groups:
           summary: "The tables of {{ $labels.instance }} use {{ $value | humanizePercentage }} of their limit of {{ $labels.limit }}"
           description: "At 100 % new topics and brokers are refused. Raise the memory limit and restart the server, or delete topics."
 
+      - alert: NameServerCannotSaveTables
+        expr: rocketmq_nameserver_tables_saved == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot save its tables"
+          description: "After a restart it would serve outdated routes or none. Its status page has the error; check the disk beside kvConfigPath."
+
       - alert: NameServerDropsLogLines
         expr: increase(rocketmq_nameserver_log_lines_dropped_total[10m]) > 0
         labels: { severity: warning }

@@ -139,6 +139,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="NameServerTablesNearlyFull", instance="a"}', value: 1 }
 
+  - name: saving fails for more than a minute
+    interval: 15s
+    input_series:
+      - series: rocketmq_nameserver_tables_saved{instance="a"}
+        values: 1x4 0x20
+      - series: rocketmq_nameserver_tables_saved{instance="b"}
+        values: 1x18 0 1x5
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="NameServerCannotSaveTables", instance="a"}', value: 1 }
+
   - name: lost topics fire, and unwritable ones only if they are new
     interval: 15s
     input_series:
