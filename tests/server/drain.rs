@@ -168,6 +168,7 @@ fn server_that_is_down_is_reported_and_the_others_are_drained() {
 fn why_asks_the_status_page_of_the_server_with_the_same_settings() {
     let [port] = free_ports();
     let server = Server::with(&[("namesrv.adminAddress", &format!("127.0.0.1:{port}"))]);
+    server.wait_for_log(&["status page"]);
     let _broker = register(server.connect(), BROKER, &["orders", "u"]);
     let why = |topic| server.home.run(&["why", topic, "-c", "namesrv.properties"]);
     assert_ended(&why("orders"), 0, &["orders"]);
@@ -183,13 +184,20 @@ fn why_asks_the_status_page_of_the_server_with_the_same_settings() {
 
 #[test]
 fn typing_errors_change_nothing() {
-    let server = Server::start();
+    let [page] = free_ports().map(|port| format!("127.0.0.1:{port}"));
+    let server = Server::with(&[("namesrv.adminAddress", &page)]);
+    server.wait_for_log(&["status page"]);
     let _broker = register(server.connect(), BROKER, &["t", "u"]);
     assert_ended(&run("drain bA", &[&server]), 1, &["did you mean ba?"]);
     assert_ended(&run("undrain bA", &[&server]), 1, &["did you mean ba?"]);
     assert_ended(&run("drian ba", &[&server]), 2, &["did you mean 'drain'?"]);
     assert_ended(&run("drain ba localhost", &[]), 2, &["write host:port"]);
     assert_ended(&run("drain ba", &[]), 255, &["name all NameServers"]);
+    assert_ended(&run("drain  --force", &[&server]), 2, &["<BROKER>"]);
+    let trial = run("--check drain ba --force", &[&server]);
+    assert_ended(&trial, 255, &["nothing was changed"]);
+    let at_page = run(&format!("drain ba {page}"), &[]);
+    assert_ended(&at_page, 2, &["this is an HTTP port"]);
     let mut admin = server.connect();
     assert_eq!(admin.ask(&put_kv(MARKS, "ba", "false")).code, 1);
     assert_eq!(

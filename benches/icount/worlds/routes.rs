@@ -46,7 +46,8 @@ fn in_view(node: &mut Node) {
     }
     let mut settings = Settings::default();
     assert_eq!(settings.set_views(file.as_bytes()), Ok(Vec::new()));
-    node.table.set_settings(Arc::new(settings));
+    let settings = Arc::new(settings);
+    gate("reload-view/5000", || node.table.set_settings(settings));
     node.publish();
     let frames = BROKERS.map(|brokers| (brokers, "standard", request(brokers, 479).json_frame()));
     let binary = (16, "binary-request", request(16, 479).binary_frame());

@@ -242,6 +242,10 @@ impl Client {
         waiting: &mut BTreeSet<usize>,
         take: &mut impl FnMut(usize, Answer<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
+        if self.input.starts_with(b"HTTP/") {
+            let reason = "this is an HTTP port; name the NameServer's listenPort";
+            return Err(io::Error::other(reason));
+        }
         let mut used = 0;
         while let Some(frame) =
             frame::cut(&self.input[used..], &self.limits).map_err(frame_error)?

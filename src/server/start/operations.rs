@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
 
 use super::cli::Cli;
@@ -52,6 +53,7 @@ pub(super) enum Operation {
 #[derive(Debug, Args)]
 pub(super) struct Target {
     /// The brokerName of a master and its slaves
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     broker: String,
     /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
     #[arg(value_name = "HOST:PORT", value_parser = servers)]
@@ -119,6 +121,10 @@ impl Target {
         options: &Cli,
         review: Review,
     ) -> Result<i32, Vec<String>> {
+        if options.check || options.print {
+            let problem = "nothing was changed: --check and -p cannot try this command out";
+            return Err(vec![problem.to_owned()]);
+        }
         let settings = review.with_credentials().into_settings()?;
         let servers = self.servers(options, &settings).map_err(|e| vec![e])?;
         let identity = Identity {
