@@ -246,9 +246,9 @@ fn requested_format(header: &Header<'_>) -> JsonFormat {
 
 /// The zone of a request in zone mode (`ZoneRouteRPCHook`).
 fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
-    let on = ext.boolean("__ZONE_MODE") == Some(true);
+    ext.boolean("__ZONE_MODE").filter(|is_on| *is_on)?;
     ext.get("__ZONE_NAME")
-        .filter(|zone| on && !zone.trim().is_empty())
+        .filter(|zone| !zone.trim().is_empty())
 }
 
 /// GET_BROKER_MEMBER_GROUP (901): the answer has the same leftover error text as in Java.

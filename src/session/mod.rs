@@ -252,6 +252,12 @@ impl Session {
                     next: Next::Wait,
                 };
             }
+            if rest.is_empty() {
+                return Fed {
+                    used,
+                    next: Next::Receive,
+                };
+            }
             let next = match FrameStart::of(rest, env.limits) {
                 Ok(FrameStart::Incomplete) => Next::Receive,
                 Ok(FrameStart::Large(total)) => Next::Large(total),

@@ -100,8 +100,10 @@ fn add_ranges(ranges: &mut AddressRanges, text: &str) -> Result<(), String> {
 }
 
 fn add_rule(view: &mut View, from: &str, to: &str) -> Result<(), String> {
-    let mut keys = ["port", "clients", "except"].into_iter();
-    if let Some(key) = keys.find(|key| strsim::osa_distance(key, &from.to_lowercase()) <= 1) {
+    let is_near = |key: &&str| {
+        key.len().abs_diff(from.len()) <= 1 && strsim::osa_distance(key, &from.to_lowercase()) <= 1
+    };
+    if let Some(key) = ["port", "clients", "except"].into_iter().find(is_near) {
         return Err(format!("did you mean {key}?"));
     }
     let from = match from {
