@@ -83,7 +83,6 @@ impl Snapshot {
 
     /// The brokers for which `view` has no rule, by name and id. Its clients get their registered
     /// addresses. Walks over all brokers, so a serving core must not call it.
-    #[allow(dead_code, reason = "for the status page")]
     pub(crate) fn unmapped_brokers(&self, view: &View) -> Vec<(&Group, &Member)> {
         let groups = self.groups.iter().map(|(_, group)| &**group);
         let all = groups.flat_map(|group| group.members.iter().map(move |member| (group, member)));

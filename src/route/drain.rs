@@ -44,7 +44,6 @@ impl Kv {
     }
 
     /// All drained broker names, ascending. They need not be registered.
-    #[allow(dead_code, reason = "for the status page")]
     pub(crate) fn drained_brokers(&self) -> impl Iterator<Item = (&str, Drain)> {
         let marks = self.namespace(NAMESPACE).into_iter().flat_map(|n| n.iter());
         marks.map(|(broker_name, mark)| (broker_name, Drain::of_mark(mark)))

@@ -160,7 +160,6 @@ impl Shared {
     }
 
     /// The clients of all cores, and the topics that they ask for. Not for serving cores.
-    #[allow(dead_code, reason = "for the status page")]
     pub(super) fn census(&self) -> Report<'_> {
         let cores = self.cores.iter().filter_map(|core| core.census.get());
         Report::new(cores.map(|census| &**census), self.clock.mono_ms())

@@ -18,7 +18,7 @@ pub(crate) mod audience;
 mod audit;
 #[cfg_attr(
     not(feature = "server"),
-    allow(dead_code, reason = "only the server reads the counts")
+    allow(dead_code, unused_imports, reason = "only the server reads the counts")
 )]
 pub(crate) mod census;
 mod dispatch;

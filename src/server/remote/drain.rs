@@ -250,7 +250,7 @@ fn list(surveys: &[&Survey], of: impl Fn(&Topics) -> &BTreeSet<String>) -> Optio
     let shown: Vec<_> = names.iter().copied().take(SHOWN).collect();
     match names.len() {
         0 => None,
-        ..=SHOWN => Some(shown.join(", ")),
+        1..=SHOWN => Some(shown.join(", ")),
         all => Some(format!("{} and {} more", shown.join(", "), all - SHOWN)),
     }
 }

@@ -21,8 +21,7 @@ pub(super) use clients::Connected;
 use clients::{Directory, Records};
 pub(super) use identity::Identity;
 use names::Names;
-#[allow(unused_imports, reason = "for the status page")]
-pub(crate) use report::{AbsentTopic, Client, Listed, Program, Reader, Report};
+pub(crate) use report::{Client, Listed, Program, Reader, Report};
 use table::Table;
 
 /// How long a client, a reader or an absent topic is listed after its last request.

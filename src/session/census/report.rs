@@ -1,5 +1,4 @@
 //! Adds up the counts of all cores, for the status page. Any thread may do so.
-#![allow(dead_code, reason = "for the status page")]
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
