@@ -118,8 +118,13 @@ impl Peer {
             all.for_each(|candidate| candidate.content.deleted_topics.clear());
         }
         compare_mappings(theirs, local, &mut candidates);
+        let mut reports = theirs.ages.brokers.iter().flatten();
+        let mut is_complete = disputed.is_empty() && reports.all(|report| report.is_registered);
         let mut corrections = Vec::new();
         for (group, candidate) in theirs.tables.groups.iter().zip(candidates) {
+            let is_known =
+                |member: &SavedMember<'_>| local.live(member.cluster, member.addr).is_some();
+            is_complete &= candidate.is_some() || group.members.iter().all(is_known);
             if let Some(candidate) = candidate.filter(Candidate::differs) {
                 corrections.push(GroupCorrection {
                     name: group.name.into(),
@@ -134,8 +139,6 @@ impl Peer {
             content: None,
         }));
         corrections.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        let mut reports = theirs.ages.brokers.iter().flatten();
-        let is_complete = disputed.is_empty() && reports.all(|report| report.is_registered);
         Corrections {
             complete_at_ms: theirs.ages.complete_at_ms.filter(|_| is_complete),
             groups: corrections,

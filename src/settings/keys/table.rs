@@ -346,7 +346,7 @@ pub static KEYS: &[Key] = &[
     key("namesrv.accounts", Own, Kind::Optional(field!(accounts_path)), AtOnce,
         "file with an account on each line: access key, secret key, and client, broker or admin"),
     key("namesrv.warmFrom", Own, form!("host:port;host:port", warm_from), AtRestart,
-        "NameServers from which an empty server copies its tables at the start"),
+        "NameServers whose tables a starting server copies, and follows until brokers register"),
     key("namesrv.trustedProxies", Own, form!(RANGES, trusted_proxies), AtOnce,
         "proxies whose PROXY header names the client, for namesrv.adminAllow and the log"),
     key(

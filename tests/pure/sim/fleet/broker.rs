@@ -36,7 +36,8 @@ pub(super) struct Broker {
 
 pub(super) struct Topic {
     pub(super) name: String,
-    pub(super) created_ms: u64,
+    /// The first periodic registration that has it. A short downtime may cover that one too.
+    pub(super) registering_since_ms: u64,
     pub(super) deleted: Option<Moment>,
 }
 
@@ -160,7 +161,8 @@ impl Broker {
         };
         self.topics.push(Topic {
             name,
-            created_ms,
+            registering_since_ms: self.born_ms
+                + (created_ms - self.born_ms).next_multiple_of(PERIOD_MS),
             deleted: None,
         });
     }

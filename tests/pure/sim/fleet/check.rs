@@ -56,7 +56,7 @@ impl Fleet {
             };
             let (is_wrong, why) = match topic.deleted {
                 None => (
-                    self.must_know(topic.created_ms, tables, now) && !is_shown(),
+                    self.must_know(topic.registering_since_ms, tables, now) && !is_shown(),
                     "the server is ready without",
                 ),
                 Some(deleted) => {
