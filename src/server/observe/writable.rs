@@ -63,7 +63,7 @@ pub(super) fn is_internal(snapshot: &Snapshot, topic: &str) -> bool {
 
 /// Brokers write to these topics themselves, which a drain does not prevent.
 fn is_filled_by_brokers(topic: &str) -> bool {
-    let prefixes = ["%RETRY%", "%DLQ%", "rmq_sys_"];
+    let prefixes = ["%RETRY%", "%DLQ%", "rmq_sys_", "RMQ_SYS_"];
     prefixes.iter().any(|prefix| topic.starts_with(prefix))
 }
 

@@ -81,11 +81,12 @@ fn ask(page: &str, topic: &str, zone: Option<&str>) -> Result<Explanation, Strin
     let request = ureq::Agent::from(config).get(format!("http://{address}/why"));
     let query = [("topic", topic), ("limit", "0")].into_iter();
     let request = request.query_pairs(query.chain(zone.map(|zone| ("zone", zone))));
-    let failed = |error: ureq::Error| {
-        format!(
-            "no answer ({error}). This command needs the HOST:PORT of the status page: \
-             namesrv.adminAddress, by default 127.0.0.1 and listenPort + 10"
-        )
+    let failed = |error| match error {
+        ureq::Error::Timeout(_) => format!("no answer within {} s", LIMIT.as_secs()),
+        error => format!(
+            "no answer ({error}). Is the server running? This command needs the HOST:PORT of its \
+             status page: namesrv.adminAddress, by default 127.0.0.1 and listenPort + 10"
+        ),
     };
     let mut response = request.call().map_err(failed)?;
     let text = response.body_mut().read_to_string().map_err(failed)?;

@@ -196,7 +196,11 @@ fn zone_can_hide_a_topic() {
 fn drained_and_hidden_brokers_are_named_with_the_sender() {
     let site = Site::start();
     let _brokers = [
-        master(&site, "a", &["both", "only-a", "%RETRY%g"]),
+        master(
+            &site,
+            "a",
+            &["both", "only-a", "%RETRY%g", "RMQ_SYS_TRANS_HALF_TOPIC"],
+        ),
         master(&site, "b", &["both", "only-b"]),
     ];
     let admin = send(&site, [put_kv("NAMESRV_DRAIN", "a", "readonly")]);
@@ -205,6 +209,7 @@ fn drained_and_hidden_brokers_are_named_with_the_sender() {
         why.to_string().contains(&drained)
     });
     assert_says(&answer, "unwritable", &["Drained: a."]);
+    assert!(!answer.to_string().contains("not ready"), "{answer}");
     assert_says(
         &why(&site, "both"),
         "ok",

@@ -104,7 +104,7 @@ pub(super) async fn explain<'a>(
     } else {
         absent::never_seen(present, topic).await
     };
-    if explanation.verdict != Verdict::Ok
+    if explanation.brokers == 0
         && let Some(reason) = not_ready
     {
         let reason = format!("This server is not ready: {reason}.");
