@@ -38,7 +38,7 @@ pub(crate) enum Cause {
     Deleted,
     /// A registration did not list it (`deleteTopicWithBrokerRegistration`).
     Unlisted(Name),
-    /// It was restored or copied, and no registration repeated it.
+    /// It was restored or copied, and no registration repeated it, or the followed server lost it.
     NotRepeated(Name),
 }
 

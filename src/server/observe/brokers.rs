@@ -43,6 +43,8 @@ enum Health {
     Missing,
     NoMaster,
     Late,
+    /// Restored, copied or without a connection, and not late.
+    Unconfirmed,
     Up,
     Unregistered,
 }
@@ -110,6 +112,7 @@ impl Health {
                 .advertised_addrs(snapshot)
                 .values()
                 .any(Option::is_none),
+            Self::Unconfirmed => matches!(item, Item::Live(broker) if broker.live.is_remembered()),
             wanted => wanted == health,
         }
     }
@@ -174,6 +177,8 @@ fn health(broker: &Broker<'_>, now_ms: u64) -> Health {
         Health::NoMaster
     } else if silent_ms as f64 > broker.live.timeout_ms as f64 * LATE_SHARE {
         Health::Late
+    } else if broker.live.is_remembered() {
+        Health::Unconfirmed
     } else {
         Health::Up
     }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::panic::resume_unwind;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -48,13 +49,13 @@ struct Site {
 
 /// Starts the HTTP server. Returns the address of the status page, if there is one. If a port is in
 /// use, the server starts without it and tries again later.
-pub(crate) fn start(shared: &SharedRef) -> io::Result<Option<SocketAddr>> {
+pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Option<SocketAddr>> {
     let settings = &shared.published.load().settings;
     if settings.admin_host_port().is_none() && settings.metrics_host_port().is_none() {
         return Ok(None);
     }
     let history = Arc::new(Mutex::new(History::default()));
-    let recorder = Recorder::start(shared)?;
+    let recorder = Recorder::start(shared, tables_path)?;
     let admin = settings.admin_host_port().map(|address| {
         let mut router = pages::all(Arc::clone(shared), Arc::clone(&history), &recorder);
         let is_loopback = |address: SocketAddr| address.ip().is_loopback();

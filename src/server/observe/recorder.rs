@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -17,16 +17,13 @@ use super::{recent, words};
 use crate::route::journal::{Cause, Note, SomeTopics, TopicChange};
 use crate::route::snapshot::Snapshot;
 use crate::route::{Name, Now};
-use crate::rt;
 use crate::server::shared::SharedRef;
 use crate::server::threads;
 
 /// How often the record is compared with the file. A crash loses the changes since then.
 const PERIOD: Duration = Duration::from_secs(1);
-/// How long a stop waits for the file.
-const FLUSH_LIMIT: Duration = Duration::from_millis(500);
 
-/// Asks the thread to save at once. It answers when it has done so.
+/// Asks the thread to save at once. It drops the sender when it has done so.
 static FLUSH: OnceLock<SyncSender<SyncSender<()>>> = OnceLock::new();
 
 pub(super) struct Recorder {
@@ -47,19 +44,17 @@ pub(super) struct Present {
     pub(super) now: Now,
 }
 
-/// Saves the record before the process ends.
-pub(crate) fn flush() {
-    let (done, saved) = sync_channel(1);
-    if FLUSH
-        .get()
-        .is_some_and(|flush| flush.try_send(done).is_ok())
-    {
-        let _ = saved.recv_timeout(FLUSH_LIMIT);
+/// Begins to save the record, before the process ends. The result says whether that is done.
+pub(crate) fn flush() -> impl Fn() -> bool {
+    let (waiter, done) = sync_channel(0);
+    if let Some(flush) = FLUSH.get() {
+        let _ = flush.try_send(waiter);
     }
+    move || done.try_recv() != Err(TryRecvError::Empty)
 }
 
 impl Recorder {
-    pub(super) fn start(shared: &SharedRef) -> io::Result<Arc<Self>> {
+    pub(super) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Arc<Self>> {
         let recorder = Arc::new(Self {
             shared: Arc::clone(shared),
             state: Mutex::new(State {
@@ -67,7 +62,7 @@ impl Recorder {
                 searched: Weak::new(),
             }),
         });
-        let path = file::path(&shared.published.load().settings);
+        let path = file::path(tables_path);
         let (flush, flushes) = sync_channel(1);
         let own = Arc::clone(&recorder);
         let _ = FLUSH.set(flush.clone());
@@ -76,7 +71,6 @@ impl Recorder {
             let _sender = flush;
             let empty = own.lock().absent.clone();
             own.load(&path);
-            rt::lower_priority();
             own.keep_saved(&path, empty, &flushes);
         })?;
         Ok(recorder)
@@ -161,9 +155,7 @@ impl Recorder {
                 has_failed = result.is_err();
                 (is_stale, saved) = (has_failed, absent);
             }
-            if let Ok(waiter) = waiter {
-                let _ = waiter.send(());
-            }
+            drop(waiter);
         }
     }
 }

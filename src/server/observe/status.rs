@@ -29,7 +29,7 @@ pub(super) struct Status<'a> {
     uptime_seconds: u64,
     /// Problems that an operator should solve; empty if all is well.
     problems: Vec<String>,
-    /// Drains and gaps in views. They may be intended, so they are no problems.
+    /// Unconfirmed brokers, drains and gaps in views. They may be intended, so they are no problems.
     notices: Vec<String>,
     /// For a problem or notice that has one: the part of the status page that lists what it concerns.
     links: BTreeMap<String, &'static str>,
@@ -105,6 +105,12 @@ fn without_master(
 
 fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
     let mut notices = Vec::new();
+    let unconfirmed = snapshot.unconfirmed_by_source().iter().sum();
+    if unconfirmed > 0 {
+        let subject = count(unconfirmed, "broker is", "brokers are");
+        let text = format!("{subject} in the routes, but unconfirmed until the next registration.");
+        notices.push((text, "#brokers/unconfirmed"));
+    }
     for (drain, state) in [
         (Drain::ReadOnly, "drained"),
         (Drain::Hidden, "drained and hidden from consumers"),

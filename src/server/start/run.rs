@@ -27,6 +27,7 @@ use crate::server::beat::ProgressCounter;
 use crate::server::change::files::{Files, load_kv};
 use crate::server::change::notify::Notifier;
 use crate::server::change::saver::Saver;
+use crate::server::change::tables;
 use crate::server::change::writer::WriterTask;
 use crate::server::clock::Clock;
 use crate::server::mailbox::Mailbox;
@@ -106,7 +107,6 @@ pub(crate) fn run(
                 STOP_LIMIT
             };
             shared.stop();
-            recorder::flush();
             // Cores notice the end only at their next sweep, for which new clients should not wait.
             let is_over =
                 || is_port_stored && shared.is_over() || cores.iter().all(CoreHandle::is_finished);
@@ -179,7 +179,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     let line =
         format!("The Name Server boot success. serializeType={serialize}, address {host}:{port}");
     say(&line);
-    match http::start(&shared) {
+    match http::start(&shared, &tables::path(&plan.settings)) {
         Ok(Some(page)) => say(&format!("Status page: http://{page}/")),
         Ok(None) => {}
         Err(error) => {
@@ -264,8 +264,9 @@ fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &
         tracing::warn!(?limit, "the stop has timed out: unsent answers are lost");
     }
     saver.stop();
+    let is_recorded = recorder::flush();
     let until = (Instant::now() + LAST_SAVE_LIMIT).min(start + STOP_LIMIT);
-    if wait(&|| saver.is_finished(), until) && !saver.is_finished() {
+    if wait(&|| saver.is_finished() && is_recorded(), until) && !saver.is_finished() {
         tracing::warn!("the last save of the tables has timed out");
     }
 }

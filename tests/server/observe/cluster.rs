@@ -2,15 +2,8 @@
 
 use super::site::Site;
 use testkit::peer::Peer;
-use testkit::ports::free_ports;
 use testkit::request::{Body, RegisterSpec, Request, TopicSpec};
 use testkit::requests::Broker;
-
-/// A server whose files keep their names over a restart, which needs a fixed port.
-pub(super) fn restartable() -> Site {
-    let [port] = free_ports();
-    Site::with(&[("listenPort", &port.to_string())])
-}
 
 /// The registration of a broker with these topics, and with those that a broker of 5.x has for itself.
 pub(super) fn registration(name: &str, id: i64, counter: i64, topics: &[&str]) -> Request {

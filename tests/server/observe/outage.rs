@@ -3,17 +3,17 @@
 use std::fs;
 
 use super::cluster::{
-    deletion, master, problems, registration, registration_with, restartable, send, unregistration,
+    deletion, master, problems, registration, registration_with, send, unregistration,
     wait_for_missing,
 };
 use super::site::{Site, column};
+use crate::current::ready_site;
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::request::Request;
-use testkit::requests::put_kv;
+use testkit::requests::{BROKER, put_kv};
 
-fn file_name(site: &Site) -> String {
-    format!("kv/missing-{}", site.server.address.port())
-}
+/// The port in this name is 0, because the kernel chooses the real one.
+const FILE: &str = "kv/missing-0";
 
 #[test]
 fn every_missing_broker_is_listed_and_found() {
@@ -154,7 +154,7 @@ fn registration_is_one_event_and_a_change_names_its_topics() {
 
 #[test]
 fn restart_remembers_what_was_missing() {
-    let site = restartable();
+    let site = Site::start();
     let _up = master(&site, "up", &["deleted"]);
     drop(master(&site, "gone", &["only"]));
     send(&site, [deletion("deleted")]);
@@ -184,16 +184,16 @@ fn restart_remembers_what_was_missing() {
 #[test]
 #[ignore = "waits: the record is saved once a second"]
 fn crash_remembers_what_was_missing() {
-    let site = restartable();
+    let site = Site::start();
     drop(master(&site, "gone", &["only"]));
-    let path = site.server.home.path(&file_name(&site));
+    let path = site.server.home.path(FILE);
     wait_until("the broker is in the file", PATIENCE, || {
         String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).contains("gone-0.example")
     });
     let home = site.server.kill();
     fs::remove_file(home.path("namesrv.log")).unwrap();
     // The saved tables may be older, and still have the broker.
-    let _ = fs::remove_file(path.to_string_lossy().replace("missing-", "tables-"));
+    let _ = fs::remove_file(home.path("kv/tables-0"));
     let site = Site::of(Server::in_home(home));
     wait_for_missing(&site, 1);
     assert_eq!(site.json("/why?topic=only")["verdict"], "lost");
@@ -201,9 +201,8 @@ fn crash_remembers_what_was_missing() {
 
 #[test]
 fn unusable_file_does_not_stop_the_start() {
-    let site = restartable();
-    let name = file_name(&site);
-    let path = site.server.home.path(&name);
+    let site = Site::start();
+    let path = site.server.home.path(FILE);
     let start = |home: Home| {
         fs::remove_file(home.path("namesrv.log")).unwrap();
         Site::of(Server::in_home(home))
@@ -214,7 +213,7 @@ fn unusable_file_does_not_stop_the_start() {
         fs::File::create(&path).unwrap().set_len(bytes).unwrap();
         let site = start(home);
         site.server
-            .wait_for_log(&["WARN", &name, reason, ".unreadable"]);
+            .wait_for_log(&["WARN", FILE, reason, ".unreadable"]);
         assert_eq!(
             fs::metadata(path.with_extension("unreadable"))
                 .unwrap()
@@ -230,14 +229,14 @@ fn unusable_file_does_not_stop_the_start() {
     wait_for_missing(&site, 1);
     site.server.signal("TERM");
     site.server
-        .wait_for_log(&["WARN", &name, "cannot be written"]);
+        .wait_for_log(&["WARN", FILE, "cannot be written"]);
     assert!(site.server.wait_for_end(PATIENCE).success());
 }
 
 #[test]
 #[ignore = "heavy: loses 40 MB of topic names"]
 fn record_of_lost_topics_is_limited_and_says_so() {
-    let site = restartable();
+    let site = Site::start();
     let names: Vec<_> = (0..40_000)
         .map(|number| format!("{number:01000}"))
         .collect();
@@ -254,7 +253,7 @@ fn record_of_lost_topics_is_limited_and_says_so() {
     let site = site.restart();
     wait_for_missing(&site, 1);
     check(&site);
-    let file = fs::metadata(site.server.home.path(&file_name(&site)));
+    let file = fs::metadata(site.server.home.path(FILE));
     assert!(file.unwrap().len() < 16 << 20);
 }
 
@@ -283,4 +282,23 @@ fn drained_and_unmapped_brokers_are_notices() {
             .1
             .contains("_drained_broker_groups 1\n")
     );
+}
+
+#[test]
+fn restored_broker_is_unconfirmed_until_it_registers() {
+    let site = ready_site(&[]);
+    let shown = || {
+        let pages = ["/status", "/brokers", "/why?topic=t"].map(|path| site.get(path).1);
+        let parts = [
+            "but unconfirmed",
+            "\"health\":\"unconfirmed",
+            "Not yet confirmed",
+        ];
+        std::array::from_fn(|page| pages[page].contains(parts[page]))
+    };
+    assert_eq!(shown(), [true; 3]);
+    assert_eq!(site.json("/brokers?health=unconfirmed")["total"], 1);
+    assert_eq!(problems(&site), [""; 0]);
+    let _broker = send(&site, [BROKER.register(1, &["t", "u"])]);
+    assert_eq!(shown(), [false; 3]);
 }

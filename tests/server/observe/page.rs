@@ -1,14 +1,17 @@
 //! The status page in Chromium.
 
+use std::fs;
+
 use super::browser::{Browser, DESKTOP, PHONE};
 use super::clients::connect_from;
-use super::cluster::{deletion, registration, send, unregistration, wait_for_missing};
+use super::cluster::{deletion, registration, send, wait_for_missing};
 use super::site::{Site, escaped};
-use testkit::harness::{Home, Server, target};
+use crate::current::ready_site;
+use testkit::harness::{Home, target};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::request::Request;
-use testkit::requests::{put_kv, route};
+use testkit::requests::{BROKER, put_kv, route};
 
 /// A name that breaks out of elements, attributes and addresses, if the page lets it.
 fn marked(name: &str) -> String {
@@ -46,6 +49,14 @@ fn expect(browser: &Browser, parts: &[&str]) {
     browser.resize(DESKTOP);
 }
 
+/// The page refreshes at once when its tab is shown again.
+fn refresh(browser: &Browser) {
+    browser.evaluate(
+        "document.dispatchEvent(new Event(arguments[0]))",
+        "visibilitychange",
+    );
+}
+
 #[track_caller]
 fn assert_fits(browser: &Browser) {
     let too_wide = "[...document.querySelectorAll('html, #view, #events')]\
@@ -61,12 +72,12 @@ fn assert_fits(browser: &Browser) {
 #[test]
 #[ignore = "tools: Chromium"]
 fn page_shows_a_whole_outage_with_markup_in_every_name() {
-    let [port, page_port] = free_ports();
-    let admin = format!("127.0.0.1:{page_port}");
-    let site = Site::of(Server::with(&[
-        ("listenPort", &port.to_string()),
-        ("namesrv.adminAddress", &admin),
-    ]));
+    let [port] = free_ports();
+    let site = ready_site(&[("namesrv.adminAddress", &format!("127.0.0.1:{port}"))]);
+    let browser = Browser::start();
+    browser.open(&site.url);
+    browser.wait_for("#verdict", &["0 of 1 broker confirmed"]);
+    expect(&browser, &["restored", "unconfirmed"]);
     let [last, only, stuck, typo] = ["b69", "only", "stuck", "onyl"].map(marked);
     let failing = || {
         let mut requests = vec![marked_broker("half", 0, 1, &["shared", "stuck"])];
@@ -77,6 +88,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     let _lasting = send(
         &site,
         [
+            BROKER.unregister(),
             marked_broker("half", 1, 1, &[]),
             marked_broker("up", 0, 1, &["shared", "old"]),
             marked_broker("up", 0, 2, &["shared", "old", "new"]),
@@ -85,11 +97,11 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
         ],
     );
     let rack = send(&site, failing());
-    let browser = Browser::start();
-    browser.open(&site.url);
+    refresh(&browser);
+    browser.wait_for("#verdict.good", &["All well: 63 brokers are up"]);
     expect(
         &browser,
-        &["50 of 63", &marked("b10"), &marked("cluster"), "5.3.3"],
+        &["50 of 64", &marked("b10"), &marked("cluster"), "5.3.3"],
     );
     let events = browser.wait_for("#events", &[&format!("added {}", marked("new"))]);
     assert!(!events.contains("REGISTER_BROKER"), "{events}");
@@ -177,16 +189,20 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     send(&site, [put_kv("NAMESRV_DRAIN", &marked("b10"), "readonly")]);
     browser.reload();
     let drained = format!("1 broker name is drained: {}", marked("b10"));
-    browser.wait_for("#verdict.good", &["All well: 63 brokers are up", &drained]);
-    browser.click("#verdict", "Show");
+    let verdict = browser.wait_for("#verdict", &[&drained, "2 brokers are in the routes"]);
+    assert!(!verdict.contains("missing"), "{verdict}");
+    browser.open(&format!("{}/#brokers", site.url));
+    browser.click("#filters", "Drained");
     expect(&browser, &["1 of 1", &marked("b10"), "drained"]);
 
+    fs::create_dir(site.server.home.path("kv/tables-0.tmp")).unwrap();
+    fs::remove_file(site.server.home.path("kv/tables-0")).unwrap();
+    site.json_when("/status", |status| status["savingProblem"].is_string());
+    refresh(&browser);
+    browser.wait_for("#verdict.bad", &["Saving the tables fails"]);
+
     drop(site);
-    // The page refreshes at once when its tab is shown again.
-    browser.evaluate(
-        "document.dispatchEvent(new Event(arguments[0]))",
-        "visibilitychange",
-    );
+    refresh(&browser);
     browser.wait_for("#verdict.bad", &["No answer from the server"]);
 }
 
@@ -219,17 +235,13 @@ fn large_cluster(site: &Site) -> Vec<Peer> {
 fn page_with_5000_brokers_fits_desktop_and_phone() {
     let files = Home::new();
     let rules = "[outside]\nclients = 192.0.2.0/24\n* = mq.example.com\n";
-    std::fs::write(files.path("views"), rules).unwrap();
-    let (views, [port]) = (files.path("views"), free_ports());
-    let site = Site::with(&[
-        ("listenPort", &port.to_string()),
-        ("namesrv.views", views.to_str().unwrap()),
+    fs::write(files.path("views"), rules).unwrap();
+    let site = ready_site(&[
+        ("namesrv.views", files.path("views").to_str().unwrap()),
+        ("serverChannelMaxIdleTimeSeconds", "3600"),
     ]);
-    // A server that starts with tables is ready at once.
-    let _before = send(&site, [registration("first", 0, 1, &[])]);
-    let site = site.restart();
     let mut racks = large_cluster(&site);
-    send(&site, [unregistration("first", 0)]);
+    send(&site, [BROKER.unregister()]);
     let mut clients: Vec<_> = (2..60).map(|host| connect_from(&site, host)).collect();
     let mut poll_routes = || {
         for (number, client) in clients.iter_mut().enumerate() {
@@ -243,7 +255,7 @@ fn page_with_5000_brokers_fits_desktop_and_phone() {
         }
     };
     let browser = Browser::start();
-    let take = |name: &str, place: &str, part: &str| {
+    let take = |site: &Site, name: &str, place: &str, part: &str| {
         for (device, size) in [("desktop", DESKTOP), ("phone", PHONE)] {
             browser.resize(size);
             browser.open("about:blank");
@@ -255,7 +267,7 @@ fn page_with_5000_brokers_fits_desktop_and_phone() {
         }
     };
     poll_routes();
-    take("well", "brokers/up", "50 of 5,000");
+    take(&site, "well", "brokers/up", "50 of 5,000");
     // The masters of one rack fail, and all brokers of another.
     send(
         &site,
@@ -265,14 +277,21 @@ fn page_with_5000_brokers_fits_desktop_and_phone() {
     racks.drain(26..28);
     wait_for_missing(&site, 150);
     poll_routes();
-    take("outage", "", "missing for");
-    take("missing", "brokers/missing", "50 of 150");
-    take("topics", "topics/problem", "lost at");
-    take("asked", "topics/asked", "ordres-1");
-    take("clients", "clients", "JAVA");
-    take("broker", "broker/analytics-2000", "no master");
-    take("lost-topic", "topic/orders-130", "lost with broker");
-    take("unwritable-topic", "topic/orders-400", "no writable queue");
-    take("client", "client/127.0.0.2", "without a route");
+    take(&site, "outage", "", "missing for");
+    take(&site, "missing", "brokers/missing", "50 of 150");
+    take(&site, "topics", "topics/problem", "lost at");
+    take(&site, "asked", "topics/asked", "ordres-1");
+    take(&site, "clients", "clients", "JAVA");
+    take(&site, "broker", "broker/analytics-2000", "no master");
+    take(&site, "lost-topic", "topic/orders-130", "lost with broker");
+    take(
+        &site,
+        "unwritable-topic",
+        "topic/orders-400",
+        "no writable queue",
+    );
+    take(&site, "client", "client/127.0.0.2", "without a route");
     assert_eq!(browser.errors(), [""; 0]);
+    let site = site.restart();
+    take(&site, "restarted", "brokers/unconfirmed", "50 of 4,850");
 }

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::brokers::AbsentBroker;
 use super::topics::AbsentTopic;
-use crate::settings::Settings;
 
 const HEADER: &str = "namesrv missing brokers and topics, format 1\n";
 
@@ -24,10 +23,10 @@ pub(in crate::server::observe) struct Content {
     pub(super) topics: Vec<AbsentTopic>,
 }
 
-/// Beside the saved tables.
-pub(in crate::server::observe) fn path(settings: &Settings) -> PathBuf {
-    let name = format!("missing-{}", settings.listen_port);
-    Path::new(&settings.kv_config_path).with_file_name(name)
+/// Beside the saved tables, and named like them.
+pub(in crate::server::observe) fn path(tables: &Path) -> PathBuf {
+    let name = tables.file_name().unwrap_or_default().to_string_lossy();
+    tables.with_file_name(name.replacen("tables", "missing", 1))
 }
 
 /// `None` if there is no file. A file that is damaged or larger than `limit_bytes` is renamed, so that

@@ -32,10 +32,12 @@ function setVerdict(kind, ...children) {
   if (next.textContent !== verdict.textContent) verdict.replaceChildren(...next.childNodes);
 }
 
-function showVerdict({ problems, notices, links, brokers }) {
+function showVerdict({ problems, notices, links, brokers, unconfirmedBrokers }) {
   const linked = text => [text, Object.hasOwn(links, text) && [" ", make("a", { href: links[text] }, "Show")]];
   const list = (texts, kind) => texts.length > 0 && make("ul", { class: kind }, texts.map(text => make("li", {}, linked(text))));
-  const well = brokers ? `All well: ${count(brokers, "broker is", "brokers are")} up` : "Ready, without any broker yet";
+  const well = !brokers ? "Ready, without any broker yet"
+    : unconfirmedBrokers ? `No problem so far: ${number(brokers - unconfirmedBrokers)} of ${count(brokers, "broker")} confirmed`
+    : `All well: ${count(brokers, "broker is", "brokers are")} up`;
   const title = problems.length > 1 ? `${problems.length} things need attention` : problems.length ? linked(problems[0]) : well;
   setVerdict(problems.length ? "bad" : brokers ? "good" : "",
     make("strong", {}, title), problems.length > 1 && list(problems), list(notices, "quiet"));

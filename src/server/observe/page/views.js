@@ -40,8 +40,15 @@ function brokerState(row) {
       isMissing ? `missing for ${since(row.time)}` : `left ${since(row.time)} ago`, note(row.reason));
   }
   const title = `missing in ${duration(row.secondsUntilExpiry)} unless it is heard of`;
-  return make("span", { class: row.health === "late" && "warn", title }, ago(row.secondsSinceHeartbeat));
+  const heard = row.secondsSinceHeartbeat == null ? "unknown" : ago(row.secondsSinceHeartbeat);
+  return make("span", { class: row.health === "late" && "warn", title }, heard);
 }
+
+const source = row => row.isConfirmed === false
+  ? make("span", { class: "warn" }, row.source, note(row.source === "registered" ? "connection lost" : "unconfirmed"))
+  : make("span", { class: "quiet" }, row.source);
+/* A phone shows the source only if it is unusual. */
+const lastHeard = row => [brokerState(row), row.isConfirmed === false && narrowNote(source(row))];
 
 const DRAINS = { readonly: "drained", hide: "hidden" };
 const advertised = row => Object.entries(row.advertisedAddrs ?? {});
@@ -54,7 +61,8 @@ const BROKER_COLUMNS = [
   ["Address", row => word(row.brokerAddr), "wide-only"],
   ["Cluster", row => word(row.cluster), "wide-only"],
   ["Release", row => word(row.release ?? ""), "wide-only"],
-  ["Last heard", brokerState, "number"],
+  ["Source", source, "whole wide-only"],
+  ["Last heard", lastHeard, "number"],
 ];
 const isMissing = row => row.health === "missing";
 
@@ -68,7 +76,8 @@ const MEMBER_COLUMNS = [
     viewNotes(row), row.zoneName && note("zone ", row.zoneName), narrowNote(row.cluster, " ", row.release)]],
   ["Cluster", row => word(row.cluster), "wide-only"],
   ["Release", row => [word(row.release ?? ""), row.dataVersion && note(`data version ${row.dataVersion.counter}`)], "wide-only"],
-  ["Last heard", brokerState, "number"],
+  ["Source", source, "whole wide-only"],
+  ["Last heard", lastHeard, "number"],
 ];
 
 async function broker({ part: name, search }, pager) {
@@ -216,7 +225,7 @@ export const VIEWS = new Map(Object.entries({
   brokers: {
     show: brokers, field: "Search",
     filters: {
-      "": "All", problem: "Problems", missing: "Missing", no_master: "No master", late: "Late", up: "Up",
+      "": "All", problem: "Problems", missing: "Missing", no_master: "No master", late: "Late", unconfirmed: "Unconfirmed", up: "Up",
       drained: "Drained", unmapped: "Not mapped", unregistered: "Unregistered",
     },
   },

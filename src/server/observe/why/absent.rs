@@ -54,7 +54,9 @@ pub(super) fn vanished<'a>(present: &Present, topic: &'a AbsentTopic) -> Explana
         ),
         Fate::NotRepeated(broker) => (
             Verdict::Removed,
-            format!("it was restored or copied, and broker {broker} had not registered it by {at}"),
+            format!(
+                "it was restored or copied, and was dropped at {at} because broker {broker} had not confirmed it"
+            ),
         ),
     };
     let mut explanation = Explanation::new(name, verdict, format!("{name} has no route: {what}."));

@@ -55,6 +55,7 @@ pub(super) fn explain<'a>(
     explanation
         .reasons
         .extend(notes(snapshot, topic, verdict, &rows));
+    explanation.reasons.extend(unconfirmed(snapshot, id));
     explanation.brokers = rows.len();
     rows.sort_by_key(|row| row.is_writable());
     rows.truncate(query.limit.unwrap_or(ROWS));
@@ -196,6 +197,23 @@ fn last_change<'e>(
 
 fn sender_of(event: &LogEvent) -> Option<String> {
     Some(sender(event.field("peer")?, event.field("account")))
+}
+
+/// Names the broker names whose queues may be out of date.
+fn unconfirmed(snapshot: &Snapshot, topic: u32) -> Option<String> {
+    let is_unconfirmed = |group: &&Group| {
+        let first = group.members.first();
+        let live = first.and_then(|member| snapshot.live(&member.cluster, &member.addr));
+        group.remembered_topics.contains(&topic) || live.is_some_and(|live| live.is_remembered())
+    };
+    let groups = snapshot
+        .resolved(snapshot.entries(topic))
+        .map(|(group, _)| group);
+    let names: Vec<_> = groups
+        .filter(is_unconfirmed)
+        .map(|group| &group.name)
+        .collect();
+    (!names.is_empty()).then(|| format!("Not yet confirmed by a registration: {}.", few(&names)))
 }
 
 fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
