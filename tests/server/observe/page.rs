@@ -7,7 +7,7 @@ use super::clients::connect_from;
 use super::cluster::{deletion, registration, send, wait_for_missing};
 use super::site::{Site, escaped};
 use crate::current::ready_site;
-use testkit::harness::{Home, target};
+use testkit::harness::{Home, PATIENCE, target, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::request::Request;
@@ -262,6 +262,11 @@ fn page_with_5000_brokers_fits_desktop_and_phone() {
             browser.open(&format!("{}/#{place}", site.url));
             browser.wait_for("#view", &[part]);
             browser.wait_for("#uptime", &["version"]);
+            let is_in_sight =
+                "!location.hash || tables.getBoundingClientRect().top < innerHeight * 0.6";
+            wait_until("the page scrolls to the view", PATIENCE, || {
+                browser.evaluate(is_in_sight, "") == true
+            });
             browser.screenshot(&target().join(format!("tmp/page/{name}-{device}.png")));
             assert_fits(&browser);
         }

@@ -100,7 +100,7 @@ function followAddress() {
 /* On a phone, the problems and numbers can fill the first screen. */
 function scrollToView() {
   const { top } = $("tables").getBoundingClientRect();
-  if (location.hash && (top < 0 || top > innerHeight * 0.7)) $("tables").scrollIntoView();
+  if (location.hash && (top < 0 || top > innerHeight * 0.6)) $("tables").scrollIntoView();
 }
 
 $("search").addEventListener("input", event => {
