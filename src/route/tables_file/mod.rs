@@ -130,3 +130,6 @@ impl FileTracker {
 pub(crate) fn is_format_2(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC)
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use super::item::{DoubtItem, FRAME_HEAD_BYTES, GroupItem, Item, MAGIC, Time, Tog
 use crate::route::footprint::Footprint;
 use crate::route::knowledge::{Ages, DoubtedTopics, Knowledge, Report, Unusable};
 use crate::route::records::{PAGE_TOPICS, ids_of};
-use crate::route::saved::{Saved, SavedError};
+use crate::route::saved::{Saved, SavedError, SavedGroup};
 use crate::route::topic::Pair;
 use crate::wire::model::{DataVersion, QueueShape};
 use crate::wire::register::TopicQueueMappingInfo;
@@ -211,6 +211,7 @@ impl<'a> Replay<'a> {
         let mappings = self.mappings.into_iter();
         let mappings = mappings.map(|((topic, _), (owner, info))| (topic, owner, info));
         tables.mappings = mappings.collect();
+        is_consistent(&tables).then_some(()).ok_or(DAMAGED)?;
         Ok(Knowledge { tables, ages })
     }
 
@@ -267,6 +268,28 @@ fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (items, rest) = rest.split_at_checked(length as usize)?;
     // After a power loss, a file may end in zeros.
     (!items.is_empty() && crc32fast::hash(items) == checksum).then_some((items, rest))
+}
+
+/// Whether no name and no entry occurs twice. The tables rely on that.
+fn is_consistent(tables: &Saved<'_>) -> bool {
+    let groups = || tables.groups.iter();
+    let members = groups().flat_map(|group| &group.members);
+    let has_distinct_members = |group: &SavedGroup<'_>| {
+        group.members.is_sorted_by(|a, b| a.id < b.id)
+            && are_distinct(group.members.iter().map(|member| member.addr))
+    };
+    let mut entries = tables.topics.iter().map(|(_, pairs)| pairs);
+    are_distinct(groups().map(|group| group.name))
+        && are_distinct(members.map(|member| (member.cluster, member.addr)))
+        && groups().all(has_distinct_members)
+        && are_distinct(tables.topics.iter().map(|(name, _)| *name))
+        && entries.all(|pairs| pairs.is_sorted_by(|a, b| a.group < b.group))
+}
+
+fn are_distinct<T: Ord>(items: impl Iterator<Item = T>) -> bool {
+    let mut items: Vec<T> = items.collect();
+    items.sort_unstable();
+    items.is_sorted_by(|a, b| a < b)
 }
 
 /// Returns whether the key is new.
