@@ -4,8 +4,9 @@
 use std::collections::HashSet;
 
 use super::Name;
-use super::command::Registration;
+use super::command::{Outcome, Registration};
 use super::group::{Member, filter_bytes};
+use super::kv::TOTAL_TOO_LARGE;
 use super::memory::{self, Size};
 use super::snapshot::Snapshot;
 use super::table::{STEP_UNITS, Table};
@@ -81,6 +82,16 @@ impl Table {
             .kv_total_bytes
             .min(self.next.kv.encoded_bytes() + room);
         limits
+    }
+
+    /// Names the true cause if a change was refused because of [`Self::kv_limits`].
+    pub(super) fn explain_kv_refusal(&self, limits: &Limits, outcome: &mut Outcome) {
+        if let Outcome::Failed(_, reason) = outcome
+            && reason == TOTAL_TOO_LARGE
+            && limits.kv_total_bytes < self.limits.kv_total_bytes
+        {
+            *reason = OUT_OF_MEMORY.into();
+        }
     }
 
     /// The limit that this registration would exceed, if any.

@@ -16,6 +16,7 @@ use crate::wire::pace::{Pace, run_to_end};
 /// The namespace with the order configuration of topics
 /// (`NamesrvUtil.NAMESPACE_ORDER_TOPIC_CONFIG`).
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
+pub(super) const TOTAL_TOO_LARGE: &str = "the key-value tables would be too large";
 
 /// Size of the fixed text around a namespace, in the answer and in the file. Its name is added.
 const NAMESPACE_BYTES: usize = 16;
@@ -117,7 +118,7 @@ impl Kv {
             return Err("the namespace would be too large");
         }
         if new.encoded_bytes > limits.kv_total_bytes {
-            return Err("the key-value tables would be too large");
+            return Err(TOTAL_TOO_LARGE);
         }
         Ok(Some(new))
     }

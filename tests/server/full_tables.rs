@@ -7,7 +7,7 @@ use testkit::harness::{Home, PATIENCE, Server};
 use testkit::peer::Peer;
 use testkit::registration::registration;
 use testkit::request::{RegisterForm, Request, topic};
-use testkit::requests::route;
+use testkit::requests::{put_kv, route};
 
 use crate::container::Groups;
 use crate::observe::site::Site;
@@ -68,6 +68,8 @@ fn full_tables_warn_refuse_and_survive_a_restart() {
         assert!(brokers < 100, "{share}");
     };
     assert!(brokers > 40, "{brokers}");
+    assert!(matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit")));
+    let refusal = peer.ask(&put_kv("n", "k", &"v".repeat(200_000))).remark;
     assert!(matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit")));
     site.server.wait_for_log(&["WARN", "The tables use"]);
     assert_eq!(peer.ask(&Request::new(206)).code, 0);

@@ -175,7 +175,10 @@ impl Persist {
         let mut accepted = Vec::new();
         for (origin, change) in waiting {
             let single = [(origin, change.clone())];
-            let staged = stage_kv(write.tables(), single, &limits, pace).await;
+            let mut staged = stage_kv(write.tables(), single, &limits, pace).await;
+            for (_, outcome) in &mut staged.refused {
+                table.explain_kv_refusal(&limits, outcome);
+            }
             if staged.refused.is_empty() {
                 write.push(change, staged.value);
             }
