@@ -49,6 +49,8 @@ pub use host::{
 pub use idle::IdleThread;
 #[cfg(feature = "server")]
 pub(crate) use inherited::take_inherited;
+#[cfg(feature = "server")]
+pub(crate) use net::lock_port;
 pub use net::{
     ListenOptions, Listener, PortProbe, connect, connect_within, listen, listen_alone, probe_bind,
 };

@@ -62,20 +62,25 @@ pub fn probe_bind(addr: SocketAddr) -> io::Result<PortProbe> {
     // SO_REUSEADDR ignores only old connections of a server that has ended, not another listener.
     let socket = bind_dual_stack(addr, |_| Ok(()))?;
     let port = canonical(&socket.local_addr()?)?.port();
-    // Like the port, this name belongs to the network namespace.
-    let name = format!("namesrv {}", SocketAddr::new(addr.ip(), port));
-    let lock = match UnixListener::bind_addr(&LocalAddr::from_abstract_name(name)?) {
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            let why = "another NameServer is starting or stopping there";
-            return Err(io::Error::new(io::ErrorKind::ResourceBusy, why));
-        }
-        lock => lock.ok(),
-    };
+    let lock = lock_port(SocketAddr::new(addr.ip(), port))?;
     Ok(PortProbe {
         port,
         _socket: socket,
         _lock: lock,
     })
+}
+
+/// Keeps other NameServers from reserving the address. `None` if the system has no such locks.
+pub(crate) fn lock_port(addr: SocketAddr) -> io::Result<Option<UnixListener>> {
+    // Like the port, this name belongs to the network namespace.
+    let name = format!("namesrv {}", SocketAddr::new(addr.ip(), addr.port()));
+    match UnixListener::bind_addr(&LocalAddr::from_abstract_name(name)?) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+            let why = "another NameServer is starting or stopping there";
+            Err(io::Error::new(io::ErrorKind::ResourceBusy, why))
+        }
+        lock => Ok(lock.ok()),
+    }
 }
 
 /// Unsent bytes that the kernel takes from each socket (TCP_NOTSENT_LOWAT). Without a limit it

@@ -13,8 +13,7 @@ use std::io;
 use std::mem::take;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr as LocalAddr, UnixListener};
+use std::os::unix::net::UnixListener;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -104,7 +103,7 @@ impl Port {
         let (probe, lock) = if inherited.0.is_empty() {
             (Some(rt::probe_bind(addr)?), None)
         } else {
-            (None, lock_port(addr)?)
+            (None, rt::lock_port(addr)?)
         };
         let listeners = inherited.0.drain(..).map(|(_, listener)| listener);
         let port = Self {
@@ -175,18 +174,6 @@ impl Port {
         let listeners: Vec<_> = listeners.collect();
         let fds: Vec<_> = listeners.iter().map(AsFd::as_fd).collect();
         systemd::store(&name(settings), &fds)
-    }
-}
-
-/// Takes the lock of [`rt::probe_bind`], whose test of the port would find our own listeners.
-fn lock_port(addr: SocketAddr) -> io::Result<Option<UnixListener>> {
-    let name = format!("namesrv {}", SocketAddr::new(addr.ip(), addr.port()));
-    match UnixListener::bind_addr(&LocalAddr::from_abstract_name(name)?) {
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            let why = "another NameServer is starting or stopping there";
-            Err(io::Error::new(io::ErrorKind::ResourceBusy, why))
-        }
-        lock => Ok(lock.ok()),
     }
 }
 
