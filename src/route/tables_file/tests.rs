@@ -151,6 +151,8 @@ fn damage_in_the_first_frame_is_refused_and_later_damage_outdates_the_file() {
     let file = include_bytes!("format-2");
     let length = u32::from_le_bytes(*file[MAGIC.len()..].first_chunk().unwrap());
     let first_end = MAGIC.len() + FRAME_HEAD_BYTES + length as usize;
+    let torn = [&file[..], &[9, 0]].concat();
+    assert!(!read(&torn, at(41_000)).unwrap().is_current());
     for at_byte in 0..file.len() {
         let mut damaged = file.to_vec();
         damaged[at_byte] ^= 1;

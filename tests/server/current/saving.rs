@@ -53,6 +53,10 @@ fn growing_file_is_compacted_and_stays_whole() {
     wait_until("the file shrinks", PATIENCE, || {
         counter += 1;
         register_many(&mut broker, counter, &format!("{counter:0>900}"), 100);
+        // No later change would make up for the loss of this one.
+        let name = &counter.to_string();
+        let kept = Broker { name, addr: name };
+        assert_eq!(broker.ask(&kept.register(1, &["t", "u"])), accepted());
         let length = fs::metadata(&file).unwrap().len();
         longest = length.max(longest);
         length < longest / 2
@@ -60,6 +64,7 @@ fn growing_file_is_compacted_and_stays_whole() {
     register_many(&mut broker, counter + 1, "last", 2);
     let site = start(kill_after_saving(site, "last-1"));
     assert_eq!(site.json("/topics")["total"], 4);
+    assert_eq!(site.json("/brokers")["total"], counter + 2);
     assert!(has_route(&site, "last-0") && is_ready(&site));
 }
 

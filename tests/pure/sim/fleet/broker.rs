@@ -24,8 +24,6 @@ pub(super) struct Broker {
     /// When a server last handled one of its requests, or will once it thaws.
     pub(super) heard_ms: u64,
     pub(super) topics: Vec<Topic>,
-    /// Registrations that a server has missed.
-    pub(super) missed: u64,
     dies_ms: u64,
     counter: i64,
     conns: Vec<Option<u64>>,
@@ -38,15 +36,16 @@ pub(super) struct Topic {
     pub(super) name: String,
     /// The first periodic registration that has it. A short downtime may cover that one too.
     pub(super) registering_since_ms: u64,
-    pub(super) deleted: Option<Moment>,
+    pub(super) is_deleted: bool,
+    /// When all servers had a registration without it. Its grace period began no later.
+    pub(super) unlisted: Option<Moment>,
 }
 
-/// A time, with the counters that excuse delays after it.
+/// A time, with the counter that excuses delays after it.
 #[derive(Clone, Copy)]
 pub(super) struct Moment {
     pub(super) now_ms: u64,
     pub(super) trouble_ms: u64,
-    pub(super) missed: u64,
 }
 
 impl Broker {
@@ -63,7 +62,6 @@ impl Broker {
             died: None,
             heard_ms: 0,
             topics: Vec::new(),
-            missed: 0,
             dies_ms: if rng.percent(50) {
                 born_ms + rng.below(150_000)
             } else {
@@ -94,11 +92,7 @@ impl Broker {
         if now_ms < self.born_ms || self.died.is_some() {
             return None;
         }
-        let moment = Moment {
-            now_ms,
-            trouble_ms,
-            missed: self.missed,
-        };
+        let moment = Moment { now_ms, trouble_ms };
         if now_ms > self.dies_ms {
             self.died = Some(moment);
             let closes = self.rng.percent(50);
@@ -110,7 +104,14 @@ impl Broker {
         let event = self.change_topics(moment, hosts);
         if event.is_some() || (now_ms - self.born_ms).is_multiple_of(PERIOD_MS) {
             self.send_to_all(now_ms, hosts, Self::registration);
-            self.missed += u64::from(hosts.iter().any(Host::has_trouble));
+            let is_received = !hosts.iter().any(Host::has_trouble);
+            for topic in self
+                .topics
+                .iter_mut()
+                .filter(|topic| topic.is_deleted && is_received)
+            {
+                topic.unlisted.get_or_insert(moment);
+            }
         } else if self.timeout_ms < PERIOD_MS {
             self.send_to_all(now_ms, hosts, |own| Message::Heartbeat(own.addr.clone()));
         }
@@ -128,7 +129,13 @@ impl Broker {
     }
 
     fn change_topics(&mut self, moment: Moment, hosts: &mut [Host]) -> Option<String> {
-        if self.id != 0 || moment.now_ms == self.born_ms || self.rng.below(100) > 0 {
+        // The changes that a server misses matter most.
+        let steps = if hosts.iter().any(Host::has_trouble) {
+            40
+        } else {
+            150
+        };
+        if self.id != 0 || moment.now_ms == self.born_ms || self.rng.below(steps) > 0 {
             return None;
         }
         self.counter += 1;
@@ -136,12 +143,12 @@ impl Broker {
             .topics
             .iter_mut()
             .skip(2)
-            .find(|topic| topic.deleted.is_none());
+            .find(|topic| !topic.is_deleted);
         let Some(topic) = added else {
             self.add_topic(moment.now_ms);
             return Some("adds a topic".to_owned());
         };
-        topic.deleted = Some(moment);
+        topic.is_deleted = true;
         for host in hosts {
             let (topic, cluster) = (topic.name.clone(), None);
             host.send(
@@ -163,7 +170,8 @@ impl Broker {
             name,
             registering_since_ms: self.born_ms
                 + (created_ms - self.born_ms).next_multiple_of(PERIOD_MS),
-            deleted: None,
+            is_deleted: false,
+            unlisted: None,
         });
     }
 
@@ -195,7 +203,7 @@ impl Broker {
                 topic_sys_flag: 0,
             },
         };
-        let topics = self.topics.iter().filter(|topic| topic.deleted.is_none());
+        let topics = self.topics.iter().filter(|topic| !topic.is_deleted);
         Message::Command(Command::Register(Box::new(Registration {
             identity: Identity {
                 cluster: CLUSTER.to_owned(),

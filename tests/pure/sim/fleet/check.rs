@@ -54,21 +54,17 @@ impl Fleet {
                     .flat_map(|t| tables.queues(t));
                 queues.any(|(group, _)| *group.name == broker.name)
             };
-            let (is_wrong, why) = match topic.deleted {
-                None => (
+            let (is_wrong, why) = if topic.is_deleted {
+                let is_late = |since| self.untroubled_ms(since) > TOPIC_GRACE_MS + TICK_MS;
+                (
+                    topic.unlisted.is_some_and(is_late) && is_shown(),
+                    "after its deletion it is still shown:",
+                )
+            } else {
+                (
                     self.must_know(topic.registering_since_ms, tables, now) && !is_shown(),
                     "the server is ready without",
-                ),
-                Some(deleted) => {
-                    // The grace period begins with the first registration that a server receives.
-                    let periods = 1 + broker.missed - deleted.missed;
-                    let limit_ms = periods * PERIOD_MS + TOPIC_GRACE_MS + TICK_MS;
-                    let is_late = self.untroubled_ms(deleted) > limit_ms;
-                    (
-                        is_late && is_shown(),
-                        "after its deletion it is still shown:",
-                    )
-                }
+                )
             };
             if is_wrong {
                 return Err(format!("{why} {}", topic.name));
