@@ -123,7 +123,7 @@ fn what_is_no_answer_is_a_miss_at_once() {
         (b"\x00\xff\xff\xfd\0\0\0\x02{}", "exceeds the limit"),
         (b"\0\0\0\x06\x07\0\0\x02{}", "unknown serialize type"),
         (b"\0\0\0\x06\0\0\0\x02}{", "malformed JSON"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "exceeds the limit"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "this is an HTTP port"),
     ] {
         let fake = Fake::start(|_| Reaction::Raw(raw.to_vec()));
         let server = in_front_of(Page::with(&fake.addr.to_string()).addr);
