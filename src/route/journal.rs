@@ -1,7 +1,7 @@
 //! Records what happens to topics, and why, because the tables only hold the present. The status
 //! page explains from these notes why a topic has no route.
 //!
-//! The journal is off until [`Table::keep_journal`]. A note costs as much as the change itself.
+//! The journal is off until [`Journal::turn_on`]. A note costs as much as the change itself.
 
 use std::mem::take;
 
@@ -9,7 +9,7 @@ use super::Name;
 use super::command::{Command, RemovalReason};
 use super::records::{Mask, ids_of};
 use super::row::Row;
-use super::table::Table;
+use super::snapshot::Snapshot;
 
 /// Topics that each list of a [`TopicChange`] names. The others are only counted.
 const NAMED_TOPICS: usize = 5;
@@ -58,7 +58,7 @@ pub(crate) struct SomeTopics {
     pub(crate) count: usize,
 }
 
-/// The notes since the last [`Table::take_notes`], oldest first.
+/// The notes since the last [`Journal::take_notes`], oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     pub(crate) list: Vec<Note>,
@@ -68,7 +68,7 @@ pub(crate) struct Notes {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Journal {
+pub(crate) struct Journal {
     /// Most memory of `notes`. 0 turns the journal off.
     limit_bytes: usize,
     notes: Notes,
@@ -140,44 +140,41 @@ impl Journal {
             self.push(Note::Changed(Box::new(change)));
         }
     }
-}
 
-impl Table {
-    /// Turns the journal on. Notes beyond `limit_bytes` are dropped until they are taken.
-    pub(crate) fn keep_journal(&mut self, limit_bytes: usize) {
-        self.journal.limit_bytes = limit_bytes;
+    /// Notes beyond `limit_bytes` are dropped until they are taken.
+    pub(crate) fn turn_on(&mut self, limit_bytes: usize) {
+        self.limit_bytes = limit_bytes;
     }
 
     pub(crate) fn take_notes(&mut self) -> Notes {
-        take(&mut self.journal.notes)
+        take(&mut self.notes)
     }
 
     /// Called before a command is applied.
-    pub(super) fn note_command(&mut self, command: &Command) {
-        let journal = &mut self.journal;
-        if journal.limit_bytes == 0 {
+    pub(super) fn note_command(&mut self, command: &Command, snapshot: &Snapshot) {
+        if self.limit_bytes == 0 {
             return;
         }
         match command {
             Command::Register(registration) => {
                 // The topics of a new broker name are no change: the log says that it has joined.
-                if let Some(id) = self.next.group_id(&registration.identity.broker_name)
-                    && let Some(group) = self.next.group(id)
+                if let Some(id) = snapshot.group_id(&registration.identity.broker_name)
+                    && let Some(group) = snapshot.group(id)
                 {
                     let change = TopicChange {
                         broker_name: group.name.clone(),
                         ..TopicChange::default()
                     };
-                    journal.activity = Activity::Registering(id, change);
+                    self.activity = Activity::Registering(id, change);
                 }
             }
-            Command::DeleteTopic { topic, .. } => match self.next.topic_id(topic) {
-                Some(_) => journal.activity = Activity::Deleting,
-                None => journal.push(Note::AbsentDeleted(Name::from(&**topic))),
+            Command::DeleteTopic { topic, .. } => match snapshot.topic_id(topic) {
+                Some(_) => self.activity = Activity::Deleting,
+                None => self.push(Note::AbsentDeleted(Name::from(&**topic))),
             },
             Command::Unregister(who) => {
                 if let (Some(name), Some(addr)) = (&who.broker_name, &who.broker_addr) {
-                    journal.push(Note::Unregistered {
+                    self.push(Note::Unregistered {
                         broker_name: Name::from(&**name),
                         addr: Name::from(&**addr),
                     });
@@ -187,15 +184,23 @@ impl Table {
         }
     }
 
-    /// Called before the queues of a group in one page change from `old` to `new`.
-    pub(super) fn note_row(&mut self, group: u32, page: u32, old: &Row, new: &Row) {
-        let (journal, snapshot) = (&mut self.journal, &self.next);
-        if journal.limit_bytes == 0 {
+    /// Called before the queues of a group in one page change from `old` to `new`. `widths` has the
+    /// number of entries of each topic.
+    pub(super) fn note_row(
+        &mut self,
+        group: u32,
+        page: u32,
+        old: &Row,
+        new: &Row,
+        snapshot: &Snapshot,
+        widths: &[u32],
+    ) {
+        if self.limit_bytes == 0 {
             return;
         }
         let name_of = |id| snapshot.topics.names.name(id).map(Name::from);
         let (had, has) = (old.topics(), new.topics());
-        if let Activity::Registering(own, change) = &mut journal.activity
+        if let Activity::Registering(own, change) = &mut self.activity
             && *own == group
         {
             for (list, topics) in [
@@ -206,12 +211,12 @@ impl Table {
                 ids_of(page, topics).for_each(|id| list.add(|| name_of(id)));
             }
         }
-        for id in ids_of(page, had & !has).filter(|id| self.widths[*id as usize] == 1) {
+        for id in ids_of(page, had & !has).filter(|id| widths[*id as usize] == 1) {
             let (Some(topic), Some(found)) = (name_of(id), snapshot.group(group)) else {
                 continue;
             };
             let broker_name = found.name.clone();
-            let cause = match (journal.leaving, &journal.activity) {
+            let cause = match (self.leaving, &self.activity) {
                 (Some((left, reason)), _) if left == group => {
                     Cause::BrokerLeft(broker_name, reason)
                 }
@@ -219,7 +224,7 @@ impl Table {
                 (_, Activity::Registering(..)) => Cause::Unlisted(broker_name),
                 (_, Activity::Other) => Cause::NotRepeated(broker_name),
             };
-            journal.push(Note::Vanished(topic, cause));
+            self.push(Note::Vanished(topic, cause));
         }
     }
 }

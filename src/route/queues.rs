@@ -146,7 +146,8 @@ impl Table {
         for record in found.records() {
             self.release_shape(record.shape, record.topics.count_ones());
         }
-        self.note_row(group, page, &old, &new);
+        self.journal
+            .note_row(group, page, &old, &new, &self.next, &self.widths);
         let (old, new) = (old.topics(), new.topics());
         if new != old {
             self.count_entries(group, page, old, new);

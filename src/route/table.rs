@@ -62,7 +62,7 @@ pub struct Table {
     pub(super) order: GroupOrder,
     broker_list: BrokerListWriter,
     pub(super) overlay: OverlayWriter,
-    pub(super) journal: Journal,
+    pub(crate) journal: Journal,
     pub(super) shape_uses: HashMap<QueueShape, (u32, usize), RandomState>,
     /// For each broker name and topic: how often static mappings refer to the name, as the one that
     /// they are for or the one that registered them.
@@ -143,7 +143,7 @@ impl Table {
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
-        self.note_command(&envelope.command);
+        self.journal.note_command(&envelope.command, &self.next);
         let outcome = match envelope.command {
             Command::Register(r) => {
                 self.register(now, *r, envelope.origin.conn, effects, pace)

@@ -147,9 +147,9 @@ impl Writer {
         self.table.count_old_snapshots(old.iter().map(|old| &**old))
     }
 
-    /// See [`Table::take_notes`].
+    /// The notes of the journal since the last call.
     pub(crate) fn take_notes(&mut self) -> Notes {
-        self.table.take_notes()
+        self.table.journal.take_notes()
     }
 
     /// Ends the current batch, and returns what the caller must do next.
