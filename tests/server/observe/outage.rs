@@ -234,10 +234,10 @@ fn unusable_file_does_not_stop_the_start() {
 }
 
 #[test]
-#[ignore = "heavy: loses 40 MB of topic names"]
+#[ignore = "heavy: loses 16,000 topics with long names"]
 fn record_of_lost_topics_is_limited_and_says_so() {
     let site = Site::start();
-    let names: Vec<_> = (0..40_000)
+    let names: Vec<_> = (0..16_000)
         .map(|number| format!("{number:01000}"))
         .collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
@@ -246,7 +246,7 @@ fn record_of_lost_topics_is_limited_and_says_so() {
     wait_for_missing(&site, 1);
     let check = |site: &Site| {
         let kept = site.json("/status")["lostTopics"].as_u64().unwrap();
-        assert!((10_000..(16 << 20) / 1000).contains(&kept), "{kept}");
+        assert!((10_000..14_000).contains(&kept), "{kept}");
         assert!(problems(site)[2].starts_with(&format!("At least {kept} topics")));
     };
     check(&site);
