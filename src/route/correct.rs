@@ -141,9 +141,9 @@ impl Table {
                     && entry.broker_id == member.id
                     && Some(entry.group) == self.next.group_id(name)
             }
-            None => {
-                group.is_none_or(|g| g.member(member.id).or(g.member_at(&member.addr)).is_none())
-            }
+            None => group.is_none_or(|g| {
+                g.member(member.id).is_none() && g.member_at(&member.addr).is_none()
+            }),
         }
     }
 
