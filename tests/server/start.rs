@@ -269,6 +269,7 @@ fn second_server_is_refused_while_the_first_one_starts() {
     let file = first.write_settings(&[("listenPort", &port), ("namesrv.warmFrom", &from)]);
     let mut starting = first.command().arg("-c").arg(file).spawn().unwrap();
     let _asked = silent.accept().unwrap();
+    testkit::process::send_signal(starting.id(), "STOP");
     second.write_settings(&[("listenPort", &port)]);
     let stderr = refusal(&second, PLAIN);
     starting.kill().unwrap();

@@ -9,8 +9,12 @@ use super::*;
 use testkit::requests::{SECOND_BROKER, no_route};
 
 /// Closes a connection, and returns when the writer has handled that.
-fn close(site: &Site, mut peer: Peer) {
+fn close(site: &Site, peer: Peer) {
     peer.finish_sending();
+    wait_for_close(site, peer);
+}
+
+fn wait_for_close(site: &Site, mut peer: Peer) {
     peer.is_closed_silently();
     let no_change = Request::new(216).with("topic", "none");
     assert_eq!(site.server.connect().ask(&no_change).code, 0);
@@ -34,7 +38,7 @@ fn close_during_a_freeze_leaves_the_broker_unconfirmed() {
     sleep(Duration::from_secs(3));
     broker.finish_sending();
     site.server.signal("CONT");
-    close(&site, broker);
+    wait_for_close(&site, broker);
     assert!(has_route(&site, "t"));
     let row = broker_row(&site, BROKER);
     assert_eq!(

@@ -144,17 +144,17 @@ fn passwords_are_hidden_in_settings() {
 
 #[test]
 #[ignore = "waits: for the next look at the other server"]
-fn copied_broker_stays_while_the_other_server_lists_it() {
+fn broker_copied_from_java_stays_while_java_lists_it() {
     let old = Server::start();
-    let mut brokers = with_brokers(&old);
-    let site = Site::with(&[("namesrv.warmFrom", &old.address.to_string())]);
-    assert_eq!(brokers[0].ask(&BROKERS[0].unregister()), Answer::success());
-    let left = |broker: &Broker<'_>| {
-        let page = site.json(&format!("/brokers?search={}", broker.name));
-        page["brokers"][0]["secondsUntilExpiry"].as_f64().unwrap()
-    };
-    // A broker that is no longer listed has less time with each look at the list.
-    wait_until("only the listed broker gets more time", PATIENCE, || {
-        left(&BROKERS[1]) > left(&BROKERS[0]) + 5.0
+    let _brokers = with_brokers(&old);
+    let java = crate::others::as_java(&old).to_string();
+    let site = Site::with(&[("namesrv.warmFrom", &java)]);
+    let mut least = f64::MAX;
+    wait_until("the broker gets more time", PATIENCE, || {
+        let row = &site.json("/brokers")["brokers"][0];
+        assert!(row["secondsSinceHeartbeat"].is_null(), "{row}");
+        let left = row["secondsUntilExpiry"].as_f64().unwrap();
+        least = least.min(left);
+        left > least + 1.0
     });
 }
