@@ -59,3 +59,19 @@ impl Saving {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_save_that_does_not_end_is_a_problem() {
+        let saving = Saving::default();
+        saving.begin(std::thread::current(), 1000);
+        assert_eq!(saving.problem(1000 + HANG_MS), None);
+        let problem = saving.problem(1001 + HANG_MS);
+        assert!(problem.is_some_and(|text| text.contains("hangs")));
+        saving.succeed(1001 + HANG_MS);
+        assert_eq!(saving.problem(1001 + HANG_MS), None);
+    }
+}

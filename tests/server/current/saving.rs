@@ -132,7 +132,7 @@ fn file_that_cannot_be_replaced_is_used_once() {
 }
 
 #[test]
-#[ignore = "root: freezes a file system on a loop device"]
+#[ignore = "manual: needs root, and freezes a file system on a loop device"]
 fn hanging_disk_is_shown_and_delays_no_request() {
     let home = Home::new();
     let (image, folder) = (home.path("disk"), home.path("kv"));
