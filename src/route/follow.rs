@@ -92,7 +92,10 @@ impl Peer {
             else {
                 continue;
             };
-            let has_left = theirs.is_current() || self.listed.contains(&hash);
+            // A ready server may still lack a broker that appeared while it was down.
+            let complete_at_ms = theirs.ages.complete_at_ms;
+            let would_know = complete_at_ms.is_some() && complete_at_ms >= entry.live.heard_ms();
+            let has_left = would_know || self.listed.contains(&hash);
             match local.group(entry.group) {
                 Some(group) if has_left && !entry.live.is_heard_here() => {
                     let key = (entry.cluster.clone(), entry.addr.clone());
@@ -155,13 +158,14 @@ impl Peer {
     ) -> Option<Candidate> {
         let counts = |(member, report): &(&SavedMember<'_>, &Report)| {
             (report.is_registered || self.is_origin)
-                && deadline_ms(report.timeout_since_ms, member.timeout_ms) >= now_ms
+                && deadline_ms(report.without_grace().timeout_since_ms, member.timeout_ms) >= now_ms
         };
         // The topics come from the lowest broker id.
         group.members.iter().zip(reports).next().filter(counts)?;
         let brokers = group.members.iter().zip(reports).filter(counts);
-        let brokers =
-            brokers.map(|(member, report)| Inherited::new(member, member.cluster.into(), *report));
+        let brokers = brokers.map(|(member, report)| {
+            Inherited::new(member, member.cluster.into(), report.without_grace())
+        });
         let content = Content {
             cluster: group.cluster.into(),
             enable_acting_master: group.enable_acting_master,
@@ -223,7 +227,9 @@ fn renew_listed(theirs: &Knowledge<'_>, local: &Snapshot) -> HashSet<u64> {
                 && entry.is_inherited()
                 && hash_of_entry(local, entry) == Some(hash)
             {
-                entry.live.learn(report.heard_ms, report.timeout_since_ms);
+                entry
+                    .live
+                    .learn(report.heard_ms, report.without_grace().timeout_since_ms);
             }
         }
     }

@@ -30,6 +30,8 @@ pub(super) struct Ages {
     pub(super) doubts: Vec<DoubtedTopics>,
     /// Set if the tables are current: see [`Currency`].
     pub(super) complete_at_ms: Option<u64>,
+    /// Whether the end of the file is missing or damaged.
+    pub(super) is_cut: bool,
     /// Whether the other server cannot tell any of this.
     pub(super) are_unknown: bool,
 }
@@ -39,10 +41,9 @@ pub(super) struct Ages {
 pub(super) struct Report {
     pub(super) data_version: Option<DataVersion>,
     pub(super) heard_ms: Option<u64>,
-    /// From when its timeout ran there.
+    /// The start of the broker's grace period. That is now, unless the other process had already
+    /// granted it.
     pub(super) timeout_since_ms: u64,
-    /// The time at which the tables were read, unless the broker is in its grace period already.
-    pub(super) new_grace_ms: Option<u64>,
     /// Whether the broker had registered with the other process.
     pub(super) is_registered: bool,
 }
@@ -98,7 +99,6 @@ impl<'a> Knowledge<'a> {
             data_version: None,
             heard_ms: None,
             timeout_since_ms: now.mono_ms,
-            new_grace_ms: None,
             is_registered: true,
         };
         let groups = tables.groups.iter();
@@ -115,6 +115,15 @@ impl<'a> Knowledge<'a> {
     /// Whether a server with these tables is ready at once.
     pub fn is_current(&self) -> bool {
         self.ages.complete_at_ms.is_some()
+    }
+
+    pub(crate) fn is_cut(&self) -> bool {
+        self.ages.is_cut
+    }
+
+    /// The tables may have missed changes.
+    pub(crate) fn outdate(&mut self) {
+        self.ages.complete_at_ms = None;
     }
 
     /// Whether a start takes these tables of another server instead of an outdated file. A server
@@ -141,7 +150,6 @@ impl Ages {
                 data_version: None,
                 heard_ms: Some(ago(silent_ms.unwrap_or(0).max(age_ms))),
                 timeout_since_ms: ago(silent_ms.unwrap_or(0).saturating_sub(downtime_ms)),
-                new_grace_ms: None,
                 is_registered: since.is_none(),
             }
         };
@@ -153,10 +161,22 @@ impl Ages {
                 .map(|group| group.members.iter().map(report).collect())
                 .collect(),
             doubts: Vec::new(),
+            is_cut: false,
             are_unknown: false,
             complete_at_ms: currency
                 .after_downtime(ago(age_ms), age_ms)
                 .filter(|_| !tables.groups.is_empty()),
+        }
+    }
+}
+
+impl Report {
+    /// For a server that is running, and so has had its own chance to hear the broker. Two servers
+    /// that follow each other would otherwise renew each other's dead brokers.
+    pub(super) fn without_grace(self) -> Self {
+        Self {
+            timeout_since_ms: self.heard_ms.unwrap_or(self.timeout_since_ms),
+            ..self
         }
     }
 }

@@ -141,14 +141,7 @@ impl Table {
         let id = self.group_or_new(saved.name, &cluster(saved.cluster));
         let mut members = SmallVec::new();
         for (member, report) in saved.members.iter().zip(reports) {
-            // Brokers cannot have reached this process yet. Following a server grants no such period,
-            // because two servers would then renew each other's dead brokers for ever.
-            let timeout_since_ms = report.new_grace_ms.unwrap_or(report.timeout_since_ms);
-            let report = Report {
-                timeout_since_ms,
-                ..*report
-            };
-            let broker = Inherited::new(member, cluster(member.cluster), report);
+            let broker = Inherited::new(member, cluster(member.cluster), *report);
             self.insert_inherited(id, &broker, source);
             members.push(broker.member);
         }

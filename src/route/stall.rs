@@ -19,19 +19,19 @@ impl Table {
         }
         self.forget_at.values_mut().for_each(|at| *at += late_ms);
         self.postpone_doubts(late_ms);
-        self.excuse_closes(now, late_ms);
+        self.note_stall(now, late_ms);
+    }
+
+    /// After a stall that may have made brokers reconnect, a connection that closes leaves its
+    /// brokers in the tables as unconfirmed. After a long one, registrations may be missing.
+    pub(super) fn note_stall(&mut self, now: Now, late_ms: u64) {
+        if late_ms >= CLOSING_STALL_MS {
+            self.closes_excused_until_ms = now.mono_ms + EXCUSED_MS;
+        }
         if late_ms >= REGISTRATION_PERIOD_MS {
             self.next.currency = Currency::default();
             self.next.currency.listen_from(now.mono_ms);
             self.changed();
-        }
-    }
-
-    /// After a stall that may have made brokers reconnect, a connection that closes leaves its
-    /// brokers in the tables as unconfirmed.
-    pub(super) fn excuse_closes(&mut self, now: Now, late_ms: u64) {
-        if late_ms >= CLOSING_STALL_MS {
-            self.closes_excused_until_ms = now.mono_ms + EXCUSED_MS;
         }
     }
 }

@@ -54,7 +54,7 @@ pub fn read_file(
     };
     // The clock was set back, so the age is unknown.
     if modified_ms > now.wall_ms.saturating_add(CLOCK_TOLERANCE_MS) {
-        knowledge.ages.complete_at_ms = None;
+        knowledge.outdate();
     }
     Ok(knowledge)
 }

@@ -65,6 +65,9 @@ impl Shift {
 impl<'a> Replay<'a> {
     /// Fails before it needs more than `room_bytes` of memory.
     pub(super) fn of(bytes: &'a [u8], room_bytes: usize) -> Result<Self, Unusable> {
+        if MAGIC.starts_with(bytes) {
+            return Err(DAMAGED);
+        }
         let frames = bytes.strip_prefix(MAGIC).ok_or(SavedError::Version)?;
         let mut replay = Self {
             other_bytes: bytes.len(),
@@ -184,6 +187,7 @@ impl<'a> Replay<'a> {
         }
         let mut ages = Ages {
             complete_at_ms: complete_at_ms.map(|time_ms| shift.event(time_ms)),
+            is_cut: self.is_cut,
             ..Ages::default()
         };
         for (group, doubts) in &self.doubts {
@@ -320,15 +324,9 @@ fn reports(item: &GroupItem<'_>, shift: Shift) -> Result<Vec<Report>, Unusable> 
                 counter,
             }),
         heard_ms: broker.clock.heard_ms.map(|time_ms| shift.event(time_ms)),
-        timeout_since_ms: (broker.clock.grace_since_ms.or(broker.clock.heard_ms))
-            .map_or(shift.now_ms, |time_ms| {
-                shift.grace(time_ms).min(shift.now_ms)
-            }),
-        new_grace_ms: broker
-            .clock
-            .grace_since_ms
-            .is_none()
-            .then_some(shift.now_ms),
+        timeout_since_ms: (broker.clock.grace_since_ms).map_or(shift.now_ms, |time_ms| {
+            shift.grace(time_ms).min(shift.now_ms)
+        }),
         is_registered: broker.is_registered,
     });
     Ok(reports.collect())

@@ -307,3 +307,36 @@ fn removal_here_wins_over_the_other_server() {
     follow(&mut own, &mut peer, &theirs, at(0));
     assert_eq!(own.snapshot().counts(), (1, 1, 1));
 }
+
+/// The other server was down when the broker began to register.
+#[test]
+fn ready_server_cannot_deny_a_broker_that_is_newer_than_its_file() {
+    let mut source = table();
+    register(&mut source, 1, &["t", "u"], at(0));
+    let mut source = restarted(&source, at(0));
+    source.begin_service(at(5000));
+    let mut own = table();
+    register(&mut own, 2, &["t", "u"], at(2000));
+    let mut own = restarted(&own, at(6000));
+    own.begin_following();
+    for (now, is_kept) in [(at(6000), true), (at(35_000), false)] {
+        let file = file_of(&source, now);
+        let theirs = read_copy(&file, usize::MAX, now).unwrap();
+        assert!(theirs.is_current());
+        follow(&mut own, &mut Peer::default(), &theirs, now);
+        assert_eq!(own.snapshot().live("c", "a:2").is_some(), is_kept);
+    }
+}
+
+#[test]
+fn grace_period_of_the_other_server_is_not_added_to_this_ones() {
+    let mut source = table();
+    register(&mut source, 1, &["t", "u"], at(0));
+    let mut own = restarted(&source, at(2000));
+    own.begin_following();
+    let file = file_of(&restarted(&source, at(110_000)), at(110_000));
+    let theirs = read_copy(&file, usize::MAX, at(110_000)).unwrap();
+    follow(&mut own, &mut Peer::default(), &theirs, at(110_000));
+    tick(&mut own, at(122_001));
+    assert!(!has_topic(&own, "t"));
+}

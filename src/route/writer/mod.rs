@@ -117,9 +117,9 @@ impl Writer {
         }
     }
 
-    /// A core has stood still for `late_ms`: see [`Table::excuse_closes`].
+    /// A core has stood still for `late_ms`: see [`Table::note_stall`].
     pub fn core_stalled(&mut self, now: Now, late_ms: u64) {
-        self.table.excuse_closes(now, late_ms);
+        self.table.note_stall(now, late_ms);
     }
 
     /// Makes unconfirmed entries follow another NameServer.

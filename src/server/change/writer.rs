@@ -52,7 +52,9 @@ impl WriterTask {
                 self.tick(now - next_tick).await;
                 next_tick = self.shared.clock.mono_ms() + self.tick_ms;
             }
-            self.note_core_stall();
+            if self.note_core_stall() {
+                self.act().await;
+            }
             match woken {
                 Woken::Corrections(corrections) => {
                     let (now, pace) = (self.shared.clock.now(), Pace::default());
@@ -128,12 +130,15 @@ impl WriterTask {
         self.act().await;
     }
 
-    fn note_core_stall(&mut self) {
+    /// Returns whether a core has reported a stall.
+    fn note_core_stall(&mut self) -> bool {
         let stall_ms = &self.shared.core_stall_ms;
-        if stall_ms.load(Ordering::Relaxed) > 0 {
+        let has_stalled = stall_ms.load(Ordering::Relaxed) > 0;
+        if has_stalled {
             let late_ms = stall_ms.swap(0, Ordering::Relaxed);
             self.writer.core_stalled(self.shared.clock.now(), late_ms);
         }
+        has_stalled
     }
 
     fn phase(&self) -> Phase {

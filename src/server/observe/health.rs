@@ -3,6 +3,7 @@
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
+use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::server::shared::Shared;
 use crate::settings::Settings;
 
@@ -12,12 +13,13 @@ const ANSWER_TIME: Duration = Duration::from_secs(3);
 /// Why the server is not ready for clients, if so. Behind a Kubernetes service, brokers can reach only
 /// ready servers, so waiting longer than one registration period would lock both out.
 pub(super) fn not_ready(shared: &Shared) -> Option<&'static str> {
-    let snapshot = shared.published.load();
+    let (snapshot, now_ms) = (shared.published.load(), shared.clock.mono_ms());
+    let is_recent = |since_ms: u64| now_ms < since_ms + REGISTRATION_PERIOD_MS;
     if shared.is_leaving() {
         Some("the server is shutting down")
-    } else if snapshot.is_current(shared.clock.mono_ms()) {
+    } else if snapshot.is_current(now_ms) {
         None
-    } else if snapshot.waiting_since_ms.is_some() {
+    } else if snapshot.waiting_since_ms.is_some_and(is_recent) {
         Some("the server began with empty tables, and brokers register within 30 s")
     } else {
         Some("the tables may have missed changes, and brokers register within 30 s")
