@@ -13,6 +13,8 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use socket2::SockRef;
+
 use super::core::{Core, IDLE_SWEEP_MS};
 use super::deadlines::SWEEP_MS;
 use super::link::{Link, Mail};
@@ -166,7 +168,7 @@ impl Core {
     fn welcome(self: &Rc<Self>, fd: OwnedFd) {
         count(&self.shared.counters.accepted);
         let total = self.shared.connections.fetch_add(1, Ordering::SeqCst);
-        if total >= self.shared.max_connections && !self.evict_idle() {
+        if total >= self.shared.max_connections && !self.evict_for(&fd) {
             self.shared.connections.fetch_sub(1, Ordering::SeqCst);
             self.shared.counters.refused.add("connection");
             return;
@@ -192,12 +194,11 @@ impl Core {
         self.adopt(fd);
     }
 
-    fn evict_idle(&self) -> bool {
-        let now_ms = self.shared.clock.mono_ms();
-        let is_evicted = self
-            .evictions
-            .borrow_mut()
-            .evict(&self.links.borrow(), now_ms);
+    fn evict_for(&self, newcomer: &OwnedFd) -> bool {
+        let address = SockRef::from(newcomer).peer_addr().ok();
+        let address = address.and_then(|address| Some(address.as_socket()?.ip().to_canonical()));
+        let (now_ms, mut evictions) = (self.shared.clock.mono_ms(), self.evictions.borrow_mut());
+        let is_evicted = evictions.evict(&self.links.borrow(), address, now_ms);
         if is_evicted {
             self.shared.counters.refused.add("idle_connection");
         }

@@ -14,68 +14,73 @@ use crate::connection::EndReason;
 const IDLE_MS: u64 = 1000;
 /// A search visits all connections of the core. So it chooses up to one in this many.
 const CONNECTIONS_PER_CHOSEN: usize = 64;
-/// Pause after a search that has found nothing.
-const SEARCH_PAUSE_MS: u64 = 100;
+/// After a search, the next one waits a millisecond for each so many connections.
+const CONNECTIONS_PER_PAUSE_MS: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct Evictions {
-    /// The next one is last.
-    chosen: Vec<u64>,
+    /// Connections, each with the time of its last request. The longest idle one is last.
+    chosen: Vec<(u64, u64)>,
+    /// Whether their address had more than half of the connections that carry no broker.
+    is_hoarding: bool,
     next_search_ms: u64,
 }
 
 impl Evictions {
-    /// Closes the longest idle connection of the address that has the most. Returns false if there is
-    /// none.
+    /// Closes the longest idle connection of the address that has the most, for a new one from
+    /// `newcomer`. Returns false if there is none. An address that hoards connections also gives up
+    /// young ones to other addresses, because it may leak faster than they become idle.
     pub(super) fn evict(
         &mut self,
         links: &HashMap<u64, Rc<Link>, RandomState>,
+        newcomer: Option<IpAddr>,
         now_ms: u64,
     ) -> bool {
-        loop {
-            while let Some(conn) = self.chosen.pop() {
-                if let Some(link) = links.get(&conn).filter(|link| is_idle(link, now_ms)) {
-                    link.evictable_since_ms.set(None);
-                    link.send(Mail::Close(EndReason::Idle));
-                    return true;
-                }
-            }
-            if now_ms < self.next_search_ms {
-                return false;
-            }
-            self.chosen = choose(links.values().map(|link| &**link), now_ms);
-            if self.chosen.is_empty() {
-                self.next_search_ms = now_ms + SEARCH_PAUSE_MS;
-            }
+        let unchanged = |&(since_ms, conn): &(u64, u64)| {
+            let link = links.get(&conn)?;
+            (link.evictable_since_ms.get() == Some(since_ms)).then_some((since_ms, link))
+        };
+        while self
+            .chosen
+            .pop_if(|last| unchanged(last).is_none())
+            .is_some()
+        {}
+        if self.chosen.is_empty() && now_ms >= self.next_search_ms {
+            self.search(links);
+            self.next_search_ms = now_ms + (links.len() / CONNECTIONS_PER_PAUSE_MS) as u64;
         }
+        let Some((since_ms, link)) = self.chosen.last().and_then(unchanged) else {
+            return false;
+        };
+        let must_yield = self.is_hoarding && link.address.get() != newcomer;
+        if now_ms < since_ms + IDLE_MS && !must_yield {
+            return false;
+        }
+        link.evictable_since_ms.set(None);
+        link.send(Mail::Close(EndReason::Idle));
+        true
     }
-}
 
-fn is_idle(link: &Link, now_ms: u64) -> bool {
-    let since_ms = link.evictable_since_ms.get();
-    since_ms.is_some_and(|since_ms| since_ms + IDLE_MS <= now_ms)
-}
-
-/// Idle connections of the address with the most connections that carry no broker.
-fn choose<'a>(links: impl ExactSizeIterator<Item = &'a Link> + Clone, now_ms: u64) -> Vec<u64> {
-    let most = links.len().div_ceil(CONNECTIONS_PER_CHOSEN);
-    let mut counts = HashMap::<Option<IpAddr>, usize>::new();
-    for link in links
-        .clone()
-        .filter(|link| link.evictable_since_ms.get().is_some())
-    {
-        *counts.entry(link.address.get()).or_default() += 1;
+    fn search(&mut self, links: &HashMap<u64, Rc<Link>, RandomState>) {
+        let evictable = links.values().filter_map(|link| {
+            Some((
+                link.address.get(),
+                (link.evictable_since_ms.get()?, link.id),
+            ))
+        });
+        let mut counts = HashMap::<Option<IpAddr>, usize>::new();
+        evictable
+            .clone()
+            .for_each(|(address, _)| *counts.entry(address).or_default() += 1);
+        let highest = counts.values().copied().max().unwrap_or(0);
+        self.is_hoarding = highest > 1 && 2 * highest > counts.values().sum();
+        let most = evictable.filter(|(address, _)| counts[address] == highest);
+        self.chosen = most.map(|(_, connection)| connection).collect();
+        let count = links.len().div_ceil(CONNECTIONS_PER_CHOSEN);
+        if count < self.chosen.len() {
+            self.chosen.select_nth_unstable(count);
+            self.chosen.truncate(count);
+        }
+        self.chosen.sort_unstable_by(|a, b| b.cmp(a));
     }
-    let highest = counts.values().copied().max();
-    let has_most = |link: &&Link| counts.get(&link.address.get()).copied() == highest;
-    let idle = links.filter(|link| is_idle(link, now_ms)).filter(has_most);
-    let mut idle: Vec<_> = idle
-        .map(|link| (link.evictable_since_ms.get(), link.id))
-        .collect();
-    idle.sort_unstable();
-    idle.into_iter()
-        .take(most)
-        .rev()
-        .map(|(_, conn)| conn)
-        .collect()
 }

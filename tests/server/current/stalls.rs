@@ -99,15 +99,30 @@ fn leaking_client_makes_room_for_a_new_broker() {
     assert_eq!(client.ask(&route("t")).code, 0);
     let mut leaked: Vec<Peer> = (0..298).map(|_| connect_from(&site, 2)).collect();
     assert_eq!(leaked[297].ask(&route("x")), no_route("x"));
-    sleep(Duration::from_millis(1200));
     let mut new = connect_from(&site, 4);
     assert_eq!(
         new.try_ask(&SECOND_BROKER.register(1, &["v", "w"])).ok(),
         Some(accepted())
     );
     leaked[0].is_closed_silently();
+    // Its own new connections replace only idle ones.
+    sleep(Duration::from_millis(1200));
     leaked.extend((0..290).map(|_| connect_from(&site, 2)));
     assert_eq!(leaked.last_mut().unwrap().ask(&route("t")).code, 0);
     assert_eq!(client.ask(&route("v")).code, 0);
     assert_eq!(broker.ask(&route("t")).code, 0);
+}
+
+/// The check for expired brokers is due long after the freeze, so it notices nothing.
+#[test]
+#[ignore = "manual: the server is frozen for half a minute"]
+fn server_is_not_ready_after_a_long_freeze() {
+    let site = ready_site(&[("scanNotActiveBrokerInterval", "60000")]);
+    let _broker = register(&site, &BROKER.register(1, &["t", "u"]));
+    site.server.signal("STOP");
+    sleep(Duration::from_secs(33));
+    site.server.signal("CONT");
+    wait_until("the reason", PATIENCE, || {
+        site.get("/readyz").1.contains("missed changes")
+    });
 }
