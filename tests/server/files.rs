@@ -266,7 +266,7 @@ fn set_mode(path: &Path, mode: u32) {
 }
 
 /// A line of shell that starts the server after this command, whose mounts only the server sees.
-fn with_mount(mount: &str) -> String {
+pub(crate) fn with_mount(mount: &str) -> String {
     format!("exec unshare -m sh -c \"{mount}; exec \\\"\\$0\\\" \\\"\\$@\\\"\" \"$0\" \"$@\"")
 }
 

@@ -30,6 +30,8 @@ use crate::wire::pace::{Pace, run_to_end};
 const BATCH: Duration = Duration::from_millis(25);
 /// Pause after a failed write, because the next one encodes the whole tables.
 const RETRY: Duration = Duration::from_secs(3);
+/// How long a start waits for the first save, behind which the first changes would have to wait.
+const FIRST_SAVE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Saver {
     is_stopping: Arc<AtomicBool>,
@@ -37,6 +39,7 @@ pub(crate) struct Saver {
 }
 
 impl Saver {
+    /// Returns after the first save.
     pub(crate) fn start(settings: &Settings, shared: &SharedRef) -> io::Result<Self> {
         let mut file = SavedFile {
             path: tables::path(settings),
@@ -46,12 +49,21 @@ impl Saver {
         };
         let is_stopping = Arc::new(AtomicBool::new(false));
         let (own_shared, own_flag) = (Arc::clone(shared), Arc::clone(&is_stopping));
+        let (start, (sender, first_save)) = (Instant::now(), sync_channel(1));
         let thread = threads::spawn("namesrv-tables", move || {
             own_shared
                 .saving
                 .begin(thread::current(), own_shared.clock.mono_ms());
+            let _ = sender.send(file.update(&own_shared) && file.open.is_some());
             file.keep(&own_shared, &own_flag);
         })?;
+        match first_save.recv_timeout(FIRST_SAVE_LIMIT) {
+            Ok(true) => info!(ms = start.elapsed().as_millis(), "saved the tables"),
+            Ok(false) => {}
+            Err(_) => {
+                warn!("the first save of the tables is slow; a crash before its end loses changes")
+            }
+        }
         Ok(Self {
             is_stopping,
             thread,
@@ -131,9 +143,11 @@ impl SavedFile {
             // Tables that have always been empty have no file.
             return Ok(());
         }
+        let identity = |file: fs::Metadata| (file.dev(), file.ino());
         if let Some(file) = &self.open
-            && file.metadata()?.nlink() == 0
+            && if_found(fs::metadata(&self.path))?.map(identity) != Some(identity(file.metadata()?))
         {
+            // Someone has removed or moved it.
             self.restart();
         }
         let saved = self.tracker.next(&snapshot, now);
@@ -194,8 +208,13 @@ impl SavedFile {
             false => Ok(()),
         };
         // A file of an earlier process does not say that its brokers have had their grace period.
-        if self.open.as_ref().is_none_or(|file| mark(file).is_err()) {
-            let _ = follow_links(&self.path).and_then(fs::remove_file);
+        if self.open.as_ref().is_none_or(|file| mark(file).is_err())
+            && follow_links(&self.path).and_then(fs::remove_file).is_ok()
+        {
+            warn!(
+                "removed {}, because it cannot be kept up to date",
+                self.path.display()
+            );
         }
     }
 }

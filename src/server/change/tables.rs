@@ -52,19 +52,22 @@ pub(crate) fn load<'a>(
     }
     file.read_to_end(bytes).map_err(text)?;
     let read = read_file(bytes, modified_ms, room_bytes, now);
-    let knowledge = read.map_err(|reason| set_aside(path, reason))?;
-    if !knowledge.is_current() {
+    let mut knowledge = read.map_err(|reason| set_aside(path, reason))?;
+    match check_writable(path) {
+        Ok(()) => {}
+        // The process before this one may have been unable to write it too.
+        Err(_) if knowledge.is_current() => knowledge.outdate(),
         // Each start would give its brokers another grace period.
-        check_writable(path)
-            .map_err(|error| format!("it is outdated, and cannot be replaced: {error}"))?;
+        Err(error) => return Err(format!("it is outdated, and cannot be replaced: {error}")),
     }
     Ok(knowledge)
 }
 
-/// The file to read. One in format 1 gets the new name, if it has another.
+/// The file to read. One in format 1 gets the new name, if it is the newer one.
 fn find(settings: &Settings) -> io::Result<PathBuf> {
     let (path, old_path) = (path(settings), path_of_format_1(settings));
-    if path == old_path || path.exists() {
+    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+    if modified(&path) >= modified(&old_path) {
         return Ok(path);
     }
     let mut start = Vec::new();

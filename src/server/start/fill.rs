@@ -76,6 +76,13 @@ fn restore(
     if !is_wanted(&saved) {
         return saved.brokers() > 0;
     }
+    if saved.is_cut() {
+        let path = tables::path(settings);
+        warn!(
+            "the end of {} is incomplete or damaged, so its last changes are lost",
+            path.display()
+        );
+    }
     if let Err(reason) = table.inherit(&saved, Source::Restored, now) {
         complain(reason);
     }

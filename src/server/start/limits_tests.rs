@@ -49,7 +49,7 @@ impl Running {
         let Ok(checked) = check(&plan) else {
             panic!("the server can start")
         };
-        let (shared, cores) = start(&plan, &checked).unwrap();
+        let (shared, cores, ()) = start(&plan, &checked, |_| Ok(())).unwrap();
         let addr = checked.addr;
         Self {
             shared,

@@ -168,10 +168,11 @@ fn read_again(
 type Running = (SharedRef, Vec<CoreHandle>, Saver, bool);
 
 fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result<Running, String> {
-    let (shared, cores) = start(plan, checked)?;
+    let (shared, cores, saver) = start(plan, checked, |shared| {
+        Saver::start(&plan.settings, shared)
+            .map_err(|error| format!("cannot start the thread that saves the tables: {error}"))
+    })?;
     is_starting.store(false, Ordering::Relaxed);
-    let saver = Saver::start(&plan.settings, &shared)
-        .map_err(|error| format!("cannot start the thread that saves the tables: {error}"))?;
     let is_port_stored = checked.port.store(&plan.settings);
     let serialize = plan.settings.serialize_type;
     let (host, port) = (&plan.settings.bind_address, checked.port.port);
@@ -271,11 +272,12 @@ fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &
     }
 }
 
-/// Fills the tables and starts all threads.
-pub(crate) fn start(
+/// Fills the tables, calls `before_serving`, and starts the threads that serve.
+pub(crate) fn start<T>(
     plan: &Plan,
     checked: &Checked,
-) -> Result<(SharedRef, Vec<CoreHandle>), String> {
+    before_serving: impl FnOnce(&SharedRef) -> Result<T, String>,
+) -> Result<(SharedRef, Vec<CoreHandle>, T), String> {
     let (settings, limits) = (&plan.settings, &plan.limits);
     let [a, b, c, d] = random_words()?;
     let hasher = RandomState::with_seeds(a, b, c, d);
@@ -317,6 +319,7 @@ pub(crate) fn start(
         hasher,
         limits: limits.clone(),
     });
+    let prepared = before_serving(&shared)?;
     let handles = start_cores(plan, checked, table, &shared)?;
     if let Some(follower) = follower {
         follower.start(&shared).map_err(|error| {
@@ -332,7 +335,7 @@ pub(crate) fn start(
     watched.map_err(|error| {
         format!("cannot start the thread that checks the certificates: {error}")
     })?;
-    Ok((shared, handles))
+    Ok((shared, handles, prepared))
 }
 
 fn empty_table(plan: &Plan, checked: &Checked, hasher: &RandomState) -> Result<Table, String> {

@@ -77,6 +77,7 @@ fn file_with_a_torn_end_is_served_but_not_ready() {
     fs::write(home.path(TABLES), bytes).unwrap();
     let site = start(home);
     assert!(has_route(&site, "v") && !is_ready(&site));
+    site.server.wait_for_log(&["WARN", "incomplete or damaged"]);
 }
 
 /// The pause is ten times what a crash may lose.
@@ -175,5 +176,15 @@ fn servers_with_other_kv_files_do_not_share_their_tables() {
     assert!(!has_route(&site, "t"));
     let home = stop(site);
     use_kv_file(&home, "kv/one.json");
-    assert!(has_route(&start(home), "t"));
+    let site = start(home);
+    assert!(has_route(&site, "t"));
+    // After a downgrade, 34c2380 has written a newer file, without this broker.
+    let _broker = register(&site, &SECOND_BROKER.register(1, &["v", "w"]));
+    let home = stop(site);
+    let file = File::open(home.path("kv/tables-0-one.json")).unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_secs(2))
+        .unwrap();
+    write_ready_home(&home, &[]);
+    use_kv_file(&home, "kv/one.json");
+    assert!(!has_route(&start(home), "v"));
 }

@@ -169,3 +169,33 @@ fn hanging_disk_is_shown_and_delays_no_request() {
     drop(thaw);
     wait_until("its end", PATIENCE, || saving_problem(&site).is_empty());
 }
+
+/// Otherwise the first changes would wait for it.
+#[test]
+fn whole_tables_are_saved_before_the_first_request() {
+    let site = ready_site(&[]);
+    site.server.wait_for_log(&["restored"]);
+    let log = site.server.log();
+    let position = |text| log.find(text).unwrap_or(usize::MAX);
+    assert!(position("saved the tables").min(position("first save")) < position("boot success"));
+}
+
+#[test]
+fn file_is_written_again_after_its_folder_was_renamed() {
+    let site = ready_site(&[]);
+    let _broker = register(&site, &SECOND_BROKER.register(1, &["v", "topic-w"]));
+    let home = &site.server.home;
+    wait_until("a save", PATIENCE, || file_has(home, "topic-w"));
+    fs::rename(home.path("kv"), home.path("old")).unwrap();
+    wait_until("a new file", PATIENCE, || file_has(home, "topic-w"));
+}
+
+#[test]
+#[ignore = "root: mounts a folder"]
+fn file_that_cannot_be_kept_up_to_date_is_not_ready() {
+    let home = Home::new();
+    write_ready_home(&home, &[]);
+    let shell = crate::files::with_mount("mount --bind -o ro kv kv");
+    let site = Site::of(Server::in_shell(home, &shell));
+    assert!(has_route(&site, "t") && !is_ready(&site));
+}
