@@ -197,6 +197,14 @@ impl Peer {
 }
 
 impl Candidate {
+    /// A group whose members change gets all its entries, because a removal may delete them or take
+    /// their write permission.
+    fn compare_entry(&mut self, topic: &Name, own: Option<QueueShape>, theirs: QueueShape) {
+        if !self.keeps_topics && (own != Some(theirs) || self.has_other_members) {
+            self.content.topics.push((topic.clone(), theirs));
+        }
+    }
+
     fn differs(&self) -> bool {
         let content = &self.content;
         self.has_other_members
@@ -263,8 +271,7 @@ fn has_members(local: &Snapshot, own: &Group, content: &Content) -> bool {
         && content.brokers.iter().all(has)
 }
 
-/// Finds the queue entries that differ. A group whose members change gets all its entries, because a
-/// removal may delete them or take their write permission.
+/// Finds the queue entries that differ.
 fn compare_topics(theirs: &Knowledge<'_>, local: &Snapshot, candidates: &mut [Option<Candidate>]) {
     let followed = candidates.iter().zip(0..).filter_map(|(candidate, at)| {
         let candidate = candidate
@@ -273,54 +280,46 @@ fn compare_topics(theirs: &Knowledge<'_>, local: &Snapshot, candidates: &mut [Op
         Some((candidate.local?, at))
     });
     let positions: HashMap<u32, u32> = followed.collect();
+    // The entries of a topic here, by the position of their candidate.
+    let own_entries = |id: u32| {
+        local.entries(id).filter_map(|pair| {
+            let queues = local.shapes.get(pair.shape)?.queues;
+            Some((*positions.get(&pair.group)?, queues))
+        })
+    };
     let doubts = theirs.ages.doubts.iter();
     let doubted = doubts.flat_map(|doubt| doubt.topics.iter().map(|topic| (doubt.group, *topic)));
     let doubted: HashSet<(u32, u32)> = doubted.collect();
-    let mut own = HashMap::<u32, QueueShape>::new();
-    let mut compared = HashSet::<u32>::new();
-    let mut compare =
-        |name: &str,
-         id: Option<u32>,
-         entries: &mut dyn Iterator<Item = (u32, QueueShape, bool)>| {
-            own.extend(
-                id.into_iter()
-                    .flat_map(|id| local.entries(id))
-                    .filter_map(|pair| {
-                        Some((
-                            *positions.get(&pair.group)?,
-                            local.shapes.get(pair.shape)?.queues,
-                        ))
-                    }),
-            );
-            let mut shared_name = None;
-            let mut name = || Name::clone(shared_name.get_or_insert_with(|| Name::from(name)));
-            for (group, queues, is_doubted) in entries {
-                let had = own.remove(&group);
-                if let Some(candidate) = &mut candidates[group as usize]
-                    && !candidate.keeps_topics
-                    && !is_doubted
-                    && (had != Some(queues) || candidate.has_other_members)
-                {
-                    candidate.content.topics.push((name(), queues));
-                }
-            }
-            for (group, _) in own.drain() {
-                let candidate = candidates[group as usize].iter_mut();
-                candidate.for_each(|candidate| candidate.content.deleted_topics.push(name()));
-            }
-        };
+    let (mut own, mut compared) = (HashMap::new(), HashSet::new());
     for ((name, pairs), topic) in theirs.tables.topics.iter().zip(0..) {
-        let id = local.topic_id(name);
+        let (id, name) = (local.topic_id(name), Name::from(*name));
         compared.extend(id);
-        let mut entries = pairs.iter().map(|pair| {
-            let queues = theirs.tables.shapes[pair.shape as usize];
-            (pair.group, queues, doubted.contains(&(pair.group, topic)))
-        });
-        compare(name, id, &mut entries);
+        own.extend(id.into_iter().flat_map(own_entries));
+        for pair in pairs {
+            let had = own.remove(&pair.group);
+            if let Some(candidate) = &mut candidates[pair.group as usize]
+                && !doubted.contains(&(pair.group, topic))
+            {
+                candidate.compare_entry(&name, had, theirs.tables.shapes[pair.shape as usize]);
+            }
+        }
+        note_deleted(&name, own.drain(), candidates);
     }
     for (id, name) in local.topics.names.iter() {
         if !compared.contains(&id) {
-            compare(name, Some(id), &mut std::iter::empty());
+            note_deleted(&name.into(), own_entries(id), candidates);
+        }
+    }
+}
+
+fn note_deleted(
+    topic: &Name,
+    entries: impl Iterator<Item = (u32, QueueShape)>,
+    candidates: &mut [Option<Candidate>],
+) {
+    for (position, _) in entries {
+        if let Some(candidate) = &mut candidates[position as usize] {
+            candidate.content.deleted_topics.push(topic.clone());
         }
     }
 }
