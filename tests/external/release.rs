@@ -87,7 +87,9 @@ fn programs_install_from_their_packages() {
            done"#,
     );
     for file in files.lines() {
-        let is_source = [".rs", ".html"].iter().any(|end| file.ends_with(end));
+        let is_source = [".rs", ".html", ".css", ".js"]
+            .iter()
+            .any(|end| file.ends_with(end));
         let is_at_top = file.matches('/').count() == 1;
         assert!(is_source || is_at_top, "{file} is in a package");
     }
