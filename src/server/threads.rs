@@ -34,6 +34,20 @@ pub(super) fn spawn_core<F: Future<Output = ()> + 'static>(
     rt::spawn_core(cpu, engine, name, main, move |panic| die(&what, panic))
 }
 
+/// For commands that ask several servers: runs `work` on a thread for each input, and returns the
+/// results in the order of the inputs.
+pub(super) fn on_each<T: Send, R: Send>(
+    inputs: impl IntoIterator<Item = T>,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    thread::scope(|scope| {
+        let start = |input| scope.spawn(|| work(input));
+        let threads: Vec<_> = inputs.into_iter().map(start).collect();
+        let results = threads.into_iter().map(|thread| thread.join());
+        results.map(|result| result.expect("no panic")).collect()
+    })
+}
+
 /// Runs `work` on the current thread, which is called `name`.
 pub(super) fn exit_on_panic<T>(name: &str, work: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|payload| {

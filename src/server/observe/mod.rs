@@ -20,7 +20,7 @@ pub(super) mod systemd;
 mod tables;
 mod topics;
 mod why;
-mod words;
+pub(super) mod words;
 mod writable;
 
 use crate::route::command::{Event, RemovalReason};

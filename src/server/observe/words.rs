@@ -1,4 +1,4 @@
-//! Parts of the sentences that the status page and `namesrv why` show.
+//! Parts of the sentences that the status page, `namesrv why` and `namesrv drain` show.
 
 use std::fmt::Display;
 
@@ -8,7 +8,7 @@ use chrono::DateTime;
 const NAMES: usize = 3;
 
 /// `a, b, c and 7 more`, for `total` names that begin with `first`.
-pub(super) fn list(first: impl IntoIterator<Item = impl Display>, total: usize) -> String {
+pub(crate) fn list(first: impl IntoIterator<Item = impl Display>, total: usize) -> String {
     let names: Vec<_> = first.into_iter().map(|name| name.to_string()).collect();
     match total - names.len() {
         0 => names.join(", "),

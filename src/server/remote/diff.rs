@@ -14,6 +14,7 @@ use super::client::{Client, Identity, Request, read_info, read_topics};
 use super::kv;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::server::complain;
+use crate::server::threads::on_each;
 use crate::wire::answers::{self, BrokerData, ClusterInfo, RouteData};
 use crate::wire::codes::{request, response};
 use crate::wire::json::{self, JsonError};
@@ -186,16 +187,11 @@ fn at_once<T: Send, R: Send>(
     inputs: Vec<T>,
     work: impl Fn(T) -> io::Result<R> + Sync,
 ) -> Result<Vec<R>, String> {
-    thread::scope(|scope| {
-        let work = &work;
-        let start = |input| scope.spawn(move || work(input));
-        let threads: Vec<_> = inputs.into_iter().map(start).collect();
-        let results = threads.into_iter().zip(servers).map(|(thread, server)| {
-            let result = thread.join().expect("the thread does not panic");
-            result.map_err(|error| format!("{server} cannot be compared: {error}"))
-        });
-        results.collect()
-    })
+    let results = on_each(inputs, work).into_iter().zip(servers);
+    let results = results.map(|(result, server)| {
+        result.map_err(|error| format!("{server} cannot be compared: {error}"))
+    });
+    results.collect()
 }
 
 /// A server's brokers, and the names that it lists. Each server is then asked for the names of all.

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Identity, Request, read_info, read_topics};
 use super::diff::{order_in_route, printable};
 use super::kv;
 use crate::route::drain::{Drain, NAMESPACE};
+use crate::server::observe::words;
+use crate::server::threads::on_each;
 use crate::server::{complain, say};
 use crate::wire::answers::RouteData;
 use crate::wire::codes::{request, response};
@@ -104,19 +105,6 @@ pub(crate) fn run(order: Order<'_>, servers: &[String], identity: &Identity) -> 
         servers.len()
     ));
     INCOMPLETE
-}
-
-/// Runs `work` on a thread for each input.
-fn on_each<T: Send, R: Send>(
-    inputs: impl IntoIterator<Item = T>,
-    work: impl Fn(T) -> R + Sync,
-) -> Vec<R> {
-    thread::scope(|scope| {
-        let start = |input| scope.spawn(|| work(input));
-        let threads: Vec<_> = inputs.into_iter().map(start).collect();
-        let results = threads.into_iter().map(|thread| thread.join());
-        results.map(|result| result.expect("no panic")).collect()
-    })
 }
 
 fn survey(order: Order<'_>, server: &str, identity: &Identity) -> io::Result<Survey> {
@@ -247,12 +235,7 @@ fn warnings(order: Order<'_>, surveys: &[&Survey]) -> Vec<String> {
 fn list(surveys: &[&Survey], of: impl Fn(&Topics) -> &BTreeSet<String>) -> Option<String> {
     let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
     let names: BTreeSet<_> = topics.flat_map(of).map(String::as_str).collect();
-    let shown: Vec<_> = names.iter().copied().take(SHOWN).collect();
-    match names.len() {
-        0 => None,
-        1..=SHOWN => Some(shown.join(", ")),
-        all => Some(format!("{} and {} more", shown.join(", "), all - SHOWN)),
-    }
+    (!names.is_empty()).then(|| words::list(names.iter().take(SHOWN), names.len()))
 }
 
 /// Sets or deletes the mark. Returns the new state of the broker, to follow its name.

@@ -2,11 +2,11 @@
 //! server, because the protocol of clients has no request for it.
 
 use std::fmt::Write as _;
-use std::thread;
 use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::server::threads::on_each;
 use crate::server::{complain, say};
 use crate::settings::Settings;
 
@@ -38,14 +38,7 @@ pub(crate) fn run(topic: &str, zone: Option<&str>, pages: &[String], settings: &
         );
         return NO_ANSWER;
     }
-    let answers: Vec<_> = thread::scope(|scope| {
-        let start = |page| scope.spawn(move || ask(page, topic, zone));
-        let threads: Vec<_> = pages.iter().map(String::as_str).map(start).collect();
-        let answers = threads.into_iter().map(|thread| thread.join());
-        answers
-            .map(|answer| answer.unwrap_or_else(|_| Err("the request failed".to_owned())))
-            .collect()
-    });
+    let answers = on_each(pages, |page| ask(page, topic, zone));
     let mut status = USABLE;
     for (page, answer) in pages.iter().zip(answers) {
         let server = (pages.len() > 1).then_some(page.as_str());
