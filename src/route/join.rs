@@ -17,7 +17,7 @@ use crate::wire::model::PERM_WRITE;
 
 /// Topics that the members of a group use to find each other. Their routes never show an acting
 /// master (`TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`).
-const SYNC_BROKER_MEMBER_GROUP_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
+pub(crate) const SYNC_BROKER_MEMBER_GROUP_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 
 /// How to write a route.
 #[derive(Clone, Copy, Debug)]

@@ -110,10 +110,13 @@ impl Live {
         self.heard_here_ms.get().max(self.heard_elsewhere_ms.get())
     }
 
-    /// How long the broker has not been heard, or at least how long its timeout has been running.
+    /// When the broker was last heard. If that is unknown, when its timeout began.
+    pub(super) fn silent_since_ms(&self) -> Option<u64> {
+        self.heard_ms().or_else(|| self.last_seen_ms())
+    }
+
     pub(crate) fn silent_ms(&self, now_ms: u64) -> u64 {
-        let since_ms = self.heard_ms().or_else(|| self.last_seen_ms());
-        now_ms.saturating_sub(since_ms.unwrap_or(now_ms))
+        now_ms.saturating_sub(self.silent_since_ms().unwrap_or(now_ms))
     }
 
     pub(super) fn is_heard_here(&self) -> bool {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::group::{Group, Member};
-use super::liveness::Live;
 use super::records::{Mask, bit_of, page_of};
 use super::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use super::topic::{Pair, Shape, Topic};
@@ -119,8 +118,7 @@ impl Snapshot {
     /// The oldest last heartbeat of all brokers.
     pub fn oldest_heartbeat_ms(&self) -> Option<u64> {
         let live = self.live.iter();
-        let heard_ms = |live: &Live| live.heard_ms().or_else(|| live.last_seen_ms());
-        live.filter_map(|entry| heard_ms(&entry.live)).min()
+        live.filter_map(|entry| entry.live.silent_since_ms()).min()
     }
 
     /// The numbers of unconfirmed brokers, in the order of [`Source::ALL`](super::liveness::Source::ALL).

@@ -47,7 +47,7 @@ pub struct Snapshot {
     pub waiting_since_ms: Option<u64>,
     pub(super) currency: Currency,
     /// Number of brokers without a connection.
-    pub(super) unconfirmed_brokers: usize,
+    pub(crate) unconfirmed_brokers: usize,
     /// By group id. Nearly always empty.
     pub(super) doubts: Slots<Vec<Doubt>>,
     /// Number of groups with filter servers, nearly always 0.

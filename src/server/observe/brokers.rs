@@ -119,11 +119,7 @@ impl Health {
 }
 
 pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Response {
-    let window = Window {
-        search: query.search,
-        offset: query.offset,
-        limit: query.limit,
-    };
+    let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(async move |pieces| {
         let (snapshot, now_ms) = (&*present.snapshot, present.now.mono_ms);
         let is_found = |name: &str, addr: &str, cluster: &str| {

@@ -110,14 +110,6 @@ struct AbsentRow<'a> {
     busiest_clients: Vec<ReaderRow<'a>>,
 }
 
-fn window(search: String, offset: usize, limit: Option<usize>) -> Window {
-    Window {
-        search,
-        offset,
-        limit,
-    }
-}
-
 fn role(client: &Client) -> Role {
     match client.is_broker {
         true => Role::Broker,
@@ -173,7 +165,7 @@ pub(super) async fn list(
     State(shared): State<SharedRef>,
     Query(query): Query<ClientsQuery>,
 ) -> Response {
-    let window = window(query.search, query.offset, query.limit);
+    let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(async move |pieces| {
         let mut clients = shared.census().clients();
         clients.items.retain(|client| {
@@ -192,7 +184,7 @@ pub(super) async fn readers(
     State(shared): State<SharedRef>,
     Query(query): Query<ReadersQuery>,
 ) -> Response {
-    let window = window(String::new(), query.offset, query.limit);
+    let window = Window::new(String::new(), query.offset, query.limit);
     in_pieces(async move |pieces| {
         let (snapshot, census) = (shared.published.load_full(), shared.census());
         let served = census.readers(&snapshot, &query.topic);
@@ -229,7 +221,7 @@ pub(super) async fn reads(
     State(shared): State<SharedRef>,
     Query(query): Query<ReadsQuery>,
 ) -> Response {
-    let window = window(String::new(), query.offset, query.limit);
+    let window = Window::new(String::new(), query.offset, query.limit);
     in_pieces(async move |pieces| {
         let snapshot = shared.published.load_full();
         let topics = shared.census().topics_read_by(&snapshot, query.address);
@@ -245,7 +237,7 @@ pub(super) async fn absent_topics(
     State(shared): State<SharedRef>,
     Query(query): Query<AbsentQuery>,
 ) -> Response {
-    let window = window(query.search, query.offset, query.limit);
+    let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(async move |pieces| {
         let mut absent = shared.census().absent_topics();
         let snapshot = shared.published.load_full();

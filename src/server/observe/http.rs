@@ -51,7 +51,7 @@ struct Site {
 /// use, the server starts without it and tries again later.
 pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Option<SocketAddr>> {
     let settings = &shared.published.load().settings;
-    if settings.admin_host_port().is_none() && settings.metrics_host_port().is_none() {
+    if !settings.has_http() {
         return Ok(None);
     }
     let history = Arc::new(Mutex::new(History::default()));

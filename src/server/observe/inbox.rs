@@ -38,8 +38,7 @@ struct Inbox {
 /// Turns on the journal of `table`, if the server has an HTTP interface that shows it.
 pub(crate) fn open(table: &mut Table) {
     let snapshot = table.snapshot();
-    let settings = &snapshot.settings;
-    if settings.admin_host_port().is_some() || settings.metrics_host_port().is_some() {
+    if snapshot.settings.has_http() {
         let tables_bytes = snapshot.size.limit_bytes.unwrap_or(usize::MAX);
         let limit_bytes = LIMIT_BYTES.min(tables_bytes / SHARE_OF_TABLES);
         INBOX.limit_bytes.store(limit_bytes, Ordering::Relaxed);

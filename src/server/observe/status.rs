@@ -80,7 +80,7 @@ pub(super) async fn status<'a>(
         lost_topics: outage.lost_topics.len(),
         unwritable_topics: outage.unwritable_topics.len(),
         saving_problem: shared.saving.problem(shared.clock.mono_ms()),
-        unconfirmed_brokers: snapshot.unconfirmed_by_source().iter().sum(),
+        unconfirmed_brokers: snapshot.unconfirmed_brokers,
         brokers,
         broker_names,
         topics,
@@ -105,7 +105,7 @@ fn without_master(
 
 fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
     let mut notices = Vec::new();
-    let unconfirmed = snapshot.unconfirmed_by_source().iter().sum();
+    let unconfirmed = snapshot.unconfirmed_brokers;
     if unconfirmed > 0 {
         let subject = count(unconfirmed, "broker is", "brokers are");
         let text = format!("{subject} in the routes, but unconfirmed until the next registration.");

@@ -26,19 +26,27 @@ const PIECE_BYTES: usize = 32 * 1024;
 /// wait.
 static PLACES: Semaphore = Semaphore::const_new(8);
 /// Number of rows if the request does not set `limit`.
-const ROWS: usize = 100;
+pub(super) const ROWS: usize = 100;
 
 /// The rows that a request asks for.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Window {
     /// Part of a name or address. Upper and lower case are equal.
-    pub(super) search: String,
-    pub(super) offset: usize,
-    pub(super) limit: Option<usize>,
+    search: String,
+    offset: usize,
+    limit: Option<usize>,
 }
 
 impl Window {
+    pub(super) fn new(search: String, offset: usize, limit: Option<usize>) -> Self {
+        Self {
+            search,
+            offset,
+            limit,
+        }
+    }
+
     pub(super) fn finds(&self, texts: &[&str]) -> bool {
         let wanted = self.search.to_lowercase();
         wanted.is_empty()

@@ -91,11 +91,7 @@ impl<'a> Absence<'a> {
 }
 
 pub(super) fn list(present: Present, query: Query) -> Response {
-    let window = Window {
-        search: query.search,
-        offset: query.offset,
-        limit: query.limit,
-    };
+    let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(async move |pieces| {
         let (snapshot, pace) = (&*present.snapshot, Pace::default());
         let mut routed = snapshot.sorted_topic_ids(&pace).await;

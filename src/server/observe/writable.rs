@@ -5,13 +5,11 @@ use serde::Serialize;
 
 use crate::route::drain::Drain;
 use crate::route::group::Group;
+use crate::route::join::SYNC_BROKER_MEMBER_GROUP_PREFIX;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
 use crate::route::topic::Shape;
 use crate::wire::pace::Pace;
-
-/// `TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`
-const MEMBER_TOPIC_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 
 /// Why producers do not write to the queues of a topic at one broker name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -52,13 +50,18 @@ pub(super) fn order_conf<'a>(snapshot: &'a Snapshot, topic: &str) -> Option<&'a 
 /// Whether a broker creates this topic for its own use. Such a topic comes and goes with the broker,
 /// and may have no permissions, so it is never a problem of its own.
 pub(super) fn is_private_to(topic: &str, broker_name: &str) -> bool {
-    topic.strip_prefix(MEMBER_TOPIC_PREFIX).unwrap_or(topic) == broker_name
+    owner_of(topic) == broker_name
+}
+
+/// The broker name that would have this topic for its own use.
+fn owner_of(topic: &str) -> &str {
+    let owner = topic.strip_prefix(SYNC_BROKER_MEMBER_GROUP_PREFIX);
+    owner.unwrap_or(topic)
 }
 
 /// Whether the topic is private to a broker, or stands for a cluster.
 pub(super) fn is_internal(snapshot: &Snapshot, topic: &str) -> bool {
-    let owner = topic.strip_prefix(MEMBER_TOPIC_PREFIX).unwrap_or(topic);
-    snapshot.group_named(owner).is_some() || snapshot.has_cluster(topic)
+    snapshot.group_named(owner_of(topic)).is_some() || snapshot.has_cluster(topic)
 }
 
 /// Brokers write to these topics themselves, which a drain does not prevent.

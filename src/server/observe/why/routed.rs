@@ -15,8 +15,6 @@ use crate::server::observe::writable::{Obstacle, is_internal, obstacle, order_co
 use crate::wire::answers::RouteData;
 use crate::wire::model::{MASTER_ID, PERM_READ};
 
-/// Broker names in [`Explanation::queues`] if the request does not set `limit`.
-const ROWS: usize = 100;
 /// Broker names of each obstacle whose history is told.
 const DETAILS: usize = 2;
 
@@ -58,7 +56,7 @@ pub(super) fn explain<'a>(
     explanation.reasons.extend(unconfirmed(snapshot, id));
     explanation.brokers = rows.len();
     rows.sort_by_key(|row| row.is_writable());
-    rows.truncate(query.limit.unwrap_or(ROWS));
+    rows.truncate(query.limit.unwrap_or(tables::ROWS));
     explanation.queues = rows;
     explanation
 }
