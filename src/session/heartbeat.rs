@@ -15,6 +15,8 @@ use crate::wire::json::{self, JsonError};
 use crate::wire::model::DataVersion;
 use crate::wire::reply::{Output, ReplyExt};
 
+const BROKER_MISSING: &str = "clusterName or brokerAddr is missing";
+
 impl Session {
     /// QUERY_DATA_VERSION (322): compares data versions. It also counts as a heartbeat, whatever the
     /// result.
@@ -26,10 +28,8 @@ impl Session {
         reply: Reply<'_>,
         out: &mut Output,
     ) {
-        let (Some(cluster), Some(addr)) =
-            (header.ext.get("clusterName"), header.ext.get("brokerAddr"))
-        else {
-            return reply.error(out, "clusterName or brokerAddr is missing");
+        let Some((cluster, addr)) = cluster_and_addr(header) else {
+            return reply.error(out, BROKER_MISSING);
         };
         let asked = match small_body(body, env).map(|text| parse_version(text, env.now.wall_ms)) {
             Ok(Ok(asked)) => asked,
@@ -69,10 +69,8 @@ impl Session {
         reply: Reply<'_>,
         out: &mut Output,
     ) {
-        let (Some(cluster), Some(addr)) =
-            (header.ext.get("clusterName"), header.ext.get("brokerAddr"))
-        else {
-            return reply.error(out, "clusterName or brokerAddr is missing");
+        let Some((cluster, addr)) = cluster_and_addr(header) else {
+            return reply.error(out, BROKER_MISSING);
         };
         if let Some(entry) = env.snapshot.live(cluster, addr) {
             self.hear(entry, header, env);
@@ -121,6 +119,12 @@ impl Session {
             account,
         }
     }
+}
+
+#[inline]
+fn cluster_and_addr<'a>(header: &'a Header<'_>) -> Option<(&'a str, &'a str)> {
+    let ext = &header.ext;
+    ext.get("clusterName").zip(ext.get("brokerAddr"))
 }
 
 /// Parses the `DataVersion` in the body of a 322.
