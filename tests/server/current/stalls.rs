@@ -1,9 +1,6 @@
 //! The server's own trouble removes no living broker.
 
-use std::net::{SocketAddr, TcpStream};
 use std::thread::sleep;
-
-use socket2::{Domain, Socket, Type};
 
 use super::*;
 use testkit::requests::{SECOND_BROKER, no_route};
@@ -18,15 +15,6 @@ fn wait_for_close(site: &Site, mut peer: Peer) {
     peer.is_closed_silently();
     let no_change = Request::new(216).with("topic", "none");
     assert_eq!(site.server.connect().ask(&no_change).code, 0);
-}
-
-fn connect_from(site: &Site, host: u8) -> Peer {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    socket
-        .bind(&SocketAddr::from(([127, 0, 0, host], 0)).into())
-        .unwrap();
-    socket.connect(&site.server.address.into()).unwrap();
-    Peer::from_stream(TcpStream::from(socket))
 }
 
 #[test]
@@ -68,7 +56,7 @@ fn only_the_same_sender_on_another_connection_keeps_a_broker() {
             &site,
             &BROKER.register(1, &["t", "u"]).with("AccessKey", "a"),
         );
-        let mut other = connect_from(&site, host);
+        let mut other = site.connect_from(host);
         assert_eq!(
             other
                 .ask(&BROKER.heartbeat().with("AccessKey", account))
@@ -93,13 +81,13 @@ fn leaking_client_makes_room_for_a_new_broker() {
     let site = Site::of(Server::in_shell(home, "ulimit -n 566; exec \"$0\" \"$@\""));
     // The server reserves 266 descriptors. The oldest connections are a broker on the host that
     // leaks, and a client on another.
-    let mut broker = connect_from(&site, 2);
+    let mut broker = site.connect_from(2);
     assert_eq!(broker.ask(&BROKER.register(1, &["t", "u"])), accepted());
-    let mut client = connect_from(&site, 3);
+    let mut client = site.connect_from(3);
     assert_eq!(client.ask(&route("t")).code, 0);
-    let mut leaked: Vec<Peer> = (0..298).map(|_| connect_from(&site, 2)).collect();
+    let mut leaked: Vec<Peer> = (0..298).map(|_| site.connect_from(2)).collect();
     assert_eq!(leaked[297].ask(&route("x")), no_route("x"));
-    let mut new = connect_from(&site, 4);
+    let mut new = site.connect_from(4);
     assert_eq!(
         new.try_ask(&SECOND_BROKER.register(1, &["v", "w"])).ok(),
         Some(accepted())
@@ -107,7 +95,7 @@ fn leaking_client_makes_room_for_a_new_broker() {
     leaked[0].is_closed_silently();
     // Its own new connections replace only idle ones.
     sleep(Duration::from_millis(1200));
-    leaked.extend((0..290).map(|_| connect_from(&site, 2)));
+    leaked.extend((0..290).map(|_| site.connect_from(2)));
     assert_eq!(leaked.last_mut().unwrap().ask(&route("t")).code, 0);
     assert_eq!(client.ask(&route("v")).code, 0);
     assert_eq!(broker.ask(&route("t")).code, 0);

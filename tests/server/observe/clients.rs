@@ -1,24 +1,12 @@
 //! The pages that say who is there.
 
-use std::net::SocketAddr;
-
 use serde_json::json;
-use socket2::{Domain, Socket, Type};
 
 use super::cluster::master;
 use super::site::{Site, column};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::route;
-
-/// A connection from 127.0.0.`host`.
-pub(super) fn connect_from(site: &Site, host: u8) -> Peer {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    let own = SocketAddr::from(([127, 0, 0, host], 0));
-    socket.bind(&own.into()).unwrap();
-    socket.connect(&site.server.address.into()).unwrap();
-    Peer::from_stream(socket.into())
-}
 
 fn old_route(topic: &str) -> Request {
     let mut request = route(topic).with("AccessKey", "shop");
@@ -29,7 +17,7 @@ fn old_route(topic: &str) -> Request {
 /// 127.0.0.2 is busy, with two connections. 127.0.0.3 is old, and names an account.
 fn with_clients(site: &Site) -> [Peer; 4] {
     let broker = master(site, "b", &["orders", "payments"]);
-    let [mut busy, mut second, mut old] = [2, 2, 3].map(|host| connect_from(site, host));
+    let [mut busy, mut second, mut old] = [2, 2, 3].map(|host| site.connect_from(host));
     for _ in 0..50 {
         busy.ask(&route("orders"));
         second.ask(&route("ordres"));
@@ -77,7 +65,7 @@ fn topics_have_their_readers_and_clients_their_topics() {
     assert_eq!(site.json("/reads?address=127.0.0.3")["topics"], reads);
 
     let _creator = master(&site, "c", &["later"]);
-    connect_from(&site, 3).ask(&old_route("later"));
+    site.connect_from(3).ask(&old_route("later"));
     let reader = site.json("/readers?topic=later")["readers"][0].take();
     assert_eq!(
         [&reader["requests"], &reader["requestsWithoutRoute"]],

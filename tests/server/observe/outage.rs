@@ -181,6 +181,16 @@ fn restart_remembers_what_was_missing() {
     assert_eq!(problems(&site), [""; 0]);
 }
 
+/// The stop usually comes before the first periodic save.
+#[test]
+fn stop_saves_what_has_just_gone_missing() {
+    let site = Site::start();
+    drop(master(&site, "gone", &["only"]));
+    wait_for_missing(&site, 1);
+    let site = site.restart();
+    site.json_when("/why?topic=only", |why| why["verdict"] == "lost");
+}
+
 #[test]
 #[ignore = "waits: the record is saved once a second"]
 fn crash_remembers_what_was_missing() {

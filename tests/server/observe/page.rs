@@ -3,7 +3,6 @@
 use std::fs;
 
 use super::browser::{Browser, DESKTOP, PHONE};
-use super::clients::connect_from;
 use super::cluster::{deletion, registration, send, wait_for_missing};
 use super::site::{Site, escaped};
 use crate::current::ready_site;
@@ -109,7 +108,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     // The open page notices the outage by itself.
     drop(rack);
     wait_for_missing(&site, 61);
-    let mut client = connect_from(&site, 2);
+    let mut client = site.connect_from(2);
     for topic in [&only, &typo, &marked("shared")] {
         client.ask(&route(topic).with("AccessKey", &marked("account")));
     }
@@ -242,7 +241,7 @@ fn page_with_5000_brokers_fits_desktop_and_phone() {
     ]);
     let mut racks = large_cluster(&site);
     send(&site, [BROKER.unregister()]);
-    let mut clients: Vec<_> = (2..60).map(|host| connect_from(&site, host)).collect();
+    let mut clients: Vec<_> = (2..60).map(|host| site.connect_from(host)).collect();
     let mut poll_routes = || {
         for (number, client) in clients.iter_mut().enumerate() {
             for topic in

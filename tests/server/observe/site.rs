@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::clients::connect_from;
 use testkit::harness::{PATIENCE, Server, wait_until};
+use testkit::peer::Peer;
 use testkit::process::poll;
 
 pub(crate) struct Site {
@@ -36,6 +38,11 @@ impl Site {
         let home = self.server.kill();
         fs::remove_file(home.path("namesrv.log")).unwrap();
         Self::of(Server::in_home(home))
+    }
+
+    /// Connects from 127.0.0.`host`.
+    pub(crate) fn connect_from(&self, host: u8) -> Peer {
+        connect_from([127, 0, 0, host], &self.server)
     }
 
     /// Status and text of a page.
