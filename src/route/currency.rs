@@ -9,7 +9,7 @@ pub(super) const MAX_DOWNTIME_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Currency {
-    /// Every registration since then has reached this process.
+    /// This process has received every registration that was sent after this time.
     listening_since_ms: u64,
     /// Set if the tables came from a current file or server. No registration before this time was
     /// missed.

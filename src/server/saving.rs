@@ -27,13 +27,13 @@ impl Saving {
         self.thread.get().inspect(|thread| thread.unpark());
     }
 
-    /// The file has the tables of this moment. Returns whether the save before had failed.
+    /// Records that the file was up to date at `at_ms`. Returns whether the previous save had failed.
     pub(super) fn succeed(&self, at_ms: u64) -> bool {
         self.up_to_date_at_ms.fetch_max(at_ms, Ordering::Relaxed);
         self.error.swap(None).is_some()
     }
 
-    /// Returns whether the save before had failed too.
+    /// Returns whether the previous save had failed too.
     pub(super) fn fail(&self, error: String) -> bool {
         self.error.swap(Some(Arc::new(error))).is_some()
     }

@@ -26,7 +26,7 @@ pub(crate) struct View {
     pub(crate) name: String,
     /// All connections to this port get the view.
     pub(crate) port: Option<u16>,
-    /// On other ports, clients from these ranges get it, unless they are also in `except`.
+    /// On other ports, clients from these ranges get the view, unless they are also in `except`.
     pub(crate) clients: AddressRanges,
     pub(crate) except: AddressRanges,
     /// Advertised addresses by registered ones. Either both have a port or neither has.

@@ -89,7 +89,7 @@ struct SavedFile {
     compaction: Option<Compaction>,
 }
 
-/// Another thread writes the whole tables to a new file, while changes go on to the old one.
+/// Another thread writes the whole tables to a new file. Meanwhile changes are appended to the old one.
 struct Compaction {
     written: Receiver<io::Result<NewFile>>,
     /// The frames that the new file lacks. `None` after a failed write, which makes that file useless.
