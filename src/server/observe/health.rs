@@ -45,10 +45,7 @@ pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
             .map(|_| "listening\n".to_owned())
             .map_err(|error| format!("{address}: {error}"));
     };
-    // A server that listens on all addresses also listens on loopback.
-    let address = address
-        .replace("0.0.0.0:", "127.0.0.1:")
-        .replace("[::]:", "[::1]:");
+    let address = reachable(address);
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(ANSWER_TIME))
         .http_status_as_error(false)
@@ -65,5 +62,26 @@ pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
         Ok(text)
     } else {
         Err(text)
+    }
+}
+
+/// The address at which this machine reaches an HTTP port. A server that listens on all addresses also
+/// listens on loopback.
+pub(crate) fn reachable(address: String) -> String {
+    match address.rsplit_once(':') {
+        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
+        Some(("[::]", port)) => format!("[::1]:{port}"),
+        _ => address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wildcard_address_becomes_loopback() {
+        let reached = ["0.0.0.0:1", "[::]:1", "10.0.0.0:1"].map(|text| reachable(text.to_owned()));
+        assert_eq!(reached, ["127.0.0.1:1", "[::1]:1", "10.0.0.0:1"]);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::server::observe::health::reachable;
 use crate::server::threads::on_each;
 use crate::server::{complain, say};
 use crate::settings::Settings;
@@ -30,7 +31,7 @@ struct Explanation {
 /// Runs the command; returns the status of the process. `pages` are the addresses of status pages, as
 /// `HOST:PORT` or URL. If there is none, the page of the server with these `settings` is asked.
 pub(crate) fn run(topic: &str, zone: Option<&str>, pages: &[String], settings: &Settings) -> i32 {
-    let own = Vec::from_iter(own_page(settings));
+    let own = Vec::from_iter(settings.admin_host_port().map(reachable));
     let pages = if pages.is_empty() { &own } else { pages };
     if pages.is_empty() {
         complain(
@@ -51,16 +52,6 @@ pub(crate) fn run(topic: &str, zone: Option<&str>, pages: &[String], settings: &
         });
     }
     status
-}
-
-fn own_page(settings: &Settings) -> Option<String> {
-    // A server that listens on all addresses also listens on loopback.
-    let address = settings.admin_host_port()?;
-    Some(match address.rsplit_once(':') {
-        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
-        Some(("[::]", port)) => format!("[::1]:{port}"),
-        _ => address,
-    })
 }
 
 fn ask(page: &str, topic: &str, zone: Option<&str>) -> Result<Explanation, String> {
