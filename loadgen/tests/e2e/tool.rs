@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
+use std::sync::{Condvar, Mutex};
+use std::thread::available_parallelism;
 
 use loadgen::report::result::RunResult;
 use testkit::harness::Home;
@@ -37,13 +39,37 @@ pub(crate) fn output(command: &mut Command) -> (i32, String) {
     (output.status.code().unwrap(), text.unwrap())
 }
 
+static RUNS: Mutex<usize> = Mutex::new(0);
+static RUN_ENDED: Condvar = Condvar::new();
+
+/// Allows three runs for two CPUs. A run and its server need over half a CPU in a debug build. With more
+/// runs, answers take seconds, and a run ends before its brokers have done what the test counts.
+struct Permit;
+
+impl Permit {
+    fn acquire() -> Self {
+        let most = available_parallelism().map_or(1, usize::from) * 3 / 2;
+        let runs = RUN_ENDED.wait_while(RUNS.lock().unwrap(), |runs| *runs >= most);
+        *runs.unwrap() += 1;
+        Self
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        *RUNS.lock().unwrap() -= 1;
+        RUN_ENDED.notify_one();
+    }
+}
+
 pub(crate) struct Running {
     child: Child,
     home: Home,
+    _permit: Permit,
 }
 
 pub(crate) fn start(addr: SocketAddr, words: &[&str]) -> Running {
-    let home = Home::new();
+    let (_permit, home) = (Permit::acquire(), Home::new());
     let child = loadgen()
         .arg(format!("--server={addr}"))
         .args(SMALL)
@@ -54,7 +80,11 @@ pub(crate) fn start(addr: SocketAddr, words: &[&str]) -> Running {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    Running { child, home }
+    Running {
+        child,
+        home,
+        _permit,
+    }
 }
 
 /// Exit code, what the tool printed, and its result.
