@@ -89,7 +89,7 @@ pub struct Frame<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// `length + 4` exceeds the limit.
-    #[error("frame of {0} bytes exceeds the limit (com.rocketmq.remoting.frameMaxLength)")]
+    #[error("{}", explain_length(*.0))]
     TooLong(u64),
     /// `length` is too small for a header.
     #[error("frame length {0} leaves no room for a header")]
@@ -103,6 +103,20 @@ pub enum FrameError {
     /// The type byte is neither 0 nor 1.
     #[error("unknown serialize type {0}")]
     SerializeType(u8),
+}
+
+/// The first letters of other protocols read as a length of over a gigabyte. No limit would help then.
+fn explain_length(total_bytes: u64) -> String {
+    let length = total_bytes.saturating_sub(LENGTH_BYTES as u64);
+    let protocol = match &u32::try_from(length).unwrap_or(0).to_be_bytes() {
+        b"PRI " => "HTTP/2; a gRPC client must connect to a RocketMQ proxy",
+        b"GET " | b"HEAD" | b"POST" | b"PUT " | b"HTTP" => "HTTP",
+        _ => {
+            let key = "com.rocketmq.remoting.frameMaxLength";
+            return format!("frame of {total_bytes} bytes exceeds the limit ({key})");
+        }
+    };
+    format!("the peer does not use RocketMQ's remoting protocol, but {protocol}")
 }
 
 /// Returns the frame at the start of `input`, or `None` if it is not complete.
@@ -274,6 +288,14 @@ mod tests {
             };
             assert_eq!(cut(&input, &LIMITS), Ok(Some(frame)));
         }
+    }
+
+    #[test]
+    fn other_protocols_are_named() {
+        let why = |start: &[u8]| cut(start, &LIMITS).unwrap_err().to_string();
+        assert!(why(b"PRI * HTTP/2.0").contains("gRPC"));
+        assert!(why(b"GET /readyz").ends_with("but HTTP"));
+        assert!(why(b"\x02\0\0\0").starts_with("frame of 33554436 bytes"));
     }
 
     #[test]

@@ -104,7 +104,10 @@ fn http2_is_named_in_the_log_and_costs_no_memory() {
     server.wait_for_log(&["connection closed", "peer=", "why="]);
     let log = server.log();
     let line = log.lines().find(|line| line.contains("why=")).unwrap();
-    assert!(line.contains("1347569956"), "{line}");
+    assert!(
+        line.contains("HTTP/2") && !line.contains("frameMaxLength"),
+        "{line}"
+    );
     assert!(server.resident_mib() < before + 16);
 }
 
@@ -202,7 +205,7 @@ fn small_container_is_enough() {
 
 #[test]
 #[ignore = "waits: sends 10 MB at 1 MB a second"]
-fn large_registration_over_a_slow_link_is_accepted() {
+fn large_registration_that_is_sent_slowly_is_accepted() {
     let server = Server::start();
     let mut peer = server.connect();
     let topics: Vec<String> = (0..50_000).map(|i| format!("topic-{i:0>40}")).collect();
