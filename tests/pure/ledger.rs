@@ -137,10 +137,22 @@ fn every_option_and_variable_has_its_row() {
     let options = command
         .get_arguments()
         .filter_map(|option| option.get_long());
-    let boot = fs::read_to_string("src/server/start/boot.rs").unwrap();
-    let variables = words_with(&boot, "text(\"");
+    let subcommands = command.get_subcommands().map(|sub| sub.get_name().into());
+    let mut variables = Vec::new();
+    for path in ["src/server/start", "src/rt"]
+        .into_iter()
+        .flat_map(rust_files)
+    {
+        let text = fs::read_to_string(path).unwrap();
+        for reader in ["text(\"", "number(\"", "env::var(\""] {
+            let is_variable = |word: &String| word.starts_with(char::is_uppercase);
+            variables.extend(words_with(&text, reader).filter(is_variable));
+        }
+    }
+    assert!(variables.len() >= 7, "{variables:?}");
     let missing: BTreeSet<String> = options
         .map(|name| format!("--{name}"))
+        .chain(subcommands)
         .chain(variables)
         .filter(|name| !firsts.contains(&format!("`{name}`")))
         .collect();
