@@ -104,7 +104,7 @@ fn programs_install_from_their_packages() {
 
 /// Installs the last commit, without uncommitted changes.
 #[test]
-#[ignore = "release: builds both programs"]
+#[ignore = "manual: builds both programs"]
 fn programs_install_from_git() {
     let home = outside();
     run(

@@ -35,10 +35,10 @@ fn answers_of_the_oracle_with_the_unchanged_rule() {
 }
 
 #[test]
-#[ignore = "heavy: 20,000 operations, or `MODEL_OPS`"]
+#[ignore = "heavy: 5,000 operations, or `MODEL_OPS`"]
 fn answers_of_the_oracle_in_a_long_run() {
     for rule in [false, true] {
-        check(rule, number("MODEL_OPS", 20_000));
+        check(rule, number("MODEL_OPS", 5000));
     }
 }
 

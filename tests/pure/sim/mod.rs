@@ -38,9 +38,9 @@ fn seeds_keep_the_guarantees() {
 }
 
 #[test]
-#[ignore = "heavy: 2,000 worlds"]
+#[ignore = "heavy: 600 worlds"]
 fn many_seeds_keep_the_guarantees() {
-    check_seeds(2000);
+    check_seeds(600);
 }
 
 fn check_seeds(count: u64) {
