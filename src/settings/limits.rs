@@ -103,9 +103,8 @@ pub struct Limits {
     pub unsent_bytes: usize,
     /// Connections with TLS.
     pub tls_connections: usize,
-    /// TLS handshakes in flight in the whole process: at 10 KiB each they take 160 MiB, and
-    /// thousands of them can be silent without keeping anyone else out. Where there is room for
-    /// few connections, at most half of them.
+    /// TLS handshakes in flight in the whole process. Thousands of them can be silent without
+    /// keeping anyone else out. Where there is room for few connections, at most half of them.
     pub handshakes: usize,
     /// How long a PROXY header or a TLS handshake may take: Netty's limit for handshakes.
     pub handshake_ms: u64,

@@ -26,7 +26,8 @@ pub(super) enum Operation {
         /// Leave the broker out of clients' routes. Its messages are then not consumed
         #[arg(long)]
         hide: bool,
-        /// Drain even if a topic is left without a writable queue, or no server knows the broker
+        /// Drain even if a topic is left without a writable queue, or no server lists its topics or
+        /// knows the broker
         #[arg(long)]
         force: bool,
     },
