@@ -12,7 +12,7 @@ use namesrv::rt::{raise_descriptor_limit, usable_cpus};
 
 use self::collect::Collector;
 use crate::access::Access;
-use crate::drive::probe::wait_until_gone;
+use crate::drive::probe::{unregister_all, wait_until_gone};
 use crate::drive::real_brokers;
 use crate::drive::server::Server;
 use crate::host;
@@ -41,6 +41,17 @@ pub struct Target {
     server: Server,
     access: Access,
     tool_cpus: Vec<usize>,
+    /// The last run whose brokers have left a server that the tool has not started.
+    last_run: Option<Arc<Run>>,
+}
+
+/// Not after each run: Java unregisters after its answer, and could remove brokers of the next run.
+impl Drop for Target {
+    fn drop(&mut self) {
+        if let Some(Err(error)) = self.last_run.as_deref().map(unregister_all) {
+            eprintln!("the simulated brokers are gone, but could not be unregistered: {error}");
+        }
+    }
 }
 
 impl Target {
@@ -60,6 +71,7 @@ impl Target {
             server,
             access,
             tool_cpus,
+            last_run: None,
         })
     }
 
@@ -96,10 +108,10 @@ impl Target {
         });
         // The connections close when the cores end, and then the server removes the brokers.
         let is_simulated = |name: &str| real_brokers::is_simulated(run, name);
-        if !self.server.is_ours()
-            && let Err(why) = wait_until_gone(addr, &self.access, is_simulated)
-        {
-            eprintln!("{why}");
+        if !self.server.is_ours() {
+            let gone = wait_until_gone(addr, &self.access, is_simulated);
+            let gone = gone.inspect_err(|why| eprintln!("{why}"));
+            self.last_run = gone.is_ok().then(|| Arc::clone(run));
         }
         run.abort_reason().map_or(result, |why| Err(why.into()))
     }

@@ -10,13 +10,16 @@ use rustls::StreamOwned;
 use crate::access::Access;
 use crate::drive::inbound::{Answer, Denied, Inbound, TooLarge};
 use crate::judge::answers::broker_names;
-use crate::plan::encode::encode_frame;
-use crate::plan::request::Op;
+use crate::judge::run::Run;
+use crate::plan::encode::{encode_frame, encode_signed};
+use crate::plan::request::{Op, Request};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// If no broker is removed for this long, the remaining ones are not from an earlier run.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// Unregistrations in flight. Their answers must fit into the socket's buffers.
+const UNREGISTER_AT_ONCE: usize = 32;
 
 pub(super) trait Transport: Read + Write {}
 
@@ -145,6 +148,24 @@ fn read_broker_list(addr: SocketAddr, access: &Access) -> io::Result<Vec<u8>> {
         body = answer.body.to_vec();
     })?;
     Ok(body)
+}
+
+/// Unregisters the brokers of a run. Otherwise a namesrv reports them as missing for a day.
+pub(crate) fn unregister_all(run: &Run) -> io::Result<()> {
+    let socket = TcpStream::connect_timeout(&run.addr, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    let mut stream = wrap(&socket, &run.access)?;
+    let brokers: Vec<u32> = (0..run.plan.options.brokers).collect();
+    for batch in brokers.chunks(UNREGISTER_AT_ONCE) {
+        let mut requests = Vec::new();
+        for (broker, opaque) in batch.iter().zip(0..) {
+            let (request, op) = (Request::Unregister(*broker), Op::Unregister);
+            encode_signed(&mut requests, &run.plan, &run.access, &request, op, opaque)
+                .map_err(io::Error::other)?;
+        }
+        exchange(&mut stream, &requests, batch.len(), drop)?;
+    }
+    Ok(())
 }
 
 /// Waits until the server has removed the brokers of an earlier run.

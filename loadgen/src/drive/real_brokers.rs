@@ -5,11 +5,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use crate::drive::probe::list_brokers_with;
+use crate::host;
 use crate::judge::run::Run;
 use crate::plan::topology::parse_group;
 
 const POLL: Duration = Duration::from_millis(250);
-/// How often the broker list is read if no simulated broker reads it.
+/// How often the broker list is read before the measured time, and if no simulated broker reads it.
 const LIST_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) fn is_simulated(run: &Run, name: &str) -> bool {
@@ -19,11 +20,15 @@ pub(crate) fn is_simulated(run: &Run, name: &str) -> bool {
 /// Watches until the sender of `stop` is dropped.
 pub(crate) fn watch(run: &Run, stop: &Receiver<()>) {
     let options = &run.plan.options;
-    let must_list = options.cluster_poll.0 == 0 && options.watch.0 > 0;
+    // Otherwise the judges find a real broker in the lists of the load, which adds no request to it.
+    let must_list = || match options.cluster_poll.0 {
+        0 => options.watch.0 > 0,
+        _ => run.started_at().is_none() || host::now() < run.measured_from(),
+    };
     let (mut listed_at, mut is_over) = (Instant::now(), false);
     while !is_over {
         is_over = stop.recv_timeout(POLL) != Err(RecvTimeoutError::Timeout);
-        let is_due = must_list && listed_at.elapsed() >= LIST_EVERY;
+        let is_due = must_list() && listed_at.elapsed() >= LIST_EVERY;
         if !run.has_unknown_entry.swap(false, Relaxed) && !is_due {
             continue;
         }

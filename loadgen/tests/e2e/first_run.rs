@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
 use loadgen::drive::probe::list_brokers;
 use loadgen::drive::server::{self, default_target};
@@ -116,9 +116,14 @@ fn a_server_that_protects_only_changes_is_not_blamed() {
 
 #[test]
 fn a_real_broker_stops_the_run() {
-    for polls in ["--cluster-poll=200ms", "--cluster-poll=0"] {
+    for words in [
+        ["--cluster-poll=200ms", "--warmup=1ms", "--duration=60s"],
+        ["--cluster-poll=0", "--warmup=1ms", "--duration=60s"],
+        // As during the setup, no simulated broker reads the list.
+        ["--cluster-poll=100000s", "--warmup=20s", "--duration=1s"],
+    ] {
         let server = Server::start();
-        let mut running = start(server.address, &[polls, "--duration=60s"]);
+        let mut running = start(server.address, &words);
         running.wait_for("warming up");
         let mut peer = server.connect();
         peer.ask(
@@ -135,6 +140,27 @@ fn a_real_broker_stops_the_run() {
         );
         assert_eq!(list_brokers(server.address).unwrap(), ["broker-0"]);
     }
+}
+
+#[test]
+fn a_run_leaves_no_outage_on_the_status_page() {
+    let server = Server::with(&[("namesrv.adminAddress", "127.0.0.1:0")]);
+    expect(&server, "", 0, "OK: ");
+    server.wait_for_log(&["status page: "]);
+    let log = server.log();
+    let (_, page) = log.split_once("status page: http://").unwrap();
+    let mut page = TcpStream::connect(page.split(['/', '\n']).next().unwrap()).unwrap();
+    let request = "GET /status HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    page.write_all(request.as_bytes()).unwrap();
+    let status = std::io::read_to_string(page).unwrap();
+    let (_, body) = status.split_once("\r\n\r\n").unwrap();
+    let status: serde_json::Value = serde_json::from_str(body).unwrap();
+    let mut problems = status["problems"].as_array().unwrap().iter();
+    let is_harmless = |problem: &str| problem.starts_with("Not ready");
+    assert!(
+        problems.all(|p| p.as_str().is_some_and(is_harmless)),
+        "{status}"
+    );
 }
 
 #[test]
