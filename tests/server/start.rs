@@ -112,6 +112,18 @@ fn check_prints_all_values_and_starts_nothing() {
     assert!(!home.path("namesrv.log").exists());
 }
 
+#[test]
+fn check_warns_of_a_log_that_cannot_be_written() {
+    for log in ["namesrv.properties/logs/namesrv.log", "."] {
+        let home = Home::new();
+        home.write_settings(&[("namesrv.log", log)]);
+        let ended = home.run(&["--check", "-c", "namesrv.properties"]);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        let warning = format!("warning: the log would go to standard error, because {log} cannot");
+        assert!(ended.stdout.contains(&warning), "{ended:?}");
+    }
+}
+
 /// Settings are checked before the running server restarts with them.
 #[test]
 #[ignore = "waits: a start waits for a port that is in use"]

@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use tracing::{info, warn};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -78,6 +80,23 @@ pub(crate) fn start(target: &LogTarget) -> io::Result<FlushGuard> {
     }
     threads::log_panics();
     Ok(FlushGuard)
+}
+
+/// The warning of `--check` if [`start`] could not open the file. Creates nothing.
+pub(crate) fn check(target: &LogTarget) -> Option<String> {
+    let LogTarget::File(path) = target else {
+        return None;
+    };
+    let file = std::path::absolute(path).ok()?;
+    let nearest = file.ancestors().find(|found| found.exists())?;
+    let problem = match (nearest == file, nearest.is_dir()) {
+        (true, true) => Errno::ISDIR,
+        (false, false) => Errno::NOTDIR,
+        _ => access(nearest, Access::WRITE_OK).err()?,
+    };
+    Some(format!(
+        "the log would go to standard error, because {path} cannot be written: {problem}"
+    ))
 }
 
 /// Set after the file was moved away, so that a new one must be created.

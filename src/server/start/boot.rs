@@ -15,7 +15,7 @@ use super::reread::Rereader;
 use super::run::{self, FAILED};
 use crate::rt;
 use crate::server::change::files::load_kv;
-use crate::server::observe::health;
+use crate::server::observe::{health, log};
 use crate::server::remote::client::Identity;
 use crate::server::remote::diff;
 use crate::server::tls::client_tls;
@@ -98,6 +98,7 @@ fn check(options: &Cli) -> i32 {
         }) => {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
+                plan.warnings.extend(log::check(&plan.settings.log));
                 if let Err(found) = checks::check(&plan) {
                     // A running server must stop first, but its new settings can be checked before.
                     plan.warnings.extend(found.port_in_use);
