@@ -17,9 +17,9 @@ def wait_text($us):
 
 [inputs | .name = (input_filename | sub(".*\\+"; "") | rtrimstr(".json"))] as $runs
 | (["heartbeat", "scenario", "server", "verdict", "code 2", "longest wait of a broker for its route",
-    "last one visible, from the disturbance", "CPU", ": steady", "p99 of route reads", ": steady",
+    "last one visible, from the disturbance", "CPU", ": steady", "peak memory", "p99 of route reads", ": steady",
     "loadgen's delay of registrations, p99", "other programs"] | row),
-  "|---|---|---|---|" + "---:|" * 9,
+  "|---|---|---|---|" + "---:|" * 10,
   ($runs
    | sort_by(.options.heartbeat, (.options.scenario as $scenario | $order | index($scenario)), .name)[]
    | series as $series
@@ -29,6 +29,7 @@ def wait_text($us):
       wait_text(.disturbance.recovery_us),
       (cpu_share | scaled(100; " %")),
       (cpu_share | ratio($steady | cpu_share)),
+      (.server.peak_memory_bytes | scaled(1 / 1048576; " MiB")),
       (route_p99 | scaled(1e-3; " ms")),
       (route_p99 | ratio($steady | route_p99)),
       (.requests.register.send_delay_p99_us | scaled(1e-3; " ms")),
