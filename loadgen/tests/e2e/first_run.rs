@@ -32,7 +32,7 @@ fn without_a_server_the_one_beside_the_tool_is_started() {
 fn a_started_server_listens_on_loopback_only() {
     let cpus = namesrv::rt::usable_cpus().unwrap();
     let server = server::Server::find(&shlex::try_quote(binary()).unwrap(), &cpus[..1]).unwrap();
-    assert!(std::net::TcpStream::connect(("127.0.0.2", server.addr.port())).is_err());
+    assert!(TcpStream::connect(("127.0.0.2", server.addr.port())).is_err());
     assert_eq!(list_brokers(server.addr), Ok(Vec::new()));
 }
 
