@@ -1,4 +1,4 @@
-# Checks a pull request. The tests that need Java, root or minutes run before a release (.ci/run).
+# Checks a pull request. The tests that need Java, root or minutes run before a release (.ci/run --all).
 name: pull request
 on: pull_request
 

@@ -23,7 +23,7 @@ jobs:
       - name: Test
         run: |
           grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml # what the server says of itself
-          sudo --preserve-env env "PATH=$PATH" .ci/run
+          sudo --preserve-env env "PATH=$PATH" .ci/run --all
           # The next steps run without root and write to the same folders.
           sudo chown -R "$UID" . ~
       - name: Licences and known vulnerabilities
