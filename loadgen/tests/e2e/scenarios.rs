@@ -253,7 +253,10 @@ fn every_change_of_a_topic_is_visible_after_its_acknowledgement() {
     let result = passes("topic-churn", &["--churn=40", "--register=4s"]);
     // A change is skipped while its broker waits for an answer, so on a busy machine fewer are sent.
     let (changes, skipped) = (sent(&result, "change"), result.answers.skipped_requests);
-    assert!(changes > 0 && changes + skipped > 60, "{changes} {skipped}");
+    assert!(
+        changes > 25 && changes + skipped > 60,
+        "{changes} {skipped}"
+    );
     assert_eq!(times(&result, "change_visible"), changes);
 }
 
