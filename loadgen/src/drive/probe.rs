@@ -130,9 +130,14 @@ fn missing_access(addr: SocketAddr, access: &Access, error: &io::Error) -> Optio
     (is_understood(&other) && !is_understood(access)).then(|| advice.to_owned())
 }
 
-fn read_broker_list(addr: SocketAddr, access: &Access) -> io::Result<Vec<u8>> {
+fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
     let socket = TcpStream::connect_timeout(&addr, TIMEOUT)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
+    Ok(socket)
+}
+
+fn read_broker_list(addr: SocketAddr, access: &Access) -> io::Result<Vec<u8>> {
+    let socket = connect(addr)?;
     let mut stream = wrap(&socket, access)?;
     let (mut request, mut body) = (Vec::new(), Vec::new());
     encode_frame(
@@ -152,8 +157,7 @@ fn read_broker_list(addr: SocketAddr, access: &Access) -> io::Result<Vec<u8>> {
 
 /// Unregisters the brokers of a run. Otherwise a namesrv reports them as missing for a day.
 pub(crate) fn unregister_all(run: &Run) -> io::Result<()> {
-    let socket = TcpStream::connect_timeout(&run.addr, TIMEOUT)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
+    let socket = connect(run.addr)?;
     let mut stream = wrap(&socket, &run.access)?;
     let brokers: Vec<u32> = (0..run.plan.options.brokers).collect();
     for batch in brokers.chunks(UNREGISTER_AT_ONCE) {
