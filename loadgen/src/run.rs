@@ -41,11 +41,12 @@ pub struct Target {
     server: Server,
     access: Access,
     tool_cpus: Vec<usize>,
-    /// The last run whose brokers have left a server that the tool has not started.
+    /// The run whose brokers `drop` unregisters. `None` if the tool started the server.
     last_run: Option<Arc<Run>>,
 }
 
-/// Not after each run: Java unregisters after its answer, and could remove brokers of the next run.
+/// Unregisters only after the last run. Java responds first and removes a broker later, so between two
+/// runs it could remove a broker of the second.
 impl Drop for Target {
     fn drop(&mut self) {
         if let Some(Err(error)) = self.last_run.as_deref().map(unregister_all) {

@@ -105,7 +105,8 @@ pub enum FrameError {
     SerializeType(u8),
 }
 
-/// The first letters of other protocols read as a length of over a gigabyte. No limit would help then.
+/// The first four bytes of HTTP decode to a length of over a gigabyte. The message then names the
+/// protocol, because raising `frameMaxLength` would not help.
 fn explain_length(total_bytes: u64) -> String {
     let length = total_bytes.saturating_sub(LENGTH_BYTES as u64);
     let protocol = match &u32::try_from(length).unwrap_or(0).to_be_bytes() {

@@ -20,7 +20,8 @@ pub(crate) fn is_simulated(run: &Run, name: &str) -> bool {
 /// Watches until the sender of `stop` is dropped.
 pub(crate) fn watch(run: &Run, stop: &Receiver<()>) {
     let options = &run.plan.options;
-    // Otherwise the judges find a real broker in the lists of the load, which adds no request to it.
+    // In the measured time, an extra request would change the load. So while simulated brokers poll the
+    // broker list, the judges look for real brokers in those responses.
     let must_list = || match options.cluster_poll.0 {
         0 => options.watch.0 > 0,
         _ => run.started_at().is_none() || host::now() < run.measured_from(),

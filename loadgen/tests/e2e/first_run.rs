@@ -119,7 +119,7 @@ fn a_real_broker_stops_the_run() {
     for words in [
         ["--cluster-poll=200ms", "--warmup=1ms", "--duration=60s"],
         ["--cluster-poll=0", "--warmup=1ms", "--duration=60s"],
-        // As during the setup, no simulated broker reads the list.
+        // No simulated broker polls the broker list, so only the tool's own requests can find the real one.
         ["--cluster-poll=100000s", "--warmup=20s", "--duration=1s"],
     ] {
         let server = Server::start();

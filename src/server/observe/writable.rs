@@ -53,7 +53,7 @@ pub(super) fn is_private_to(topic: &str, broker_name: &str) -> bool {
     owner_of(topic) == broker_name
 }
 
-/// The broker name that would have this topic for its own use.
+/// Each broker creates topics that are named after it. Returns the broker name if `topic` is one.
 fn owner_of(topic: &str) -> &str {
     let owner = topic.strip_prefix(SYNC_BROKER_MEMBER_GROUP_PREFIX);
     owner.unwrap_or(topic)
