@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 
 use super::Message;
 use super::broker::{Broker, Effect};
+use super::buffers::Buffers;
 use super::conn::{Conn, Held, InFlight, Link, decrypt};
 use super::inbound::{Denied, TooLarge};
 use crate::host;
@@ -21,6 +22,9 @@ use crate::plan::schedule::{Action, Peer, Schedule, peers};
 use crate::units::{Nanos, SECOND};
 
 const RECEIVE_BYTES: usize = 256 << 10;
+/// More than a group and each of its brokers add to the broker list.
+const LISTED_BYTES: usize = 160;
+const LISTED_MEMBER_BYTES: usize = 32;
 /// Receives of one connection before other connections run.
 const RECEIVES_PER_TURN: usize = 4;
 /// Bytes that a slow reader receives in each second.
@@ -50,6 +54,7 @@ pub(super) struct Core {
     pub(super) desk: JudgeQueue,
     pub(super) messages: mpsc::Sender<Message>,
     receive_buffer: Vec<u8>,
+    buffers: Buffers,
     /// Number of the current second of the measured time.
     second: usize,
     /// Time and CPU time at the start of that second.
@@ -98,7 +103,11 @@ impl Core {
             Peer::Broker(number) => Some(Broker::new(*number)),
             _ => None,
         };
+        let (options, groups) = (&run.plan.options, run.plan.topology.groups as usize);
+        let list_bytes = groups * LISTED_BYTES + options.brokers as usize * LISTED_MEMBER_BYTES;
+        let has_changing_lists = options.cold_start || options.lose > 0.0;
         Self {
+            buffers: Buffers::prepared(if has_changing_lists { list_bytes } else { 0 }),
             conns: peers.iter().map(conn).collect(),
             brokers: peers.iter().map_while(broker).collect(),
             slots: peers.iter().copied().zip(0..).collect(),
@@ -264,7 +273,10 @@ impl Core {
                 let request = requests.find(|request| request.opaque == opaque)?;
                 self.known.body(&request.sent.request)
             };
-            match conn.inbound.next(&mut input, expected) {
+            match conn
+                .inbound
+                .next_in(&mut self.buffers, &mut input, expected)
+            {
                 Ok(Some(answer)) => self.answered(slot, answer),
                 Ok(None) => {}
                 Err(error) => {

@@ -11,6 +11,8 @@ use namesrv::wire::codes::{remark, response};
 use namesrv::wire::frame::{FrameLimits, HEAD_BYTES, cut_head};
 use namesrv::wire::header::Header;
 
+use super::buffers::Buffers;
+
 /// Larger than any answer of a NameServer.
 const LIMITS: FrameLimits = FrameLimits {
     frame_bytes: 256 << 20,
@@ -77,6 +79,16 @@ impl Inbound {
         input: &mut &[u8],
         expect: impl FnOnce(i32) -> Option<Bytes>,
     ) -> Result<Option<Answer>, Invalid> {
+        self.next_in(&mut Buffers::default(), input, expect)
+    }
+
+    /// The same, with a buffer of `buffers` for a body that is collected.
+    pub(super) fn next_in(
+        &mut self,
+        buffers: &mut Buffers,
+        input: &mut &[u8],
+        expect: impl FnOnce(i32) -> Option<Bytes>,
+    ) -> Result<Option<Answer>, Invalid> {
         if self.current.is_none() {
             let Some(started) = self.start(input)? else {
                 return Ok(None);
@@ -87,16 +99,19 @@ impl Inbound {
             {
                 let known = expect(partial.answer.opaque);
                 let known = known.filter(|bytes| bytes.len() == partial.missing);
-                partial.expected = known.map(|bytes| (bytes, 0));
+                match known {
+                    Some(bytes) => partial.expected = Some((bytes, 0)),
+                    None => partial.collected = buffers.take(partial.missing),
+                }
             }
         }
         if let Some(partial) = &mut self.current {
-            partial.take(input);
+            partial.take(input, buffers);
             if partial.missing > 0 {
                 return Ok(None);
             }
         }
-        Ok(self.current.take().map(Partial::finish))
+        Ok(self.current.take().map(|partial| partial.finish(buffers)))
     }
 
     /// Whether the stream may end here.
@@ -162,7 +177,7 @@ fn read_head(input: &[u8]) -> Result<Option<(Partial, usize)>, Invalid> {
 }
 
 impl Partial {
-    fn take(&mut self, input: &mut &[u8]) {
+    fn take(&mut self, input: &mut &[u8], buffers: &mut Buffers) {
         let (piece, rest) = input.split_at(input.len().min(self.missing));
         *input = rest;
         self.missing -= piece.len();
@@ -171,17 +186,17 @@ impl Partial {
                 *equal += piece.len();
                 return;
             }
-            self.collected.reserve_exact(known.len());
+            self.collected = buffers.take(known.len());
             self.collected.extend_from_slice(&known[..*equal]);
             self.expected = None;
         }
         self.collected.extend_from_slice(piece);
     }
 
-    fn finish(self) -> Answer {
+    fn finish(self, buffers: &Buffers) -> Answer {
         let body = match self.expected {
             Some((known, _)) => known,
-            None => self.collected.into(),
+            None => buffers.lend(self.collected),
         };
         Answer {
             body,

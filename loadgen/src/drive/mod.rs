@@ -6,6 +6,7 @@
 //! await.
 
 pub mod broker;
+mod buffers;
 mod conn;
 mod core;
 pub mod gap;

@@ -35,7 +35,7 @@ use crate::units::Nanos;
 
 /// Bytes of answers that can wait for a judge. While brokers come and go, thousands of different
 /// lists of 815 KB arrive each second.
-const QUEUED_BYTES: usize = 64 << 20;
+pub(crate) const QUEUED_BYTES: usize = 64 << 20;
 /// Broker lists leave this much of the queue to routes, which are small.
 const RESERVED_BYTES: usize = 16 << 20;
 /// Answers that can wait for a judge, and right answers that can wait for a core.

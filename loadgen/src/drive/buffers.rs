@@ -1,0 +1,113 @@
+//! Reuses the buffers of large bodies. While brokers come and go, each broker list differs from the
+//! last one. Fresh memory for each would take the tool longer than sending them takes the server, and
+//! the unread answers would count as slow.
+
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use bytes::Bytes;
+
+use crate::judge::QUEUED_BYTES;
+
+/// Smaller buffers come from the allocator, which reuses them itself.
+const LARGE_BYTES: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(super) struct Buffers {
+    /// The last one is the most recently used, and probably still in the CPU's cache.
+    free: Vec<Vec<u8>>,
+    /// Judges return buffers too, and neither side waits for the other.
+    returned: (Sender<Vec<u8>>, Receiver<Vec<u8>>),
+}
+
+struct Lent {
+    bytes: Vec<u8>,
+    owner: Sender<Vec<u8>>,
+}
+
+impl Default for Buffers {
+    fn default() -> Self {
+        Self {
+            free: Vec::new(),
+            returned: channel(),
+        }
+    }
+}
+
+impl Buffers {
+    /// As many buffers of this size as a judge's queue holds, with their memory already mapped.
+    pub(super) fn prepared(bytes: usize) -> Self {
+        let count = if bytes < LARGE_BYTES {
+            0
+        } else {
+            QUEUED_BYTES / bytes
+        };
+        Self {
+            free: vec![vec![1; bytes]; count],
+            ..Self::default()
+        }
+    }
+
+    /// An empty buffer with room for `bytes`.
+    pub(super) fn take(&mut self, bytes: usize) -> Vec<u8> {
+        if bytes < LARGE_BYTES {
+            return Vec::with_capacity(bytes);
+        }
+        for buffer in self.returned.1.try_iter() {
+            if self.free.len() * buffer.capacity() <= QUEUED_BYTES {
+                self.free.push(buffer);
+            }
+        }
+        let fitting = self.free.pop().filter(|free| free.capacity() >= bytes);
+        // The next list may be a little longer.
+        let mut buffer = fitting.unwrap_or_else(|| Vec::with_capacity(bytes + bytes / 8));
+        buffer.clear();
+        buffer
+    }
+
+    /// The buffer returns when the body is dropped.
+    pub(super) fn lend(&self, bytes: Vec<u8>) -> Bytes {
+        if bytes.len() < LARGE_BYTES {
+            return bytes.into();
+        }
+        let owner = self.returned.0.clone();
+        Bytes::from_owner(Lent { bytes, owner })
+    }
+}
+
+impl AsRef<[u8]> for Lent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        // After the end of the core, the buffer is freed.
+        let _ = self.owner.send(std::mem::take(&mut self.bytes));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn body(buffers: &mut Buffers, byte: u8) -> Bytes {
+        let mut buffer = buffers.take(LARGE_BYTES);
+        buffer.resize(LARGE_BYTES, byte);
+        buffers.lend(buffer)
+    }
+
+    #[test]
+    fn a_buffer_is_reused_only_after_its_last_reader() {
+        let mut buffers = Buffers::default();
+        let first = body(&mut buffers, 1);
+        let (address, kept) = (first.as_ptr(), first.clone());
+        drop(first);
+        let second = body(&mut buffers, 2);
+        assert!(kept.iter().all(|byte| *byte == 1));
+        drop(kept);
+        assert_eq!(body(&mut buffers, 3), vec![3; LARGE_BYTES]);
+        assert_eq!(buffers.returned.1.recv().map(|b| b.as_ptr()), Ok(address));
+        assert_eq!(second, vec![2; LARGE_BYTES]);
+    }
+}
