@@ -8,6 +8,7 @@ use std::io::Write;
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use namesrv::wire::codes::{FLAG_ONEWAY, version};
+use namesrv::wire::fastjson::write_i32;
 use namesrv::wire::frame::SerializeType;
 use namesrv::wire::header::{EncodeError, HeaderFields, encode_request};
 
@@ -18,6 +19,9 @@ use crate::plan::topology::{HOT_TOPICS, Shape, broker_addr, cluster_name, group_
 
 /// Timestamp of the first version of every topic table.
 const FIRST_TIMESTAMP_MS: u64 = 1_700_000_000_000;
+
+/// More than the JSON of most topics takes.
+const TOPIC_BYTES: usize = 224;
 
 /// Appends a request to `out`.
 ///
@@ -139,9 +143,11 @@ fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration) {
             (one.as_slice(), chunks(plan, group) - 1)
         }
     };
+    out.reserve((topics.len() + 2) * TOPIC_BYTES);
+    let hot_topics: Vec<u32> = topology.hot_topics(group).collect();
     let topics = topics.iter().map(|number| {
         let topic = topology.topic(*number);
-        let hot = topology.hot_index(group, *number);
+        let hot = hot_topics.iter().position(|hot| hot == number);
         let version = hot.map_or(0, |index| what.versions[index]);
         (topic.name.as_str(), topic.shape.at_version(version))
     });
@@ -163,12 +169,19 @@ fn write_json<'a>(
         out,
         r#"{{"filterServerList":[],"topicConfigSerializeWrapper":{{"dataVersion":{data_version},"mappingDataVersion":{{"counter":0,"stateVersion":0,"timestamp":{FIRST_TIMESTAMP_MS}}},"topicConfigTable":{{"#
     )?;
+    // Without `write!`, which is slow enough to delay the starts of other brokers.
     for (index, (name, Shape { queues, perm })) in topics.enumerate() {
-        let comma = if index > 0 { "," } else { "" };
-        write!(
-            out,
-            r#"{comma}"{name}":{{"attributes":{{}},"order":false,"perm":{perm},"readQueueNums":{queues},"topicFilterType":"SINGLE_TAG","topicName":"{name}","topicSysFlag":0,"writeQueueNums":{queues}}}"#
-        )?;
+        out.extend_from_slice(if index > 0 { b",\"" } else { b"\"" });
+        out.extend_from_slice(name.as_bytes());
+        out.extend_from_slice(br#"":{"attributes":{},"order":false,"perm":"#);
+        write_i32(out, perm);
+        out.extend_from_slice(br#","readQueueNums":"#);
+        write_i32(out, queues);
+        out.extend_from_slice(br#","topicFilterType":"SINGLE_TAG","topicName":""#);
+        out.extend_from_slice(name.as_bytes());
+        out.extend_from_slice(br#"","topicSysFlag":0,"writeQueueNums":"#);
+        write_i32(out, queues);
+        out.push(b'}');
     }
     out.write_all(br#"},"topicQueueMappingDetailMap":{},"topicQueueMappingInfoMap":{}}}"#)
 }
