@@ -132,6 +132,22 @@ impl Connection {
         self.session.set_local_port(port);
     }
 
+    /// See [`Session::queue_polls`].
+    pub fn queue_polls(&mut self) {
+        self.session.queue_polls();
+    }
+
+    /// See [`Session::poll_received_ms`].
+    pub fn poll_received_ms(&self) -> Option<u64> {
+        self.session.poll_received_ms()
+    }
+
+    /// The waiting poll has its turn. The request may need another action.
+    pub fn answer_poll(&mut self, env: &Env<'_>) -> Option<Action> {
+        let next = self.session.answer_poll(env, &mut self.answers);
+        self.follow(next, 0)
+    }
+
     /// Handles received requests until one needs an [`Action`] or nothing more can be handled now.
     /// `received` has the new bytes; it is empty if another event made this call necessary. If this
     /// returns `None`, `received` has been handled or stored.
@@ -500,9 +516,10 @@ impl Connection {
         before + self.answers.len()
     }
 
-    /// Number of requests that wait for the writer, a job or another server.
+    /// Number of requests that wait for the writer, a job, their turn or another server.
     pub fn waiting_requests(&self) -> usize {
-        usize::from(self.job.is_some()) + self.session.outstanding()
+        let has_poll = self.poll_received_ms().is_some();
+        usize::from(self.job.is_some() || has_poll) + self.session.outstanding()
     }
 
     /// Whether a request has gone to the writer or to another server, and its result has not come.

@@ -1,13 +1,16 @@
 //! Recognises that clients ask for more than the network carries.
 //!
 //! A Java broker polls 106 every five seconds and waits three seconds for the answer. Then it
-//! closes the connection on which it is also registered. So when large answers pile up, a quick
-//! refusal of a poll is better than an answer that comes too late.
+//! closes the connection on which it is also registered. So when large answers pile up, a poll
+//! waits briefly for them to leave, and is then refused. That is better than an answer that comes too late.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Up to this many unsent bytes are no backlog: 20 Mbit/s carry them in less than half a second.
 const FREE_BYTES: usize = 1024 * 1024;
+
+/// A poll that has waited this long for the end of a backlog is refused.
+const POLL_WAIT_MS: u64 = 500;
 
 /// Unsent and recently sent bytes of all connections.
 #[derive(Debug, Default)]
@@ -35,6 +38,11 @@ impl Backlog {
     pub(crate) fn is_long(&self) -> bool {
         let unsent = self.unsent.load(Relaxed);
         unsent > FREE_BYTES && unsent > self.sent.load(Relaxed) / 4
+    }
+
+    /// Whether a poll must wait longer.
+    pub(crate) fn delays(&self, received_ms: u64, now_ms: u64) -> bool {
+        self.is_long() && now_ms < received_ms + POLL_WAIT_MS
     }
 
     /// To be called every 250 ms.

@@ -12,7 +12,6 @@ use super::reply::Reply;
 use super::upstream::no_route;
 use super::{Body, Env, Next, Session};
 use crate::route::JsonFormat;
-use crate::route::audience::Audience;
 use crate::route::command::{Command, Unregistration};
 use crate::route::join::{RouteQuery, write_entries_for};
 use crate::route::query;
@@ -62,10 +61,7 @@ impl Session {
             request::UNREGISTER_BROKER => {
                 return self.submit(header, Command::Unregister(unregistration(&header.ext)));
             }
-            request::GET_BROKER_CLUSTER_INFO => {
-                let audience = self.audience(env.snapshot, wants_raw_tables(header));
-                return broker_list(header, &audience, env, reply, out);
-            }
+            request::GET_BROKER_CLUSTER_INFO => return self.poll(header, reply, out),
             request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {
                 if !env.snapshot.settings.enable_all_topic_list {
                     reply.error(out, remark::DISABLED);
@@ -237,7 +233,7 @@ fn route_format(header: &Header<'_>) -> JsonFormat {
 }
 
 /// The JSON format that the request asks for: strict JSON only with `acceptStandardJsonOnly=true`.
-fn requested_format(header: &Header<'_>) -> JsonFormat {
+pub(super) fn requested_format(header: &Header<'_>) -> JsonFormat {
     match header.ext.boolean("acceptStandardJsonOnly") {
         Some(true) => JsonFormat::Standard,
         _ => JsonFormat::Legacy,
@@ -265,32 +261,7 @@ fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut 
     });
 }
 
-/// GET_BROKER_CLUSTER_INFO (106)
-fn broker_list(
-    header: &Header<'_>,
-    audience: &Audience<'_>,
-    env: &Env<'_>,
-    reply: Reply<'_>,
-    out: &mut Output,
-) -> Option<Next> {
-    if env.refuses_polls && !header.is_oneway() {
-        reply.busy(out);
-        return None;
-    }
-    let (snapshot, format) = (env.snapshot, requested_format(header));
-    if let Some(parts) = audience.mapped_broker_list(snapshot, format) {
-        reply.shared(out, ReplyExt::None, parts);
-        return None;
-    }
-    let is_joined = snapshot.cluster_info.get(format).get().is_some();
-    if is_joined || snapshot.broker_list.count_request() {
-        return large_answer(header, BodyKind::ClusterInfo(format), env, reply, out);
-    }
-    reply.shared(out, ReplyExt::None, snapshot.broker_list.parts(format));
-    None
-}
-
-/// Answers 106, 206 and 304: at once if the body exists, otherwise by a job.
+/// Answers 206 and 304: at once if the body exists, otherwise by a job.
 fn large_answer(
     header: &Header<'_>,
     kind: BodyKind,

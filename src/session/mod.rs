@@ -27,6 +27,7 @@ mod heartbeat;
 mod inventory;
 pub mod jobs;
 pub mod notice;
+mod poll;
 mod register;
 mod reply;
 mod sender;
@@ -61,6 +62,7 @@ use audience::ChosenView;
 use audit::{Subject, setting_names};
 use census::Connected;
 use jobs::{DigestKeys, Job};
+use poll::Poll;
 use reply::Reply;
 use tally::{AuditRecord, RegistrationResult, Tally};
 use upstream::UpstreamQuery;
@@ -130,7 +132,8 @@ pub enum Next {
     Receive,
     /// Send the output first, because it has become large enough.
     Send,
-    /// Wait for the outcome of a command, because too many are outstanding.
+    /// Wait for the outcome of a command, because too many are outstanding, or for the turn of a
+    /// poll ([`Session::queue_polls`]).
     Wait,
     /// The rest of the input begins a large frame of this size. Collect it in a buffer of its own,
     /// and pass it to [`Session::handle_large`].
@@ -208,6 +211,9 @@ pub struct Session {
     view: Option<ChosenView>,
     /// Where requests are counted, from the first one on.
     client: Option<Connected>,
+    /// See [`Session::queue_polls`].
+    queues_polls: bool,
+    waiting_poll: Option<Poll>,
 }
 
 impl Session {
@@ -226,6 +232,8 @@ impl Session {
             local_port: None,
             view: None,
             client: None,
+            queues_polls: false,
+            waiting_poll: None,
         }
     }
 
@@ -354,9 +362,11 @@ impl Session {
         }
     }
 
-    /// Whether further requests must wait for an outcome.
+    /// Whether further requests must wait for an outcome or a poll.
     pub fn must_wait(&self, limits: &Limits) -> bool {
-        self.is_writing_file || self.outstanding() >= limits.outstanding_commands
+        self.is_writing_file
+            || self.waiting_poll.is_some()
+            || self.outstanding() >= limits.outstanding_commands
     }
 
     /// Number of commands and queries without an outcome yet.

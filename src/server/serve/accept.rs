@@ -53,6 +53,12 @@ impl Core {
         );
         let core = Rc::clone(&self);
         rt::spawn(
+            Queue::Urgent,
+            core.answer_polls(),
+            die("the task that gives polls their turns"),
+        );
+        let core = Rc::clone(&self);
+        rt::spawn(
             Queue::Background,
             core.parse_jobs(),
             die("the task that parses registrations"),
@@ -223,6 +229,7 @@ impl Core {
         let idle = self.with_snapshot(|s| s.settings.server_channel_max_idle_time_seconds);
         let now_ms = self.shared.clock.mono_ms();
         let mut connection = Connection::new(self.index, conn, now_ms, u64::from(idle) * 1000);
+        connection.queue_polls();
         if self.shared.is_stopping() {
             // The message to stop has already gone to all other connections, so this one must get
             // it here.

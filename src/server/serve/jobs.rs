@@ -15,6 +15,8 @@ use crate::session::jobs::{BodyJob, Job};
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
+    /// The time at which each was received, in milliseconds.
+    pub(crate) polls: Waiting<u64>,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,
 }
@@ -43,6 +45,11 @@ impl Jobs {
         }
     }
 
+    pub(crate) fn push_poll(&self, connection: Rc<Link>, received_ms: u64) {
+        let ticket = self.give_ticket(&connection);
+        self.polls.push(ticket, connection, received_ms);
+    }
+
     pub(crate) fn push_handshake(&self, connection: Rc<Link>, step: Box<HandshakeStep>) {
         // The newest goes first. Otherwise, when thousands connect at once, the second message of each
         // waits behind the first of all others, and none finishes in time.
@@ -68,6 +75,7 @@ impl Jobs {
         if let Some(ticket) = connection.ticket.take() {
             self.registrations.jobs.borrow_mut().remove(&ticket);
             self.bodies.jobs.borrow_mut().remove(&ticket);
+            self.polls.jobs.borrow_mut().remove(&ticket);
             self.handshakes.jobs.borrow_mut().remove(&ticket);
         }
     }
@@ -82,16 +90,33 @@ impl<J> Waiting<J> {
     }
 
     pub(crate) async fn next(&self) -> (Rc<Link>, J) {
-        let (connection, job) = poll_fn(|cx| match self.jobs.borrow_mut().pop_first() {
-            Some((_, next)) => Poll::Ready(next),
+        self.wait_for(|| self.pop()).await
+    }
+
+    /// Waits for a job, and leaves it in the queue.
+    pub(crate) async fn peek(&self) -> J
+    where
+        J: Copy,
+    {
+        self.wait_for(|| Some(self.jobs.borrow().first_key_value()?.1.1))
+            .await
+    }
+
+    pub(crate) fn pop(&self) -> Option<(Rc<Link>, J)> {
+        let (_, (connection, job)) = self.jobs.borrow_mut().pop_first()?;
+        connection.ticket.set(None);
+        Some((connection, job))
+    }
+
+    async fn wait_for<T>(&self, find: impl Fn() -> Option<T>) -> T {
+        poll_fn(|cx| match find() {
+            Some(found) => Poll::Ready(found),
             None => {
                 self.waker.set(Some(cx.waker().clone()));
                 Poll::Pending
             }
         })
-        .await;
-        connection.ticket.set(None);
-        (connection, job)
+        .await
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) enum Mail {
     /// The production environment has replied.
     UpstreamReplied(UpstreamReply),
     JobDone(Done),
+    /// The waiting poll may be answered.
+    PollTurn,
     HandshakeStepDone(Box<HandshakeStep>),
     /// So many more bytes of memory may be used for the connection's large frame.
     Granted(usize),

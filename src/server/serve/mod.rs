@@ -9,6 +9,7 @@ mod handshakes;
 pub(super) mod jobs;
 pub(super) mod link;
 pub(super) mod memory;
+mod polls;
 pub(super) mod socket;
 pub(super) mod unsent;
 pub(super) mod work;

@@ -18,7 +18,7 @@ use crate::server::observe::log;
 use crate::server::remote::upstream;
 use crate::session::Env;
 use crate::transport::{Failure, Opening, Transport};
-use crate::wire::codes::response;
+use crate::wire::codes::{request, response};
 
 /// Serves a connection until it ends. Not an `async fn`, which would keep its arguments beside the
 /// task that they move into.
@@ -118,11 +118,13 @@ impl Task {
         if !answered.is_empty() {
             let now_us = self.core.shared.clock.mono_us();
             for (kind, count) in answered {
+                if kind.response == Some(response::SYSTEM_BUSY)
+                    && kind.request == request::GET_BROKER_CLUSTER_INFO
+                {
+                    self.core.shared.counters.refused.add_many("poll", count);
+                }
                 if !kind.waited {
                     numbers.add_answered(kind, count, now_us - began_us);
-                    if kind.response == Some(response::SYSTEM_BUSY) {
-                        self.core.shared.counters.refused.add_many("poll", count);
-                    }
                     continue;
                 }
                 // Results usually come in the order of their requests.
@@ -280,11 +282,21 @@ impl Task {
                 let action = self.call(|connection, env| connection.job_done(done, env));
                 self.perform(action);
             }
+            Mail::PollTurn => self.answer_poll(),
             Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
             Mail::Granted(bytes) => self.connection.grant(bytes),
             Mail::BrokerExpired => self.connection.broker_expired(),
             Mail::Stop => self.connection.stop(),
             Mail::Close(reason) => self.connection.close(reason),
+        }
+    }
+
+    /// Other lists may have caused a backlog since the poll got its turn. It then waits for another.
+    fn answer_poll(&mut self) {
+        let is_delayed = |since_ms| self.core.shared.backlog.delays(since_ms, self.now.mono_ms);
+        if !self.connection.poll_received_ms().is_some_and(is_delayed) {
+            let action = self.call(Connection::answer_poll);
+            self.perform(action);
         }
     }
 
@@ -352,12 +364,17 @@ impl Task {
         Ok(())
     }
 
-    /// Updates the deadline and the memory of the connection until its next turn.
+    /// Updates the deadline, the memory and the poll of the connection until its next turn.
     fn account(&self) {
         let (core, link, connection) = (&self.core, &self.link, &self.connection);
         let deadline_ms = connection.deadline_ms(self.now.mono_ms);
         core.deadlines
             .set(link, deadline_ms.min(self.open_until_ms));
+        if let Some(received_ms) = connection.poll_received_ms()
+            && link.ticket.get().is_none()
+        {
+            core.jobs.push_poll(Rc::clone(link), received_ms);
+        }
         link.evictable_since_ms.set(connection.evictable_since_ms());
         let granted = connection.granted_bytes();
         core.keep_frame_memory(link.id, granted, connection.is_receiving_frame());

@@ -4,6 +4,7 @@
 mod brokers;
 mod large_answers;
 mod link;
+mod polls;
 mod slow_links;
 mod starts;
 mod stops;

@@ -1,0 +1,43 @@
+//! Lets the polls (106) of a core's connections take turns.
+//!
+//! Sending a long broker list takes as long as twenty route reads. So the core polls for events
+//! between two lists, and a burst of them does not delay route reads. While the network has a
+//! [`Backlog`](crate::server::backlog::Backlog), the lists wait.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::core::Core;
+use super::link::Mail;
+use crate::rt;
+
+/// A busy core polls for events only once a millisecond. It then sends one more list for each of these
+/// periods, so that route reads cannot starve the polls.
+const BUSY_PERIOD_US: u64 = 250;
+/// Limits the lists of one turn, because sending them makes the next turn later.
+const LISTS_PER_TURN: u64 = 4;
+/// Pause between two checks of the backlog.
+const BACKLOG_CHECK: Duration = Duration::from_millis(1);
+
+impl Core {
+    pub(crate) async fn answer_polls(self: Rc<Self>) {
+        let (polls, shared) = (&self.jobs.polls, &self.shared);
+        let mut turn_us = 0;
+        loop {
+            let received_ms = polls.peek().await;
+            if shared.backlog.delays(received_ms, shared.clock.mono_ms()) {
+                rt::sleep(BACKLOG_CHECK).await;
+                continue;
+            }
+            let now_us = shared.clock.mono_us();
+            let waited_us = now_us - turn_us.max(received_ms * 1000 + 1000).min(now_us);
+            for _ in 0..(1 + waited_us / BUSY_PERIOD_US).min(LISTS_PER_TURN) {
+                if let Some((connection, _)) = polls.pop() {
+                    connection.send(Mail::PollTurn);
+                }
+            }
+            turn_us = now_us;
+            rt::yield_to_io().await;
+        }
+    }
+}
