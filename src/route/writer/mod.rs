@@ -25,6 +25,10 @@ pub use persist::{FileWrite, Reload, StoredFile};
 const BATCH_COMMANDS: usize = 1024;
 /// Time after which a batch is published.
 const BATCH_MS: u64 = 2;
+/// Each snapshot copies the nodes that its batch changes, so longer batches cost less for each command.
+/// Where commands queue up, a batch may take this fraction of the time that its first one has waited.
+const WAIT_PER_BATCH: u64 = 4;
+const LONGEST_BATCH_MS: u64 = 16;
 
 pub struct Writer {
     table: Table,
@@ -37,7 +41,7 @@ pub struct Writer {
 /// Commands that are applied, but not published.
 struct Batch {
     commands: usize,
-    deadline_ms: u64,
+    began_ms: u64,
 }
 
 /// How close the process is to its end.
@@ -80,18 +84,23 @@ impl Writer {
 
     /// Whether the current batch takes another command.
     pub fn has_room(&self, now_ms: u64) -> bool {
+        self.has_room_after_wait(now_ms, 0)
+    }
+
+    /// The same, if the first command of the batch was queued for `waited_ms`.
+    pub fn has_room_after_wait(&self, now_ms: u64, waited_ms: u64) -> bool {
+        let limit_ms = (waited_ms / WAIT_PER_BATCH).clamp(BATCH_MS, LONGEST_BATCH_MS);
         let has_room =
-            |batch: &Batch| batch.commands < BATCH_COMMANDS && now_ms < batch.deadline_ms;
+            |batch: &Batch| batch.commands < BATCH_COMMANDS && now_ms < batch.began_ms + limit_ms;
         self.batch.as_ref().is_none_or(has_room)
     }
 
     /// Adds a command to the current batch.
     pub async fn apply(&mut self, envelope: Envelope, now: Now, phase: Phase, pace: &Pace) {
-        let deadline_ms = now.mono_ms + BATCH_MS;
         self.batch
             .get_or_insert(Batch {
                 commands: 0,
-                deadline_ms,
+                began_ms: now.mono_ms,
             })
             .commands += 1;
         let origin = envelope.origin;

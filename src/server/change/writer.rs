@@ -103,6 +103,7 @@ impl WriterTask {
 
     async fn batch(&mut self, first: Submitted) {
         let (clock, pace) = (self.shared.clock, Pace::default());
+        let waited_ms = clock.mono_us().saturating_sub(first.0) / 1000;
         let mut next = Some(first);
         while let Some((at_us, envelope)) = next.take() {
             // Changes that must first be written to a file are published later, so they are not
@@ -117,7 +118,7 @@ impl WriterTask {
             )
             .await;
             self.shared.parsed.give(size_bytes);
-            if self.writer.has_room(clock.mono_ms()) {
+            if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
                 next = self.shared.mailbox.queue.pop();
             }
         }

@@ -265,7 +265,7 @@ fn hanging_disk_delays_no_registration_and_queues_within_a_limit() {
 }
 
 #[test]
-fn batch_ends_after_two_milliseconds_or_1024_commands() {
+fn batch_ends_after_its_time_or_1024_commands() {
     let mut writer = Writer::new(Setup::default().table(&Files::default()));
     let origin = Origin {
         core: 0,
@@ -287,4 +287,12 @@ fn batch_ends_after_two_milliseconds_or_1024_commands() {
     assert!(!writer.has_room(0));
     run_to_end(writer.next_action(&pace));
     assert!(writer.has_room(2));
+
+    let command = Command::Gone;
+    let envelope = Envelope { origin, command };
+    run_to_end(writer.apply(envelope, Now::default(), Phase::Serving, &pace));
+    for (waited_ms, batch_ms) in [(0, 2), (40, 10), (60_000, 16)] {
+        assert!(writer.has_room_after_wait(batch_ms - 1, waited_ms));
+        assert!(!writer.has_room_after_wait(batch_ms, waited_ms));
+    }
 }
