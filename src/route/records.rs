@@ -274,6 +274,28 @@ impl Iter<'_> {
         self.run.len() + len_of(self.pieces.as_slice())
     }
 
+    /// Advances both to the first records in which they differ.
+    pub(super) fn skip_equal(&mut self, other: &mut Self) {
+        loop {
+            let (own, others) = (self.run.as_slice(), other.run.as_slice());
+            let equal = match own.as_ptr() == others.as_ptr() {
+                true => own.len().min(others.len()),
+                false => own.iter().zip(others).take_while(|(a, b)| a == b).count(),
+            };
+            (self.run, other.run) = (own[equal..].iter(), others[equal..].iter());
+            if self.peek().is_none() || self.peek() != other.peek() {
+                return;
+            }
+            self.next();
+            other.next();
+        }
+    }
+
+    pub(super) fn peek(&self) -> Option<Record> {
+        let next_piece = || Some(self.pieces.as_slice().first()?.first);
+        self.run.as_slice().first().copied().or_else(next_piece)
+    }
+
     /// The next record that has one of these topics.
     #[inline]
     pub(super) fn next_with(&mut self, topics: Mask) -> Option<Record> {
@@ -356,8 +378,14 @@ mod tests {
                 });
                 let old = model.insert(group, count).unwrap_or(0);
                 prop_assert_eq!(&found.records[..], of_group(group, old));
+                let before = records.clone();
                 records = records.edited(&found, &of_group(group, count));
                 let expected = listed(&model);
+                let (mut old, mut new) = (before.iter(), records.iter());
+                let equal = before.iter().zip(&expected).take_while(|(a, b)| a == *b).count();
+                old.skip_equal(&mut new);
+                prop_assert!(old.eq(before.iter().skip(equal)));
+                prop_assert!(new.eq(expected[equal..].iter().copied()));
                 prop_assert_eq!(records.len(), expected.len());
                 prop_assert!(records.iter().eq(expected.iter().copied()));
                 let mut folded = Vec::new();

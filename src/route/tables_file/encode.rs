@@ -166,14 +166,10 @@ impl<'a> Frame<'a> {
         old: &Snapshot,
     ) {
         let new = self.new;
-        let (mut before, mut after) = (old_list.next(), new_list.next());
         loop {
-            let (is_before, record) = match (before, after) {
+            old_list.skip_equal(&mut new_list);
+            let (is_before, record) = match (old_list.peek(), new_list.peek()) {
                 (None, None) => return,
-                (Some(a), Some(b)) if a == b => {
-                    (before, after) = (old_list.next(), new_list.next());
-                    continue;
-                }
                 (Some(a), Some(b)) => match name_of(old, a).cmp(&name_of(new, b)) {
                     Ordering::Less | Ordering::Equal => (true, a),
                     Ordering::Greater => (false, b),
@@ -182,9 +178,9 @@ impl<'a> Frame<'a> {
                 (None, Some(b)) => (false, b),
             };
             if is_before {
-                before = old_list.next();
+                old_list.next();
             } else {
-                after = new_list.next();
+                new_list.next();
             }
             self.add(&Item::Toggle(Toggle {
                 page,
