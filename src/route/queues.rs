@@ -1,10 +1,12 @@
 //! Queue entries: which queues a topic has at a broker name. They change a [`Row`] at a time.
 //! Entries with equal queues share one [`Shape`].
 
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::group::Group;
 use super::memory;
 use super::page::EMPTY_PAGE;
 use super::records::{Mask, PAGE_TOPICS, Record, bit_of, ids_of, page_of};
@@ -23,6 +25,43 @@ impl Table {
     /// Stores the queues of a request, and creates missing topics. Without `overwrite`, entries
     /// that exist stay as they are. All count as registered.
     pub(super) async fn register_queues<'a, T>(
+        &mut self,
+        group: u32,
+        topics: &'a [T],
+        entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
+        overwrite: bool,
+        pace: &Pace,
+    ) {
+        // A master that returns to its slaves usually brings the topics that they have kept.
+        let digest = self.digest_of(topics, &entry_of, pace).await;
+        let stored = self.memberships.get(&group).and_then(|m| m.stored_digest);
+        let is_confirmed = |group: &Arc<Group>| group.remembered_topics.is_empty();
+        if stored == Some(digest) && self.next.group(group).is_some_and(is_confirmed) {
+            return;
+        }
+        self.store_topics(group, topics, entry_of, overwrite, pace)
+            .await;
+        if overwrite && let Some(membership) = self.memberships.get_mut(&group) {
+            membership.stored_digest = Some(digest);
+        }
+    }
+
+    /// Peers do not know the hasher's keys, so they cannot construct two lists with the same digest.
+    async fn digest_of<'a, T>(
+        &self,
+        topics: &'a [T],
+        entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
+        pace: &Pace,
+    ) -> u64 {
+        let mut hasher = self.next.hasher.build_hasher();
+        for some in topics.chunks(PREFETCHED) {
+            some.iter().for_each(|t| entry_of(t).hash(&mut hasher));
+            pace.step(STEP_UNITS).await;
+        }
+        hasher.finish()
+    }
+
+    async fn store_topics<'a, T>(
         &mut self,
         group: u32,
         topics: &'a [T],
@@ -136,6 +175,9 @@ impl Table {
         edit(self, &mut new);
         if new == old {
             return STEP_UNITS;
+        }
+        if let Some(membership) = self.memberships.get_mut(&group) {
+            membership.stored_digest = None;
         }
         let record = |&(queues, topics): &(QueueShape, Mask)| Record {
             topics,

@@ -94,6 +94,8 @@ pub(super) struct Membership {
     pub(super) pages: HashSet<u32, RandomState>,
     /// Clusters that list the group's broker name.
     pub(super) clusters: SmallVec<[Name; 1]>,
+    /// Digest of the topics that the group last stored in full, until one of its entries changes.
+    pub(super) stored_digest: Option<u64>,
 }
 
 impl Table {
@@ -285,6 +287,7 @@ impl Table {
             Membership {
                 pages,
                 clusters: SmallVec::new(),
+                stored_digest: None,
             },
         );
         self.dirty = true;

@@ -4,6 +4,7 @@ use namesrv::route::Now;
 use namesrv::route::command::{Command, Envelope, Outcome};
 use namesrv::route::index::Index;
 use namesrv::route::query::topic_list;
+use namesrv::route::tables_file::{FileTracker, Save};
 use namesrv::session::{Next, Session};
 use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;
@@ -32,6 +33,7 @@ pub(super) fn gates(brokers: usize) {
         BIG_BROKER,
     );
     if brokers == LARGEST {
+        same_topics(&mut node);
         publish_one(&mut node);
         cluster_info(&mut node);
         expire(&mut node);
@@ -58,6 +60,18 @@ fn change(node: &mut Node, name: &str, broker: usize) {
     assert_eq!(before.matches("\"readQueueNums\":8").count(), 16);
     assert_eq!(after.matches("\"readQueueNums\":8").count(), 15);
     assert_eq!(after.matches("\"readQueueNums\":16").count(), 1);
+}
+
+/// A broker registers the topics that its group has, with a new version, as after its restart.
+fn same_topics(node: &mut Node) {
+    const RESTARTED: usize = 4;
+    let again = registration(RESTARTED, 0, topics_of(RESTARTED), 2);
+    let outcome = gate("same-topics/1000/5000", || {
+        let outcome = node.apply(LATE, envelope(RESTARTED, again));
+        node.publish();
+        outcome
+    });
+    assert!(matches!(outcome, Outcome::Registered(r) if r.is_change));
 }
 
 /// A 217 that gives one topic other queues at one broker, and its publish.
@@ -153,6 +167,15 @@ pub(super) fn dense_gates(brokers: usize) {
     let joined = node.effects.events.len() - brokers;
     assert_eq!(joined, 2 * BROKERS_COUNTED);
     assert_eq!(node.snapshot.counts(), (TOPICS_OF_FIRST, brokers, brokers));
+
+    let mut file = FileTracker::default();
+    file.next(&node.snapshot, LATE);
+    node.apply(LATE, joining(brokers));
+    node.publish();
+    let save = gate(&format!("dense/{brokers}/save-a-join"), || {
+        file.next(&node.snapshot, LATE)
+    });
+    assert!(matches!(save, Save::Append(_)));
 }
 
 /// Every fifth broker expires, and this is published.
