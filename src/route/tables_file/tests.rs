@@ -340,3 +340,19 @@ fn grace_period_of_the_other_server_is_not_added_to_this_ones() {
     tick(&mut own, at(122_001));
     assert!(!has_topic(&own, "t"));
 }
+
+#[test]
+fn a_registration_confirms_the_same_topics_from_another_server() {
+    let (mut own, mut other) = (table(), table());
+    own.begin_following();
+    register(&mut other, 1, &["t", "u"], at(0));
+    let file = file_of(&other, at(1000));
+    let theirs = read(&file, at(1000)).unwrap();
+    follow(&mut own, &mut Peer::default(), &theirs, at(1000));
+    assert!(has_topic(&own, "u"));
+    register(&mut own, 1, &["t", "u"], at(10_000));
+    // A later registration of a part keeps the broker alive beyond the grace period.
+    register(&mut own, 1, &["t"], at(100_000));
+    tick(&mut own, at(140_000));
+    assert!(has_topic(&own, "u"));
+}
