@@ -4,13 +4,16 @@
 //! closes the connection on which it is also registered. So when large answers pile up, a poll
 //! waits briefly for them to leave, and is then refused. That is better than an answer that comes too late.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// Up to this many unsent bytes are no backlog: 20 Mbit/s carry them in less than half a second.
 const FREE_BYTES: usize = 1024 * 1024;
 
 /// A poll that has waited this long for the end of a backlog is refused.
 const POLL_WAIT_MS: u64 = 500;
+/// After such a wait in vain, polls are refused at once for this long, because a waiting poll also
+/// delays the heartbeats and registrations behind it.
+const NO_WAIT_MS: u64 = 5000;
 
 /// Unsent and recently sent bytes of all connections.
 #[derive(Debug, Default)]
@@ -18,6 +21,7 @@ pub(crate) struct Backlog {
     unsent: AtomicUsize,
     /// Decays within about a second, so it shows how much the network carries in that time.
     sent: AtomicUsize,
+    no_wait_until_ms: AtomicU64,
 }
 
 impl Backlog {
@@ -42,7 +46,16 @@ impl Backlog {
 
     /// Whether a poll must wait longer.
     pub(crate) fn delays(&self, received_ms: u64, now_ms: u64) -> bool {
-        self.is_long() && now_ms < received_ms + POLL_WAIT_MS
+        self.is_long()
+            && now_ms < received_ms + POLL_WAIT_MS
+            && now_ms >= self.no_wait_until_ms.load(Relaxed)
+    }
+
+    /// A poll is about to be answered or refused.
+    pub(crate) fn end_wait(&self, received_ms: u64, now_ms: u64) {
+        if self.is_long() && now_ms >= received_ms + POLL_WAIT_MS {
+            self.no_wait_until_ms.store(now_ms + NO_WAIT_MS, Relaxed);
+        }
     }
 
     /// To be called every 250 ms.
@@ -75,6 +88,18 @@ mod tests {
             }
             assert!(ms < 500 || !backlog.is_long(), "after {ms} ms");
         }
+    }
+
+    #[test]
+    fn after_a_wait_in_vain_no_poll_waits_for_a_while() {
+        let backlog = Backlog::default();
+        backlog.end_wait(0, POLL_WAIT_MS);
+        backlog.update(0, 0, 2 * ANSWER);
+        assert!(backlog.delays(1000, 1499) && !backlog.delays(1000, 1500));
+        backlog.end_wait(1000, 1500);
+        assert!(!backlog.delays(1499, 1500));
+        backlog.end_wait(6499, 6499);
+        assert!(!backlog.delays(6499, 6499) && backlog.delays(6500, 6500));
     }
 
     #[test]

@@ -46,7 +46,10 @@ impl Jobs {
     }
 
     pub(crate) fn push_poll(&self, connection: Rc<Link>, received_ms: u64) {
-        let ticket = self.give_ticket(&connection);
+        let earlier = connection.poll_ticket.get();
+        let ticket = earlier.unwrap_or_else(|| self.give_ticket(&connection));
+        connection.poll_ticket.set(Some(ticket));
+        connection.ticket.set(Some(ticket));
         self.polls.push(ticket, connection, received_ms);
     }
 
@@ -156,6 +159,18 @@ mod tests {
         let connection = Rc::new(Link::new(conn));
         jobs.push(Rc::clone(&connection), Job::Body(job(kind)));
         connection
+    }
+
+    #[test]
+    fn a_poll_that_waits_again_stays_before_younger_ones() {
+        let jobs = Jobs::default();
+        let [old, young] = [1, 2].map(|conn| Rc::new(Link::new(conn)));
+        jobs.push_poll(Rc::clone(&old), 10);
+        jobs.push_poll(young, 20);
+        jobs.polls.pop();
+        jobs.push_poll(old, 10);
+        let order = std::iter::from_fn(|| jobs.polls.pop());
+        assert!(order.map(|(_, received_ms)| received_ms).eq([10, 20]));
     }
 
     #[test]

@@ -38,6 +38,8 @@ pub(crate) struct Link {
     mail: RefCell<Vec<Mail>>,
     /// Ticket of the connection's waiting job.
     pub(crate) ticket: Cell<Option<Ticket>>,
+    /// Ticket of the waiting poll, which keeps its position if it must wait for another turn.
+    pub(crate) poll_ticket: Cell<Option<Ticket>>,
     /// Time at which the task must be woken even if nothing happens.
     pub(crate) deadline_ms: Cell<u64>,
     /// Time of the next check whether the deadline has passed.
@@ -61,6 +63,7 @@ impl Link {
             waker: RefCell::default(),
             mail: RefCell::default(),
             ticket: Cell::default(),
+            poll_ticket: Cell::default(),
             deadline_ms: Cell::new(u64::MAX),
             next_check_ms: Cell::new(u64::MAX),
             bytes_under_way: Cell::default(),

@@ -293,8 +293,12 @@ impl Task {
 
     /// Other lists may have caused a backlog since the poll got its turn. It then waits for another.
     fn answer_poll(&mut self) {
-        let is_delayed = |since_ms| self.core.shared.backlog.delays(since_ms, self.now.mono_ms);
-        if !self.connection.poll_received_ms().is_some_and(is_delayed) {
+        let (backlog, now_ms) = (&self.core.shared.backlog, self.now.mono_ms);
+        if let Some(received_ms) = self.connection.poll_received_ms()
+            && !backlog.delays(received_ms, now_ms)
+        {
+            backlog.end_wait(received_ms, now_ms);
+            self.link.poll_ticket.set(None);
             let action = self.call(Connection::answer_poll);
             self.perform(action);
         }

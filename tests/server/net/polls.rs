@@ -64,3 +64,16 @@ fn polls_behind_a_lasting_backlog_are_refused_and_their_connections_go_on() {
     let refused = "rocketmq_nameserver_refused_total";
     site.reaches(refused, &[("what", "poll")], 21.0);
 }
+
+/// Stuck readers count as a backlog for 10 s. If each poll waited, the last ones would outlast that.
+#[test]
+#[ignore = "waits: until polls are refused"]
+fn the_waits_of_pipelined_polls_do_not_add_up() {
+    let server = Server::start();
+    let _stuck = cause_backlog(&server);
+    let mut peer = server.connect();
+    peer.send(&Request::new(CLUSTER_INFO).json_frame().repeat(30));
+    for _ in 0..30 {
+        assert_eq!(peer.answer().1.code, busy().code);
+    }
+}
