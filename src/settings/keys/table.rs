@@ -348,7 +348,7 @@ pub static KEYS: &[Key] = &[
     key("namesrv.warmFrom", Own, form!("host:port;host:port", warm_from), AtRestart,
         "NameServers whose tables a starting server copies, and follows until brokers register"),
     key("namesrv.trustedProxies", Own, form!(RANGES, trusted_proxies), AtOnce,
-        "proxies whose PROXY header names the client, for namesrv.adminAllow and the log"),
+        "proxies whose PROXY header names the client, for the allow lists, views and the log"),
     key(
         views::KEY,
         Own,
