@@ -94,7 +94,8 @@ pub(super) struct Membership {
     pub(super) pages: HashSet<u32, RandomState>,
     /// Clusters that list the group's broker name.
     pub(super) clusters: SmallVec<[Name; 1]>,
-    /// Digest of the topics that the group last stored in full, until one of its entries changes.
+    /// Digest of a list of topics whose queues the group has exactly as listed. Storing that list again
+    /// would change nothing. Any change of the group's entries clears it.
     pub(super) stored_digest: Option<u64>,
 }
 

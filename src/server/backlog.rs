@@ -2,7 +2,8 @@
 //!
 //! A Java broker polls 106 every five seconds and waits three seconds for the answer. Then it
 //! closes the connection on which it is also registered. So when large answers pile up, a poll
-//! waits briefly for them to leave, and is then refused. That is better than an answer that comes too late.
+//! waits briefly for them to leave, and is then refused. That is better than an answer that comes
+//! too late.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -44,14 +45,14 @@ impl Backlog {
         unsent > FREE_BYTES && unsent > self.sent.load(Relaxed) / 4
     }
 
-    /// Whether a poll must wait longer.
+    /// Whether a poll that arrived at `received_ms` should go on waiting for the backlog to end.
     pub(crate) fn delays(&self, received_ms: u64, now_ms: u64) -> bool {
         self.is_long()
             && now_ms < received_ms + POLL_WAIT_MS
             && now_ms >= self.no_wait_until_ms.load(Relaxed)
     }
 
-    /// A poll is about to be answered or refused.
+    /// Call this before a poll is answered. If it has waited in vain, [`NO_WAIT_MS`] begins.
     pub(crate) fn end_wait(&self, received_ms: u64, now_ms: u64) {
         if self.is_long() && now_ms >= received_ms + POLL_WAIT_MS {
             self.no_wait_until_ms.store(now_ms + NO_WAIT_MS, Relaxed);

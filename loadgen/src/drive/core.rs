@@ -22,7 +22,7 @@ use crate::plan::schedule::{Action, Peer, Schedule, peers};
 use crate::units::{Nanos, SECOND};
 
 const RECEIVE_BYTES: usize = 256 << 10;
-/// More than a group and each of its brokers add to the broker list.
+/// Upper estimates of the bytes that one group, and one broker, add to the broker list.
 const LISTED_BYTES: usize = 160;
 const LISTED_MEMBER_BYTES: usize = 32;
 /// Receives of one connection before other connections run.

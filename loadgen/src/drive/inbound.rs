@@ -82,7 +82,7 @@ impl Inbound {
         self.next_in(&mut Buffers::default(), input, expect)
     }
 
-    /// The same, with a buffer of `buffers` for a body that is collected.
+    /// Like [`Self::next`], but reuses a buffer if the body differs from the expected one.
     pub(super) fn next_in(
         &mut self,
         buffers: &mut Buffers,

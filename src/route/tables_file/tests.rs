@@ -351,7 +351,7 @@ fn a_registration_confirms_the_same_topics_from_another_server() {
     follow(&mut own, &mut Peer::default(), &theirs, at(1000));
     assert!(has_topic(&own, "u"));
     register(&mut own, 1, &["t", "u"], at(10_000));
-    // A later registration of a part keeps the broker alive beyond the grace period.
+    // Keeps the broker alive until `u` would expire, had the first registration not confirmed it.
     register(&mut own, 1, &["t"], at(100_000));
     tick(&mut own, at(140_000));
     assert!(has_topic(&own, "u"));

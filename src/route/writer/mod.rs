@@ -26,7 +26,7 @@ const BATCH_COMMANDS: usize = 1024;
 /// Time after which a batch is published.
 const BATCH_MS: u64 = 2;
 /// Each snapshot copies the nodes that its batch changes, so longer batches cost less for each command.
-/// Where commands queue up, a batch may take this fraction of the time that its first one has waited.
+/// Where commands queue up, a batch may take the wait of its first command, divided by this.
 const WAIT_PER_BATCH: u64 = 4;
 const LONGEST_BATCH_MS: u64 = 16;
 

@@ -15,7 +15,7 @@ use crate::session::jobs::{BodyJob, Job};
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
-    /// The time at which each was received, in milliseconds.
+    /// Waiting polls (106), each with the time of its arrival in milliseconds.
     pub(crate) polls: Waiting<u64>,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,

@@ -1,7 +1,7 @@
 //! Lets the polls (106) of a core's connections take turns.
 //!
-//! Sending a long broker list takes as long as twenty route reads. So the core polls for events
-//! between two lists, and a burst of them does not delay route reads. While the network has a
+//! Sending a long broker list takes as long as many route reads. So the core checks its sockets
+//! between two lists, and route reads overtake a burst of them. While the network has a
 //! [`Backlog`](crate::server::backlog::Backlog), the lists wait.
 
 use std::rc::Rc;
@@ -11,8 +11,8 @@ use super::core::Core;
 use super::link::Mail;
 use crate::rt;
 
-/// A busy core polls for events only once a millisecond. It then sends one more list for each of these
-/// periods, so that route reads cannot starve the polls.
+/// A busy core checks its sockets only once a millisecond. A turn has one more list for each such period
+/// that the oldest poll has waited since the last turn, so that route reads cannot starve the polls.
 const BUSY_PERIOD_US: u64 = 250;
 /// Limits the lists of one turn, because sending them makes the next turn later.
 const LISTS_PER_TURN: u64 = 4;
@@ -30,6 +30,7 @@ impl Core {
                 continue;
             }
             let now_us = shared.clock.mono_us();
+            // `received_ms` is rounded down, so the wait counts from the end of that millisecond.
             let waited_us = now_us - turn_us.max(received_ms * 1000 + 1000).min(now_us);
             for _ in 0..(1 + waited_us / BUSY_PERIOD_US).min(LISTS_PER_TURN) {
                 if let Some((connection, _)) = polls.pop() {
