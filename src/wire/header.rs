@@ -5,13 +5,16 @@
 //! and `serializeTypeCurrentRPC` do not matter to a NameServer; they are checked as in Java and
 //! then dropped.
 
+mod binary;
+mod json;
+
 use std::borrow::Cow;
 
 use smallvec::SmallVec;
 use thiserror::Error;
 
+use super::codes;
 use super::frame::{self, Frame, FrameLimits, Framing, SerializeType};
-use super::{codes, header_binary, header_json};
 
 /// A request header, borrowed from its frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,8 +50,8 @@ impl<'a> Header<'a> {
     #[inline]
     pub fn parse(frame: &Frame<'a>, limits: &FrameLimits) -> Result<Self, HeaderError> {
         match frame.serialize {
-            SerializeType::Json => header_json::parse(frame.header, limits),
-            SerializeType::RocketMq => header_binary::parse(frame.header, limits),
+            SerializeType::Json => json::parse(frame.header, limits),
+            SerializeType::RocketMq => binary::parse(frame.header, limits),
         }
     }
 
@@ -146,7 +149,7 @@ pub fn encode_request(
             .unwrap_or_default()
             .iter()
             .map(|(key, _)| key.len());
-        if let Some(key_bytes) = keys.find(|bytes| *bytes > header_binary::MAX_KEY_BYTES) {
+        if let Some(key_bytes) = keys.find(|bytes| *bytes > binary::MAX_KEY_BYTES) {
             return Err(EncodeError::Key(key_bytes));
         }
     }
@@ -163,8 +166,8 @@ pub fn encode_request(
 
 pub(super) fn write_header(out: &mut Vec<u8>, serialize: SerializeType, fields: &HeaderFields<'_>) {
     match serialize {
-        SerializeType::Json => header_json::write(out, fields),
-        SerializeType::RocketMq => header_binary::write(out, fields),
+        SerializeType::Json => json::write(out, fields),
+        SerializeType::RocketMq => binary::write(out, fields),
     }
 }
 

@@ -16,8 +16,8 @@
 
 use std::borrow::Cow;
 
-use super::frame::{FrameLimits, SerializeType};
-use super::header::{ExtFields, FieldList, Header, HeaderError, HeaderFields};
+use super::{ExtFields, FieldList, Header, HeaderError, HeaderFields};
+use crate::wire::frame::{FrameLimits, SerializeType};
 
 /// Longest key: its length is a signed 16-bit number.
 pub(super) const MAX_KEY_BYTES: usize = i16::MAX as usize;
@@ -66,7 +66,7 @@ pub(super) fn write(out: &mut Vec<u8>, fields: &HeaderFields<'_>) {
 }
 
 /// A text whose length does not fit into 32 bits makes the frame too long, and
-/// [`super::frame::close`] refuses it.
+/// [`crate::wire::frame::close`] refuses it.
 fn write_text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(&(text.len() as i32).to_be_bytes());
     out.extend_from_slice(text.as_bytes());

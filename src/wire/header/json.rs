@@ -9,10 +9,10 @@
 
 use std::borrow::Cow;
 
-use super::fastjson::{first_lane, lanes_below_blank, lanes_equal, write_i32, write_string};
-use super::frame::{FrameLimits, SerializeType};
-use super::header::{ExtFields, FieldList, Header, HeaderError, HeaderFields};
-use super::json::{self, JsonError, KeyForm, Lexer, Member, Token, Value, same_name};
+use super::{ExtFields, FieldList, Header, HeaderError, HeaderFields};
+use crate::wire::fastjson::{first_lane, lanes_below_blank, lanes_equal, write_i32, write_string};
+use crate::wire::frame::{FrameLimits, SerializeType};
+use crate::wire::json::{self, JsonError, KeyForm, Lexer, Member, Token, Value, same_name};
 
 /// Reads a JSON header that fills `bytes`.
 #[inline]
