@@ -177,7 +177,7 @@ fn modules_in(path: &str, base: &Path) -> Vec<PathBuf> {
         let mut rest = group;
         let mut found = Vec::new();
         while let Some(end) = rest.find(&mut is_end) {
-            found.extend(modules_in(&rest[..end], base));
+            found.extend(modules_in(rest[..end].trim(), base));
             if rest[end..].starts_with('}') {
                 break;
             }
@@ -198,6 +198,13 @@ fn modules_in(path: &str, base: &Path) -> Vec<PathBuf> {
         Some(rest) => modules_in(rest, &module),
         None => vec![module],
     }
+}
+
+#[test]
+fn every_path_of_a_group_counts_as_an_import() {
+    let found = modules_in("{codes, frame::{Frame, cut}, json};", Path::new("src/wire"));
+    let expected = ["codes", "frame", "frame", "json"].map(|name| Path::new("src/wire").join(name));
+    assert_eq!(found, expected);
 }
 
 #[test]
