@@ -26,6 +26,6 @@ pub mod settings;
 #[doc(hidden)]
 pub mod transport;
 
+mod compat;
 #[cfg(all(test, feature = "server"))]
 mod manual;
-mod renamed;

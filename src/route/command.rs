@@ -14,6 +14,8 @@ use super::liveness::Live;
 use crate::wire::model::QueueShape;
 use crate::wire::register::RegisterBody;
 
+pub use crate::compat::paths::command::*;
+
 /// The request that a command comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
@@ -329,12 +331,3 @@ pub enum RemovalReason {
     /// Another broker has the same id and a higher state version.
     Conflict,
 }
-
-#[deprecated = "use `RemovalReason`"]
-pub type Leave = RemovalReason;
-
-#[deprecated = "use `RegistrationDigest`"]
-pub type Proof = RegistrationDigest;
-
-#[deprecated = "use `BodyFormat`"]
-pub type VersionClass = BodyFormat;

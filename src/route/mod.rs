@@ -14,57 +14,23 @@
 //! Deliberately absent: stored route answers (each read joins fragments, so no answer can be out of
 //! date) and the times of heartbeats (see [`liveness`]).
 
-mod admission;
-pub(crate) mod audience;
-mod broker_list;
+pub mod collections;
 pub mod command;
-mod correct;
-mod currency;
-mod doubt;
-pub(crate) mod drain;
-pub mod follow;
-pub(crate) mod footprint;
-pub mod group;
-pub mod index;
-pub mod join;
-pub(crate) mod journal;
-pub mod knowledge;
 pub mod kv;
-pub(crate) mod kv_file;
-mod listing;
 pub mod liveness;
-mod memory;
-mod names;
-mod order;
-mod overlay;
-pub mod overview;
-mod page;
-pub mod query;
-mod queues;
-mod records;
-mod register;
-mod remember;
-mod row;
-pub mod saved;
-pub(crate) mod senders;
+pub mod read;
+pub mod recovery;
 pub mod snapshot;
-mod sorted;
-pub mod staging;
-pub(crate) mod stall;
 pub mod table;
-pub mod tables_file;
-pub mod topic;
-mod topic_commands;
-mod topic_views;
-mod topics;
-mod tree;
-mod unregister;
+pub mod topics;
 // Public only for the simulation.
 pub mod writer;
 
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+
+pub use crate::compat::paths::route::*;
 
 /// A name or address. Clones share the text.
 pub type Name = Arc<str>;
@@ -168,9 +134,3 @@ impl SharedBody {
         let _ = self.0.set(body);
     }
 }
-
-#[deprecated = "use `JsonFormat`"]
-pub type Form = JsonFormat;
-
-#[deprecated = "use `PerFormat`"]
-pub type PerForm<T> = PerFormat<T>;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::reply::Reply;
 use super::{Body, Env, Next, Session};
 use crate::route::command::{Change, Command, KvChange};
-use crate::route::drain;
+use crate::route::kv::drain;
 use crate::settings::listing::listing;
 use crate::wire::codes::{remark, response};
 use crate::wire::header::Header;

@@ -1,7 +1,7 @@
 //! Decides which view and which drains apply to a request.
 
 use super::Session;
-use crate::route::audience::Audience;
+use crate::route::read::audience::Audience;
 use crate::route::snapshot::Snapshot;
 use crate::settings::views;
 use crate::wire::header::Header;

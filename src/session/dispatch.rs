@@ -13,8 +13,8 @@ use super::upstream::no_route;
 use super::{Body, Env, Next, Session};
 use crate::route::JsonFormat;
 use crate::route::command::{Command, Unregistration};
-use crate::route::join::{RouteQuery, write_entries_for};
-use crate::route::query;
+use crate::route::read::lists;
+use crate::route::read::route::{RouteQuery, write_entries_for};
 use crate::settings::accounts::Role;
 use crate::wire::answers;
 use crate::wire::codes::{remark, request, response, version};
@@ -252,7 +252,7 @@ fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut 
     let (cluster, broker) = (header.ext.get("clusterName"), header.ext.get("brokerName"));
     let remark = Some(remark::STALE_DEFAULT);
     reply.write(out, response::SUCCESS, remark, ReplyExt::None, |body| {
-        body.extend_from_slice(&query::member_group(
+        body.extend_from_slice(&lists::member_group(
             env.snapshot,
             cluster,
             broker,

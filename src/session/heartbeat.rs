@@ -5,8 +5,8 @@ use super::dispatch::small_body;
 use super::reply::Reply;
 use super::{Body, Env, Session};
 use crate::route::command::Accepted;
-use crate::route::query;
-use crate::route::senders::Sender;
+use crate::route::liveness::senders::Sender;
+use crate::route::read::lists;
 use crate::route::snapshot::LiveEntry;
 use crate::wire::answers;
 use crate::wire::codes::response;
@@ -55,7 +55,7 @@ impl Session {
             ReplyExt::Fields(&ext),
             |body| {
                 if let Some(stored) = stored {
-                    query::write_data_version(body, &stored);
+                    lists::write_data_version(body, &stored);
                 }
             },
         );

@@ -11,12 +11,11 @@ use super::access::{SIGNATURE, VerifyJob};
 use super::reply::Reply;
 use super::tally::AuditRecord;
 use super::{Env, Next, Session};
-use crate::route::JsonFormat;
-use crate::route::SharedBody;
 use crate::route::command::{BodyFormat, Registration, RegistrationDigest};
-use crate::route::query::{self, Selection};
+use crate::route::read::lists::{self, Selection};
+use crate::route::recovery::file;
 use crate::route::snapshot::Snapshot;
-use crate::route::{Now, tables_file};
+use crate::route::{JsonFormat, Now, SharedBody};
 use crate::settings::limits::{Limits, MAX_FRAME_BYTES};
 use crate::wire::codes::{remark, request};
 use crate::wire::frame::MAX_LENGTH;
@@ -258,7 +257,7 @@ impl BodyJob {
     pub async fn make(&self, pace: &Pace) -> Bytes {
         let snapshot = &*self.snapshot;
         if let Some(now) = self.copy_at {
-            return tables_file::encode(snapshot, now, pace).await.into();
+            return file::encode(snapshot, now, pace).await.into();
         }
         // Another request may have made it while this one waited for its turn.
         let shared = self.kind.shared(snapshot);
@@ -266,12 +265,12 @@ impl BodyJob {
             return body.clone();
         }
         let topics = async |selection| {
-            let list = query::selected_topics(snapshot, selection, self.most_bytes, pace).await;
+            let list = lists::selected_topics(snapshot, selection, self.most_bytes, pace).await;
             list.unwrap_or_default()
         };
         let body = match &self.kind {
-            BodyKind::ClusterInfo(format) => query::cluster_info(snapshot, *format, pace).await,
-            BodyKind::SystemTopicList => query::system_topic_list(snapshot, pace).await,
+            BodyKind::ClusterInfo(format) => lists::cluster_info(snapshot, *format, pace).await,
+            BodyKind::SystemTopicList => lists::system_topic_list(snapshot, pace).await,
             BodyKind::TopicList => topics(Selection::All).await,
             BodyKind::Cluster(name) => topics(Selection::Cluster(name.as_deref())).await,
             &BodyKind::Units { unit, sub } => topics(Selection::Units { unit, sub }).await,

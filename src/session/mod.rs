@@ -34,12 +34,6 @@ mod sender;
 pub mod tally;
 pub mod upstream;
 
-#[deprecated = "use `upstream`"]
-pub mod elsewhere {
-    pub type Ask = super::upstream::UpstreamQuery;
-    pub type Asked = super::upstream::UpstreamReply;
-}
-
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -49,13 +43,15 @@ use smallvec::SmallVec;
 
 use crate::route::Now;
 use crate::route::command::{Accepted, Change, Command, Envelope, Origin, Outcome, Refusal};
-use crate::route::senders::OpenConnection;
+use crate::route::liveness::senders::OpenConnection;
 use crate::route::snapshot::Snapshot;
 use crate::settings::limits::Limits;
 use crate::wire::codes::{remark, response};
 use crate::wire::frame::{self, Frame, FrameError};
 use crate::wire::header::{Header, HeaderError};
 use crate::wire::reply::{Output, ReplyExt};
+
+pub use crate::compat::paths::session::*;
 
 use access::needed_role;
 use audience::ChosenView;

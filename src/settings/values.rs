@@ -12,15 +12,11 @@ use strum::{Display, EnumString};
 
 use super::text::list_items;
 
+pub use crate::compat::paths::values::*;
+
 /// The text does not have the required format, which the table of keys describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidFormat;
-
-/// The former name.
-pub use InvalidFormat as BadForm;
-
-#[deprecated = "use `ipnet::IpNet`"]
-pub type AddressRange = IpNet;
 
 /// Which CPUs serve connections (`namesrv.cores`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

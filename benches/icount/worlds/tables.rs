@@ -1,10 +1,10 @@
 //! The work of the writer, with tables of three sizes, and the index on which they are built.
 
 use namesrv::route::Now;
+use namesrv::route::collections::index::Index;
 use namesrv::route::command::{Command, Envelope, Outcome};
-use namesrv::route::index::Index;
-use namesrv::route::query::topic_list;
-use namesrv::route::tables_file::{FileTracker, Save};
+use namesrv::route::read::lists::topic_list;
+use namesrv::route::recovery::file::{FileTracker, Save};
 use namesrv::session::{Next, Session};
 use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;

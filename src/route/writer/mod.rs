@@ -6,16 +6,17 @@
 //! actions makes the guarantees: a change is written, then published, then answered.
 
 mod persist;
+pub mod staging;
 
 use std::mem::take;
 use std::sync::Arc;
 
 use super::Now;
 use super::command::{Command, Effects, Envelope, Origin, Outcome};
-use super::follow::Corrections;
-use super::journal::Notes;
+use super::recovery::compare::Corrections;
 use super::snapshot::Snapshot;
 use super::table::Table;
+use super::table::journal::Notes;
 use crate::settings::launch::Launch;
 use crate::wire::pace::Pace;
 use persist::Persist;

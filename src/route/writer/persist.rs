@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::staging::{NewSettings, stage_kv, stage_settings_for};
 use crate::route::command::{Change, KvChange, Origin, Outcome};
 use crate::route::kv::Kv;
-use crate::route::kv_file::KvWrite;
-use crate::route::staging::{NewSettings, stage_kv, stage_settings_for};
+use crate::route::kv::file::KvWrite;
 use crate::route::table::Table;
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;

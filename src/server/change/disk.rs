@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statx};
 
-use crate::route::kv_file::is_blank;
+use crate::route::kv::file::is_blank;
 
 /// How long a write waits for the write of another server.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);

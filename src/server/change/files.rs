@@ -9,7 +9,7 @@ use std::sync::mpsc::{Sender, channel};
 
 use super::disk::{self, if_found, with_suffix};
 use crate::route::kv::Kv;
-use crate::route::kv_file::{is_blank, parse};
+use crate::route::kv::file::{is_blank, parse};
 use crate::route::writer::{FileWrite, StoredFile};
 use crate::server::mailbox::Mailbox;
 use crate::server::observe::log;

@@ -19,8 +19,8 @@ use tracing::{info, warn};
 use super::disk::{create_like, folder_of, follow_links, if_found, store, with_suffix};
 use super::tables;
 use crate::route::Now;
+use crate::route::recovery::file::{self, FileTracker, OUTDATED_MS, RENEW_MS, Save};
 use crate::route::snapshot::Snapshot;
-use crate::route::tables_file::{self, FileTracker, OUTDATED_MS, RENEW_MS, Save};
 use crate::server::shared::{Shared, SharedRef};
 use crate::server::threads;
 use crate::settings::Settings;
@@ -224,7 +224,7 @@ impl Compaction {
         let (sender, written) = sync_channel(1);
         let saver = thread::current();
         threads::spawn("namesrv-compact", move || {
-            let bytes = run_to_end(tables_file::encode(&snapshot, now, &Pace::default()));
+            let bytes = run_to_end(file::encode(&snapshot, now, &Pace::default()));
             drop(snapshot);
             let new = NewFile::write(&path, ".new", &bytes);
             let _ = sender.send(new.and_then(|new| new.file.sync_all().map(|()| new)));

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::disk::{check_writable, if_found, with_suffix};
 use crate::route::Now;
-use crate::route::footprint::Footprint;
-use crate::route::knowledge::{Knowledge, Unusable, is_format_1};
-use crate::route::tables_file::read_file;
+use crate::route::recovery::file::read_file;
+use crate::route::recovery::footprint::Footprint;
+use crate::route::recovery::import::{Knowledge, Unusable, is_format_1};
 use crate::settings::Settings;
 
 const DEFAULT_KV_FILE: &str = "kvConfig.json";

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::files::{Files, Written};
 use super::notify::Notifier;
 use crate::route::command::{Command, Effects, Outcome};
-use crate::route::follow::Corrections;
+use crate::route::recovery::compare::Corrections;
 use crate::route::snapshot::Snapshot;
 use crate::route::writer::{Action, Phase, Reload, Writer};
 use crate::rt;

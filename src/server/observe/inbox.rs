@@ -7,8 +7,8 @@ use chrono::Utc;
 use crossbeam::queue::SegQueue;
 
 use super::words;
-use crate::route::journal::{Note, Notes};
 use crate::route::table::Table;
+use crate::route::table::journal::{Note, Notes};
 
 /// Most memory of the waiting items, and of each of the two lists of absent brokers and topics.
 const LIMIT_BYTES: usize = 16 << 20;

@@ -15,7 +15,7 @@ use super::{fullness, health, removal_word};
 use crate::connection::memory::Budget;
 use crate::route::command::RemovalReason;
 use crate::route::liveness::Source;
-use crate::route::overview::ClusterSize;
+use crate::route::read::overview::ClusterSize;
 use crate::server::log_queue::LOG_QUEUE;
 use crate::server::numbers::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
 use crate::server::shared::{Shared, SharedRef};

@@ -12,8 +12,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::route::JsonFormat;
-use crate::route::join::{RouteQuery, write_entries};
-use crate::route::overview::Broker;
+use crate::route::read::overview::Broker;
+use crate::route::read::route::{RouteQuery, write_entries};
 use crate::route::snapshot::Snapshot;
 use crate::session::census::Listed;
 use crate::settings::Settings;

@@ -9,8 +9,8 @@ use super::absent::topics::AbsentTopic;
 use super::recorder::Present;
 use super::tables::{Window, in_pieces};
 use super::writable::unwritable_topics;
-use crate::route::group::Group;
 use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::group::Group;
 use crate::wire::model::{PERM_READ, PERM_WRITE};
 use crate::wire::pace::Pace;
 

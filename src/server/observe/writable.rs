@@ -3,12 +3,12 @@
 
 use serde::Serialize;
 
-use crate::route::drain::Drain;
-use crate::route::group::Group;
-use crate::route::join::SYNC_BROKER_MEMBER_GROUP_PREFIX;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::kv::drain::Drain;
+use crate::route::read::route::SYNC_BROKER_MEMBER_GROUP_PREFIX;
 use crate::route::snapshot::Snapshot;
-use crate::route::topic::Shape;
+use crate::route::snapshot::group::Group;
+use crate::route::topics::entry::Shape;
 use crate::wire::pace::Pace;
 
 /// Why producers do not write to the queues of a topic at one broker name.

@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::route::tables_file::is_format_2;
+use crate::route::recovery::file::is_format_2;
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
 use crate::server::threads;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign};

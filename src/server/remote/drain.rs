@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::client::{Client, Identity, Request, read_info, read_topics};
 use super::diff::{order_in_route, printable};
 use super::kv;
-use crate::route::drain::{Drain, NAMESPACE};
+use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::server::observe::words;
 use crate::server::threads::on_each;
 use crate::server::{complain, say};

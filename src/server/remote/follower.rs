@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
 use super::copy::{ANSWER_LIMIT, Download, Remote, Sources};
-use crate::route::follow::Peer;
+use crate::route::recovery::compare::Peer;
 use crate::server::shared::{Shared, SharedRef};
 use crate::server::threads;
 

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::client::{Client, Request};
 use crate::route::command::KvChange;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
-use crate::route::kv_file::KvWrite;
+use crate::route::kv::file::KvWrite;
 use crate::route::table::Table;
 use crate::server::change::disk;
 use crate::settings::limits::Limits;

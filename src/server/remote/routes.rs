@@ -6,9 +6,9 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::client::{Answer, Client, read_info};
-use crate::route::footprint::{Footprint, TOO_LARGE};
-use crate::route::saved::{Saved, SavedGroup, SavedMember};
-use crate::route::topic::Pair;
+use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
+use crate::route::recovery::saved::{Saved, SavedGroup, SavedMember};
+use crate::route::topics::entry::Pair;
 use crate::wire::answers::{BrokerData, ClusterInfo, RouteData};
 use crate::wire::codes::response;
 use crate::wire::model::QueueShape;

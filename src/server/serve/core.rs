@@ -22,7 +22,7 @@ use crate::connection::memory::FrameMemory;
 use crate::route::Now;
 use crate::route::command::Envelope;
 use crate::route::snapshot::Snapshot;
-use crate::route::stall::CLOSING_STALL_MS;
+use crate::route::table::stall::CLOSING_STALL_MS;
 use crate::rt;
 use crate::server::remote::upstream::QuerySender;
 use crate::server::shared::{CoreShared, SharedRef};

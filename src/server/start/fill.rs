@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
-use crate::route::follow::Peer;
-use crate::route::knowledge::Knowledge;
 use crate::route::liveness::Source;
+use crate::route::recovery::compare::Peer;
+use crate::route::recovery::import::Knowledge;
 use crate::route::table::Table;
 use crate::server::change::tables;
 use crate::server::clock::Clock;

@@ -8,7 +8,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
 
 use super::cli::Cli;
 use super::inputs::Review;
-use crate::route::drain::Drain;
+use crate::route::kv::drain::Drain;
 use crate::server::remote::client::Identity;
 use crate::server::remote::drain::{self, Order};
 use crate::server::remote::why;

@@ -103,7 +103,7 @@ type Slot = Mutex<Option<Arc<Record>>>;
 
 /// The records as other threads see them.
 #[derive(Debug)]
-pub(super) struct Records {
+pub(crate) struct Records {
     chunks: Box<[OnceLock<Box<[Slot]>>]>,
     others: Arc<Record>,
     /// Until this time, a client that was displaced or found no slot would still be listed.

@@ -10,7 +10,7 @@ use namesrv::route::Now;
 use namesrv::route::command::{
     Command, Effects, Envelope, Identity, Origin, Outcome, Registration,
 };
-use namesrv::route::query::topic_list;
+use namesrv::route::read::lists::topic_list;
 use namesrv::route::table::Table;
 
 use namesrv::session::jobs::DigestKeys;

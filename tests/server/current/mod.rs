@@ -9,8 +9,8 @@ mod stalls;
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
-use namesrv::route::saved::{Saved, SavedGroup, SavedMember};
-use namesrv::route::topic::Pair;
+use namesrv::route::recovery::saved::{Saved, SavedGroup, SavedMember};
+use namesrv::route::topics::entry::Pair;
 use namesrv::wire::answers::RouteData;
 use namesrv::wire::model::QueueShape;
 use serde_json::Value;

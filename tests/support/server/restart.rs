@@ -3,7 +3,7 @@
 use std::mem::take;
 
 use namesrv::route::liveness::Source;
-use namesrv::route::tables_file::{Save, read_file};
+use namesrv::route::recovery::file::{Save, read_file};
 
 use super::Server;
 

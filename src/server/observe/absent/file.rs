@@ -19,8 +19,8 @@ pub(in crate::server::observe) struct Content {
     pub(super) began_time: i64,
     pub(super) brokers_dropped_time: Option<i64>,
     pub(super) topics_dropped_time: Option<i64>,
-    pub(super) brokers: Vec<AbsentBroker>,
-    pub(super) topics: Vec<AbsentTopic>,
+    pub(crate) brokers: Vec<AbsentBroker>,
+    pub(crate) topics: Vec<AbsentTopic>,
 }
 
 /// Beside the saved tables, and named like them.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::brokers::Departure;
 use super::ledger::Entry;
 use crate::route::Name;
-use crate::route::journal::Cause;
+use crate::route::table::journal::Cause;
 use crate::server::observe::writable::is_private_to;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Explanation, Query, Queues, Verdict};
-use crate::route::drain;
-use crate::route::group::Group;
+use crate::route::kv::drain;
 use crate::route::snapshot::Snapshot;
-use crate::route::topic::Shape;
+use crate::route::snapshot::group::Group;
+use crate::route::topics::entry::Shape;
 use crate::server::observe::recent::LogEvent;
 use crate::server::observe::recorder::Present;
 use crate::server::observe::tables;

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use namesrv::route::Now;
 use namesrv::route::command::{Command, Envelope, Origin};
-use namesrv::route::follow::Peer;
-use namesrv::route::knowledge::Knowledge;
 use namesrv::route::liveness::Source;
-use namesrv::route::saved::Saved;
+use namesrv::route::recovery::compare::Peer;
+use namesrv::route::recovery::file::{
+    FileTracker, OUTDATED_MS, Save, encode, read_copy, read_file,
+};
+use namesrv::route::recovery::import::Knowledge;
+use namesrv::route::recovery::saved::Saved;
 use namesrv::route::snapshot::Snapshot;
 use namesrv::route::table::Table;
-use namesrv::route::tables_file::{FileTracker, OUTDATED_MS, Save, encode, read_copy, read_file};
 use namesrv::route::writer::{Action, Phase, Writer};
 use namesrv::settings::limits::Limits;
 use namesrv::wire::pace::{Pace, run_to_end};

@@ -1,0 +1,51 @@
+//! Marks that take a broker name out of service. They are entries of a key-value namespace, so they
+//! are stored, signed and logged like any other. They change answers, never the tables.
+
+use super::Kv;
+
+/// Its keys are broker names, its values those of [`Drain::mark`].
+pub(crate) const NAMESPACE: &str = "NAMESRV_DRAIN";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Drain {
+    /// Routes show the broker's queues without the permission to write.
+    ReadOnly,
+    /// Clients' routes leave the broker out. For brokers it is read-only.
+    Hidden,
+}
+
+impl Drain {
+    pub(crate) fn mark(self) -> &'static str {
+        match self {
+            Self::ReadOnly => "readonly",
+            Self::Hidden => "hide",
+        }
+    }
+
+    /// The drain of a stored mark. Requests cannot store an unknown one, but an editor can. It then
+    /// means the milder drain.
+    pub(crate) fn of_mark(mark: &str) -> Self {
+        match mark == Self::Hidden.mark() {
+            true => Self::Hidden,
+            false => Self::ReadOnly,
+        }
+    }
+}
+
+/// Why a value must not be stored in this namespace.
+pub(crate) fn refusal(namespace: &str, value: &str) -> Option<&'static str> {
+    (namespace == NAMESPACE && Drain::of_mark(value).mark() != value)
+        .then_some("a value in NAMESRV_DRAIN must be readonly or hide; to undrain, delete the key")
+}
+
+impl Kv {
+    pub(crate) fn drain_of(&self, broker_name: &str) -> Option<Drain> {
+        Some(Drain::of_mark(self.get(NAMESPACE, broker_name)?))
+    }
+
+    /// All drained broker names, ascending. They need not be registered.
+    pub(crate) fn drained_brokers(&self) -> impl Iterator<Item = (&str, Drain)> {
+        let marks = self.namespace(NAMESPACE).into_iter().flat_map(|n| n.iter());
+        marks.map(|(broker_name, mark)| (broker_name, Drain::of_mark(mark)))
+    }
+}

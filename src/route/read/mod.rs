@@ -1,0 +1,6 @@
+//! Writes the bodies of responses, and the lists of the status page, from a snapshot.
+
+pub(crate) mod audience;
+pub mod lists;
+pub mod overview;
+pub mod route;

@@ -1,0 +1,149 @@
+//! Lists and counts for the status page and the metrics, sorted by name.
+
+use std::collections::BTreeMap;
+
+use crate::route::snapshot::group::{Group, Member};
+use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
+use crate::route::topics::entry::{Pair, Shape, Topic};
+use crate::route::topics::records::{Mask, bit_of, page_of};
+use crate::wire::pace::Pace;
+
+/// Counts for one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterSize {
+    /// Live brokers, slaves included.
+    pub brokers: usize,
+    /// Broker names: each stands for a master and its slaves.
+    pub groups: usize,
+    /// Broker names without a master. Their topics can only be read.
+    pub without_master: usize,
+    /// Topics with queues in the cluster.
+    pub topics: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Broker<'a> {
+    pub group: &'a Group,
+    pub member: &'a Member,
+    pub live: &'a LiveEntry,
+}
+
+impl Snapshot {
+    /// All clusters.
+    pub async fn cluster_sizes(&self, pace: &Pace) -> BTreeMap<&str, ClusterSize> {
+        let mut sizes = BTreeMap::<&str, ClusterSize>::new();
+        for (_, group) in self.groups.iter() {
+            let size = sizes.entry(&group.cluster).or_default();
+            size.groups += 1;
+            size.without_master += usize::from(!group.has_master());
+            for member in &group.members {
+                sizes.entry(&member.cluster).or_default().brokers += 1;
+            }
+            pace.step(WALK_UNITS).await;
+        }
+        // With a single cluster, which is usual, all topics belong to it, and no look-ups are
+        // needed.
+        if let [size] = &mut sizes.values_mut().collect::<Vec<_>>()[..] {
+            size.topics = self.topics.len();
+            return sizes;
+        }
+        let mut clusters = BTreeMap::<&str, Mask>::new();
+        for page in self.topics.pages.iter() {
+            for list in page.lists() {
+                for record in list.iter() {
+                    if let Some(group) = self.group(record.group) {
+                        *clusters.entry(&group.cluster).or_default() |= record.topics;
+                    }
+                }
+                pace.step(WALK_UNITS * list.len()).await;
+            }
+            while let Some((cluster, topics)) = clusters.pop_first() {
+                sizes.entry(cluster).or_default().topics += topics.count_ones() as usize;
+            }
+        }
+        sizes
+    }
+
+    /// All live brokers, by name and id.
+    pub async fn brokers(&self, pace: &Pace) -> Vec<Broker<'_>> {
+        let mut brokers = Vec::with_capacity(self.live.len());
+        for (_, group) in self.sorted_groups(pace).await {
+            for member in &group.members {
+                if let Some(live) = self.live(&member.cluster, &member.addr) {
+                    brokers.push(Broker {
+                        group,
+                        member,
+                        live,
+                    });
+                }
+            }
+            pace.step(WALK_UNITS).await;
+        }
+        brokers
+    }
+
+    /// Calls `visit` with the id and name of each topic, and whether it has an entry that `is_wanted`
+    /// accepts. Topics share their records, so this is much cheaper than reading each topic.
+    pub(crate) async fn visit_topics<'a>(
+        &'a self,
+        is_wanted: impl Fn(&Group, &Shape) -> bool,
+        mut visit: impl FnMut(u32, &'a str, bool),
+        pace: &Pace,
+    ) {
+        let (mut page, mut wanted) = (None, 0);
+        for (id, name) in self.topics.names.iter() {
+            if page.replace(page_of(id)) != Some(page_of(id)) {
+                wanted = 0;
+                for list in self.topics.page(page_of(id)).lists() {
+                    for record in list.iter() {
+                        if record.topics & !wanted != 0
+                            && let Some(group) = self.group(record.group)
+                            && let Some(shape) = self.shapes.get(record.shape)
+                            && is_wanted(group, shape)
+                        {
+                            wanted |= record.topics;
+                        }
+                    }
+                    pace.step(WALK_UNITS * list.len()).await;
+                }
+            }
+            visit(id, name, wanted & bit_of(id) != 0);
+        }
+    }
+
+    pub(crate) fn has_cluster(&self, name: &str) -> bool {
+        self.cluster(name).is_some()
+    }
+
+    /// The oldest last heartbeat of all brokers.
+    pub fn oldest_heartbeat_ms(&self) -> Option<u64> {
+        let live = self.live.iter();
+        live.filter_map(|entry| entry.live.silent_since_ms()).min()
+    }
+
+    /// The numbers of unconfirmed brokers, in the order of [`Source::ALL`](crate::route::liveness::Source::ALL).
+    pub(crate) fn unconfirmed_by_source(&self) -> [usize; 3] {
+        let mut counts = [0; 3];
+        let entries = self.live.iter().filter(|entry| entry.is_remembered());
+        for entry in entries.take(self.unconfirmed_brokers) {
+            counts[entry.live.source() as usize] += 1;
+        }
+        counts
+    }
+
+    /// The groups that have queues of a topic, with the shape of these queues.
+    pub fn queues(&self, topic: &Topic) -> impl Iterator<Item = (&Group, &Shape)> {
+        self.resolved(topic.pairs.iter().copied())
+    }
+
+    /// The group and the shape of each entry.
+    pub(crate) fn resolved(
+        &self,
+        entries: impl Iterator<Item = Pair>,
+    ) -> impl Iterator<Item = (&Group, &Shape)> {
+        entries.filter_map(|pair| {
+            let group = self.group(pair.group)?;
+            Some((&**group, &**self.shapes.get(pair.shape)?))
+        })
+    }
+}

@@ -1,0 +1,267 @@
+//! Writes the body of a route answer (`TopicRouteData`) from prepared fragments.
+//!
+//! No answers are stored, so none can be out of date. Order topics, acting
+//! masters and zones are handled here (`RouteInfoManager.pickupTopicRouteData`,
+//! `ClientRequestProcessor`, `ZoneRouteRPCHook`). Arrays and maps are sorted by name.
+
+use std::collections::BTreeMap;
+
+use super::audience::Audience;
+use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::group::Group;
+use crate::route::topics::entry::{Pair, Topic};
+use crate::route::{JsonFormat, Name};
+use crate::wire::fastjson;
+use crate::wire::model::PERM_WRITE;
+
+/// Topics that the members of a group use to find each other. Their routes never show an acting
+/// master (`TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`).
+pub(crate) const SYNC_BROKER_MEMBER_GROUP_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
+
+/// How to write a route.
+#[derive(Clone, Copy, Debug)]
+pub struct RouteQuery<'a> {
+    pub format: JsonFormat,
+    /// `__ZONE_NAME` of a request in zone mode.
+    pub zone: Option<&'a str>,
+    /// Whether to add `orderTopicConf` if the topic has one.
+    pub order_conf: bool,
+}
+
+/// Appends the route of a topic to `out`, without views and drains.
+pub fn write_route(snapshot: &Snapshot, topic: &Topic, query: RouteQuery<'_>, out: &mut Vec<u8>) {
+    let entries = topic.pairs.iter().copied();
+    let audience = Audience::raw(snapshot);
+    write_entries_for(snapshot, &audience, &topic.name, entries, query, out);
+}
+
+/// Appends the route of a topic with these entries to `out`, as a client without a view gets it.
+pub(crate) fn write_entries(
+    snapshot: &Snapshot,
+    topic: &str,
+    entries: impl Iterator<Item = Pair> + Clone,
+    query: RouteQuery<'_>,
+    out: &mut Vec<u8>,
+) {
+    let audience = Audience::client(snapshot, None);
+    write_entries_for(snapshot, &audience, topic, entries, query, out);
+}
+
+/// The same for any audience.
+pub(crate) fn write_entries_for(
+    snapshot: &Snapshot,
+    audience: &Audience<'_>,
+    topic: &str,
+    entries: impl Iterator<Item = Pair> + Clone,
+    query: RouteQuery<'_>,
+    out: &mut Vec<u8>,
+) {
+    let acting = snapshot.settings.support_acting_master
+        && !topic.starts_with(SYNC_BROKER_MEMBER_GROUP_PREFIX);
+    let writer = RouteWriter {
+        snapshot,
+        audience,
+        query,
+        acting,
+    };
+    writer.write_broker_datas(entries.clone(), out);
+    writer.write_filter_servers(entries.clone(), out);
+    if query.order_conf
+        && let Some(conf) = snapshot.kv.get(ORDER_TOPIC_CONFIG, topic)
+    {
+        out.extend_from_slice(b",\"orderTopicConf\":");
+        query.format.write_string(out, conf);
+    }
+    writer.write_queue_datas(entries, out);
+    write_static_mappings(snapshot, topic, query.format, out);
+    out.push(b'}');
+}
+
+impl Snapshot {
+    /// The same for a name in all snapshots of a process.
+    #[inline]
+    pub(crate) fn topic_hash(&self, name: &str) -> u64 {
+        self.hash(name)
+    }
+
+    #[inline]
+    pub(crate) fn hashed_topic_id(&self, hash: u64, name: &str) -> Option<u32> {
+        self.topics.names.id(hash, name)
+    }
+
+    /// The names of all topics, in no order.
+    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.topics.names.iter().map(|(_, name)| name)
+    }
+}
+
+struct RouteWriter<'a> {
+    snapshot: &'a Snapshot,
+    audience: &'a Audience<'a>,
+    query: RouteQuery<'a>,
+    acting: bool,
+}
+
+impl<'a> RouteWriter<'a> {
+    /// Whether all entries are shown as they are, which is usual.
+    fn is_plain(&self) -> bool {
+        !self.acting && self.query.zone.is_none() && !self.audience.hides
+    }
+
+    /// The group of an entry and the JSON of its broker, if the route shows the entry.
+    fn shown(&self, pair: Pair) -> Option<(&'a Group, &'a [u8])> {
+        if self.audience.is_hidden(pair.group) {
+            return None;
+        }
+        let group = &**self.audience.groups.get(pair.group)?;
+        let acting = self.acting_fragment(group, pair);
+        let zone = self.query.zone;
+        let is_shown = zone.is_none_or(|zone| in_zone(group, acting.is_some(), zone));
+        let fragment = acting.unwrap_or_else(|| group.fragments.broker.get(self.query.format));
+        is_shown.then_some((group, fragment))
+    }
+
+    /// The JSON with an acting master, if clients should see one. That requires that the topic is
+    /// read-only there: when a group loses its master, its topics lose their write permission.
+    fn acting_fragment(&self, group: &'a Group, pair: Pair) -> Option<&'a [u8]> {
+        let acting = group.fragments.acting.as_ref().filter(|_| self.acting)?;
+        let is_writable = self.snapshot.shapes.get(pair.shape)?.is_writable();
+        (!is_writable).then(|| &**acting.get(self.query.format))
+    }
+
+    fn write_broker_datas(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"{\"brokerDatas\":");
+        let start = out.len();
+        let (groups, format) = (self.audience.groups, self.query.format);
+        if self.is_plain() {
+            let groups = entries.filter_map(|pair| groups.get(pair.group));
+            groups.for_each(|group| out.extend_from_slice(group.fragments.broker.get(format)));
+        } else {
+            let shown = entries.filter_map(|pair| self.shown(pair));
+            shown.for_each(|(_, fragment)| out.extend_from_slice(fragment));
+        }
+        end_list(out, start);
+    }
+
+    fn write_queue_datas(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+        out.extend_from_slice(b",\"queueDatas\":");
+        let start = out.len();
+        match self.query.zone {
+            None if self.audience.drains.is_empty() => self.write_queues::<false>(entries, out),
+            None => self.write_queues::<true>(entries, out),
+            Some(_) => {
+                self.write_queues::<true>(entries.filter(|pair| self.shown(*pair).is_some()), out);
+            }
+        }
+        end_list(out, start);
+    }
+
+    fn write_queues<const MAY_BE_DRAINED: bool>(
+        &self,
+        entries: impl Iterator<Item = Pair>,
+        out: &mut Vec<u8>,
+    ) {
+        let (snapshot, format) = (self.snapshot, self.query.format);
+        // Nearly all entries of a topic have the same shape, so its JSON is looked up once.
+        entries.fold((u32::MAX, &[][..]), |(last_shape, mut tail), pair| {
+            if pair.shape != last_shape {
+                tail = snapshot.shapes.get(pair.shape).map_or(&[], |s| &s.tail);
+            }
+            if MAY_BE_DRAINED && self.audience.drain(pair.group).is_some() {
+                self.write_drained_queue(pair, out);
+            } else if let Some(group) = snapshot.group(pair.group) {
+                out.extend_from_slice(group.fragments.queue_head.get(format));
+                out.extend_from_slice(tail);
+            }
+            (pair.shape, tail)
+        });
+    }
+
+    /// Writes a `QueueData` without the permission to write, unless its group is hidden.
+    #[cold]
+    fn write_drained_queue(&self, pair: Pair, out: &mut Vec<u8>) {
+        let shape = self.snapshot.shapes.get(pair.shape);
+        let Some(((group, _), shape)) = self.shown(pair).zip(shape) else {
+            return;
+        };
+        out.extend_from_slice(group.fragments.queue_head.get(self.query.format));
+        out.extend_from_slice(b",\"perm\":");
+        fastjson::write_i32(out, shape.queues.perm & !PERM_WRITE);
+        // The permission is the first field of the tail.
+        let next_field = memchr::memchr(b',', &shape.tail[1..]);
+        out.extend_from_slice(next_field.map_or(&[], |at| &shape.tail[1 + at..]));
+    }
+
+    /// Only brokers before 5.0 have filter servers, so this is nearly always empty.
+    fn write_filter_servers(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+        out.extend_from_slice(b",\"filterServerTable\":{");
+        if self.snapshot.groups_with_filter_servers > 0 {
+            let groups = entries.filter_map(|pair| Some(self.shown(pair)?.0));
+            let groups = groups.filter(|group| group.fragments.has_filter_servers);
+            let lists = groups.flat_map(Group::filter_servers);
+            let by_addr: BTreeMap<&Name, _> = lists.collect();
+            for (i, (addr, list)) in by_addr.into_iter().enumerate() {
+                if i > 0 {
+                    out.push(b',');
+                }
+                self.query.format.write_string(out, addr);
+                out.extend_from_slice(b":[");
+                for (j, server) in list.iter().enumerate() {
+                    if j > 0 {
+                        out.push(b',');
+                    }
+                    self.query.format.write_string(out, server);
+                }
+                out.push(b']');
+            }
+        }
+        out.push(b'}');
+    }
+}
+
+/// Ends a JSON list. Each element begins with a comma, and the first comma is replaced by the
+/// opening bracket.
+fn end_list(out: &mut Vec<u8>, start: usize) {
+    match out.get_mut(start) {
+        Some(comma) => *comma = b'[',
+        None => out.push(b'['),
+    }
+    out.push(b']');
+}
+
+/// Whether a zone's route contains a broker: it has no master, or belongs to the zone. An acting
+/// master counts as a master, because Java's hook runs after the acting master was added.
+fn in_zone(group: &Group, acting: bool, zone: &str) -> bool {
+    let has_master = acting || group.has_master();
+    !has_master
+        || group
+            .zone_name
+            .as_ref()
+            .is_some_and(|z| eq_ignoring_case(z, zone))
+}
+
+/// Compares like `String.equalsIgnoreCase`: each character in upper case, and then in lower case.
+fn eq_ignoring_case(a: &str, b: &str) -> bool {
+    let same = |x: char, y: char| {
+        x == y || x.to_uppercase().eq(y.to_uppercase()) || x.to_lowercase().eq(y.to_lowercase())
+    };
+    a.chars().count() == b.chars().count() && a.chars().zip(b.chars()).all(|(x, y)| same(x, y))
+}
+
+/// The mappings of static topics. The zone does not matter here.
+fn write_static_mappings(snapshot: &Snapshot, topic: &str, format: JsonFormat, out: &mut Vec<u8>) {
+    let Some(mappings) = snapshot.mappings(topic) else {
+        return;
+    };
+    out.extend_from_slice(b",\"topicQueueMappingByBroker\":{");
+    for (i, (broker, mapping)) in mappings.by_broker.iter().enumerate() {
+        if i > 0 {
+            out.push(b',');
+        }
+        format.write_string(out, broker);
+        out.push(b':');
+        out.extend_from_slice(mapping.json.get(format));
+    }
+    out.push(b'}');
+}

@@ -1,0 +1,95 @@
+//! How much memory it takes to restore saved tables. This is known before they are decoded, so
+//! that a file that is too large cannot end the process.
+
+use super::saved::{Saved, SavedError, SavedGroup, checked_content};
+use crate::route::snapshot::group::names_bytes;
+use crate::route::snapshot::memory;
+use crate::route::topics::entry::{Pair, mapping_entries};
+use crate::wire::model::QueueShape;
+use crate::wire::register::TopicQueueMappingInfo;
+
+pub(crate) const TOO_LARGE: &str = "the tables are too large for this server's memory limit";
+
+/// A topic while it is restored: in the file, decoded, and in the tables.
+const TOPIC_BYTES: usize = 120;
+/// The same for a queue entry, with its mark as remembered.
+const ENTRY_BYTES: usize = 48;
+
+/// The peak of memory while tables are restored, the file and its decoded form included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Footprint(usize);
+
+impl Footprint {
+    /// The least that a file of this size needs: itself, and its content in the tables.
+    pub(crate) fn at_least(file_bytes: usize) -> Self {
+        Self(file_bytes.saturating_mul(2))
+    }
+
+    pub(super) fn add_shapes(&mut self, count: usize) {
+        self.0 += count * memory::SHAPE_BYTES;
+    }
+
+    pub(crate) fn bytes(self) -> usize {
+        self.0
+    }
+
+    pub(crate) fn add_topic(&mut self, name: &str, entries: usize) {
+        // The name is in the file, in the tables, and in the first save, which follows at once.
+        self.0 += TOPIC_BYTES + 3 * name.len() + entries * ENTRY_BYTES;
+    }
+
+    pub(super) fn add_group(&mut self, group: &SavedGroup<'_>) {
+        self.0 += memory::of_broker_text(group.name);
+        for member in &group.members {
+            let filters = names_bytes(member.filter_servers.iter().copied());
+            self.0 += memory::of_member(member.addr, filters);
+        }
+    }
+
+    pub(super) fn add_mapping(&mut self, info: &TopicQueueMappingInfo) {
+        self.0 += mapping_entries(info) * memory::MAPPING_ENTRY_BYTES;
+    }
+
+    /// The footprint of a file in format 1. Only one item at a time is decoded.
+    pub(crate) fn of_file(bytes: &[u8]) -> Result<Self, SavedError> {
+        let (mut rest, mut sum) = (checked_content(bytes)?, Self::default());
+        each(&mut rest, |group| sum.add_group(&group))?;
+        each(&mut rest, |_: (&str, Vec<&str>)| ())?;
+        each(&mut rest, |_: QueueShape| sum.add_shapes(1))?;
+        each(&mut rest, |(name, pairs): (&str, Vec<Pair>)| {
+            sum.add_topic(name, pairs.len());
+        })?;
+        each(&mut rest, |(_, _, info): (&str, &str, _)| {
+            sum.add_mapping(&info);
+        })?;
+        Ok(sum)
+    }
+}
+
+/// Decodes the list at the start of `rest`, item by item.
+fn each<'a, T: serde::Deserialize<'a>>(
+    rest: &mut &'a [u8],
+    mut visit: impl FnMut(T),
+) -> Result<(), SavedError> {
+    let count: usize;
+    (count, *rest) = postcard::take_from_bytes(rest).map_err(|_| SavedError::Damaged)?;
+    for _ in 0..count {
+        let item;
+        (item, *rest) = postcard::take_from_bytes(rest).map_err(|_| SavedError::Damaged)?;
+        visit(item);
+    }
+    Ok(())
+}
+
+impl Saved<'_> {
+    pub(in crate::route) fn footprint(&self) -> Footprint {
+        let mut sum = Footprint(self.shapes.len() * memory::SHAPE_BYTES);
+        self.groups.iter().for_each(|group| sum.add_group(group));
+        let add_topic = |(name, pairs): &(&str, Vec<Pair>)| sum.add_topic(name, pairs.len());
+        self.topics.iter().for_each(add_topic);
+        for (_, _, info) in &self.mappings {
+            sum.add_mapping(info);
+        }
+        sum
+    }
+}

@@ -1,0 +1,206 @@
+//! Tables that another process has made, with the age of their entries. A file and a copy have this
+//! one form, so both obey the same rules.
+
+use thiserror::Error;
+
+use super::footprint::{Footprint, TOO_LARGE};
+use super::saved::{self, Saved, SavedError, SavedMember};
+use crate::route::liveness::readiness::Currency;
+use crate::route::snapshot::group::{Member, names_bytes};
+use crate::route::{Name, Now};
+
+use crate::wire::model::DataVersion;
+
+/// An older file is ignored, because the cluster has probably changed.
+pub(crate) const MAX_AGE_MS: u64 = 600_000;
+/// Format 1 was up to date for this long after the time of its file.
+const FORMAT_1_PERIOD_MS: u64 = 3000;
+
+#[derive(Debug, Default)]
+pub struct Knowledge<'a> {
+    pub(in crate::route) tables: Saved<'a>,
+    pub(in crate::route) ages: Ages,
+}
+
+/// All times are on the reader's monotonic clock.
+#[derive(Debug, Default)]
+pub(in crate::route) struct Ages {
+    /// For each group and member of the tables.
+    pub(in crate::route) brokers: Vec<Vec<Report>>,
+    pub(in crate::route) doubts: Vec<DoubtedTopics>,
+    /// Set if the tables are current: see [`Currency`].
+    pub(in crate::route) complete_at_ms: Option<u64>,
+    /// Whether the end of the file is missing or damaged.
+    pub(super) is_cut: bool,
+    /// Whether the other server cannot tell any of this.
+    pub(super) are_unknown: bool,
+}
+
+/// What the other process knew of a broker.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::route) struct Report {
+    pub(in crate::route) data_version: Option<DataVersion>,
+    pub(in crate::route) heard_ms: Option<u64>,
+    /// The start of the broker's grace period. That is now, unless the other process had already
+    /// granted it.
+    pub(in crate::route) timeout_since_ms: u64,
+    /// Whether the broker had registered with the other process.
+    pub(super) is_registered: bool,
+}
+
+/// A [`Doubt`](crate::route::snapshot::group::Doubt), with positions in the lists of [`Saved`].
+#[derive(Debug)]
+pub(in crate::route) struct DoubtedTopics {
+    pub(in crate::route) group: u32,
+    pub(in crate::route) until_ms: u64,
+    pub(in crate::route) topics: Vec<u32>,
+}
+
+/// One broker of a [`Knowledge`], ready for the tables.
+#[derive(Clone, Debug)]
+pub(in crate::route) struct Inherited {
+    pub(in crate::route) member: Member,
+    pub(in crate::route) ha_server_addr: Option<Name>,
+    pub(in crate::route) timeout_ms: i64,
+    pub(in crate::route) report: Report,
+}
+
+/// Why a file or a copy cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Unusable {
+    #[error(transparent)]
+    Unreadable(#[from] SavedError),
+    #[error("{TOO_LARGE}")]
+    TooLarge,
+    #[error("it is older than ten minutes")]
+    TooOld,
+}
+
+impl<'a> Knowledge<'a> {
+    /// Reads a file in format 1 that was last changed `age_ms` ago.
+    pub(super) fn of_format_1(
+        bytes: &'a [u8],
+        age_ms: u64,
+        room_bytes: usize,
+        now: Now,
+    ) -> Result<Self, Unusable> {
+        if Footprint::of_file(bytes)?.bytes() > room_bytes {
+            return Err(Unusable::TooLarge);
+        }
+        let tables = Saved::decode(bytes)?;
+        let ages = Ages::of_format_1(&tables, now, age_ms);
+        Ok(Self { tables, ages })
+    }
+
+    /// The tables of a server that tells neither ages nor whether it is ready, such as Java's. Java
+    /// lists only brokers that have registered with it.
+    pub fn without_ages(tables: Saved<'a>, now: Now) -> Self {
+        let report = Report {
+            data_version: None,
+            heard_ms: None,
+            timeout_since_ms: now.mono_ms,
+            is_registered: true,
+        };
+        let groups = tables.groups.iter();
+        let ages = Ages {
+            brokers: groups
+                .map(|group| vec![report; group.members.len()])
+                .collect(),
+            are_unknown: true,
+            ..Ages::default()
+        };
+        Self { tables, ages }
+    }
+
+    /// Whether a server with these tables is ready at once.
+    pub fn is_current(&self) -> bool {
+        self.ages.complete_at_ms.is_some()
+    }
+
+    pub(crate) fn is_cut(&self) -> bool {
+        self.ages.is_cut
+    }
+
+    /// The tables may have missed changes.
+    pub(crate) fn outdate(&mut self) {
+        self.ages.complete_at_ms = None;
+    }
+
+    /// Whether a start takes these tables of another server instead of an outdated file. A server
+    /// that says that it is not ready may know less than the file.
+    pub fn replaces_outdated_file(&self) -> bool {
+        self.brokers() > 0 && (self.is_current() || self.ages.are_unknown)
+    }
+
+    pub fn brokers(&self) -> usize {
+        self.ages.brokers.iter().map(Vec::len).sum()
+    }
+}
+
+impl Ages {
+    /// Format 1 has no versions, and heartbeats only of unconfirmed brokers. The others count as
+    /// heard at the time of the file.
+    pub(in crate::route) fn of_format_1(tables: &Saved<'_>, now: Now, age_ms: u64) -> Self {
+        let ago = |ms: u64| now.mono_ms.saturating_sub(ms);
+        let downtime_ms = age_ms.saturating_sub(FORMAT_1_PERIOD_MS);
+        let report = |member: &SavedMember<'_>| {
+            let since = member.unconfirmed_since_ms;
+            let silent_ms = since.map(|ms| now.wall_ms.saturating_sub(ms).max(0).unsigned_abs());
+            Report {
+                data_version: None,
+                heard_ms: Some(ago(silent_ms.unwrap_or(0).max(age_ms))),
+                timeout_since_ms: ago(silent_ms.unwrap_or(0).saturating_sub(downtime_ms)),
+                is_registered: since.is_none(),
+            }
+        };
+        let groups = tables.groups.iter();
+        let mut currency = Currency::default();
+        currency.inherit(Some(ago(age_ms)));
+        Self {
+            brokers: groups
+                .map(|group| group.members.iter().map(report).collect())
+                .collect(),
+            doubts: Vec::new(),
+            is_cut: false,
+            are_unknown: false,
+            complete_at_ms: currency
+                .after_downtime(ago(age_ms), age_ms)
+                .filter(|_| !tables.groups.is_empty()),
+        }
+    }
+}
+
+impl Report {
+    /// For a server that is running, and so has had its own chance to hear the broker. Two servers
+    /// that follow each other would otherwise renew each other's dead brokers.
+    pub(super) fn without_grace(self) -> Self {
+        Self {
+            timeout_since_ms: self.heard_ms.unwrap_or(self.timeout_since_ms),
+            ..self
+        }
+    }
+}
+
+impl Inherited {
+    pub(in crate::route) fn new(saved: &SavedMember<'_>, cluster: Name, report: Report) -> Self {
+        let servers = &saved.filter_servers;
+        let names = || servers.iter().copied();
+        Self {
+            member: Member {
+                id: saved.id,
+                addr: saved.addr.into(),
+                cluster,
+                filter_bytes: names_bytes(names()),
+                filter_servers: (!servers.is_empty()).then(|| names().map(Name::from).collect()),
+            },
+            ha_server_addr: saved.ha_server_addr.map(Name::from),
+            timeout_ms: saved.timeout_ms,
+            report,
+        }
+    }
+}
+
+/// Whether a file begins like one of 34c2380.
+pub(crate) fn is_format_1(bytes: &[u8]) -> bool {
+    bytes.starts_with(saved::MAGIC)
+}

@@ -1,0 +1,360 @@
+//! The immutable view of the tables that every core reads.
+
+pub(super) mod broker_list;
+pub mod group;
+pub(super) mod memory;
+pub(super) mod overlay;
+
+use std::sync::Arc;
+
+use ahash::RandomState;
+
+pub use super::SharedBody;
+use super::collections::index::{Index, Slots};
+use super::collections::paced_sort;
+use super::command::Master;
+use super::kv::Kv;
+use super::liveness::readiness::Currency;
+use super::liveness::{Live, Source};
+use super::topics::copies::TopicViews;
+use super::topics::entry::{Mappings, Shape, Topic};
+use super::topics::{Entries, Topics};
+use super::{Name, PerFormat};
+use crate::settings::Settings;
+use crate::wire::model::{DataVersion, MASTER_ID};
+use crate::wire::pace::Pace;
+use broker_list::BrokerList;
+use group::{Doubt, Group};
+use memory::Size;
+use overlay::Overlay;
+
+/// [`Pace`] units for reading one item of a table.
+pub(super) const WALK_UNITS: usize = 32;
+
+/// [`Pace`] units for freeing one item.
+const FREE_UNITS: usize = 64;
+
+/// Key of a live broker: cluster and address.
+pub(super) type LiveKey = (Name, Name);
+
+/// One state of the tables, complete and unchanging.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub settings: Arc<Settings>,
+    /// Changes with the settings. No value is used twice.
+    pub settings_epoch: u64,
+    pub kv: Arc<Kv>,
+    /// Body of the answer to 106 in one piece; until it is made, answers use the parts of
+    /// `broker_list`. Replaced when members, clusters, acting-master flags or zones change.
+    pub cluster_info: PerFormat<Arc<SharedBody>>,
+    /// Body of the answer to 206. Replaced when a topic appears or disappears.
+    pub topic_list: Arc<SharedBody>,
+    /// Body of the answer to 304. Replaced together with `cluster_info`.
+    pub system_topic_list: Arc<SharedBody>,
+    /// When these tables began to be filled by registrations alone; `None` if they were restored or
+    /// copied.
+    pub waiting_since_ms: Option<u64>,
+    pub(super) currency: Currency,
+    /// Number of brokers without a connection.
+    pub(crate) unconfirmed_brokers: usize,
+    /// By group id. Nearly always empty.
+    pub(super) doubts: Slots<Vec<Doubt>>,
+    /// Number of groups with filter servers, nearly always 0.
+    pub(super) groups_with_filter_servers: usize,
+    pub(super) hasher: RandomState,
+    pub(crate) broker_list: BrokerList,
+    pub(crate) overlay: Option<Arc<Overlay>>,
+    pub(crate) size: Size,
+    pub(super) topics: Topics,
+    topic_views: TopicViews,
+    pub(super) groups: Slots<Group>,
+    pub(super) group_names: Index<GroupName>,
+    pub(super) clusters: Index<Arc<Cluster>>,
+    pub(super) live: Index<Arc<LiveEntry>>,
+    pub(super) shapes: Slots<Shape>,
+    pub(super) mappings: Index<Arc<Mappings>>,
+}
+
+/// The group id of a broker name.
+#[derive(Clone, Debug)]
+pub struct GroupName {
+    pub(super) name: Name,
+    pub(super) id: u32,
+}
+
+/// A cluster and its broker names (`clusterAddrTable`).
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    pub name: Name,
+    pub(super) brokers: Index<Name>,
+}
+
+/// A live broker (`brokerLiveTable`), keyed by cluster and address.
+#[derive(Clone, Debug)]
+pub struct LiveEntry {
+    /// The cluster it registered with.
+    pub cluster: Name,
+    pub addr: Name,
+    /// Id of the group that has this broker as a member.
+    pub group: u32,
+    pub broker_id: i64,
+    /// Data version of the last registration; `None` if that was `null`.
+    pub data_version: Option<DataVersion>,
+    /// The newest connection on which it registered. An unconfirmed broker has none.
+    pub conn: Option<u64>,
+    pub ha_server_addr: Option<Name>,
+    /// The broker is removed after so long without a heartbeat.
+    pub timeout_ms: i64,
+    /// The time of its last heartbeat.
+    pub live: Arc<Live>,
+}
+
+impl LiveEntry {
+    /// Whether the broker is unconfirmed: it was restored or copied, or has lost its connection, and
+    /// has not registered since.
+    pub fn is_remembered(&self) -> bool {
+        self.conn.is_none()
+    }
+
+    /// Whether the broker was restored or copied, and has not registered since.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.live.source() != Source::Registered
+    }
+}
+
+impl Snapshot {
+    pub(super) fn new(hasher: RandomState, settings: Arc<Settings>, kv: Arc<Kv>) -> Self {
+        Self {
+            settings,
+            settings_epoch: 0,
+            kv,
+            cluster_info: PerFormat::default(),
+            topic_list: Arc::default(),
+            system_topic_list: Arc::default(),
+            waiting_since_ms: Some(0),
+            currency: Currency::default(),
+            unconfirmed_brokers: 0,
+            doubts: Slots::default(),
+            groups_with_filter_servers: 0,
+            hasher,
+            broker_list: BrokerList::default(),
+            overlay: None,
+            size: Size::default(),
+            topics: Topics::default(),
+            topic_views: TopicViews::default(),
+            groups: Slots::default(),
+            group_names: Index::default(),
+            clusters: Index::default(),
+            live: Index::default(),
+            shapes: Slots::default(),
+            mappings: Index::default(),
+        }
+    }
+
+    /// Frees the snapshot in slices. After many removals it may be the last owner of everything
+    /// that was removed.
+    pub async fn free(self, pace: &Pace) {
+        for () in self.topics.free_in_steps() {
+            pace.step(8 * FREE_UNITS).await;
+        }
+        free_each(self.groups.into_unshared(), pace).await;
+        let overlay = self.overlay.and_then(Arc::into_inner);
+        for mapped in overlay.into_iter().flat_map(|overlay| overlay.mapped) {
+            free_each(mapped.groups.into_unshared(), pace).await;
+        }
+        free_each(self.group_names.into_unshared(), pace).await;
+        for cluster in self.clusters.into_unshared().filter_map(Arc::into_inner) {
+            free_each(cluster.brokers.into_unshared(), pace).await;
+        }
+        free_each(self.live.into_unshared(), pace).await;
+        free_each(self.shapes.into_unshared(), pace).await;
+        free_each(self.mappings.into_unshared(), pace).await;
+    }
+
+    /// A copy of a topic, which lives as long as the snapshot. The server reads [`Self::entries`].
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        let id = self.topic_id(name)?;
+        Some(self.topic_views.get(&self.topics, id, name))
+    }
+
+    #[inline]
+    pub(crate) fn topic_id(&self, name: &str) -> Option<u32> {
+        self.topics.names.id(self.hash(name), name)
+    }
+
+    /// The queue entries of a topic, by ascending broker name.
+    #[inline]
+    pub(crate) fn entries(&self, topic: u32) -> Entries<'_> {
+        self.topics.entries(topic)
+    }
+
+    /// The static-topic mappings of a topic.
+    pub fn mappings(&self, topic: &str) -> Option<&Arc<Mappings>> {
+        if self.mappings.is_empty() {
+            return None;
+        }
+        self.mappings.get(self.hash(topic), |m| *m.topic == *topic)
+    }
+
+    pub fn group(&self, id: u32) -> Option<&Arc<Group>> {
+        self.groups.get(id)
+    }
+
+    pub fn group_named(&self, name: &str) -> Option<&Arc<Group>> {
+        self.group(self.group_id(name)?)
+    }
+
+    pub fn live(&self, cluster: &str, addr: &str) -> Option<&Arc<LiveEntry>> {
+        self.live.get(self.hash_pair(cluster, addr), |e| {
+            *e.addr == *addr && *e.cluster == *cluster
+        })
+    }
+
+    /// Whether the broker and all topics of its group have been registered since the tables were
+    /// restored. If not, 322 must ask for a registration even if the version is equal.
+    pub fn is_confirmed(&self, entry: &LiveEntry) -> bool {
+        let group = self.group(entry.group);
+        !entry.is_remembered() && group.is_none_or(|g| g.remembered_topics.is_empty())
+    }
+
+    /// Whether any broker is unconfirmed.
+    pub fn has_remembered_brokers(&self) -> bool {
+        self.unconfirmed_brokers > 0
+    }
+
+    /// Whether the tables have every broker that has been registering for a period.
+    pub fn is_current(&self, now_ms: u64) -> bool {
+        self.currency.complete_at_ms(now_ms).is_some()
+    }
+
+    /// The live entries of a group's members, by ascending broker id.
+    pub(super) fn live_members<'a>(
+        &'a self,
+        group: &'a Group,
+    ) -> impl Iterator<Item = &'a Arc<LiveEntry>> {
+        let members = group.members.iter();
+        members.filter_map(|member| self.live(&member.cluster, &member.addr))
+    }
+
+    /// The master that a slave's registration is answered with: it must be registered under
+    /// `group` and alive in the *request's* cluster (`RouteInfoManager.registerBroker`).
+    pub fn master_for(&self, group: &Group, broker_id: i64, cluster: &str) -> Option<Master> {
+        if broker_id == MASTER_ID {
+            return None;
+        }
+        let addr = &group.member(MASTER_ID)?.addr;
+        let live = self.live(cluster, addr)?;
+        Some(Master {
+            addr: addr.clone(),
+            ha_server_addr: live.ha_server_addr.clone(),
+        })
+    }
+
+    /// Numbers of topics, groups and live brokers.
+    pub fn counts(&self) -> (usize, usize, usize) {
+        (self.topics.len(), self.group_names.len(), self.live.len())
+    }
+
+    pub(super) fn group_id(&self, name: &str) -> Option<u32> {
+        self.group_names
+            .get(self.hash(name), |g| *g.name == *name)
+            .map(|g| g.id)
+    }
+
+    pub(super) fn cluster(&self, name: &str) -> Option<&Arc<Cluster>> {
+        self.clusters.get(self.hash(name), |c| *c.name == *name)
+    }
+
+    pub(super) fn hash(&self, name: &str) -> u64 {
+        self.hasher.hash_one(name)
+    }
+
+    pub(super) fn hash_pair(&self, cluster: &str, addr: &str) -> u64 {
+        self.hasher.hash_one((cluster, addr))
+    }
+
+    /// Copies of all topics, by ascending name.
+    pub async fn sorted_topics(&self, pace: &Pace) -> Vec<(&str, &Topic)> {
+        let mut topics = Vec::with_capacity(self.topics.len());
+        for (name, id) in self.sorted_topic_ids(pace).await {
+            let topic = self.topic_views.get(&self.topics, id, name);
+            topics.push((name, &**topic));
+            pace.step(WALK_UNITS * topic.pairs.len()).await;
+        }
+        topics
+    }
+
+    /// Names and ids of all topics, by ascending name.
+    pub(crate) async fn sorted_topic_ids(&self, pace: &Pace) -> Vec<(&str, u32)> {
+        let mut topics = Vec::with_capacity(self.topics.len());
+        for (id, name) in self.topics.names.iter() {
+            topics.push((name, id));
+            pace.step(WALK_UNITS).await;
+        }
+        paced_sort::by_name(topics, pace).await
+    }
+
+    /// All groups, by ascending broker name.
+    pub(super) async fn sorted_groups(&self, pace: &Pace) -> Vec<(&str, &Group)> {
+        let mut groups = Vec::with_capacity(self.group_names.len());
+        for (_, group) in self.groups.iter() {
+            groups.push((&*group.name, &**group));
+            pace.step(WALK_UNITS).await;
+        }
+        paced_sort::by_name(groups, pace).await
+    }
+
+    /// All clusters with their broker names, both ascending.
+    pub(super) async fn sorted_clusters(&self, pace: &Pace) -> Vec<(&str, Vec<(&str, ())>)> {
+        let mut clusters = Vec::with_capacity(self.clusters.len());
+        for cluster in self.clusters.iter() {
+            clusters.push((&*cluster.name, &**cluster));
+            pace.step(WALK_UNITS).await;
+        }
+        let mut sorted = Vec::with_capacity(clusters.len());
+        for (cluster_name, cluster) in paced_sort::by_name(clusters, pace).await {
+            let mut names = Vec::with_capacity(cluster.brokers.len());
+            for name in cluster.brokers.iter() {
+                names.push((&**name, ()));
+                pace.step(WALK_UNITS).await;
+            }
+            sorted.push((cluster_name, paced_sort::by_name(names, pace).await));
+        }
+        sorted
+    }
+}
+
+async fn free_each<T>(items: impl Iterator<Item = T>, pace: &Pace) {
+    for item in items {
+        drop(item);
+        pace.step(FREE_UNITS).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn only_the_last_version_is_long_to_free_and_pauses() {
+        let hasher = RandomState::with_seeds(1, 2, 3, 4);
+        let mut last = Snapshot::new(hasher, Arc::default(), Arc::default());
+        for id in 0..10_000 {
+            let name = Name::from(id.to_string());
+            let hash = last.hash(&name);
+            last.group_names
+                .insert(hash, |_| false, GroupName { name, id });
+        }
+        let pauses_to_free = |snapshot: Snapshot| {
+            let pace = Pace::default();
+            let mut work = pin!(snapshot.free(&pace));
+            let mut cx = Context::from_waker(Waker::noop());
+            std::iter::from_fn(|| work.as_mut().poll(&mut cx).is_pending().then_some(())).count()
+        };
+        assert_eq!(pauses_to_free(last.clone()), 0);
+        assert!(pauses_to_free(last) > 10);
+    }
+}

@@ -1,0 +1,279 @@
+//! Whether the tables have room for a request. Only growth counts, so that brokers can register
+//! again when the tables are full.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+
+use super::{STEP_UNITS, Table};
+use crate::route::Name;
+use crate::route::command::{Outcome, Registration};
+use crate::route::kv::TOTAL_TOO_LARGE;
+use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::group::{Member, filter_bytes};
+use crate::route::snapshot::memory::{self, Size};
+use crate::route::topics::entry::mapping_entries;
+use crate::settings::limits::{Limits, TableMemory};
+use crate::wire::model::{PERM_WRITE, QueueShape};
+use crate::wire::pace::Pace;
+
+const OUT_OF_MEMORY: &str =
+    "the NameServer's tables are full; raise its memory limit, or delete topics";
+
+/// What a request adds to the tables.
+#[derive(Clone, Copy, Debug, Default)]
+struct Growth {
+    topics: usize,
+    /// Those of static mappings included.
+    entries: usize,
+    bytes: usize,
+}
+
+impl Table {
+    /// Limits the memory of the tables. Without this, only their numbers are limited.
+    pub(crate) fn limit_memory(&mut self, memory: TableMemory) {
+        self.next.size.limit_bytes = Some(memory.serving_bytes);
+        self.restoring_bytes = Some(memory.restoring_bytes);
+        self.settle();
+    }
+
+    /// Counts the memory of the replaced snapshots that are still in use, the oldest first. Returns
+    /// the part that the size of the tables does not include.
+    pub(crate) fn count_old_snapshots<'a>(
+        &mut self,
+        old: impl DoubleEndedIterator<Item = &'a Snapshot>,
+    ) -> usize {
+        self.old_snapshots_bytes = memory::of_old_snapshots(old.map(|s| s.size), self.next.size);
+        self.old_snapshots_bytes
+            .saturating_sub(self.next.size.bytes / 2)
+    }
+
+    /// Memory of everything in the tables.
+    pub(super) fn estimated_bytes(&self) -> usize {
+        let Size {
+            entries,
+            mapping_entries,
+            topic_bytes,
+            broker_bytes,
+            ..
+        } = self.next.size;
+        let kv = &self.next.kv;
+        topic_bytes
+            + broker_bytes
+            + self.overlay.bytes()
+            + entries * memory::ENTRY_BYTES
+            + mapping_entries * memory::MAPPING_ENTRY_BYTES
+            + self.shape_uses.len() * memory::SHAPE_BYTES
+            + kv.encoded_bytes() * memory::KV_BYTES_PER_ENCODED_BYTE
+    }
+
+    fn room_bytes(&self) -> usize {
+        let limit = self.next.size.limit_bytes.unwrap_or(usize::MAX);
+        // Half of the estimate is the tables themselves, and that half must fit beside old snapshots.
+        let beside_old = limit
+            .saturating_sub(self.old_snapshots_bytes)
+            .saturating_mul(2);
+        limit.min(beside_old).saturating_sub(self.estimated_bytes())
+    }
+
+    /// The limits for changes of the key-value tables, which share the memory with the other tables.
+    pub(in crate::route) fn kv_limits(&self) -> Limits {
+        let room = self.room_bytes() / memory::KV_BYTES_PER_ENCODED_BYTE;
+        let mut limits = self.limits.clone();
+        limits.kv_total_bytes = limits
+            .kv_total_bytes
+            .min(self.next.kv.encoded_bytes() + room);
+        limits
+    }
+
+    /// Names the true cause if a change was refused because of [`Self::kv_limits`].
+    pub(in crate::route) fn explain_kv_refusal(&self, limits: &Limits, outcome: &mut Outcome) {
+        if let Outcome::Failed(_, reason) = outcome
+            && reason == TOTAL_TOO_LARGE
+            && limits.kv_total_bytes < self.limits.kv_total_bytes
+        {
+            *reason = OUT_OF_MEMORY.into();
+        }
+    }
+
+    /// The limit that this registration would exceed, if any.
+    pub(super) async fn exceeded_limit(
+        &self,
+        r: &Registration,
+        pace: &Pace,
+    ) -> Option<&'static str> {
+        let growth = match self.growth_of_broker(r, pace).await {
+            Ok(growth) => growth,
+            Err(limit) => return Some(limit),
+        };
+        let group = self.next.group_id(&r.identity.broker_name);
+        let topics = r.body.topics.iter();
+        let entries = topics.map(|topic| (group, &*topic.name, topic.shape));
+        self.exceeded_by_entries(growth, entries, pace).await
+    }
+
+    /// The limit that these entries of a topic would exceed, if any.
+    pub(super) async fn exceeded_by_topic(
+        &self,
+        topic: &str,
+        queues: &[(String, QueueShape)],
+        pace: &Pace,
+    ) -> Option<&'static str> {
+        let entries = queues.iter();
+        let entries = entries.map(|(name, queues)| (self.next.group_id(name), topic, *queues));
+        self.exceeded_by_entries(Growth::default(), entries, pace)
+            .await
+    }
+
+    /// The limit that copied brokers with these topics and mapping entries would exceed, if any.
+    pub(super) async fn exceeded_by_copy(
+        &self,
+        broker_name: &str,
+        new_members: &[&Member],
+        topics: &[(Name, QueueShape)],
+        mapping_entries: usize,
+        pace: &Pace,
+    ) -> Option<&'static str> {
+        if self.next.live.len() + new_members.len() > self.limits.brokers {
+            return Some("too many brokers");
+        }
+        let of_member = |member: &&Member| {
+            memory::of_member(&member.addr, member.filter_bytes)
+                + memory::of_broker_text(broker_name)
+                + memory::of_cluster_entry(&member.cluster)
+        };
+        let growth = Growth {
+            topics: 0,
+            entries: mapping_entries,
+            bytes: new_members.iter().map(of_member).sum::<usize>()
+                + mapping_entries * memory::MAPPING_ENTRY_BYTES,
+        };
+        let group = self.next.group_id(broker_name);
+        let entries = topics
+            .iter()
+            .map(|(name, queues)| (group, &**name, *queues));
+        self.exceeded_by_entries(growth, entries, pace).await
+    }
+
+    /// What a registration adds apart from its topics, or the limit that it exceeds.
+    async fn growth_of_broker(
+        &self,
+        r: &Registration,
+        pace: &Pace,
+    ) -> Result<Growth, &'static str> {
+        let id = &r.identity;
+        let known = self.next.live(&id.cluster, &id.broker_addr).is_some();
+        if !known && self.next.live.len() >= self.limits.brokers {
+            return Err("too many brokers");
+        }
+        let group = self.next.group_named(&id.broker_name);
+        let members = group.map_or(0, |group| group.members.len());
+        if !known && members >= self.limits.brokers_of_a_name {
+            return Err("too many brokers with this name");
+        }
+        let membership = self.next.group_id(&id.broker_name);
+        let membership = membership.and_then(|group| self.memberships.get(&group));
+        let clusters = membership.map_or(&[][..], |membership| &membership.clusters);
+        let joins = clusters.iter().all(|name| **name != *id.cluster);
+        if joins && !clusters.is_empty() && clusters.len() >= self.limits.clusters_of_a_name {
+            return Err("too many clusters with this broker name");
+        }
+        let replaced = group.and_then(|group| group.member(id.broker_id));
+        let filters = filter_bytes(&r.body.filter_servers);
+        let more_filters = filters.saturating_sub(replaced.map_or(0, |m| m.filter_bytes));
+        if more_filters > 0 && self.filter_bytes + more_filters > self.limits.filter_servers_bytes {
+            return Err("too many filter servers");
+        }
+        let text = |text: Option<&str>| text.map_or(0, memory::of_broker_text);
+        let new = memory::of_member(&id.broker_addr, filters)
+            + text(Some(&id.broker_name))
+            + text(r.zone_name.as_deref())
+            + usize::from(joins) * memory::of_cluster_entry(&id.cluster);
+        let old = replaced.map_or(0, |old| memory::of_member(&old.addr, old.filter_bytes))
+            + group.map_or(0, |g| text(Some(&g.name)) + text(g.zone_name.as_deref()));
+        let entries = self.growth_of_mappings(r, pace).await?;
+        Ok(Growth {
+            topics: 0,
+            entries,
+            bytes: new.saturating_sub(old) + entries * memory::MAPPING_ENTRY_BYTES,
+        })
+    }
+
+    async fn growth_of_mappings(
+        &self,
+        r: &Registration,
+        pace: &Pace,
+    ) -> Result<usize, &'static str> {
+        let mut mapped = 0;
+        for (topic, info) in &r.body.mappings {
+            let stored = self.next.mappings(topic);
+            // A mapping without a broker name is not stored.
+            let growth = info.bname.as_deref().map_or(0, |bname| {
+                let old = stored.and_then(|mappings| mappings.by_broker.get(bname));
+                let old = old.map_or(0, |old| mapping_entries(&old.info));
+                mapping_entries(info).saturating_sub(old)
+            });
+            let entries = stored.map_or(0, |mappings| mappings.entries);
+            if growth > 0 && entries + growth > self.limits.mapping_entries_of_topic {
+                return Err("too many static mappings of a topic");
+            }
+            mapped += growth;
+            pace.step(STEP_UNITS).await;
+        }
+        Ok(mapped)
+    }
+
+    /// The limit that `growth` and these entries would exceed, if any. Each entry has its group,
+    /// unless that is new. Topics are looked up only if the tables are nearly full.
+    async fn exceeded_by_entries<'a>(
+        &self,
+        mut growth: Growth,
+        entries: impl ExactSizeIterator<Item = (Option<u32>, &'a str, QueueShape)> + Clone,
+        pace: &Pace,
+    ) -> Option<&'static str> {
+        let text_bytes: usize = entries.clone().map(|(_, topic, _)| topic.len()).sum();
+        let each = memory::of_topic("") + memory::ENTRY_BYTES + memory::SHAPE_BYTES;
+        let per_byte = memory::of_topic("\0") - memory::of_topic("");
+        self.exceeded_by(Growth {
+            topics: entries.len(),
+            entries: growth.entries + entries.len(),
+            bytes: growth.bytes + entries.len() * each + text_bytes * per_byte,
+        })?;
+        let mut new_topics = HashSet::with_hasher(self.next.hasher.clone());
+        let mut new_shapes = HashSet::with_hasher(self.next.hasher.clone());
+        for (group, topic, queues) in entries {
+            let id = self.next.topic_id(topic);
+            if id.is_none() && new_topics.insert(topic) {
+                growth.topics += 1;
+                growth.bytes += memory::of_topic(topic);
+            }
+            if !group.zip(id).is_some_and(|(g, id)| self.has_queues(g, id)) {
+                growth.entries += 1;
+                growth.bytes += memory::ENTRY_BYTES;
+            }
+            // The tables may have the same queues without their write permission.
+            let perm = queues.perm & !PERM_WRITE;
+            let forms = [queues, QueueShape { perm, ..queues }];
+            if !forms.iter().any(|form| self.shape_uses.contains_key(form))
+                && new_shapes.insert(queues)
+            {
+                growth.bytes += memory::SHAPE_BYTES;
+            }
+            pace.step(2 * STEP_UNITS).await;
+        }
+        self.exceeded_by(growth)
+    }
+
+    fn exceeded_by(&self, growth: Growth) -> Option<&'static str> {
+        let exceeds = |more: usize, now: usize, limit: usize| more > 0 && now + more > limit;
+        let entries = self.next.size.all_entries();
+        if exceeds(growth.topics, self.next.topics.len(), self.limits.topics) {
+            Some("too many topics")
+        } else if exceeds(growth.entries, entries, self.limits.pairs) {
+            Some("too many queue entries")
+        } else {
+            (growth.bytes > self.room_bytes()).then_some(OUT_OF_MEMORY)
+        }
+    }
+}

@@ -1,0 +1,155 @@
+use std::sync::Arc;
+
+use ahash::RandomState;
+
+use super::*;
+use crate::route::Now;
+use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Outcome, Refusal};
+use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
+use crate::route::recovery::saved::Saved;
+use crate::wire::pace::run_to_end;
+use crate::wire::register::{RegisterBody, TopicConfig};
+
+const QUEUES: QueueShape = QueueShape {
+    read_queues: 8,
+    write_queues: 8,
+    perm: 6,
+    topic_sys_flag: 0,
+};
+
+fn table(serving_bytes: usize, restoring_bytes: usize) -> Table {
+    let hasher = RandomState::with_seeds(1, 2, 3, 4);
+    let mut table = Table::new(hasher, Arc::default(), Arc::default(), &Limits::default());
+    table.limit_memory(TableMemory {
+        serving_bytes,
+        restoring_bytes,
+    });
+    table
+}
+
+fn apply(table: &mut Table, conn: u64, command: Command) -> Outcome {
+    let origin = Origin {
+        core: 0,
+        conn,
+        code: 0,
+        opaque: 0,
+        oneway: false,
+    };
+    let (envelope, mut effects) = (Envelope { origin, command }, Effects::default());
+    run_to_end(table.apply(Now::default(), envelope, &mut effects, &Pace::default()))
+}
+
+/// Registers a broker with 20 topics of its own and 20 that all have. Returns whether it had room.
+fn register(table: &mut Table, broker: u64) -> bool {
+    let topic = |n: u64| TopicConfig {
+        key: None,
+        name: format!("topic-{}-{n}", if n < 20 { broker } else { 0 }),
+        shape: QUEUES,
+    };
+    let registration = Registration {
+        identity: Identity {
+            cluster: "c".to_owned(),
+            broker_name: format!("broker-{broker}"),
+            broker_addr: format!("host:{broker}"),
+            broker_id: 0,
+        },
+        ha_server_addr: None,
+        zone_name: Some("zone".to_owned()),
+        enable_acting_master: None,
+        heartbeat_timeout_ms: None,
+        body: RegisterBody {
+            topics: (0..40).map(topic).collect(),
+            ..RegisterBody::default()
+        },
+        digest: None,
+    };
+    match apply(table, broker, Command::Register(Box::new(registration))) {
+        Outcome::Registered(_) => true,
+        Outcome::Refused(_, Refusal::Limit(OUT_OF_MEMORY)) => false,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Tables that ten brokers fill to the last byte.
+fn full_table() -> Table {
+    let fill = |mut table: Table| {
+        assert!((0..10).all(|broker| register(&mut table, broker)));
+        table
+    };
+    let bytes = fill(table(usize::MAX, 0)).next.size.bytes;
+    fill(table(bytes, 0))
+}
+
+#[test]
+fn full_tables_refuse_only_growth() {
+    let mut table = full_table();
+    assert!(!register(&mut table, 10));
+    let put = |topic: &str| Command::RegisterTopic {
+        topic: topic.to_owned(),
+        queues: vec![("broker-1".to_owned(), QUEUES)],
+    };
+    let refused = apply(&mut table, 0, put("new"));
+    assert!(matches!(refused, Outcome::Failed(1, remark) if remark == OUT_OF_MEMORY));
+    let repeated = apply(&mut table, 0, put("topic-1-1"));
+    assert!(matches!(repeated, Outcome::Done));
+    assert_eq!(table.kv_limits().kv_total_bytes, 0);
+    for broker in 0..10 {
+        assert!(register(&mut table, broker));
+        apply(&mut table, broker, Command::Gone);
+        assert!(register(&mut table, broker), "{broker} cannot return");
+    }
+    for broker in 0..10 {
+        apply(&mut table, broker, Command::Gone);
+    }
+    assert_eq!(table.next.size.bytes, 0);
+}
+
+#[test]
+fn one_old_snapshot_is_included_and_more_take_room() {
+    let mut table = full_table();
+    let mut old = Vec::new();
+    let mut returning = Vec::new();
+    for _ in 0..2 {
+        old.push(table.snapshot());
+        for broker in 0..10 {
+            apply(&mut table, broker, Command::Gone);
+        }
+        let returns = |broker: &u64| {
+            table.count_old_snapshots(old.iter());
+            register(&mut table, *broker)
+        };
+        returning.push((0..10).filter(returns).count());
+    }
+    assert_eq!(returning, [10, 0]);
+    assert_eq!(table.count_old_snapshots([].iter()), 0);
+    assert!(register(&mut table, 0));
+}
+
+#[test]
+fn a_list_that_is_edited_many_times_is_kept_by_a_snapshot_once() {
+    let mut table = table(usize::MAX, 0);
+    assert!((0..200).all(|broker| register(&mut table, broker)));
+    let old = table.snapshot();
+    let (topic, cluster) = ("topic-0-39".to_owned(), None);
+    apply(&mut table, 0, Command::DeleteTopic { topic, cluster });
+    table.count_old_snapshots([&old].into_iter());
+    assert!(
+        (2000..4000).contains(&table.old_snapshots_bytes),
+        "{}",
+        table.old_snapshots_bytes
+    );
+}
+
+#[test]
+fn the_footprint_of_a_file_is_known_before_it_is_decoded() {
+    let (snapshot, now) = (full_table().snapshot(), Now::default());
+    let saved = Saved::of(&snapshot, now);
+    let file = saved.encode();
+    assert_eq!(Footprint::of_file(&file), Ok(saved.footprint()));
+    let bytes = saved.footprint().bytes();
+    assert_eq!(table(0, bytes - 1).restore(&saved, now), Err(TOO_LARGE));
+    let mut restored = table(0, bytes);
+    assert_eq!(restored.restore(&saved, now), Ok(()));
+    assert_eq!(restored.next.size.bytes, snapshot.size.bytes);
+    assert!(register(&mut restored, 3) && !register(&mut restored, 10));
+}

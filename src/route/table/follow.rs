@@ -1,0 +1,178 @@
+//! Applies what [`follow`](crate::route::recovery::compare) has learned from another NameServer. Requests may have
+//! changed the tables since, and they win.
+
+use std::collections::HashSet;
+
+use super::{CHANGE_UNITS, Table};
+use crate::route::Now;
+use crate::route::command::{Effects, Event, RemovalReason};
+use crate::route::liveness::Source;
+use crate::route::recovery::compare::{Content, Corrections};
+use crate::route::recovery::import::Inherited;
+use crate::route::snapshot::LiveKey;
+use crate::route::snapshot::group::Member;
+use crate::route::topics::entry::{Mapping, mapping_entries};
+use crate::route::topics::records::{bit_of, page_of};
+use crate::wire::pace::Pace;
+
+impl Table {
+    /// Prepares the tables for [`Self::correct`].
+    pub fn begin_following(&mut self) {
+        self.known_directly = Some(HashSet::with_hasher(self.next.hasher.clone()));
+    }
+
+    /// From now on, another server can only remove unconfirmed brokers of this group.
+    pub(super) fn stop_following_group(&mut self, group: u32) {
+        if let Some(known) = &mut self.known_directly
+            && known.len() < self.limits.brokers
+            && let Some(group) = self.next.group(group)
+        {
+            known.insert(group.name.clone());
+        }
+    }
+
+    fn follows(&self, name: &str) -> bool {
+        let known = self.known_directly.as_ref();
+        known.is_some_and(|known| known.len() < self.limits.brokers && !known.contains(name))
+    }
+
+    pub async fn correct(
+        &mut self,
+        corrections: Corrections,
+        now: Now,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) {
+        let mut is_complete = true;
+        for group in corrections.groups {
+            for key in &group.gone {
+                self.remove_inherited(key, now, effects, pace).await;
+            }
+            if let Some(content) = &group.content {
+                is_complete &= self.follows(&group.name)
+                    && self.adopt(&group.name, content, effects, pace).await;
+            }
+            pace.step(CHANGE_UNITS).await;
+        }
+        if is_complete && corrections.complete_at_ms.is_some() && !self.next.is_current(now.mono_ms)
+        {
+            self.next.currency.inherit(corrections.complete_at_ms);
+            self.next.waiting_since_ms = None;
+            self.changed();
+        }
+        self.notify_offline(effects);
+        self.settle();
+    }
+
+    async fn remove_inherited(
+        &mut self,
+        key: &LiveKey,
+        now: Now,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) {
+        let Some(entry) = self.next.live(&key.0, &key.1).cloned() else {
+            return;
+        };
+        if entry.live.is_heard_here() {
+            return;
+        }
+        let silent_ms = entry.live.silent_ms(now.mono_ms);
+        self.take_live(&entry.cluster, &entry.addr, None);
+        let reason = RemovalReason::Expired { silent_ms };
+        self.detach(entry.group, &entry.addr, reason, effects, pace)
+            .await;
+    }
+
+    /// Returns false if that would displace a broker or exceed a limit.
+    async fn adopt(
+        &mut self,
+        name: &str,
+        content: &Content,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> bool {
+        let brokers = content.brokers.iter();
+        let brokers: Vec<&Inherited> = brokers
+            .filter(|b| self.may_place(name, &b.member))
+            .collect();
+        // The topics belong to the data version of the lowest broker id.
+        if brokers.first().map(|b| b.member.id) != content.brokers.first().map(|b| b.member.id) {
+            return false;
+        }
+        let is_new = |member: &&Member| self.next.live(&member.cluster, &member.addr).is_none();
+        let new: Vec<&Member> = brokers.iter().map(|b| &b.member).filter(is_new).collect();
+        let mapped = content
+            .mappings
+            .iter()
+            .map(|(_, info)| mapping_entries(info))
+            .sum();
+        let exceeded = self.exceeded_by_copy(name, &new, &content.topics, mapped, pace);
+        if exceeded.await.is_some() {
+            return false;
+        }
+        let group = self.group_or_new(name, &content.cluster);
+        for broker in &brokers {
+            self.join_cluster(&broker.member.cluster, group);
+            self.insert_inherited(group, broker, Source::Copied);
+        }
+        self.change_group(group, |stored| {
+            stored.enable_acting_master = content.enable_acting_master;
+            stored.zone_name.clone_from(&content.zone_name);
+            for broker in &brokers {
+                stored.put(broker.member.clone());
+            }
+        });
+        if let Some(stored) = self.next.group(group) {
+            let joined = new
+                .iter()
+                .map(|member| Event::BrokerJoined(stored.broker_ref(member)));
+            effects.events.extend(joined);
+        }
+        self.adopt_topics(group, name, content, pace).await;
+        brokers.len() == content.brokers.len()
+    }
+
+    /// Whether a copied broker displaces no other entry than its own inherited one.
+    fn may_place(&self, name: &str, member: &Member) -> bool {
+        let group = self.next.group_named(name);
+        match self.next.live(&member.cluster, &member.addr) {
+            Some(entry) => {
+                entry.is_inherited()
+                    && entry.broker_id == member.id
+                    && Some(entry.group) == self.next.group_id(name)
+            }
+            None => group.is_none_or(|g| {
+                g.member(member.id).is_none() && g.member_at(&member.addr).is_none()
+            }),
+        }
+    }
+
+    async fn adopt_topics(&mut self, group: u32, name: &str, content: &Content, pace: &Pace) {
+        for topic in &content.deleted_topics {
+            if let Some(id) = self.next.topic_id(topic)
+                && self.remembered(group, page_of(id)) & bit_of(id) != 0
+            {
+                pace.step(self.remove_queues(group, id)).await;
+            }
+        }
+        let topics = &content.topics;
+        self.register_queues(group, topics, |(name, queues)| (name, *queues), true, pace)
+            .await;
+        for (topic, _) in topics {
+            let id = self.next.topic_id(topic);
+            if let Some(stored) = self.next.groups.get_mut(group) {
+                stored.remembered_topics.extend(id);
+            }
+            pace.step(CHANGE_UNITS / 4).await;
+        }
+        for (topic, info) in &content.mappings {
+            if let Some(bname) = info.bname.as_deref() {
+                let mut mapping = Mapping::new(name.into(), info.clone());
+                mapping.is_remembered = true;
+                self.insert_mapping(topic, &bname.into(), mapping);
+            }
+            pace.step(CHANGE_UNITS).await;
+        }
+    }
+}

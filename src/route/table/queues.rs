@@ -1,0 +1,311 @@
+//! Queue entries: which queues a topic has at a broker name. They change a [`Row`] at a time.
+//! Entries with equal queues share one [`Shape`].
+
+use std::hash::{BuildHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use super::row::Row;
+use super::{CHANGE_UNITS, STEP_UNITS, Table};
+use crate::route::snapshot::group::Group;
+use crate::route::snapshot::memory;
+use crate::route::topics::entry::Shape;
+use crate::route::topics::page::EMPTY_PAGE;
+use crate::route::topics::records::{Mask, PAGE_TOPICS, Record, bit_of, ids_of, page_of};
+use crate::wire::model::QueueShape;
+use crate::wire::pace::Pace;
+
+/// Topics of a request that are sorted by page together, without a pause.
+const SORTED_TOPICS: usize = 4096;
+/// Names or rows whose memory is loaded together.
+const PREFETCHED: usize = 32;
+
+impl Table {
+    /// Stores the queues of a request, and creates missing topics. Without `overwrite`, entries
+    /// that exist stay as they are. All count as registered.
+    pub(super) async fn register_queues<'a, T>(
+        &mut self,
+        group: u32,
+        topics: &'a [T],
+        entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
+        overwrite: bool,
+        pace: &Pace,
+    ) {
+        // A master that returns to its slaves usually brings the topics that they have kept.
+        let digest = self.digest_of(topics, &entry_of, pace).await;
+        let stored = self.memberships.get(&group).and_then(|m| m.stored_digest);
+        let is_confirmed = |group: &Arc<Group>| group.remembered_topics.is_empty();
+        if stored == Some(digest) && self.next.group(group).is_some_and(is_confirmed) {
+            return;
+        }
+        self.store_topics(group, topics, entry_of, overwrite, pace)
+            .await;
+        if overwrite && let Some(membership) = self.memberships.get_mut(&group) {
+            membership.stored_digest = Some(digest);
+        }
+    }
+
+    /// Peers do not know the hasher's keys, so they cannot construct two lists with the same digest.
+    async fn digest_of<'a, T>(
+        &self,
+        topics: &'a [T],
+        entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
+        pace: &Pace,
+    ) -> u64 {
+        let mut hasher = self.next.hasher.build_hasher();
+        for some in topics.chunks(PREFETCHED) {
+            some.iter().for_each(|t| entry_of(t).hash(&mut hasher));
+            pace.step(STEP_UNITS).await;
+        }
+        hasher.finish()
+    }
+
+    async fn store_topics<'a, T>(
+        &mut self,
+        group: u32,
+        topics: &'a [T],
+        entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
+        overwrite: bool,
+        pace: &Pace,
+    ) {
+        for block in topics.chunks(SORTED_TOPICS) {
+            let mut by_id = Vec::with_capacity(block.len());
+            for some in block.chunks(PREFETCHED) {
+                let mut names = [(0, ""); PREFETCHED];
+                for (wanted, (name, _)) in names.iter_mut().zip(some.iter().map(&entry_of)) {
+                    *wanted = (self.next.hash(name), name);
+                }
+                let names = &names[..some.len()];
+                let ids = self.next.topics.names.ids::<PREFETCHED>(names);
+                for ((topic, &(hash, name)), id) in some.iter().zip(names).zip(ids) {
+                    // An earlier entry of these may have created the topic.
+                    let id = id.or_else(|| self.next.topics.names.id(hash, name));
+                    let units = id.map_or(CHANGE_UNITS, |_| STEP_UNITS / 2);
+                    let id = id.unwrap_or_else(|| self.insert_topic(hash, name));
+                    by_id.push((id, entry_of(topic).1));
+                    pace.step(units).await;
+                }
+            }
+            // Stable, because the order decides between two entries of one topic.
+            by_id.sort_by_key(|(id, _)| page_of(*id));
+            self.store_sorted(group, &by_id, overwrite, pace).await;
+        }
+    }
+
+    async fn store_sorted(
+        &mut self,
+        group: u32,
+        topics: &[(u32, QueueShape)],
+        overwrite: bool,
+        pace: &Pace,
+    ) {
+        let rows = topics.chunk_by(|a, b| page_of(a.0) == page_of(b.0));
+        let rows: Vec<_> = rows.map(|row| (page_of(row[0].0), row)).collect();
+        for some in rows.chunks(PREFETCHED) {
+            self.next.topics.prefetch(some.iter().map(|row| row.0));
+            for &(page, topics) in some {
+                let mut listed = 0;
+                let units = self.edit_row(group, page, |row| {
+                    let existing = row.topics();
+                    for same in topics.chunk_by(|a, b| a.1 == b.1) {
+                        let bits = same.iter().fold(0, |all, (id, _)| all | bit_of(*id));
+                        let kept = if overwrite { 0 } else { existing | listed };
+                        row.set(bits & !kept, same[0].1);
+                        listed |= bits;
+                    }
+                });
+                self.mark_registered(group, page, listed);
+                pace.step(units).await;
+            }
+        }
+    }
+
+    /// Edits each row of a group. `edit` also gets the tables before this edit, and the page.
+    pub(super) async fn edit_rows(
+        &mut self,
+        group: u32,
+        mut edit: impl FnMut(&Self, u32, &mut Row),
+        pace: &Pace,
+    ) {
+        let membership = self.memberships.get(&group).into_iter();
+        let pages: Vec<u32> = membership.flat_map(|m| &m.pages).copied().collect();
+        for some in pages.chunks(PREFETCHED) {
+            self.next.topics.prefetch(some.iter().copied());
+            for &page in some {
+                let units = self.edit_row_with(group, page, |table, row| edit(table, page, row));
+                pace.step(units).await;
+            }
+        }
+    }
+
+    /// Removes a group's entry of a topic. Returns the work, as [`Self::edit_row`] does.
+    pub(super) fn remove_queues(&mut self, group: u32, topic: u32) -> usize {
+        self.edit_row(group, page_of(topic), |row| row.remove(bit_of(topic)))
+    }
+
+    pub(super) fn has_queues(&self, group: u32, topic: u32) -> bool {
+        let page = self.next.topics.page(page_of(topic));
+        let found = page.find(group, |group| self.order.rank(group));
+        found.records().any(|r| r.topics & bit_of(topic) != 0)
+    }
+
+    /// Edits the queues of a group in one page. A topic is removed with its last entry, and a static
+    /// mapping with its entry. If entries come or go, the group gets a new epoch. Returns the work in
+    /// units of a [`Pace`].
+    fn edit_row(&mut self, group: u32, page: u32, edit: impl FnOnce(&mut Row)) -> usize {
+        self.edit_row_with(group, page, |_, row| edit(row))
+    }
+
+    fn edit_row_with(
+        &mut self,
+        group: u32,
+        page: u32,
+        edit: impl FnOnce(&Self, &mut Row),
+    ) -> usize {
+        let stored = self.next.topics.page(page);
+        let found = stored.find(group, |group| self.order.rank(group));
+        let mut old = Row::default();
+        for record in found.records() {
+            if let Some(shape) = self.next.shapes.get(record.shape) {
+                old.set(record.topics, shape.queues);
+            }
+        }
+        let mut new = old.clone();
+        edit(self, &mut new);
+        if new == old {
+            return STEP_UNITS;
+        }
+        if let Some(membership) = self.memberships.get_mut(&group) {
+            membership.stored_digest = None;
+        }
+        let record = |&(queues, topics): &(QueueShape, Mask)| Record {
+            topics,
+            group,
+            shape: self.acquire_shape(queues, topics.count_ones()),
+        };
+        let records: SmallVec<[Record; 4]> = new.0.iter().map(record).collect();
+        for record in found.records() {
+            self.release_shape(record.shape, record.topics.count_ones());
+        }
+        self.journal
+            .note_row(group, page, &old, &new, &self.next, &self.widths);
+        let (old, new) = (old.topics(), new.topics());
+        if new != old {
+            self.count_entries(group, page, old, new);
+            self.renew_epoch(group);
+        }
+        let pages = &mut self.next.topics.pages;
+        let edited = pages.get_or_insert(page, || EMPTY_PAGE.clone());
+        let replaced = edited.replace(&found, &records);
+        let widths = &self.widths[(page * PAGE_TOPICS) as usize..];
+        edited.rebalance(old ^ new, widths, |group| self.order.rank(group));
+        if edited.lists().next().is_none() {
+            pages.remove(page);
+        }
+        self.next.size.discarded_bytes += memory::discarded_by_edit(replaced);
+        self.changed();
+        CHANGE_UNITS + self.entries_removed(group, page, old & !new)
+    }
+
+    /// Notes that a group had the topics `old` of a page, and now has `new`.
+    pub(super) fn count_entries(&mut self, group: u32, page: u32, old: Mask, new: Mask) {
+        ids_of(page, new & !old).for_each(|id| self.widths[id as usize] += 1);
+        ids_of(page, old & !new).for_each(|id| self.widths[id as usize] -= 1);
+        self.next.size.entries += new.count_ones() as usize;
+        self.next.size.entries -= old.count_ones() as usize;
+        let Some(membership) = self.memberships.get_mut(&group) else {
+            return;
+        };
+        let pages = &mut membership.pages;
+        if new != 0 {
+            pages.insert(page);
+        } else if pages.remove(&page) && pages.capacity() > 8 * pages.len() + 512 {
+            pages.shrink_to_fit();
+        }
+    }
+
+    /// Removes what belonged to these entries, and returns the work.
+    fn entries_removed(&mut self, group: u32, page: u32, topics: Mask) -> usize {
+        self.mark_registered(group, page, topics);
+        let mut units = 0;
+        for id in ids_of(page, topics) {
+            let is_last = self.widths[id as usize] == 0;
+            if !self.next.mappings.is_empty()
+                && let Some(topic) = self.next.topics.names.name(id)
+                && let Some(topic) = self.next.mappings(topic).map(|m| m.topic.clone())
+                && let Some(name) = self.next.group(group).map(|g| g.name.clone())
+            {
+                self.remove_mappings(&topic, |bname, m| {
+                    is_last || *bname == name || m.owner == name
+                });
+                units += CHANGE_UNITS;
+            }
+            if is_last {
+                self.remove_topic(id);
+                units += CHANGE_UNITS;
+            }
+        }
+        units
+    }
+
+    /// Returns the id of the new topic. It must get an entry before the command ends.
+    pub(super) fn insert_topic(&mut self, hash: u64, name: &str) -> u32 {
+        let id = self.topic_ids.take();
+        if self.widths.len() <= id as usize {
+            self.widths.resize(id as usize + 1, 0);
+        }
+        self.next.topics.names.insert(hash, id, name);
+        self.next.size.topic_bytes += memory::of_topic(name);
+        self.topic_list_changed();
+        id
+    }
+
+    fn remove_topic(&mut self, id: u32) {
+        let Some(name) = self.next.topics.names.name(id) else {
+            return;
+        };
+        let hash = self.next.hash(name);
+        self.next.size.topic_bytes -= memory::of_topic(name);
+        self.next.size.discarded_bytes += name.len() as u64;
+        self.next.topics.names.remove(hash, id);
+        self.topic_ids.give(id);
+        self.topic_list_changed();
+    }
+
+    fn topic_list_changed(&mut self) {
+        self.next.size.discarded_bytes += memory::DISCARDED_BY_NAME;
+        // An empty body that no snapshot shares can stay.
+        if Arc::strong_count(&self.next.topic_list) > 1 || self.next.topic_list.get().is_some() {
+            self.next.topic_list = Arc::default();
+        }
+        self.changed();
+    }
+
+    /// The id of a shape, which this many more entries use.
+    pub(super) fn acquire_shape(&mut self, queues: QueueShape, entries: u32) -> u32 {
+        if let Some((id, uses)) = self.shape_uses.get_mut(&queues) {
+            *uses += entries as usize;
+            return *id;
+        }
+        let id = self.shape_ids.take();
+        self.shape_uses.insert(queues, (id, entries as usize));
+        self.next.shapes.set(id, Arc::new(Shape::new(queues)));
+        id
+    }
+
+    fn release_shape(&mut self, id: u32, entries: u32) {
+        let Some(queues) = self.next.shapes.get(id).map(|shape| shape.queues) else {
+            return;
+        };
+        let Some((_, uses)) = self.shape_uses.get_mut(&queues) else {
+            return;
+        };
+        *uses -= entries as usize;
+        if *uses == 0 {
+            self.shape_uses.remove(&queues);
+            self.next.shapes.clear(id);
+            self.shape_ids.give(id);
+        }
+    }
+}

@@ -1,0 +1,462 @@
+//! How a registration changes the tables (`RouteInfoManager.registerBroker`).
+//!
+//! Two things differ from Java on purpose. A registration that is answered with
+//! [`Outcome::Refused`] changes nothing. A member and its live entry are always removed together;
+//! Java can leave one without the other when a broker changes its address, id, name or cluster.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::row::Row;
+use super::{STEP_UNITS, Table};
+use crate::route::command::{
+    Accepted, Effects, Event, Identity, MinBrokerIdNotice, Outcome, Refusal, Registered,
+    Registration, RemovalReason,
+};
+use crate::route::liveness::REGISTRATION_PERIOD_MS;
+use crate::route::snapshot::LiveEntry;
+use crate::route::snapshot::group::{Group, Member, names_bytes};
+use crate::route::topics::entry::mapping_entries;
+use crate::route::topics::records::{bit_of, ids_of};
+use crate::route::{Name, Now};
+use crate::wire::model::{DataVersion, MASTER_ID, PERM_WRITE, QueueShape};
+use crate::wire::pace::Pace;
+use crate::wire::register::{FilterServers, TopicConfig};
+
+/// [`Pace`] units for rendering one queue of a static mapping.
+const MAPPED_QUEUE_UNITS: usize = 16;
+
+/// Heartbeat timeout if a registration does not set one, as in Java.
+const DEFAULT_TIMEOUT_MS: i64 = 120_000;
+
+impl Table {
+    pub(super) async fn register(
+        &mut self,
+        now: Now,
+        r: Registration,
+        conn: u64,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> Outcome {
+        let id = &r.identity;
+        let holder = self
+            .next
+            .group_named(&id.broker_name)
+            .and_then(|g| g.member(id.broker_id));
+        // A registration with a single topic is usually an update of a full one. If the full one
+        // never arrived here, accepting the update would store its version, and the broker would
+        // not send its other topics.
+        if holder.is_none() && r.body.topics.len() == 1 {
+            return Outcome::Refused(r.identity, Refusal::SingleTopic);
+        }
+        if let Some(limit) = self.exceeded_limit(&r, pace).await {
+            // The broker keeps the routes that it has.
+            if let Some(entry) = self.next.live(&id.cluster, &id.broker_addr) {
+                entry.live.touch(now.mono_ms);
+            }
+            return Outcome::Refused(r.identity, Refusal::Limit(limit));
+        }
+        if let Some(event) = self.conflict(now, &r) {
+            self.remove_rejected(&r, effects, pace).await;
+            effects.events.push(event);
+            return Outcome::Conflict(r.identity);
+        }
+        self.accept(now, r, conn, effects, pace).await
+    }
+
+    /// A conflict: another address holds the broker id, is alive in the request's cluster, and has
+    /// a higher state version. The rest of the version is not compared. A holder that has expired
+    /// does not count. An unconfirmed one counts for one registration period after a sign of life,
+    /// so that a rebuilt broker is not locked out.
+    fn conflict(&self, now: Now, r: &Registration) -> Option<Event> {
+        let id = &r.identity;
+        let group = self.next.group_named(&id.broker_name)?;
+        let holder = group
+            .member(id.broker_id)
+            .filter(|m| *m.addr != *id.broker_addr)?;
+        let live = self.next.live(&id.cluster, &holder.addr);
+        let is_recent = |seen_ms: u64| now.mono_ms < seen_ms + REGISTRATION_PERIOD_MS;
+        let live = live.filter(|entry| {
+            !entry.is_remembered() || entry.live.last_seen_ms().is_some_and(is_recent)
+        })?;
+        let state = |version: Option<DataVersion>| version.map_or(0, |v| v.state_version);
+        let versions = (state(live.data_version), state(r.body.data_version));
+        if versions.0 <= versions.1 {
+            return None;
+        }
+        // If the holder has expired, its heartbeat clock is stopped here, because this registration
+        // replaces it. The live entry may also belong to another broker, which registered the same
+        // address in the request's cluster. That one is only read, as in Java.
+        let own = holder.cluster == live.cluster;
+        let absent = if own {
+            live.live.kill_if_expired(live.timeout_ms, now.mono_ms)
+        } else {
+            live.live.is_expired(live.timeout_ms, now.mono_ms)
+        };
+        if absent {
+            return None;
+        }
+        let member = new_member(id, Name::from(&*id.cluster), Name::from(&*id.broker_addr));
+        Some(Event::StateVersionConflict {
+            broker: group.broker_ref(&member),
+            holder: holder.addr.clone(),
+            state_versions: versions,
+        })
+    }
+
+    /// Applies what Java keeps of a registration that lost a conflict: the broker name joins the
+    /// cluster, and the zone and the acting-master flag are stored. The losing broker itself is
+    /// removed from the tables, whatever name it was registered under.
+    async fn remove_rejected(&mut self, r: &Registration, effects: &mut Effects, pace: &Pace) {
+        let id = &r.identity;
+        let cluster = self.cluster_name(&id.cluster);
+        let Some(group) = self.next.group_id(&id.broker_name) else {
+            return;
+        };
+        self.join_cluster(&cluster, group);
+        let own = self
+            .next
+            .group(group)
+            .and_then(|g| g.member_at(&id.broker_addr))
+            .cloned();
+        self.change_group(group, |g| {
+            set_flags(g, r);
+            g.members.retain(|m| *m.addr != *id.broker_addr);
+        });
+        if let Some(member) = own {
+            self.take_live(&member.cluster, &member.addr, None);
+            self.left(group, &member, RemovalReason::Conflict, effects);
+        }
+        if let Some(entry) = self.next.live(&id.cluster, &id.broker_addr).cloned() {
+            self.remove_live(&entry, RemovalReason::Conflict, effects, pace)
+                .await;
+        }
+    }
+
+    async fn accept(
+        &mut self,
+        now: Now,
+        r: Registration,
+        conn: u64,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> Outcome {
+        let id = r.identity.clone();
+        let before = self.next.live(&id.cluster, &id.broker_addr).cloned();
+        let epoch = |table: &Self| {
+            let group = table.next.group_named(&id.broker_name);
+            group.map(|group| group.epoch)
+        };
+        let epoch_before = epoch(self);
+        let cluster = self.cluster_name(&id.cluster);
+        let group = self.group_or_new(&id.broker_name, &cluster);
+        if self.join_cluster(&cluster, group) {
+            self.note_second_cluster(group, &cluster, &id, effects);
+        }
+        let previous_min = self
+            .next
+            .group(group)
+            .and_then(|g| g.min_id())
+            .unwrap_or(MASTER_ID);
+        let first = self
+            .place_member(&r, group, &cluster, before.as_deref(), effects, pace)
+            .await;
+
+        let same_version = before.as_ref().is_some_and(|entry| {
+            entry.data_version.is_some() && entry.data_version == r.body.data_version
+        });
+        self.merge_topics(now, &r, group, first || !same_version, pace)
+            .await;
+
+        let addr = self.member_addr(group, id.broker_id);
+        // A registration may have waited on a connection that the broker has already replaced.
+        let owner = before.as_ref().and_then(|entry| entry.conn);
+        let owner = owner.map_or(conn, |owner| owner.max(conn));
+        let live = match &before {
+            Some(entry) if entry.conn == Some(owner) && entry.live.touch(now.mono_ms) => {
+                Arc::clone(&entry.live)
+            }
+            _ => self.new_live(now),
+        };
+        let ha_server_addr = r.ha_server_addr.as_deref().map(Name::from);
+        let timeout_ms = r.heartbeat_timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
+        let is_same = before.as_ref().is_some_and(|before| {
+            before.conn == Some(owner)
+                && before.ha_server_addr == ha_server_addr
+                && before.timeout_ms == timeout_ms
+        });
+        self.insert_live_entry(LiveEntry {
+            cluster: cluster.clone(),
+            addr: addr.clone(),
+            group,
+            broker_id: id.broker_id,
+            data_version: r.body.data_version,
+            conn: Some(owner),
+            ha_server_addr: ha_server_addr.clone(),
+            timeout_ms,
+            live: Arc::clone(&live),
+        });
+        if id.broker_id < previous_min && self.next.settings.notify_min_broker_id_changed {
+            effects
+                .notices
+                .extend(self.lower_id_notice(group, ha_server_addr));
+        }
+        let is_change = !is_same || !same_version || epoch(self) != epoch_before;
+        if owner != conn {
+            // The next registration on the newest connection no longer repeats the last one.
+            self.renew_epoch(group);
+        }
+        let is_repeatable = owner == conn && self.is_repeatable(&r, group, pace).await;
+        let snapshot = &self.next;
+        let found = snapshot.group(group);
+        Outcome::Registered(Registered {
+            master: found.and_then(|g| snapshot.master_for(g, id.broker_id, &id.cluster)),
+            is_change,
+            accepted: Accepted {
+                digest: r.digest.filter(|_| is_repeatable),
+                live,
+                group,
+                group_epoch: found.map_or(0, |g| g.epoch),
+                settings_epoch: snapshot.settings_epoch,
+                cluster,
+                addr,
+                broker_id: id.broker_id,
+            },
+        })
+    }
+
+    /// Whether the same registration, sent again, would change nothing while the epochs stay the
+    /// same. For that it must have a complete data version, its topics must be listed under their
+    /// own names (if `deleteTopicWithBrokerRegistration` is on), and its static mappings must not
+    /// belong to another broker name.
+    async fn is_repeatable(&self, r: &Registration, group: u32, pace: &Pace) -> bool {
+        if r.body.data_version.is_none() || r.body.version_defaulted {
+            return false;
+        }
+        let odd_keys = r.body.topics.iter().any(|topic| topic.key.is_some());
+        if odd_keys && self.next.settings.delete_topic_with_broker_registration {
+            return false;
+        }
+        let Some(name) = self.next.group(group).map(|g| &g.name) else {
+            return false;
+        };
+        for (topic, mapping) in &r.body.mappings {
+            let found = self.next.mappings(topic);
+            let by_broker = found.zip(mapping.bname.as_deref());
+            let stored = by_broker.and_then(|(m, bname)| m.by_broker.get(bname));
+            if stored.is_some_and(|stored| stored.owner != *name) {
+                return false;
+            }
+            pace.step(STEP_UNITS).await;
+        }
+        true
+    }
+
+    /// Puts the broker into its group. Removes the broker that held the id before, and the entry
+    /// that this broker had under another id or broker name. Returns true if nobody held the id
+    /// before.
+    async fn place_member(
+        &mut self,
+        r: &Registration,
+        group: u32,
+        cluster: &Name,
+        before: Option<&LiveEntry>,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> bool {
+        let id = &r.identity;
+        let Some(current) = self.next.group(group).cloned() else {
+            return true;
+        };
+        let addr = before.map_or_else(|| Name::from(&*id.broker_addr), |entry| entry.addr.clone());
+        let mut member = new_member(id, cluster.clone(), addr);
+        member.filter_servers = match &r.body.filter_servers {
+            FilterServers::Unchanged => before.and_then(|entry| self.filter_servers(entry)),
+            FilterServers::List(list) if list.is_empty() => None,
+            FilterServers::List(list) => Some(list.iter().map(|s| Name::from(&**s)).collect()),
+        };
+        let filter_servers = member.filter_servers.iter().flat_map(|names| names.iter());
+        member.filter_bytes = names_bytes(filter_servers.map(|name| &**name));
+        let holder = current.member(id.broker_id).cloned();
+        let renumbered = current
+            .member_at(&member.addr)
+            .filter(|m| m.id != id.broker_id)
+            .cloned();
+        if holder.as_ref() != Some(&member) || renumbered.is_some() || !has_same_flags(&current, r)
+        {
+            self.change_group(group, |g| {
+                set_flags(g, r);
+                g.members
+                    .retain(|m| m.addr != member.addr || m.id == member.id);
+                g.put(member.clone());
+            });
+        }
+        let moved_in = holder.as_ref().is_none_or(|h| h.addr != member.addr);
+        for old in holder.iter().chain(&renumbered) {
+            if old.addr != member.addr || old.cluster != member.cluster {
+                self.take_live(&old.cluster, &old.addr, None);
+            }
+            if old.addr != member.addr || old.id != member.id {
+                self.left(group, old, RemovalReason::Replaced, effects);
+            }
+        }
+        if let Some(entry) = before.filter(|entry| entry.group != group) {
+            self.detach(
+                entry.group,
+                &entry.addr,
+                RemovalReason::Replaced,
+                effects,
+                pace,
+            )
+            .await;
+        }
+        if moved_in && let Some(g) = self.next.group(group) {
+            effects
+                .events
+                .push(Event::BrokerJoined(g.broker_ref(&member)));
+        }
+        holder.is_none_or(|h| h.addr.is_empty())
+    }
+
+    /// Stores the topics of a master, or of the slave with the lowest id if it sends
+    /// `enableActingMaster`. `all` stores every topic, because the version or the member is new;
+    /// otherwise only missing topics are stored.
+    async fn merge_topics<'r>(
+        &mut self,
+        now: Now,
+        r: &'r Registration,
+        group: u32,
+        all: bool,
+        pace: &Pace,
+    ) {
+        let id = r.identity.broker_id;
+        let Some(current) = self.next.group(group).cloned() else {
+            return;
+        };
+        let prime_slave = r.enable_acting_master.is_some() && current.min_id() == Some(id);
+        if id != MASTER_ID && !prime_slave {
+            return;
+        }
+        let is_wiped = self.wiped_without_version.remove(&group);
+        let read_only = is_wiped || id != MASTER_ID && current.enable_acting_master;
+        drop(current);
+        self.stop_following_group(group);
+        if self.next.settings.delete_topic_with_broker_registration && r.body.mappings.is_empty() {
+            self.drop_unlisted(r, group, pace).await;
+        }
+        self.expect_mappings(group, now);
+        let allowed = if read_only { !PERM_WRITE } else { !0 };
+        let topics = &r.body.topics;
+        let entry_of = |topic: &'r TopicConfig| {
+            let perm = topic.shape.perm & allowed;
+            (
+                &*topic.name,
+                QueueShape {
+                    perm,
+                    ..topic.shape
+                },
+            )
+        };
+        self.register_queues(group, topics, entry_of, all, pace)
+            .await;
+        self.doubt_unrepeated(group, now, pace).await;
+        for (topic, mapping) in &r.body.mappings {
+            self.put_mapping(group, topic, mapping, all);
+            pace.step(STEP_UNITS + MAPPED_QUEUE_UNITS * mapping_entries(mapping))
+                .await;
+        }
+    }
+
+    /// Removes the group's topics that the registration does not list
+    /// (`deleteTopicWithBrokerRegistration`). As in Java, the keys of the topic map are compared,
+    /// not the names in it.
+    async fn drop_unlisted(&mut self, r: &Registration, group: u32, pace: &Pace) {
+        let mut listed: HashSet<&str, _> = HashSet::with_hasher(self.next.hasher.clone());
+        for topic in &r.body.topics {
+            listed.insert(topic.key.as_deref().unwrap_or(&topic.name));
+            pace.step(STEP_UNITS).await;
+        }
+        let drop_unlisted = |table: &Self, page: u32, row: &mut Row| {
+            let names = &table.next.topics.names;
+            let is_unlisted = |id: &u32| names.name(*id).is_none_or(|name| !listed.contains(name));
+            let unlisted = ids_of(page, row.topics()).filter(is_unlisted);
+            row.remove(unlisted.fold(0, |all, id| all | bit_of(id)));
+        };
+        self.edit_rows(group, drop_unlisted, pace).await;
+    }
+
+    /// The notice of a new lowest broker id. It goes to all members except the one that has the id;
+    /// a broker that is alone in its group gets it too.
+    fn lower_id_notice(&self, group: u32, ha: Option<Name>) -> Option<MinBrokerIdNotice> {
+        let members = &self.next.group(group)?.members;
+        let min = members.first()?;
+        let others = members.iter().skip(usize::from(members.len() > 1));
+        Some(MinBrokerIdNotice {
+            targets: others.map(|m| m.addr.clone()).collect(),
+            min_broker_id: min.id,
+            min_broker_addr: min.addr.clone(),
+            offline_broker_addr: None,
+            ha_broker_addr: ha,
+        })
+    }
+
+    fn note_second_cluster(
+        &self,
+        group: u32,
+        cluster: &Name,
+        id: &Identity,
+        effects: &mut Effects,
+    ) {
+        let Some(found) = self.next.group(group).filter(|g| g.cluster != *cluster) else {
+            return;
+        };
+        let member = new_member(id, cluster.clone(), Name::from(&*id.broker_addr));
+        effects.events.push(Event::NameInTwoClusters {
+            broker: found.broker_ref(&member),
+            group_cluster: found.cluster.clone(),
+        });
+    }
+
+    fn filter_servers(&self, entry: &LiveEntry) -> Option<Arc<[Name]>> {
+        self.next
+            .group(entry.group)?
+            .member_at(&entry.addr)?
+            .filter_servers
+            .clone()
+    }
+
+    fn member_addr(&self, group: u32, broker_id: i64) -> Name {
+        let member = self.next.group(group).and_then(|g| g.member(broker_id));
+        member.map_or_else(|| Name::from(""), |m| m.addr.clone())
+    }
+
+    fn cluster_name(&self, cluster: &str) -> Name {
+        self.next
+            .cluster(cluster)
+            .map_or_else(|| Name::from(cluster), |c| c.name.clone())
+    }
+}
+
+fn new_member(id: &Identity, cluster: Name, addr: Name) -> Member {
+    Member {
+        id: id.broker_id,
+        addr,
+        cluster,
+        filter_servers: None,
+        filter_bytes: 0,
+    }
+}
+
+/// Sets the flags of the group. As in Java, the last registration of any member decides; one
+/// without a zone clears the zone.
+fn set_flags(group: &mut Group, r: &Registration) {
+    group.enable_acting_master = r.enable_acting_master == Some(true);
+    if group.zone_name.as_deref() != r.zone_name.as_deref() {
+        group.zone_name = r.zone_name.as_deref().map(Name::from);
+    }
+}
+
+fn has_same_flags(group: &Group, r: &Registration) -> bool {
+    group.enable_acting_master == (r.enable_acting_master == Some(true))
+        && group.zone_name.as_deref() == r.zone_name.as_deref()
+}

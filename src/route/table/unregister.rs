@@ -1,0 +1,200 @@
+//! Removes brokers: on request, when their connection closes, or when they expire. All three share
+//! one path (`RouteInfoManager.unRegisterBroker` and `onChannelDestroy`).
+
+use super::row::Row;
+use super::{CHANGE_UNITS, Table};
+use crate::route::command::{
+    Effects, Event, MinBrokerIdNotice, Outcome, RemovalReason, Unregistration,
+};
+use crate::route::snapshot::LiveEntry;
+use crate::route::snapshot::group::Member;
+use crate::route::topics::records::Mask;
+use crate::route::{Name, Now};
+use crate::wire::model::{MASTER_ID, PERM_WRITE};
+use crate::wire::pace::Pace;
+
+impl Table {
+    /// 104: removes the live entry with this cluster and address, and the member of the named group
+    /// with this address. Each is removed together with its counterpart. The broker id is ignored.
+    pub(super) async fn unregister(
+        &mut self,
+        u: &Unregistration,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> Outcome {
+        let addr = u.broker_addr.as_deref();
+        if let (Some(cluster), Some(addr)) = (u.cluster.as_deref(), addr)
+            && let Some(entry) = self.next.live(cluster, addr).cloned()
+        {
+            self.remove_live(&entry, RemovalReason::Unregistered, effects, pace)
+                .await;
+        }
+        let Some(name) = u.broker_name.as_deref() else {
+            return Outcome::Done;
+        };
+        if let Some(group) = self.next.group_named(name)
+            && let Some(member) = addr.and_then(|addr| group.member_at(addr))
+            && let Some(entry) = self.next.live(&member.cluster, &member.addr).cloned()
+        {
+            self.remove_live(&entry, RemovalReason::Unregistered, effects, pace)
+                .await;
+        }
+        // Java checks the named group for a missing master even if nothing was removed from it.
+        if let Some(group) = self.next.group_id(name) {
+            self.write_protect_without_master(group, pace).await;
+        }
+        Outcome::Done
+    }
+
+    /// Removes the brokers that belong to the closed connection. A broker stays as unconfirmed if
+    /// the close does not show that it has ended.
+    pub(super) async fn connection_gone(
+        &mut self,
+        now: Now,
+        conn: u64,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> Outcome {
+        let is_excused = now.mono_ms < self.closes_excused_until_ms;
+        for (cluster, addr) in self.brokers_of(conn).cloned().collect::<Vec<_>>() {
+            let Some(entry) = self.next.live(&cluster, &addr).cloned() else {
+                continue;
+            };
+            if is_excused || entry.live.senders.has_other_connection() {
+                self.insert_live_entry(LiveEntry {
+                    conn: None,
+                    ..LiveEntry::clone(&entry)
+                });
+                self.renew_epoch(entry.group);
+                pace.step(CHANGE_UNITS).await;
+            } else {
+                self.remove_live(&entry, RemovalReason::ConnectionClosed, effects, pace)
+                    .await;
+            }
+        }
+        Outcome::Done
+    }
+
+    /// Removes a live entry and its member.
+    pub(super) async fn remove_live(
+        &mut self,
+        entry: &LiveEntry,
+        why: RemovalReason,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) {
+        self.stop_following_group(entry.group);
+        self.take_live(&entry.cluster, &entry.addr, None);
+        self.detach(entry.group, &entry.addr, why, effects, pace)
+            .await;
+    }
+
+    /// Removes the member at `addr` from its group. An empty group is removed with its topics. A
+    /// group that has lost its master and allows an acting one becomes read-only.
+    pub(super) async fn detach(
+        &mut self,
+        group: u32,
+        addr: &Name,
+        why: RemovalReason,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) {
+        let Some(current) = self.next.group(group).cloned() else {
+            return;
+        };
+        let Some(member) = current.member_at(addr).cloned() else {
+            return;
+        };
+        let was_min = current.min_id() == Some(member.id);
+        let alone = current.members.len() == 1;
+        drop(current);
+        self.left(group, &member, why, effects);
+        if alone {
+            self.journal.last_broker_left(group, why);
+            self.remove_group_and_topics(group, pace).await;
+            return;
+        }
+        self.change_group(group, |g| g.members.retain(|m| m.addr != member.addr));
+        self.write_protect_without_master(group, pace).await;
+        if was_min {
+            self.record_offline(group, member);
+        }
+    }
+
+    /// Records that the group has lost its lowest broker id. The remaining members get one notice
+    /// when the command has ended.
+    fn record_offline(&mut self, group: u32, member: Member) {
+        let Some(name) = self.next.group(group).map(|g| g.name.clone()) else {
+            return;
+        };
+        match self.offline.get_mut(&name) {
+            Some(lowest) if lowest.id <= member.id => {}
+            Some(lowest) => *lowest = member,
+            None => drop(self.offline.insert(name, member)),
+        }
+    }
+
+    /// Notifies the members (905) of groups that have lost their lowest broker id in this command.
+    pub(super) fn notify_offline(&mut self, effects: &mut Effects) {
+        for (name, member) in std::mem::take(&mut self.offline) {
+            if self.next.settings.notify_min_broker_id_changed {
+                effects.notices.extend(self.offline_notice(&name, &member));
+            }
+        }
+    }
+
+    async fn remove_group_and_topics(&mut self, group: u32, pace: &Pace) {
+        self.edit_rows(group, |_, _, row| row.remove(Mask::MAX), pace)
+            .await;
+        if let Some(name) = self.next.group(group).map(|g| g.name.clone()) {
+            for topic in self.mapped_topics_of(&name) {
+                self.remove_mappings(&topic, |bname, m| *bname == name || m.owner == name);
+                pace.step(CHANGE_UNITS).await;
+            }
+        }
+        self.forget_group(group);
+    }
+
+    async fn write_protect_without_master(&mut self, group: u32, pace: &Pace) {
+        let Some(current) = self.next.group(group) else {
+            return;
+        };
+        // As in Java (`isNoMasterExists`), a negative id counts as a master here, and nowhere else.
+        let no_master = current.min_id().is_some_and(|min| min > MASTER_ID);
+        if !current.enable_acting_master || !no_master {
+            return;
+        }
+        let protect = |row: &mut Row| row.change_perm(Mask::MAX, |perm| perm & !PERM_WRITE);
+        self.edit_rows(group, |_, _, row| protect(row), pace).await;
+    }
+
+    /// The notice (905) to all remaining members. Only groups that allow an acting master need it.
+    fn offline_notice(&self, group: &str, gone: &Member) -> Option<MinBrokerIdNotice> {
+        let group = self
+            .next
+            .group_named(group)
+            .filter(|g| g.enable_acting_master)?;
+        let min = group.members.first()?;
+        Some(MinBrokerIdNotice {
+            targets: group.members.iter().map(|m| m.addr.clone()).collect(),
+            min_broker_id: min.id,
+            min_broker_addr: min.addr.clone(),
+            offline_broker_addr: Some(gone.addr.clone()),
+            ha_broker_addr: None,
+        })
+    }
+
+    pub(super) fn left(
+        &self,
+        group: u32,
+        member: &Member,
+        why: RemovalReason,
+        effects: &mut Effects,
+    ) {
+        if let Some(group) = self.next.group(group) {
+            effects
+                .events
+                .push(Event::BrokerLeft(group.broker_ref(member), why));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! All topics of a snapshot, with their queue entries.
+
+pub(super) mod copies;
+pub mod entry;
+mod names;
+pub(super) mod page;
+pub(super) mod records;
+
+use std::hint::black_box;
+
+use super::collections::sparse_array::Tree;
+use entry::Pair;
+use names::TopicNames;
+use page::{EMPTY_PAGE, Page};
+use records::{Iter, Mask, Record, Records, bit_of, page_of};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Topics {
+    pub(super) names: TopicNames,
+    /// None is empty.
+    pub(super) pages: Tree<Page>,
+}
+
+/// The queue entries of one topic, by ascending broker name.
+#[derive(Clone, Debug)]
+pub(crate) struct Entries<'a> {
+    records: Iter<'a>,
+    topic: Mask,
+}
+
+impl Topics {
+    pub(super) fn len(&self) -> usize {
+        self.names.len()
+    }
+
+    #[inline]
+    pub(super) fn page(&self, page: u32) -> &Page {
+        self.pages.get(page).unwrap_or(&EMPTY_PAGE)
+    }
+
+    #[inline]
+    pub(super) fn entries(&self, id: u32) -> Entries<'_> {
+        let records = self.page(page_of(id)).list_of(bit_of(id));
+        Entries {
+            records: records.map(Records::iter).unwrap_or_default(),
+            topic: bit_of(id),
+        }
+    }
+
+    /// Loads the memory that changes of these pages need first. A change updates reference counts,
+    /// and the CPU waits for each of them alone; here it waits for many at once.
+    pub(super) fn prefetch(&self, pages: impl Iterator<Item = u32> + Clone) {
+        load_lists(
+            pages
+                .clone()
+                .flat_map(|page| self.pages.neighbourhood(page)),
+        );
+        let lists = pages.flat_map(|page| self.page(page).lists());
+        black_box(lists.fold(0, |all, list| all ^ list.prefetch()));
+    }
+
+    /// Frees what no other version uses. Each step frees a few values.
+    pub(super) fn free_in_steps(self) -> impl Iterator<Item = ()> {
+        let pages = self.pages.into_unshared().map(|pages| {
+            load_lists(pages.iter().flatten());
+        });
+        pages.chain(self.names.free_in_steps())
+    }
+}
+
+impl Entries<'_> {
+    /// The number of records that the iteration scans, those of other topics included.
+    pub(super) fn records(&self) -> usize {
+        self.records.remaining()
+    }
+}
+
+impl Iterator for Entries<'_> {
+    type Item = Pair;
+
+    #[inline]
+    fn next(&mut self) -> Option<Pair> {
+        self.records.next_with(self.topic).map(pair_of)
+    }
+
+    #[inline]
+    fn fold<B, F: FnMut(B, Pair) -> B>(self, init: B, mut step: F) -> B {
+        self.records
+            .fold(init, |state, record| match record.topics & self.topic {
+                0 => state,
+                _ => step(state, pair_of(record)),
+            })
+    }
+}
+
+/// Loads the reference counts of the lists of these pages.
+fn load_lists<'a>(pages: impl Iterator<Item = &'a Page>) {
+    black_box(
+        pages
+            .flat_map(Page::lists)
+            .map(Records::stored_len)
+            .sum::<usize>(),
+    );
+}
+
+#[inline]
+fn pair_of(record: Record) -> Pair {
+    Pair {
+        group: record.group,
+        shape: record.shape,
+    }
+}

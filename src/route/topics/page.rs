@@ -1,0 +1,212 @@
+//! The queue entries of 16 topics with adjacent ids.
+//!
+//! A route read scans a whole list of [`Records`] for the entries of its topic. So a topic on a few
+//! brokers must not share a list with one on thousands: a page has one list for each of three
+//! ranges of width, the number of a topic's entries.
+
+use smallvec::SmallVec;
+
+use super::records::{Found, Iter, Mask, Record, Records, ids_of};
+
+/// A wider topic moves to the next list. It moves back below half of that.
+const MAX_WIDTHS: [u32; TIERS] = [64, 1024, u32::MAX];
+const TIERS: usize = 3;
+
+#[derive(Clone, Debug)]
+pub(in crate::route) struct Page {
+    /// None is empty.
+    lists: [Option<Records>; TIERS],
+    /// The topics of each list. Unused ids belong to the first.
+    topics: [Mask; TIERS],
+}
+
+/// The records of one group in each list.
+pub(in crate::route) struct FoundInPage([Found; TIERS]);
+
+impl FoundInPage {
+    pub(in crate::route) fn records(&self) -> impl Iterator<Item = &Record> {
+        self.0.iter().flat_map(|found| &found.records)
+    }
+}
+
+pub(in crate::route) static EMPTY_PAGE: Page = Page {
+    lists: [None, None, None],
+    topics: [Mask::MAX, 0, 0],
+};
+
+impl Page {
+    /// A page of these records, which may be in any order. `rank` sorts groups by name.
+    pub(in crate::route) fn new(
+        records: Vec<Record>,
+        widths: &[u32],
+        rank: impl Fn(u32) -> u64,
+    ) -> Self {
+        let mut page = EMPTY_PAGE.clone();
+        page.lists[0] = sorted_list(records, &rank);
+        page.rebalance(Mask::MAX, widths, rank);
+        page
+    }
+
+    pub(in crate::route) fn lists(&self) -> impl Iterator<Item = &Records> {
+        self.lists.iter().flatten()
+    }
+
+    /// The old and the new version of each list that `old` does not share.
+    pub(in crate::route) fn changed_lists<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = [Iter<'a>; 2]> {
+        let lists = old.lists.iter().zip(&self.lists);
+        let lists =
+            lists.filter(|lists| !matches!(lists, (Some(old), Some(new)) if old.ptr_eq(new)));
+        lists.map(|(old, new)| {
+            [old, new].map(|list| list.as_ref().map(Records::iter).unwrap_or_default())
+        })
+    }
+
+    /// The list that has the entries of a topic.
+    #[inline]
+    pub(super) fn list_of(&self, topic: Mask) -> Option<&Records> {
+        self.lists[self.tier_of(topic)].as_ref()
+    }
+
+    /// The records of `group`. `rank` sorts groups by name.
+    pub(in crate::route) fn find(&self, group: u32, rank: impl Fn(u32) -> u64) -> FoundInPage {
+        let own = rank(group);
+        FoundInPage(self.lists.each_ref().map(|list| match list {
+            Some(list) => list.find(group, |other| rank(other) < own),
+            None => Found::default(),
+        }))
+    }
+
+    /// Replaces the records that were found. Returns the length of the replaced lists that other
+    /// snapshots keep.
+    pub(in crate::route) fn replace(&mut self, found: &FoundInPage, new: &[Record]) -> usize {
+        let mut replaced = 0;
+        for ((list, topics), found) in self.lists.iter_mut().zip(self.topics).zip(&found.0) {
+            let new: SmallVec<[Record; 4]> = only(new.iter().copied(), topics).collect();
+            if new[..] == found.records[..] {
+                continue;
+            }
+            replaced += list
+                .iter()
+                .filter(|old| old.is_shared())
+                .map(Records::len)
+                .sum::<usize>();
+            let edited = match list {
+                Some(list) => list.edited(found, &new),
+                None => Records::new(&new),
+            };
+            *list = (!edited.is_empty()).then_some(edited);
+        }
+        replaced
+    }
+
+    /// Moves those of `topics` to another list whose width needs that. `widths` begins at this page.
+    pub(in crate::route) fn rebalance(
+        &mut self,
+        topics: Mask,
+        widths: &[u32],
+        rank: impl Fn(u32) -> u64,
+    ) {
+        let mut wanted = self.topics;
+        for slot in ids_of(0, topics) {
+            let (topic, width) = (1 << slot, widths.get(slot as usize).map_or(0, |w| *w));
+            let mut tier = self.tier_of(topic);
+            wanted[tier] &= !topic;
+            while width > MAX_WIDTHS[tier] {
+                tier += 1;
+            }
+            while tier > 0 && width < MAX_WIDTHS[tier - 1] / 2 {
+                tier -= 1;
+            }
+            wanted[tier] |= topic;
+        }
+        if wanted == self.topics {
+            return;
+        }
+        self.lists = std::array::from_fn(|tier| {
+            if wanted[tier] == self.topics[tier] {
+                return self.lists[tier].clone();
+            }
+            let sources = self.lists.iter().zip(self.topics);
+            let sources = sources.filter(|(_, topics)| topics & wanted[tier] != 0);
+            let records = sources.flat_map(|(list, _)| list).flat_map(Records::iter);
+            sorted_list(only(records, wanted[tier]).collect(), &rank)
+        });
+        self.topics = wanted;
+    }
+
+    #[inline]
+    fn tier_of(&self, topic: Mask) -> usize {
+        let tier = self.topics.iter().position(|topics| topics & topic != 0);
+        tier.unwrap_or(0)
+    }
+}
+
+/// The parts of `records` that belong to `topics`.
+fn only(records: impl Iterator<Item = Record>, topics: Mask) -> impl Iterator<Item = Record> {
+    records.filter_map(move |record| {
+        let topics = record.topics & topics;
+        (topics != 0).then_some(Record { topics, ..record })
+    })
+}
+
+fn sorted_list(mut records: Vec<Record>, rank: impl Fn(u32) -> u64) -> Option<Records> {
+    // The stable sort merges runs that are sorted already.
+    records.sort_by_key(|record| (rank(record.group), record.shape));
+    records.dedup_by(|next, kept| {
+        let is_same = (next.group, next.shape) == (kept.group, kept.shape);
+        if is_same {
+            kept.topics |= next.topics;
+        }
+        is_same
+    });
+    (!records.is_empty()).then(|| Records::new(&records))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Gives a group exactly these topics, as the writer does.
+    fn set(page: &mut Page, widths: &mut [u32; 2], group: u32, topics: Mask) {
+        let found = page.find(group, u64::from);
+        let old = found.records().fold(0, |all, record| all | record.topics);
+        let shape = 0;
+        page.replace(
+            &found,
+            &[Record {
+                topics,
+                group,
+                shape,
+            }],
+        );
+        ids_of(0, topics).for_each(|slot| widths[slot as usize] += 1);
+        ids_of(0, old).for_each(|slot| widths[slot as usize] -= 1);
+        page.rebalance(old ^ topics, widths, u64::from);
+    }
+
+    fn groups_of(page: &Page, topic: Mask) -> Vec<u32> {
+        let records = page.list_of(topic).into_iter().flat_map(Records::iter);
+        only(records, topic).map(|record| record.group).collect()
+    }
+
+    #[test]
+    fn a_narrow_topic_is_read_without_the_entries_of_a_wide_one() {
+        let (mut page, mut widths) = (EMPTY_PAGE.clone(), [0; 2]);
+        for group in (0..2000).map(|n| n * 7 % 2000) {
+            let topics = if group % 500 == 0 { 0b11 } else { 0b10 };
+            set(&mut page, &mut widths, group, topics);
+            assert!(page.list_of(0b01).is_some_and(|list| list.len() <= 64));
+        }
+        assert_eq!(groups_of(&page, 0b01), [0, 500, 1000, 1500]);
+        assert_eq!(groups_of(&page, 0b10), Vec::from_iter(0..2000));
+        for group in 3..2000 {
+            set(&mut page, &mut widths, group, 0);
+        }
+        assert_eq!(groups_of(&page, 0b01), [0]);
+        assert_eq!(groups_of(&page, 0b10), [0, 1, 2]);
+        assert_eq!(page.lists().map(Records::len).collect::<Vec<_>>(), [3]);
+    }
+}

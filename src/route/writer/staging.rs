@@ -1,0 +1,156 @@
+//! Prepares changes that take effect only once they are written to a file. Each change is checked
+//! against the result of those before it. Then all are written together, applied and answered.
+
+use crate::route::command::{Change, KvChange, Origin, Outcome};
+use crate::route::kv::Kv;
+use crate::settings::Settings;
+use crate::settings::launch::Launch;
+use crate::settings::limits::Limits;
+use crate::settings::protection::losses;
+use crate::settings::update::update_with_remark;
+use crate::wire::codes::response::SYSTEM_ERROR;
+use crate::wire::pace::Pace;
+
+/// The work of one change, besides reading it.
+const CHANGE_UNITS: usize = 2048;
+
+/// The result of checking a batch of changes.
+#[derive(Debug)]
+pub struct Staged<T> {
+    /// The new value to write and apply; `None` if nothing changes.
+    pub value: Option<T>,
+    /// Changes that are refused at once.
+    pub refused: Vec<(Origin, Outcome)>,
+    /// The answers to send once the write has succeeded.
+    pub waiting: Vec<(Origin, Outcome)>,
+}
+
+/// Checks changes of the key-value tables.
+pub async fn stage_kv(
+    current: &Kv,
+    changes: impl IntoIterator<Item = (Origin, KvChange)>,
+    limits: &Limits,
+    pace: &Pace,
+) -> Staged<Kv> {
+    let mut staged = Staged {
+        value: None,
+        refused: Vec::new(),
+        waiting: Vec::new(),
+    };
+    for (origin, change) in changes {
+        pace.step(CHANGE_UNITS).await;
+        let base = staged.value.as_ref().unwrap_or(current);
+        match base.changed(&change, limits) {
+            Ok(new) => {
+                staged.value = new.or(staged.value);
+                staged.waiting.push((origin, Outcome::Done));
+            }
+            Err(reason) => {
+                let outcome = Outcome::Failed(SYSTEM_ERROR, reason.into());
+                staged.refused.push((origin, outcome));
+            }
+        }
+    }
+    staged
+}
+
+/// The new settings, and the keys and values to write into the properties file.
+pub type NewSettings = (Settings, Vec<(String, String)>);
+
+/// [`stage_settings_for`] a server that was started with `-c` alone.
+pub async fn stage_settings(
+    current: &Settings,
+    bodies: impl IntoIterator<Item = (Origin, bytes::Bytes)>,
+    pace: &Pace,
+) -> Staged<NewSettings> {
+    stage_settings_for(&Launch::default(), current, bodies, pace).await
+}
+
+/// Checks the bodies of requests that change settings (318).
+pub(crate) async fn stage_settings_for(
+    launch: &Launch,
+    current: &Settings,
+    bodies: impl IntoIterator<Item = (Origin, bytes::Bytes)>,
+    pace: &Pace,
+) -> Staged<NewSettings> {
+    let mut staged: Staged<NewSettings> = Staged {
+        value: None,
+        refused: Vec::new(),
+        waiting: Vec::new(),
+    };
+    for (origin, body) in bodies {
+        pace.step(CHANGE_UNITS + body.len()).await;
+        let base = staged
+            .value
+            .as_ref()
+            .map_or(current, |(settings, _)| settings);
+        match update_with_remark(base, &body) {
+            Ok((update, dropped)) => {
+                let mut remarks = launch.remarks(base, &update.persist);
+                remarks.extend(dropped);
+                remarks.extend(losses(base, &update.settings));
+                let outcome = match remarks.is_empty() {
+                    true => Outcome::Done,
+                    false => Outcome::DoneWithRemark(remarks.join("; ")),
+                };
+                staged.waiting.push((origin, outcome));
+                if update.persist.is_empty() {
+                    continue;
+                }
+                let (settings, persist) = staged
+                    .value
+                    .get_or_insert_with(|| (current.clone(), Vec::new()));
+                *settings = update.settings;
+                persist.extend(update.persist);
+            }
+            Err(error) => {
+                let outcome = Outcome::Failed(error.code(), error.to_string().into());
+                staged.refused.push((origin, outcome));
+            }
+        }
+    }
+    staged
+}
+
+/// Separates changes by file: `Ok` for the key-value tables, `Err` for the settings.
+pub fn split(change: Change) -> Result<KvChange, bytes::Bytes> {
+    match change {
+        Change::Kv(change) => Ok(change),
+        Change::Settings(body) => Err(body),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    /// A slow disk lets thousands of changes wait, and the writer must not stand still for them.
+    #[test]
+    fn many_changes_are_checked_with_pauses() {
+        let (kv, limits, settings) = (Kv::default(), Limits::default(), Settings::default());
+        let origin = Origin {
+            core: 0,
+            conn: 0,
+            code: 0,
+            opaque: 0,
+            oneway: false,
+        };
+        let change = |number: i32| KvChange {
+            namespace: "n".to_owned(),
+            key: number.to_string(),
+            value: Some("v".to_owned()),
+        };
+        let body = || bytes::Bytes::from_static(b"orderMessageEnable=true");
+        let pace = Pace::default();
+        let changes = (0..100).map(|number| (origin, change(number)));
+        let mut of_kv = pin!(stage_kv(&kv, changes, &limits, &pace));
+        let bodies = (0..100).map(|_| (origin, body()));
+        let mut of_settings = pin!(stage_settings(&settings, bodies, &pace));
+        let mut cx = Context::from_waker(Waker::noop());
+        assert!(of_kv.as_mut().poll(&mut cx).is_pending());
+        assert!(of_settings.as_mut().poll(&mut cx).is_pending());
+    }
+}
