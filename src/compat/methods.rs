@@ -46,7 +46,7 @@ impl SerializeType {
 }
 
 #[cfg(feature = "server")]
-impl<T> crate::server::mailbox::Mailbox<T> {
+impl<T> crate::server::shared::mailbox::Mailbox<T> {
     #[deprecated = "use `push`"]
     pub fn try_push(&self, item: T) -> Result<(), T> {
         self.push(item)

@@ -67,6 +67,14 @@ pub(crate) mod command {
     pub type VersionClass = crate::route::command::BodyFormat;
 }
 
+#[cfg(feature = "server")]
+pub(crate) mod server {
+    #[doc(hidden)]
+    pub mod mailbox {
+        pub use crate::server::shared::mailbox::Mailbox;
+    }
+}
+
 pub(crate) mod session {
     #[deprecated = "use `upstream`"]
     pub mod elsewhere {

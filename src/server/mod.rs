@@ -1,29 +1,23 @@
 //! The layer with cores, sockets, clock and files. It moves bytes and calls the layers below, which
 //! contain the rules of RocketMQ.
 
-mod backlog;
-mod beat;
-mod change;
-mod clock;
-mod log_queue;
-#[doc(hidden)]
-pub mod mailbox;
-mod numbers;
-mod observe;
+mod commands;
+mod files;
+mod health;
+mod http;
+mod log;
 mod outgoing;
-mod reload;
+mod process;
 mod remote;
-mod saving;
 mod serve;
-mod shared;
-mod slices;
+pub(crate) mod shared;
 mod start;
-mod threads;
 mod tls;
-mod watchdog;
+mod writer;
 
 use std::io::{self, Write};
 
+pub use crate::compat::paths::server::*;
 pub use start::{cli, main};
 
 /// Writes a line to standard output. A reader that has gone (`namesrv | head -1`) is no reason to

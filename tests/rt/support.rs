@@ -12,7 +12,7 @@ use namesrv::rt::{
     CoreHandle, Engine, ListenOptions, Listener, Panicked, PortProbe, Queue, Stream, listen,
     probe_bind, sleep, spawn, spawn_core, usable_cpus,
 };
-use namesrv::server::mailbox::Mailbox;
+use namesrv::server::shared::mailbox::Mailbox;
 
 pub(super) use testkit::harness::PATIENCE;
 

@@ -18,7 +18,7 @@ const FORMATS: [JsonFormat; 2] = [JsonFormat::Legacy, JsonFormat::Standard];
 pub(in crate::route) type Chunks = Arc<[Arc<PerFormat<Bytes>>]>;
 
 #[derive(Debug)]
-pub(in crate::route) struct Listing<K> {
+pub(crate) struct Listing<K> {
     /// None is empty.
     chunks: Vec<Chunk<K>>,
 }

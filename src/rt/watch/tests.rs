@@ -77,7 +77,7 @@ fn pairs() -> Vec<(Watch, UnixStream, UnixStream)> {
 }
 
 #[derive(Default)]
-struct Count(AtomicUsize);
+pub(crate) struct Count(AtomicUsize);
 
 impl Count {
     fn get(&self) -> usize {

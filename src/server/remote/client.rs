@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::route::recovery::file::is_format_2;
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
-use crate::server::threads;
+use crate::server::process::threads;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign};
 use crate::session::audience::RAW_TABLES;
 use crate::settings::accounts::{Account, Accounts};
@@ -66,7 +66,7 @@ impl<'a> Answer<'a> {
     }
 
     /// The body, or an error if the code is not 0.
-    pub(super) fn success(self) -> io::Result<&'a str> {
+    pub(crate) fn success(self) -> io::Result<&'a str> {
         if self.code == response::SUCCESS {
             return Ok(self.body);
         }
@@ -311,7 +311,7 @@ fn frame_error(error: FrameError) -> io::Error {
 }
 
 /// Every broker that the server knows (106), at the address that it has registered.
-pub(super) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
+pub(crate) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
     let code = request::GET_BROKER_CLUSTER_INFO;
     let mut info = ClusterInfo::default();
     client.ask_all(&[Request { code, ext: &[RAW] }], |_, answer| {
@@ -322,7 +322,7 @@ pub(super) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
 }
 
 /// The names of all topics (206); `None` if `enableAllTopicList=false` hides them.
-pub(super) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<String>>> {
+pub(crate) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<String>>> {
     let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
     let mut topics = None;
     client.ask_all(&[Request { code, ext: &[] }], |_, answer| {

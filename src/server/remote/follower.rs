@@ -10,8 +10,8 @@ use tracing::{info, warn};
 
 use super::copy::{ANSWER_LIMIT, Download, Remote, Sources};
 use crate::route::recovery::compare::Peer;
+use crate::server::process::threads;
 use crate::server::shared::{Shared, SharedRef};
-use crate::server::threads;
 
 /// Pause between two downloads.
 const PERIOD: Duration = Duration::from_secs(3);

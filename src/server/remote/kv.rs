@@ -13,7 +13,7 @@ use crate::route::command::KvChange;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::kv::file::KvWrite;
 use crate::route::table::Table;
-use crate::server::change::disk;
+use crate::server::files::atomic;
 use crate::settings::limits::Limits;
 use crate::wire::answers;
 use crate::wire::codes::{request, response};
@@ -24,18 +24,18 @@ type Tables = BTreeMap<String, BTreeMap<String, String>>;
 /// The namespaces to request from a server.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Listing {
-    pub(super) namespaces: BTreeSet<String>,
+pub(crate) struct Listing {
+    pub(crate) namespaces: BTreeSet<String>,
     /// Whether the server has no other namespaces.
-    pub(super) is_complete: bool,
+    pub(crate) is_complete: bool,
     /// Whether the server knows the requests of `session/inventory.rs`. Java does not.
     #[serde(skip)]
-    pub(super) has_inventory: bool,
+    pub(crate) has_inventory: bool,
 }
 
 /// Lists the server's namespaces. The order configuration is always included, because every server
 /// knows its name.
-pub(super) fn list(client: &mut Client) -> io::Result<Listing> {
+pub(crate) fn list(client: &mut Client) -> io::Result<Listing> {
     let code = request::GET_KVLIST_BY_NAMESPACE;
     let ext = &[("namespace", ""), ("listNamespaces", "true")];
     let mut listing = Listing::default();
@@ -53,7 +53,7 @@ pub(super) fn list(client: &mut Client) -> io::Result<Listing> {
     Ok(listing)
 }
 
-pub(super) fn read(client: &mut Client, namespaces: &BTreeSet<String>) -> io::Result<Tables> {
+pub(crate) fn read(client: &mut Client, namespaces: &BTreeSet<String>) -> io::Result<Tables> {
     let ext = namespaces.iter().map(|name| [("namespace", &**name)]);
     let ext: Vec<_> = ext.collect();
     let code = request::GET_KVLIST_BY_NAMESPACE;
@@ -119,7 +119,7 @@ fn store(tables: Tables, table: &mut Table, limits: &Limits) -> io::Result<()> {
         }
     }
     let path = Path::new(&table.settings().kv_config_path);
-    disk::update(path, |old| write.edit(old, limits))?;
+    atomic::update(path, |old| write.edit(old, limits))?;
     table.set_kv(Arc::clone(write.tables()));
     Ok(())
 }

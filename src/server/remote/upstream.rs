@@ -14,8 +14,8 @@ use tracing::warn;
 
 use super::client::{Client, Identity, Request, too_large};
 use crate::server::outgoing::ClientTls;
+use crate::server::process::threads;
 use crate::server::shared::{SharedRef, count};
-use crate::server::threads;
 use crate::session::upstream::{FROM_CLUSTER_TEST, UpstreamQuery, UpstreamReply};
 use crate::settings::{Production, Settings};
 use crate::wire::codes::{request, response, version};

@@ -14,7 +14,7 @@ use arc_swap::Cache;
 
 use super::deadlines::Deadlines;
 use super::evict::Evictions;
-use super::jobs::Jobs;
+use super::job_queue::Jobs;
 use super::link::{Link, Mail};
 use super::unsent::UnsentBodies;
 use crate::connection::EndReason;

@@ -1,16 +1,16 @@
 //! The serving cores: accepting, connections, their jobs and the memory that they may use.
 
-pub(super) mod accept;
+mod connection_task;
 pub(super) mod core;
 mod deadlines;
 mod evict;
 mod handshake_step;
 mod handshakes;
-pub(super) mod jobs;
+mod job_queue;
+mod job_runner;
 pub(super) mod link;
+mod main_loop;
 pub(super) mod memory;
 mod polls;
-pub(super) mod socket;
+mod transport;
 pub(super) mod unsent;
-pub(super) mod work;
-pub(super) mod wrapped;

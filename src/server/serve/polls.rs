@@ -2,7 +2,7 @@
 //!
 //! Sending a long broker list takes as long as many route reads. So the core checks its sockets
 //! between two lists, and route reads overtake a burst of them. While the network has a
-//! [`Backlog`](crate::server::backlog::Backlog), the lists wait.
+//! [`Backlog`](crate::server::shared::backlog::Backlog), the lists wait.
 
 use std::rc::Rc;
 use std::time::Duration;

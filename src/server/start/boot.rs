@@ -11,13 +11,14 @@ use super::cli::{Cli, Command};
 use super::inputs::{Inputs, Review, is_empty};
 use super::operations;
 use super::port::Inherited;
-use super::reread::Rereader;
+use super::reload::Rereader;
 use super::run::{self, FAILED};
 use crate::rt;
-use crate::server::change::files::load_kv;
-use crate::server::observe::{health, log};
+use crate::server::commands::diff;
+use crate::server::files::config::load_kv;
+use crate::server::health::readiness;
+use crate::server::log::events;
 use crate::server::remote::client::Identity;
-use crate::server::remote::diff;
 use crate::server::tls::client_tls;
 use crate::server::{complain, say};
 use crate::settings::launch::Launch;
@@ -57,7 +58,7 @@ pub fn main(args: impl Iterator<Item = OsString>) -> i32 {
 
 fn ask_for_health(options: &Cli) -> i32 {
     let answer = match read_settings(options).and_then(Review::into_settings) {
-        Ok(settings) => health::ask(&settings),
+        Ok(settings) => readiness::ask(&settings),
         Err(problems) => Err(problems.join("\n")),
     };
     match answer {
@@ -98,7 +99,7 @@ fn check(options: &Cli) -> i32 {
         }) => {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
-                plan.warnings.extend(log::check(&plan.settings.log));
+                plan.warnings.extend(events::check(&plan.settings.log));
                 if let Err(found) = checks::check(&plan) {
                     // A running server must stop first, but its new settings can be checked before.
                     plan.warnings.extend(found.port_in_use);

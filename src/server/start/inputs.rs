@@ -9,7 +9,7 @@ use std::path::Path;
 
 use nix::unistd::{Uid, User};
 
-use crate::server::change::files;
+use crate::server::files::config;
 use crate::server::tls::Tls;
 use crate::settings::accounts::{Accounts, SignedRequests};
 use crate::settings::load::{Finding, Sources, load};
@@ -34,7 +34,7 @@ pub(super) struct Review {
 }
 
 #[derive(Clone, Copy)]
-enum Absent {
+pub(crate) enum Absent {
     Missing,
     Empty,
 }
@@ -57,7 +57,7 @@ impl Inputs {
         let mut review = self.settings(content).with_credentials();
         review.check_certificates();
         review.read_views();
-        review.warnings.extend(files::warnings(&review.settings));
+        review.warnings.extend(config::warnings(&review.settings));
         review
     }
 

@@ -3,13 +3,13 @@
 mod boot;
 mod checks;
 pub mod cli;
-mod fill;
 mod inputs;
 #[cfg(test)]
 mod limits_tests;
 mod operations;
 mod port;
-mod reread;
+mod reload;
+mod restore;
 mod run;
 
 pub use boot::main;

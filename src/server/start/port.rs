@@ -21,8 +21,7 @@ use std::time::Duration;
 use socket2::SockRef;
 
 use crate::rt::{self, ListenOptions, PortProbe};
-use crate::server::observe::systemd;
-use crate::server::threads;
+use crate::server::process::{systemd, threads};
 use crate::settings::Settings;
 
 /// Waiting connections of each listener; the kernel caps it at `net.core.somaxconn`.

@@ -16,29 +16,32 @@ use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
 use super::checks::{Checked, Plan, STOP_LIMIT, check_with};
-use super::fill::fill;
 use super::port::Inherited;
+use super::restore::fill;
 use crate::connection::memory::Budget;
 use crate::route::table::Table;
 use crate::route::writer::Writer;
 use crate::rt::{self, CoreHandle, Engine, Queue};
-use crate::server::backlog::Backlog;
-use crate::server::beat::ProgressCounter;
-use crate::server::change::files::{Files, load_kv};
-use crate::server::change::notify::Notifier;
-use crate::server::change::saver::Saver;
-use crate::server::change::tables;
-use crate::server::change::writer::WriterTask;
-use crate::server::clock::Clock;
-use crate::server::mailbox::Mailbox;
-use crate::server::observe::{http, inbox, log, recorder, systemd};
-use crate::server::reload::Reloads;
+use crate::server::files::config::{Files, load_kv};
+use crate::server::files::tables_load;
+use crate::server::files::tables_save::Saver;
+use crate::server::health::{recorder, watchdog};
+use crate::server::http::server;
+use crate::server::log::{events, journal_queue};
+use crate::server::process::clock::Clock;
+use crate::server::process::progress::ProgressCounter;
+use crate::server::process::{systemd, threads};
 use crate::server::remote::client::Identity;
 use crate::server::remote::upstream;
-use crate::server::saving::Saving;
 use crate::server::serve::core::Core;
+use crate::server::shared::backlog::Backlog;
+use crate::server::shared::mailbox::Mailbox;
+use crate::server::shared::reload_gate::Reloads;
+use crate::server::shared::save_status::Saving;
 use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
-use crate::server::{complain, say, threads, watchdog};
+use crate::server::writer::notify::Notifier;
+use crate::server::writer::task::WriterTask;
+use crate::server::{complain, say};
 use crate::session::jobs::DigestKeys;
 use crate::settings::Settings;
 use crate::settings::values::Io;
@@ -82,7 +85,7 @@ pub(crate) fn run(
             return FAILED;
         }
     };
-    let _log = match log::start(&plan.settings.log) {
+    let _log = match events::start(&plan.settings.log) {
         Ok(log) => log,
         Err(error) => {
             complain(&format!(
@@ -128,12 +131,12 @@ fn reload_until_stop(
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
 ) {
     while signals.forever().next() == Some(SIGHUP) {
-        log::reopen();
+        events::reopen();
         // A further SIGHUP needs no reload of its own, because the files are not read yet.
         let should_stop = || {
             signals
                 .pending()
-                .inspect(|_| log::reopen())
+                .inspect(|_| events::reopen())
                 .any(|signal| signal != SIGHUP)
         };
         if !shared
@@ -180,7 +183,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     let line =
         format!("The Name Server boot success. serializeType={serialize}, address {host}:{port}");
     say(&line);
-    match http::start(&shared, &tables::path(&plan.settings)) {
+    match server::start(&shared, &tables_load::path(&plan.settings)) {
         Ok(Some(page)) => say(&format!("Status page: http://{page}/")),
         Ok(None) => {}
         Err(error) => {
@@ -188,7 +191,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         }
     }
     if !checked.addr.ip().is_loopback() {
-        log::open_access(&plan.settings);
+        events::open_access(&plan.settings);
     }
     tracing::info!(cpus = ?checked.cpus, connections = checked.max_connections, "{line}");
     systemd::notify(systemd::READY);
@@ -287,7 +290,7 @@ pub(crate) fn start<T>(
     identity.own_addr = Some(checked.addr);
     let follower = fill(settings, identity, &mut table, limits, clock);
     table.begin_service(clock.now());
-    inbox::open(&mut table);
+    journal_queue::open(&mut table);
     let cores = checked.cpus.serving.len();
     let tls_connections = limits.tls_connections.min(checked.max_connections);
     let mailbox_places = settings.default_thread_pool_queue_capacity as usize;

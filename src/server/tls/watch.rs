@@ -8,8 +8,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::{Files, Tls, client_config, server_config};
+use crate::server::process::threads;
 use crate::server::shared::SharedRef;
-use crate::server::threads;
 use crate::settings::Settings;
 
 /// Time between two checks of the files. New files are used once two checks in a row have found the
@@ -18,11 +18,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 impl Tls {
     /// Starts the thread that checks the files. Open connections keep their certificates.
-    pub(in crate::server) fn watch(
-        &self,
-        settings: &Settings,
-        shared: &SharedRef,
-    ) -> io::Result<()> {
+    pub(crate) fn watch(&self, settings: &Settings, shared: &SharedRef) -> io::Result<()> {
         if settings.tls.test_mode || self.server.is_none() && self.client.is_none() {
             return Ok(());
         }

@@ -1,0 +1,387 @@
+//! `namesrv diff`: finds differences between NameServers. They do not talk to each other, so a
+//! broker that is missing on one of them is noticed only when another one fails.
+//!
+//! "No differences" means that clients can switch to any of the servers. So an error is a difference
+//! even if all servers agree on it, and so is a broker that was only restored or copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::server::complain;
+use crate::server::process::threads::on_each;
+use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
+use crate::server::remote::kv;
+use crate::wire::answers::{self, BrokerData, ClusterInfo, RouteData};
+use crate::wire::codes::{request, response};
+use crate::wire::json::{self, JsonError};
+
+/// Number of comparisons. A difference is reported if all of them find it.
+const COMPARISONS: usize = 3;
+/// Pause between two comparisons. Changes reach all servers within this time.
+const PAUSE: Duration = Duration::from_secs(2);
+/// Time limit for all answers of one server.
+const LIMIT: Duration = Duration::from_secs(60);
+/// Differences of each kind that are printed without `--all`.
+const SHOWN: usize = 20;
+
+/// A server's answers.
+#[derive(Default)]
+struct View {
+    /// Two texts are equal if the answers mean the same.
+    texts: BTreeMap<Item, String>,
+    /// Items that count as differences whatever the other servers say.
+    faults: BTreeSet<Item>,
+    /// What the server does not reveal.
+    unseen: Vec<Unseen>,
+}
+
+impl View {
+    fn add_fault(&mut self, item: Item, text: String) {
+        self.faults.insert(item.clone());
+        self.texts.insert(item, text);
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Item {
+    Broker(String),
+    /// A broker name with members that have not registered.
+    Unconfirmed(String),
+    Order(String),
+    Key {
+        namespace: String,
+        key: String,
+    },
+    Topic(String),
+}
+
+#[derive(Clone, Copy)]
+enum Unseen {
+    Topics,
+    Namespaces,
+    Registrations,
+}
+
+/// Runs the command; returns the status of the process.
+pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
+    let status = compare(servers, identity).and_then(
+        |Comparison {
+             items,
+             views,
+             differences,
+         }| {
+            let mut text = if differences.is_empty() {
+                format!("no differences in {items} broker names, topics and key-value entries\n")
+            } else {
+                let most = if all { usize::MAX } else { SHOWN };
+                report(servers, &views, &differences, most)
+            };
+            text += &report_unseen(servers, &views);
+            match io::stdout().write_all(text.as_bytes()) {
+                // A reader that has seen enough (`| head`) does not change the result.
+                Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                    Err(format!("the result cannot be written: {error}"))
+                }
+                _ => Ok(i32::from(!differences.is_empty())),
+            }
+        },
+    );
+    status.unwrap_or_else(|problem| {
+        complain(&printable(&problem));
+        2
+    })
+}
+
+/// Escapes control characters and invisible ones, so that text from a peer can neither command the
+/// terminal nor forge a line.
+pub(super) fn printable(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        match character {
+            '"' | '\'' => escaped.push(character),
+            _ => escaped.extend(character.escape_debug()),
+        }
+    }
+    escaped
+}
+
+struct Comparison {
+    /// Number of compared items.
+    items: usize,
+    /// The last answers of each server.
+    views: Vec<View>,
+    /// Items that differed in every comparison.
+    differences: BTreeSet<Item>,
+}
+
+fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String> {
+    let mut views = ask_all(servers, identity, None)?;
+    let items = views.iter().flat_map(|view| view.texts.keys());
+    let items = items.collect::<BTreeSet<_>>().len();
+    let mut differences = different(&views);
+    for _ in 1..COMPARISONS {
+        if differences.is_empty() {
+            break;
+        }
+        thread::sleep(PAUSE);
+        views = ask_all(servers, identity, Some(&differences))?;
+        differences = differences
+            .intersection(&different(&views))
+            .cloned()
+            .collect();
+    }
+    Ok(Comparison {
+        items,
+        views,
+        differences,
+    })
+}
+
+fn different(views: &[View]) -> BTreeSet<Item> {
+    let items = views.iter().flat_map(|view| view.texts.keys());
+    let differs = |item: &&Item| {
+        let first = views[0].texts.get(*item);
+        let differs = |view: &View| view.faults.contains(*item) || view.texts.get(*item) != first;
+        views.iter().any(differs)
+    };
+    items.filter(differs).cloned().collect()
+}
+
+/// Asks all servers at the same time: for everything, or only for the topics among `items`.
+fn ask_all(
+    servers: &[String],
+    identity: &Identity,
+    items: Option<&BTreeSet<Item>>,
+) -> Result<Vec<View>, String> {
+    let until = Instant::now() + LIMIT;
+    let connect = |server: &String| Client::connect(server, until, identity);
+    let mut clients = at_once(servers, servers.iter().collect(), connect)?;
+    let lists = at_once(servers, clients.iter_mut().collect(), read_lists)?;
+    if lists.iter().all(|lists| lists.topics.is_none()) {
+        return Err("no server lists its topics; set enableAllTopicList=true on one".to_owned());
+    }
+    let (mut views, mut topics, mut namespaces) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for lists in lists {
+        views.push(lists.view);
+        topics.extend(lists.topics.into_iter().flatten());
+        namespaces.extend(lists.namespaces);
+    }
+    if let Some(items) = items {
+        topics.retain(|topic| items.contains(&Item::Topic(topic.clone())));
+    }
+    let inputs = clients.iter_mut().zip(&mut views).collect();
+    at_once(servers, inputs, |(client, view)| {
+        read_keys(client, &namespaces, view)?;
+        read_routes(client, &topics, view)
+    })?;
+    Ok(views)
+}
+
+/// Runs `work` on a thread for each server.
+fn at_once<T: Send, R: Send>(
+    servers: &[String],
+    inputs: Vec<T>,
+    work: impl Fn(T) -> io::Result<R> + Sync,
+) -> Result<Vec<R>, String> {
+    let results = on_each(inputs, work).into_iter().zip(servers);
+    let results = results.map(|(result, server)| {
+        result.map_err(|error| format!("{server} cannot be compared: {error}"))
+    });
+    results.collect()
+}
+
+/// A server's brokers, and the names that it lists. Each server is then asked for the names of all.
+struct Lists {
+    view: View,
+    /// `None` if `enableAllTopicList=false` hides them.
+    topics: Option<BTreeSet<String>>,
+    namespaces: BTreeSet<String>,
+}
+
+fn read_lists(client: &mut Client) -> io::Result<Lists> {
+    let info = read_info(client)?;
+    let topics = read_topics(client)?;
+    let listing = kv::list(client)?;
+    let mut view = View::default();
+    if topics.is_none() {
+        view.unseen.push(Unseen::Topics);
+    }
+    if !listing.is_complete {
+        view.unseen.push(Unseen::Namespaces);
+    }
+    if listing.has_inventory {
+        read_unconfirmed(client, &info, &mut view)?;
+    } else {
+        view.unseen.push(Unseen::Registrations);
+    }
+    for (name, broker) in &info.brokers {
+        let clusters = info
+            .clusters
+            .iter()
+            .filter(|(_, names)| names.contains(name));
+        let clusters: Vec<&str> = clusters.map(|(cluster, _)| &**cluster).collect();
+        let text = format!("{} in {}", broker_text(broker), clusters.join(" and "));
+        view.texts.insert(Item::Broker(name.clone()), text);
+    }
+    Ok(Lists {
+        view,
+        topics,
+        namespaces: listing.namespaces,
+    })
+}
+
+fn read_unconfirmed(client: &mut Client, info: &ClusterInfo, view: &mut View) -> io::Result<()> {
+    let names = info.brokers.keys();
+    let ext = names.map(|name| [("brokerName", &**name), ("listUnconfirmed", "true")]);
+    let ext: Vec<_> = ext.collect();
+    let code = request::GET_BROKER_MEMBER_GROUP;
+    let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
+    client.ask_all(&requests, |at, answer| {
+        let addrs: Vec<String> = serde_json::from_str(answer.success()?)?;
+        if !addrs.is_empty() {
+            let text = format!(
+                "{} has not registered there yet, or not all its topics",
+                addrs.join(" and ")
+            );
+            view.add_fault(Item::Unconfirmed(ext[at][0].1.to_owned()), text);
+        }
+        Ok(())
+    })
+}
+
+fn read_keys(
+    client: &mut Client,
+    namespaces: &BTreeSet<String>,
+    view: &mut View,
+) -> io::Result<()> {
+    for (namespace, entries) in kv::read(client, namespaces)? {
+        for (key, value) in entries {
+            let item = if namespace == ORDER_TOPIC_CONFIG {
+                Item::Order(key)
+            } else {
+                let namespace = namespace.clone();
+                Item::Key { namespace, key }
+            };
+            view.texts.insert(item, value);
+        }
+    }
+    Ok(())
+}
+
+fn read_routes(client: &mut Client, topics: &BTreeSet<String>, view: &mut View) -> io::Result<()> {
+    client.ask_routes(topics, |topic, answer| {
+        let item = Item::Topic(topic.to_owned());
+        match answer.code {
+            response::TOPIC_NOT_EXIST => {}
+            response::SUCCESS => {
+                let text = route_text(answer.body).map_err(io::Error::other)?;
+                view.texts.insert(item, text);
+            }
+            code => view.add_fault(item, format!("answers with code {code}: {}", answer.remark)),
+        }
+        Ok(())
+    })
+}
+
+fn broker_text(broker: &BrokerData) -> String {
+    let addrs = broker.addrs.iter().map(|(id, addr)| format!("{id}={addr}"));
+    let mut text = addrs.collect::<Vec<_>>().join(" ");
+    if broker.enable_acting_master {
+        text += " acting master allowed";
+    }
+    if let Some(zone) = &broker.zone_name {
+        let _ = write!(text, " zone {zone}");
+    }
+    text
+}
+
+fn route_text(body: &str) -> Result<String, JsonError> {
+    let route = RouteData::parse(body)?;
+    let mut parts = Vec::new();
+    for (name, queues) in &route.queues {
+        let broker = route.brokers.get(name).map(broker_text).unwrap_or_default();
+        parts.push(format!(
+            "{name} ({broker}) queues {}/{} perm {} flag {}",
+            queues.read_queues, queues.write_queues, queues.perm, queues.topic_sys_flag
+        ));
+    }
+    let servers = route.filter_servers.iter();
+    parts.extend(servers.map(|(addr, servers)| format!("filters of {addr}: {servers:?}")));
+    let mappings = route.mappings.iter();
+    parts.extend(mappings.map(|(name, mapping)| format!("static at {name}: {mapping:?}")));
+    parts.extend(order_in_route(body)?.map(|order| format!("order {order}")));
+    Ok(parts.join(", "))
+}
+
+/// With `orderMessageEnable=true`, a route has the order configuration, and producers follow it.
+pub(super) fn order_in_route(body: &str) -> Result<Option<String>, JsonError> {
+    const FIELD: &str = "orderTopicConf";
+    if !body.contains(FIELD) {
+        return Ok(None);
+    }
+    let order = answers::object(body)?.and_then(|route| route.field(FIELD).cloned());
+    Ok(order
+        .map(json::text)
+        .transpose()?
+        .flatten()
+        .map(String::from))
+}
+
+fn report(servers: &[String], views: &[View], differences: &BTreeSet<Item>, most: usize) -> String {
+    let mut text = String::new();
+    let mut counts = BTreeMap::new();
+    for item in differences {
+        let (kind, name) = match item {
+            Item::Broker(name) => ("broker", name.clone()),
+            Item::Unconfirmed(name) => ("unconfirmed broker", name.clone()),
+            Item::Order(name) => ("order of topic", name.clone()),
+            Item::Key { namespace, key } => ("key", format!("{key} in {namespace}")),
+            Item::Topic(name) => ("topic", name.clone()),
+        };
+        let count: &mut usize = counts.entry(kind).or_default();
+        *count += 1;
+        if *count > most {
+            continue;
+        }
+        let _ = writeln!(text, "{kind} {}", printable(&name));
+        for (server, view) in servers.iter().zip(views) {
+            let value = match view.texts.get(item) {
+                Some(value) => value,
+                None if matches!(item, Item::Unconfirmed(_)) => continue,
+                None => "missing",
+            };
+            let _ = writeln!(text, "  {server}: {}", printable(value));
+        }
+    }
+    for (kind, count) in counts {
+        let _ = writeln!(text, "{count} differences: {kind}");
+    }
+    text
+}
+
+fn report_unseen(servers: &[String], views: &[View]) -> String {
+    let mut text = String::new();
+    for (server, view) in servers.iter().zip(views) {
+        for unseen in &view.unseen {
+            let what = match unseen {
+                Unseen::Topics => {
+                    format!("topics that only {server} has (enableAllTopicList=false)")
+                }
+                Unseen::Namespaces => format!(
+                    "key-value namespaces that only {server} has (it does not list them all; see \
+                     its kvConfig.json)"
+                ),
+                Unseen::Registrations => format!(
+                    "whether brokers have registered at {server} (Java lists no others, but an \
+                     older namesrv may)"
+                ),
+            };
+            let _ = writeln!(text, "not compared: {what}");
+        }
+    }
+    text
+}

@@ -1,0 +1,272 @@
+//! Brokers that have left the tables and have not returned.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::ledger::{Entry, Ledger};
+use crate::route::Name;
+use crate::route::command::{BrokerRef, Event, RemovalReason};
+
+/// How a broker left. The file stores the position of a variant, so add new ones at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Departure {
+    ConnectionClosed,
+    Expired,
+    Replaced,
+    /// On purpose, so the broker is not missing.
+    Unregistered,
+    Conflict,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AbsentBroker {
+    pub(crate) cluster: Name,
+    pub(crate) name: Name,
+    pub(crate) id: i64,
+    pub(crate) addr: Name,
+    /// Milliseconds since 1970.
+    pub(crate) time: i64,
+    pub(crate) departure: Departure,
+}
+
+#[derive(Clone)]
+pub(crate) struct AbsentBrokers {
+    pub(crate) ledger: Ledger<AbsentBroker>,
+    /// What a broker that is about to join has replaced: the holder of its id, and its own old id.
+    replaced: Vec<AbsentBroker>,
+}
+
+impl Departure {
+    pub(crate) fn phrase(self) -> &'static str {
+        match self {
+            Self::ConnectionClosed => "its connection closed",
+            Self::Expired => "it sent no heartbeat",
+            Self::Replaced => "another broker took its place",
+            Self::Unregistered => "it has unregistered",
+            Self::Conflict => "it lost a conflict of state versions",
+        }
+    }
+}
+
+impl From<RemovalReason> for Departure {
+    fn from(reason: RemovalReason) -> Self {
+        match reason {
+            RemovalReason::ConnectionClosed => Self::ConnectionClosed,
+            RemovalReason::Expired { .. } => Self::Expired,
+            RemovalReason::Replaced => Self::Replaced,
+            RemovalReason::Unregistered => Self::Unregistered,
+            RemovalReason::Conflict => Self::Conflict,
+        }
+    }
+}
+
+impl Entry for AbsentBroker {
+    /// Broker name, cluster and id: a broker may come back with another address.
+    type Key = (Name, Name, i64);
+
+    fn key(&self) -> Self::Key {
+        (self.name.clone(), self.cluster.clone(), self.id)
+    }
+
+    fn time(&self) -> i64 {
+        self.time
+    }
+
+    fn text_bytes(&self) -> usize {
+        self.cluster.len() + self.name.len() + self.addr.len()
+    }
+
+    fn is_problem(&self) -> bool {
+        self.is_missing()
+    }
+}
+
+impl AbsentBroker {
+    pub(crate) fn is_missing(&self) -> bool {
+        self.departure != Departure::Unregistered
+    }
+}
+
+impl fmt::Display for AbsentBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.id {
+            0 => write!(f, "{} (master)", self.name),
+            id => write!(f, "{} (slave {id})", self.name),
+        }
+    }
+}
+
+impl AbsentBrokers {
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        Self {
+            ledger: Ledger::new(limit_bytes),
+            replaced: Vec::new(),
+        }
+    }
+
+    pub(crate) fn named<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a AbsentBroker> + use<'a> {
+        let name = Name::from(name);
+        let brokers = self.ledger.iter_from((name.clone(), "".into(), i64::MIN));
+        brokers.take_while(move |broker| broker.name == name)
+    }
+
+    pub(crate) fn follow(&mut self, time: i64, event: Event) {
+        match event {
+            Event::BrokerJoined(broker) => self.joined(&broker),
+            Event::BrokerLeft(broker, reason) => self.left(AbsentBroker {
+                cluster: broker.cluster,
+                name: broker.broker_name,
+                id: broker.broker_id,
+                addr: broker.addr,
+                time,
+                departure: reason.into(),
+            }),
+            _ => {}
+        }
+    }
+
+    fn left(&mut self, broker: AbsentBroker) {
+        match broker.departure {
+            Departure::Conflict => {}
+            Departure::Replaced => {
+                self.replaced.insert(0, broker);
+                self.replaced.truncate(2);
+            }
+            _ => self.ledger.insert(broker),
+        }
+    }
+
+    /// A slave that takes the place of its master leaves its own to it. So one broker is missing
+    /// until the old master has returned, whatever id it has then.
+    fn joined(&mut self, broker: &BrokerRef) {
+        let (name, cluster) = (&broker.broker_name, &broker.cluster);
+        let is_same = |other: &AbsentBroker| (&other.name, &other.cluster) == (name, cluster);
+        let key = (name.clone(), cluster.clone(), broker.broker_id);
+        let lost = self.ledger.remove(&key);
+        let replaced = std::mem::take(&mut self.replaced).into_iter().rev();
+        let (own, holder): (Vec<_>, Vec<_>) = replaced
+            .filter(is_same)
+            .partition(|old| old.addr == broker.addr);
+        if let Some(own) = own.first() {
+            if let Some(mut old_master) = lost.or_else(|| holder.into_iter().next()) {
+                old_master.id = own.id;
+                if old_master.is_missing() {
+                    old_master.departure = Departure::Replaced;
+                }
+                self.ledger.insert(old_master);
+            }
+        } else if lost.is_none() {
+            let is_old_master =
+                |other: &&AbsentBroker| is_same(other) && other.departure == Departure::Replaced;
+            let key = self.named(name).find(is_old_master).map(Entry::key);
+            if let Some(key) = key {
+                self.ledger.remove(&key);
+            }
+        }
+    }
+
+    /// A broker may unregister after it has been removed: over a new connection, or after a slave has
+    /// taken its place. Returns whether it was missing until then.
+    pub(super) fn unregistered(&mut self, time: i64, name: &str, addr: &str) -> bool {
+        let is_meant = |old: &&AbsentBroker| *old.addr == *addr && old.time <= time;
+        let missing = self.named(name).filter(is_meant).find(|b| b.is_missing());
+        let Some(mut broker) = missing.cloned() else {
+            return false;
+        };
+        broker.departure = Departure::Unregistered;
+        self.ledger.insert(broker);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn broker(name: &str, addr: &str) -> BrokerRef {
+        BrokerRef {
+            cluster: "c".into(),
+            broker_name: name.into(),
+            broker_id: 0,
+            addr: addr.into(),
+        }
+    }
+
+    fn missing(absent: &AbsentBrokers) -> Vec<String> {
+        let missing = absent.ledger.iter().filter(|broker| broker.is_missing());
+        missing.map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn broker_is_missing_until_it_returns() {
+        let mut absent = AbsentBrokers::new(usize::MAX);
+        let expired = RemovalReason::Expired { silent_ms: 120_000 };
+        let mut leave = |time, name, why| {
+            absent.follow(time, Event::BrokerLeft(broker(name, "10.0.0.1:1"), why));
+        };
+        leave(1, "a", expired);
+        leave(2, "b", RemovalReason::ConnectionClosed);
+        leave(3, "c", RemovalReason::Unregistered);
+        assert_eq!(missing(&absent), ["a (master)", "b (master)"]);
+        absent.follow(4, Event::BrokerJoined(broker("a", "10.0.0.9:1")));
+        assert_eq!(missing(&absent), ["b (master)"]);
+    }
+
+    #[test]
+    fn unregistration_does_not_excuse_a_later_crash_or_another_address() {
+        let mut absent = AbsentBrokers::new(usize::MAX);
+        let closed = RemovalReason::ConnectionClosed;
+        absent.follow(5, Event::BrokerLeft(broker("a", "10.0.0.1:1"), closed));
+        assert!(!absent.unregistered(4, "a", "10.0.0.1:1"));
+        assert!(!absent.unregistered(6, "a", "10.0.0.2:1"));
+        assert!(absent.unregistered(6, "a", "10.0.0.1:1"));
+        assert_eq!(missing(&absent).len(), 0);
+    }
+
+    #[test]
+    fn old_master_is_missing_until_it_returns_as_a_slave() {
+        let master = broker("a", "10.0.0.1:1");
+        let slave = |addr| BrokerRef {
+            broker_id: 1,
+            ..broker("a", addr)
+        };
+        let left = Event::BrokerLeft;
+        let replaced = |broker| left(broker, RemovalReason::Replaced);
+        // The slave may take over before or after the master has expired.
+        // With DLedger and a controller, the old master returns with a number of its own.
+        for (reason, id) in [
+            (RemovalReason::ConnectionClosed, 1),
+            (RemovalReason::Replaced, 1),
+            (RemovalReason::Replaced, 3),
+        ] {
+            let mut absent = AbsentBrokers::new(usize::MAX);
+            absent.follow(1, left(master.clone(), reason));
+            absent.follow(2, replaced(slave("10.0.0.2:1")));
+            absent.follow(2, Event::BrokerJoined(broker("a", "10.0.0.2:1")));
+            assert_eq!(missing(&absent), ["a (slave 1)"]);
+            // Another slave restarts.
+            let mut other = slave("10.0.0.4:1");
+            other.broker_id = 4;
+            absent.follow(3, left(other.clone(), RemovalReason::Unregistered));
+            absent.follow(3, Event::BrokerJoined(other));
+            assert_eq!(missing(&absent).len(), 1);
+            let mut returned = slave("10.0.0.9:1");
+            returned.broker_id = id;
+            absent.follow(3, Event::BrokerJoined(returned));
+            assert_eq!(missing(&absent).len(), 0);
+        }
+        // A broker that returns with another address or id leaves nothing behind.
+        let mut absent = AbsentBrokers::new(usize::MAX);
+        absent.follow(1, replaced(master));
+        absent.follow(1, Event::BrokerJoined(broker("a", "10.0.0.9:1")));
+        absent.follow(2, replaced(slave("10.0.0.2:1")));
+        let mut renumbered = slave("10.0.0.2:1");
+        renumbered.broker_id = 2;
+        absent.follow(2, Event::BrokerJoined(renumbered));
+        assert_eq!(missing(&absent).len(), 0);
+    }
+}

@@ -1,0 +1,203 @@
+//! Keeps the record of [absent](super::absent) brokers and topics up to date, and saves it. Only its
+//! own thread touches the file, so a slow disk delays neither the start nor a page.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use tracing::warn;
+
+use super::absent::{Absent, file};
+use super::writable::is_private_to;
+use crate::route::snapshot::Snapshot;
+use crate::route::table::journal::{Cause, Note, SomeTopics, TopicChange};
+use crate::route::{Name, Now};
+use crate::server::log::journal_queue::{self, Item};
+use crate::server::log::{phrases, recent};
+use crate::server::process::threads;
+use crate::server::shared::SharedRef;
+
+/// How often the record is compared with the file. A crash loses the changes since then.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Asks the thread to save at once. It drops the sender when it has done so.
+static FLUSH: OnceLock<SyncSender<SyncSender<()>>> = OnceLock::new();
+
+pub(crate) struct Recorder {
+    shared: SharedRef,
+    state: Mutex<State>,
+}
+
+struct State {
+    absent: Absent,
+    /// The snapshot that was last searched for topics that have returned.
+    searched: Weak<Snapshot>,
+}
+
+/// The tables, and what is absent from them.
+pub(crate) struct Present {
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) absent: Absent,
+    pub(crate) now: Now,
+}
+
+/// Begins to save the record, before the process ends. The result says whether that is done.
+pub(crate) fn flush() -> impl Fn() -> bool {
+    let (waiter, done) = sync_channel(0);
+    if let Some(flush) = FLUSH.get() {
+        let _ = flush.try_send(waiter);
+    }
+    move || done.try_recv() != Err(TryRecvError::Empty)
+}
+
+impl Recorder {
+    pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Arc<Self>> {
+        let recorder = Arc::new(Self {
+            shared: Arc::clone(shared),
+            state: Mutex::new(State {
+                absent: Absent::new(journal_queue::limit_bytes(), shared.clock.now().wall_ms),
+                searched: Weak::new(),
+            }),
+        });
+        let path = file::path(tables_path);
+        let (flush, flushes) = sync_channel(1);
+        let own = Arc::clone(&recorder);
+        let _ = FLUSH.set(flush.clone());
+        threads::spawn("namesrv-missing", move || {
+            // Without a sender, waiting for a flush would end at once.
+            let _sender = flush;
+            let empty = own.lock().absent.clone();
+            own.load(&path);
+            own.keep_saved(&path, empty, &flushes);
+        })?;
+        Ok(recorder)
+    }
+
+    /// Includes every change whose request has been answered.
+    pub(crate) fn present(&self) -> Present {
+        let (mut state, now) = (self.lock(), self.shared.clock.now());
+        let has_news = self.collect(&mut state.absent, now.wall_ms);
+        // Loaded after the notes, so that it is at least as new as they are.
+        let snapshot = self.shared.published.load_full();
+        if has_news || state.searched.as_ptr() != Arc::as_ptr(&snapshot) {
+            state.absent.forget_returned_topics(&snapshot);
+            state.searched = Arc::downgrade(&snapshot);
+        }
+        state.absent.expire(now.wall_ms);
+        Present {
+            snapshot,
+            absent: state.absent.clone(),
+            now,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Empties the queues. Returns whether they had notes.
+    fn collect(&self, absent: &mut Absent, now_ms: i64) -> bool {
+        // Taken first, so that the removal of a broker is known before its unregistration.
+        let items: Vec<_> = journal_queue::take().collect();
+        let membership = &self.shared.membership;
+        for (time, event) in (0..membership.len()).map_while(|_| membership.pop()) {
+            absent.brokers.follow(time, event);
+        }
+        if journal_queue::take_loss() {
+            absent.notes_were_dropped(now_ms);
+        }
+        let has_news = !items.is_empty();
+        for (time, item) in items {
+            match item {
+                Item::Notes(notes) => follow(absent, time, notes),
+                Item::Deleter { subject, sender } => absent.sign_deletion(&subject, &sender),
+            }
+        }
+        absent.excuse_topics();
+        has_news
+    }
+
+    fn load(&self, path: &Path) {
+        // An entry takes less room in the file than it counts for in its list.
+        match file::read(path, 2 * journal_queue::limit_bytes()) {
+            Ok(None) => {}
+            Ok(Some(content)) => {
+                let mut state = self.lock();
+                let snapshot = self.shared.published.load_full();
+                state.absent.add_content(content, &snapshot);
+            }
+            Err(reason) => warn!(
+                "{} is not used, so the status page lacks what was missing before the start: {reason}",
+                path.display()
+            ),
+        }
+    }
+
+    /// Runs for ever. `saved` is the record that needs no write.
+    fn keep_saved(&self, path: &Path, mut saved: Absent, flushes: &Receiver<SyncSender<()>>) {
+        // Entries of the file may have returned while no server ran.
+        let mut is_stale = path.is_file();
+        let mut has_failed = false;
+        loop {
+            let waiter = flushes.recv_timeout(PERIOD);
+            let absent = self.present().absent;
+            if is_stale || !absent.is_same(&saved) {
+                let result = file::write(path, &absent.to_content());
+                if !has_failed && let Err(error) = &result {
+                    let file = path.display();
+                    warn!(
+                        "{file} cannot be written, so a restart will forget what is missing: {error}"
+                    );
+                }
+                has_failed = result.is_err();
+                (is_stale, saved) = (has_failed, absent);
+            }
+            drop(waiter);
+        }
+    }
+}
+
+/// Applies the notes of one batch of commands, and adds its events to the status page.
+fn follow(absent: &mut Absent, time: i64, notes: Vec<Note>) {
+    let mut gone_with = BTreeMap::<Name, SomeTopics>::new();
+    for note in notes {
+        match note {
+            Note::Vanished(topic, cause) => {
+                if let Cause::BrokerLeft(broker, _) | Cause::NotRepeated(broker) = &cause
+                    && !is_private_to(&topic, broker)
+                {
+                    let topics = gone_with.entry(broker.clone()).or_default();
+                    topics.add(|| Some(topic.clone()));
+                }
+                absent.vanished(time, topic, cause.into());
+            }
+            Note::AbsentDeleted(topic) => absent.deleted_again(time, topic),
+            Note::Unregistered { broker_name, addr } => {
+                absent.unregistered(time, broker_name, &addr);
+            }
+            Note::Changed(change) => recent::add(time, "topics changed", change_fields(&change)),
+        }
+    }
+    for (broker, topics) in gone_with {
+        let fields = [("broker", broker.to_string()), ("topics", named(&topics))];
+        recent::add(time, "topics vanished", fields);
+    }
+}
+
+fn change_fields(change: &TopicChange) -> impl Iterator<Item = (&'static str, String)> {
+    let lists = [
+        ("added", &change.added),
+        ("removed", &change.removed),
+        ("changed", &change.changed),
+    ];
+    let lists = lists.into_iter().filter(|(_, topics)| topics.count > 0);
+    let lists = lists.map(|(field, topics)| (field, named(topics)));
+    lists.chain([("broker", change.broker_name.to_string())])
+}
+
+fn named(topics: &SomeTopics) -> String {
+    phrases::list(&topics.first, topics.count)
+}

@@ -1,0 +1,91 @@
+//! How full the tables are, for the metrics, the status page and the log.
+
+use std::sync::atomic::Ordering;
+
+use crate::server::shared::Shared;
+
+/// From this share of a limit on, the server warns.
+const NEARLY_FULL: f64 = 0.8;
+
+/// One limit of the tables.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    pub(crate) limit_name: &'static str,
+    pub(crate) used: usize,
+    pub(crate) limit: usize,
+}
+
+/// The memory of the tables, if it has a limit.
+pub(crate) fn memory(shared: &Shared) -> Option<Usage> {
+    let size = shared.published.load().size;
+    let old_snapshots = shared.counters.old_snapshots_bytes.load(Ordering::Relaxed);
+    Some(Usage {
+        limit_name: "memory",
+        used: size.bytes + old_snapshots,
+        limit: size.limit_bytes?,
+    })
+}
+
+pub(crate) fn all(shared: &Shared) -> impl Iterator<Item = Usage> {
+    let (snapshot, limits) = (shared.published.load(), &shared.limits);
+    let (topics, _, brokers) = snapshot.counts();
+    let counts = [
+        ("topics", topics, limits.topics),
+        ("queue_entries", snapshot.size.all_entries(), limits.pairs),
+        ("brokers", brokers, limits.brokers),
+    ];
+    let counts = counts.map(|(limit_name, used, limit)| Usage {
+        limit_name,
+        used,
+        limit,
+    });
+    memory(shared).into_iter().chain(counts)
+}
+
+impl Usage {
+    pub(crate) fn share(&self) -> f64 {
+        self.used as f64 / self.limit.max(1) as f64
+    }
+
+    /// What an operator should know, if the limit is near.
+    pub(crate) fn warning(&self) -> Option<String> {
+        if self.share() < NEARLY_FULL {
+            return None;
+        }
+        let (limit, remedy) = match self.limit_name {
+            "memory" => (
+                format!("{} MiB of memory", self.limit >> 20),
+                "Raise the server's memory limit and restart it, or delete topics",
+            ),
+            name => (
+                format!("{} {}", self.limit, name.replace('_', " ")),
+                "Delete topics or brokers, or give some clusters NameServers of their own",
+            ),
+        };
+        Some(format!(
+            "The tables use {:.0} % of their {limit}. Registrations that would exceed this are \
+             refused. {remedy}.",
+            (self.share() * 100.0).floor()
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_begins_at_80_percent() {
+        let (limit_name, limit) = ("queue_entries", 1000);
+        let warning = |used| {
+            let usage = Usage {
+                limit_name,
+                used,
+                limit,
+            };
+            usage.warning().unwrap_or_default()
+        };
+        assert_eq!(warning(799), "");
+        assert!(warning(800).starts_with("The tables use 80 % of their 1000 queue entries."));
+    }
+}

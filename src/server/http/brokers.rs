@@ -1,0 +1,192 @@
+//! `/brokers`: live and absent brokers with their health.
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+
+use super::json::{BrokerRow, Window, broker_row, in_pieces};
+use crate::route::kv::drain::Drain;
+use crate::route::read::overview::Broker;
+use crate::route::snapshot::Snapshot;
+use crate::server::health::absent::brokers::AbsentBroker;
+use crate::server::health::recorder::Present;
+use crate::server::shared::SharedRef;
+use crate::session::census::Program;
+use crate::wire::pace::Pace;
+
+/// A broker is late after this share of its timeout: 75 of the usual 120 seconds, when it has missed
+/// two registrations.
+const LATE_SHARE: f64 = 0.625;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Query {
+    search: String,
+    offset: usize,
+    limit: Option<usize>,
+    /// Without it, only live brokers are listed, by name. With it, the worst come first.
+    health: Option<Health>,
+    /// A whole broker name.
+    name: Option<String>,
+}
+
+/// From worst to best. Those before `Missing` only select rows.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Health {
+    All,
+    Problem,
+    Drained,
+    /// By at least one view.
+    Unmapped,
+    Missing,
+    NoMaster,
+    Late,
+    /// Restored, copied or without a connection, and not late.
+    Unconfirmed,
+    Up,
+    Unregistered,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct AbsentRow<'a> {
+    cluster: &'a str,
+    broker_name: &'a str,
+    broker_id: i64,
+    broker_addr: &'a str,
+    /// Milliseconds since 1970.
+    time: i64,
+    reason: &'static str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row<'a> {
+    #[serde(flatten)]
+    live: Option<BrokerRow<'a>>,
+    #[serde(flatten)]
+    absent: Option<AbsentRow<'a>>,
+    health: Health,
+    /// Of its last registration, such as `5.3.3`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drain: Option<&'static str>,
+    /// The address in each view, by its name. `None` if the view has no rule for this broker.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    advertised_addrs: BTreeMap<&'a str, Option<String>>,
+}
+
+enum Item<'a> {
+    Live(Broker<'a>),
+    Absent(&'a AbsentBroker),
+}
+
+impl Item<'_> {
+    fn drain(&self, snapshot: &Snapshot) -> Option<Drain> {
+        snapshot.kv.drain_of(match self {
+            Self::Live(broker) => &broker.group.name,
+            Self::Absent(broker) => &broker.name,
+        })
+    }
+
+    fn advertised_addrs<'s>(&self, snapshot: &'s Snapshot) -> BTreeMap<&'s str, Option<String>> {
+        let Self::Live(broker) = self else {
+            return BTreeMap::new();
+        };
+        let views = snapshot.views().iter();
+        let addrs = views.map(|view| (&*view.name, view.advertised(&broker.member.addr)));
+        addrs.collect()
+    }
+}
+
+impl Health {
+    fn selects(self, health: Self, item: &Item<'_>, snapshot: &Snapshot) -> bool {
+        match self {
+            Self::All => true,
+            Self::Problem => health <= Self::Late,
+            Self::Drained => item.drain(snapshot).is_some(),
+            Self::Unmapped => item
+                .advertised_addrs(snapshot)
+                .values()
+                .any(Option::is_none),
+            Self::Unconfirmed => matches!(item, Item::Live(broker) if broker.live.is_remembered()),
+            wanted => wanted == health,
+        }
+    }
+}
+
+pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Response {
+    let window = Window::new(query.search, query.offset, query.limit);
+    in_pieces(async move |pieces| {
+        let (snapshot, now_ms) = (&*present.snapshot, present.now.mono_ms);
+        let is_found = |name: &str, addr: &str, cluster: &str| {
+            query.name.as_ref().is_none_or(|wanted| wanted == name)
+                && window.finds(&[name, addr, cluster])
+        };
+        let live = snapshot.brokers(&Pace::default()).await.into_iter();
+        let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
+        let mut items: Vec<_> = live.map(|b| (health(&b, now_ms), Item::Live(b))).collect();
+        if let Some(wanted) = query.health {
+            let absent = present.absent.brokers.ledger.iter();
+            let absent = absent.filter(|b| is_found(&b.name, &b.addr, &b.cluster));
+            items.extend(absent.map(|broker| match broker.is_missing() {
+                true => (Health::Missing, Item::Absent(broker)),
+                false => (Health::Unregistered, Item::Absent(broker)),
+            }));
+            items.retain(|(health, item)| wanted.selects(*health, item, snapshot));
+            items.sort_by_key(|(health, _)| *health);
+        }
+        let programs = shared.census().brokers();
+        let to_row = |(health, item)| row(&present, &programs, health, &item);
+        let items = items.into_iter();
+        pieces.table_of("brokers", &window, items, to_row).await
+    })
+}
+
+/// `programs` are those of the brokers' connections.
+fn row<'a>(
+    present: &'a Present,
+    programs: &BTreeMap<u64, Program>,
+    health: Health,
+    item: &Item<'a>,
+) -> Row<'a> {
+    let (live, absent) = match *item {
+        Item::Live(broker) => (Some(broker), None),
+        Item::Absent(broker) => (None, Some(broker)),
+    };
+    Row {
+        live: live.map(|broker| broker_row(&broker, present.now.mono_ms)),
+        absent: absent.map(absent_row),
+        health,
+        release: live.and_then(|broker| programs.get(&broker.live.conn?)?.release()),
+        drain: item.drain(&present.snapshot).map(Drain::mark),
+        advertised_addrs: item.advertised_addrs(&present.snapshot),
+    }
+}
+
+fn health(broker: &Broker<'_>, now_ms: u64) -> Health {
+    let silent_ms = broker.live.live.silent_ms(now_ms);
+    if !broker.group.has_master() {
+        Health::NoMaster
+    } else if silent_ms as f64 > broker.live.timeout_ms as f64 * LATE_SHARE {
+        Health::Late
+    } else if broker.live.is_remembered() {
+        Health::Unconfirmed
+    } else {
+        Health::Up
+    }
+}
+
+pub(super) fn absent_row(broker: &AbsentBroker) -> AbsentRow<'_> {
+    AbsentRow {
+        cluster: &broker.cluster,
+        broker_name: &broker.name,
+        broker_id: broker.id,
+        broker_addr: &broker.addr,
+        time: broker.time,
+        reason: broker.departure.phrase(),
+    }
+}

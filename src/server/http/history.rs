@@ -1,0 +1,186 @@
+//! The last minutes, as the status page shows them. Only the HTTP thread uses this.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::server::log::recent::{self, LogEvent};
+use crate::server::shared::Shared;
+use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, answers};
+
+/// Time between two samples.
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of samples that are kept: 15 minutes.
+const SAMPLES: usize = 180;
+/// Number of events that are kept. As many warnings are kept separately, so that a thousand
+/// registrations do not push them out.
+const EVENTS: usize = 200;
+
+#[derive(Default)]
+pub(super) struct History {
+    samples: VecDeque<Sample>,
+    events: VecDeque<LogEvent>,
+    warnings: VecDeque<LogEvent>,
+}
+
+/// The counters at one moment.
+struct Sample {
+    at_ms: u64,
+    buckets: [u64; BUCKETS],
+    /// Requests refused because of overload.
+    busy: u64,
+}
+
+/// The history as JSON, with the newest entries first, except `load`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Report {
+    /// Requests that were refused for overload.
+    pub(super) busy: u64,
+    events: Vec<LogEvent>,
+    /// From the oldest sample to the newest.
+    load: Vec<Load>,
+}
+
+/// How busy the server was between two samples.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Load {
+    requests_per_second: f64,
+    median_us: Option<f64>,
+    p99_us: Option<f64>,
+}
+
+/// Locks the history, which the tasks of the HTTP thread share.
+pub(super) fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
+    history.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl History {
+    /// Adds what has happened since the last call.
+    pub(super) fn update(&mut self, shared: &Shared) {
+        let mut sample = Sample {
+            at_ms: shared.clock.mono_ms(),
+            buckets: [0; BUCKETS],
+            busy: 0,
+        };
+        for answer in answers(&shared.numbers()) {
+            for (sum, count) in sample.buckets.iter_mut().zip(answer.latencies.buckets) {
+                *sum += count;
+            }
+            if answer.response == Some("SYSTEM_BUSY") {
+                sample.busy += answer.latencies.count();
+            }
+        }
+        push(&mut self.samples, sample, SAMPLES);
+        self.collect_events();
+    }
+
+    fn collect_events(&mut self) {
+        for event in recent::take() {
+            let list = if event.is_warning {
+                &mut self.warnings
+            } else {
+                &mut self.events
+            };
+            push(list, event, EVENTS);
+        }
+    }
+
+    /// The last events, newest first.
+    pub(super) fn events(&mut self) -> Vec<LogEvent> {
+        self.collect_events();
+        let all = self.events.iter().chain(&self.warnings);
+        let mut events: Vec<_> = all.rev().cloned().collect();
+        events.sort_by_key(|event| Reverse(event.time));
+        events
+    }
+
+    pub(super) fn report(&mut self) -> Report {
+        let events = self.events();
+        let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
+        let busy = |sample: Option<&Sample>| sample.map_or(0, |sample| sample.busy);
+        Report {
+            busy: busy(self.samples.back()) - busy(self.samples.front()),
+            events,
+            load: pairs.map(|(from, to)| load(from, to)).collect(),
+        }
+    }
+}
+
+fn push<T>(list: &mut VecDeque<T>, item: T, limit: usize) {
+    if list.len() == limit {
+        list.pop_front();
+    }
+    list.push_back(item);
+}
+
+fn load(from: &Sample, to: &Sample) -> Load {
+    let counts: [u64; BUCKETS] = std::array::from_fn(|at| to.buckets[at] - from.buckets[at]);
+    let seconds = (to.at_ms - from.at_ms) as f64 / 1000.0;
+    Load {
+        requests_per_second: counts.iter().sum::<u64>() as f64 / seconds,
+        median_us: quantile(&counts, 0.5),
+        p99_us: quantile(&counts, 0.99),
+    }
+}
+
+/// The value below which `part` of all values lie. As in Prometheus, values count as evenly spread
+/// over their bucket.
+fn quantile(counts: &[u64; BUCKETS], part: f64) -> Option<f64> {
+    let mut rank = counts.iter().sum::<u64>() as f64 * part;
+    let mut lower = 0.0;
+    for (count, upper) in counts.iter().zip(LATENCY_BOUNDS_US) {
+        let (count, upper) = (*count as f64, upper as f64);
+        if count > 0.0 && rank <= count {
+            return Some(lower + (upper - lower) * rank / count);
+        }
+        rank -= count;
+        lower = upper;
+    }
+    counts.iter().any(|count| *count > 0).then_some(lower)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_is_what_happened_between_two_samples() {
+        let mut from = Sample {
+            at_ms: 1000,
+            buckets: [7; BUCKETS],
+            busy: 0,
+        };
+        let mut to = Sample {
+            at_ms: 3000,
+            buckets: [7; BUCKETS],
+            busy: 0,
+        };
+        let nothing = Load {
+            requests_per_second: 0.0,
+            median_us: None,
+            p99_us: None,
+        };
+        assert_eq!(load(&from, &to), nothing);
+        // All of them between 10 and 20 microseconds.
+        from.buckets[2] = 0;
+        to.buckets[2] = 100;
+        let load = load(&from, &to);
+        assert_eq!(
+            (load.requests_per_second, load.median_us),
+            (50.0, Some(15.0))
+        );
+        assert!((load.p99_us.unwrap_or_default() - 19.9).abs() < 0.001);
+    }
+
+    #[test]
+    fn slowest_requests_count_as_the_last_bound() {
+        let mut counts = [0; BUCKETS];
+        counts[BUCKETS - 1] = 1;
+        assert_eq!(quantile(&counts, 0.5), Some(3_000_000.0));
+    }
+}

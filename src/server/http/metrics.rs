@@ -1,0 +1,360 @@
+//! `/metrics`: counters and table sizes in the format of Prometheus.
+
+mod families;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use prometheus::core::Collector;
+use prometheus::process_collector::ProcessCollector;
+use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily};
+use prometheus::{Encoder, TextEncoder};
+
+use crate::connection::memory::Budget;
+use crate::route::command::RemovalReason;
+use crate::route::liveness::Source;
+use crate::route::read::overview::ClusterSize;
+use crate::server::health::outage::Outage;
+use crate::server::health::recorder::Present;
+use crate::server::health::{readiness, usage};
+use crate::server::log::removal_word;
+use crate::server::process::log_queue::LOG_QUEUE;
+use crate::server::shared::counters::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
+use crate::server::shared::{Shared, SharedRef};
+use crate::session::tally::RegistrationResult;
+use crate::wire::pace::Pace;
+use families::Family;
+
+/// Lowest bucket bound of Java's brokers.
+const JAVA_FIRST_BOUND_US: u64 = 1_000;
+
+/// The whole page.
+pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
+    let mut page = Page::default();
+    page.requests(&shared);
+    page.connections(&shared);
+    page.tables(&shared).await;
+    page.outage(&Outage::of(&present).await);
+    page.changes(&shared);
+    page.queues(&shared);
+    page.server(&shared);
+    let mut text = Vec::new();
+    // Encoding fails only for a family without samples or name, and there is none.
+    let _ = TextEncoder::new().encode(&page.0, &mut text);
+    text
+}
+
+type Labels<'a> = &'a [(&'a str, &'a str)];
+
+#[derive(Default)]
+struct Page(Vec<MetricFamily>);
+
+impl Page {
+    fn requests(&mut self, shared: &Shared) {
+        let cores = shared.numbers();
+        let answers = answers(&cores);
+        let in_unit = |first_bound_us, unit_us| {
+            let metric = move |answers: &Answers| {
+                let values = request_label_values(answers);
+                let names = families::REQUEST_LABELS.iter().copied();
+                let labels: Vec<_> = names.zip(values.iter().map(String::as_str)).collect();
+                histogram(&labels, &answers.latencies, first_bound_us, unit_us)
+            };
+            answers.iter().map(metric).collect::<Vec<_>>()
+        };
+        self.add(
+            &families::RPC_LATENCY_MILLISECONDS,
+            in_unit(JAVA_FIRST_BOUND_US, 1_000.0),
+        );
+        self.add(&families::RPC_LATENCY_MICROSECONDS, in_unit(0, 1.0));
+        self.counter(
+            &families::RECEIVED_BYTES_TOTAL,
+            single(cores.iter().map(|core| core.received_bytes.get()).sum()),
+        );
+        self.counter(
+            &families::SENT_BYTES_TOTAL,
+            single(cores.iter().map(|core| core.sent_bytes.get()).sum()),
+        );
+        let registrations = RegistrationResult::ALL.iter().map(|(result, name)| {
+            let of_core = |core: &&CoreNumbers| core.registrations[*result as usize].get();
+            (*name, cores.iter().map(of_core).sum())
+        });
+        self.counter_by(&families::REGISTRATIONS_TOTAL, registrations);
+    }
+
+    fn connections(&mut self, shared: &Shared) {
+        let counters = &shared.counters;
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        self.gauge(
+            &families::CONNECTIONS,
+            single(shared.connections.load(Ordering::Relaxed) as f64),
+        );
+        self.gauge(
+            &families::CONNECTIONS_LIMIT,
+            single(shared.max_connections as f64),
+        );
+        self.counter(
+            &families::CONNECTIONS_ACCEPTED_TOTAL,
+            single(load(&counters.accepted)),
+        );
+        self.counter(
+            &families::CONNECTIONS_MOVED_TOTAL,
+            single(load(&counters.handed_over)),
+        );
+        self.counter_by(&families::CONNECTIONS_CLOSED_TOTAL, counters.closed.all());
+    }
+
+    async fn tables(&mut self, shared: &Shared) {
+        let snapshot = shared.published.load_full();
+        let sizes = snapshot.cluster_sizes(&Pace::default()).await;
+        let number_of = |number: fn(&ClusterSize) -> usize| {
+            let numbers = sizes
+                .iter()
+                .map(|(name, size)| (*name, number(size) as f64));
+            numbers.collect::<Vec<_>>()
+        };
+        for (family, numbers) in [
+            (&families::BROKERS, number_of(|size| size.brokers)),
+            (&families::BROKER_GROUPS, number_of(|size| size.groups)),
+            (
+                &families::BROKER_GROUPS_WITHOUT_MASTER,
+                number_of(|size| size.without_master),
+            ),
+            (&families::TOPICS, number_of(|size| size.topics)),
+        ] {
+            self.gauge_by(family, numbers);
+        }
+        let now_ms = shared.clock.mono_ms();
+        let oldest = snapshot.oldest_heartbeat_ms();
+        self.gauge(
+            &families::OLDEST_HEARTBEAT_AGE_SECONDS,
+            oldest.map(|seen| (&[][..], now_ms.saturating_sub(seen) as f64 / 1000.0)),
+        );
+        let drained = snapshot.kv.drained_brokers().count();
+        self.gauge(&families::DRAINED_BROKER_GROUPS, single(drained as f64));
+        let unconfirmed = Source::ALL.iter().zip(snapshot.unconfirmed_by_source());
+        let unconfirmed = unconfirmed.map(|(source, count)| (source.name(), count as f64));
+        self.gauge_by(
+            &families::UNCONFIRMED_BROKERS,
+            unconfirmed.collect::<Vec<_>>(),
+        );
+        let is_saved = shared.saving.problem(now_ms).is_none();
+        self.gauge(&families::TABLES_SAVED, single(f64::from(is_saved)));
+        let age_seconds = shared.saving.age_ms(now_ms) as f64 / 1000.0;
+        self.gauge(&families::SAVED_TABLES_AGE_SECONDS, single(age_seconds));
+        self.gauge(&families::KV_ENTRIES, single(snapshot.kv.len() as f64));
+    }
+
+    fn outage(&mut self, outage: &Outage<'_>) {
+        for (family, count) in [
+            (&families::MISSING_BROKERS, outage.missing_brokers.len()),
+            (&families::LOST_TOPICS, outage.lost_topics.len()),
+            (&families::UNWRITABLE_TOPICS, outage.unwritable_topics.len()),
+        ] {
+            self.gauge(family, single(count as f64));
+        }
+    }
+
+    fn changes(&mut self, shared: &Shared) {
+        let counters = &shared.counters;
+        // If a series began with its first event, Prometheus would not see that as an increase.
+        for reason in [
+            RemovalReason::ConnectionClosed,
+            RemovalReason::Expired { silent_ms: 0 },
+        ] {
+            counters.brokers_removed.add_many(removal_word(reason), 0);
+        }
+        self.counter_by(
+            &families::BROKERS_REMOVED_TOTAL,
+            counters.brokers_removed.all(),
+        );
+        let latencies = counters::Histogram::sum([&*counters.publications].into_iter());
+        self.add(
+            &families::PUBLICATION_SECONDS,
+            [histogram(&[], &latencies, 0, 1e6)],
+        );
+        self.counter_by(&families::FILE_WRITES_TOTAL, counters.file_writes.all());
+        self.counter(
+            &families::UPSTREAM_QUERIES_TOTAL,
+            single(counters.upstream_queries.load(Ordering::Relaxed)),
+        );
+        self.counter_by(&families::REFUSED_TOTAL, counters.refused.all());
+        self.counter(
+            &families::LOG_LINES_DROPPED_TOTAL,
+            single(LOG_QUEUE.dropped_lines()),
+        );
+    }
+
+    fn queues(&mut self, shared: &Shared) {
+        let budget = |budget: &Budget| (budget.used() as f64, budget.total() as f64);
+        let kept = shared.kept_bytes() as f64;
+        let budgets = [
+            ("large_frames", budget(&shared.frame_memory)),
+            ("changes", budget(&shared.parsed)),
+            ("kept", (kept, shared.limits.kept_total_bytes as f64)),
+        ];
+        let tables = usage::memory(shared).map(|of| ("tables", (of.used as f64, of.limit as f64)));
+        let budgets = || budgets.into_iter().chain(tables);
+        self.gauge_by(
+            &families::TABLES_USAGE_RATIO,
+            usage::all(shared).map(|usage| (usage.limit_name, usage.share())),
+        );
+        self.gauge_by(
+            &families::MEMORY_USED_BYTES,
+            budgets().map(|(name, (used, _))| (name, used)),
+        );
+        self.gauge_by(
+            &families::MEMORY_LIMIT_BYTES,
+            budgets().map(|(name, (_, total))| (name, total)),
+        );
+        self.gauge(
+            &families::WRITER_QUEUE_LENGTH,
+            single(shared.mailbox.queue.len() as f64),
+        );
+        self.gauge(
+            &families::WRITER_QUEUE_LIMIT,
+            single(shared.mailbox.queue.capacity() as f64),
+        );
+    }
+
+    fn server(&mut self, shared: &Shared) {
+        let is_ready = readiness::not_ready(shared).is_none();
+        self.gauge(&families::UP, single(f64::from(u8::from(is_ready))));
+        let names = families::BUILD_INFO.labels.iter().copied();
+        let labels: Vec<_> = names.zip([env!("CARGO_PKG_VERSION"), "5.3.3"]).collect();
+        self.gauge(&families::BUILD_INFO, [(&labels[..], 1.0)]);
+        self.0.extend(ProcessCollector::for_self().collect());
+    }
+
+    /// Adds a counter with one sample for each value of its only label.
+    fn counter_by<'a>(
+        &mut self,
+        family: &Family,
+        samples: impl IntoIterator<Item = (&'a str, u64)>,
+    ) {
+        for_each_label(family.labels[0], samples, |samples| {
+            self.counter(family, samples)
+        });
+    }
+
+    /// Adds a gauge with one sample for each value of its only label.
+    fn gauge_by<'a>(&mut self, family: &Family, samples: impl IntoIterator<Item = (&'a str, f64)>) {
+        for_each_label(family.labels[0], samples, |samples| {
+            self.gauge(family, samples)
+        });
+    }
+
+    fn counter<'a>(
+        &mut self,
+        family: &Family,
+        samples: impl IntoIterator<Item = (Labels<'a>, u64)>,
+    ) {
+        let sample = |(labels, value): (Labels<'_>, u64)| {
+            let mut counter = Counter::default();
+            counter.set_value(value as f64);
+            let mut metric = labelled(labels);
+            metric.set_counter(counter);
+            metric
+        };
+        let samples = samples.into_iter().map(sample);
+        self.add(family, samples);
+    }
+
+    fn gauge<'a>(&mut self, family: &Family, samples: impl IntoIterator<Item = (Labels<'a>, f64)>) {
+        let sample = |(labels, value): (Labels<'_>, f64)| {
+            let mut gauge = Gauge::default();
+            gauge.set_value(value);
+            let mut metric = labelled(labels);
+            metric.set_gauge(gauge);
+            metric
+        };
+        self.add(family, samples.into_iter().map(sample));
+    }
+
+    fn add(&mut self, family: &Family, samples: impl IntoIterator<Item = Metric>) {
+        let samples: Vec<_> = samples.into_iter().collect();
+        if samples.is_empty() {
+            return;
+        }
+        let mut filled = MetricFamily::default();
+        filled.set_name(family.name.to_owned());
+        filled.set_help(family.help.to_owned());
+        filled.set_field_type(family.kind);
+        filled.set_metric(samples);
+        self.0.push(filled);
+    }
+}
+
+/// A sample without labels.
+fn single<T>(value: T) -> [(Labels<'static>, T); 1] {
+    [(&[], value)]
+}
+
+fn for_each_label<'a, T: Copy>(
+    label: &str,
+    samples: impl IntoIterator<Item = (&'a str, T)>,
+    add: impl FnOnce(Vec<(Labels<'_>, T)>),
+) {
+    let samples = samples.into_iter();
+    let samples: Vec<_> = samples
+        .map(|(value, number)| ([(label, value)], number))
+        .collect();
+    add(samples
+        .iter()
+        .map(|(labels, number)| (&labels[..], *number))
+        .collect());
+}
+
+fn labelled(labels: Labels<'_>) -> Metric {
+    let pair = |(name, value): &(&str, &str)| {
+        let mut pair = LabelPair::default();
+        pair.set_name((*name).to_owned());
+        pair.set_value((*value).to_owned());
+        pair
+    };
+    Metric::from_label(labels.iter().map(pair).collect())
+}
+
+/// The values of [`families::REQUEST_LABELS`].
+fn request_label_values(answers: &Answers) -> [String; 6] {
+    let name = |name: Option<&str>| name.map(str::to_lowercase);
+    let result = match answers.response {
+        Some(_) => "success",
+        None => "oneway",
+    };
+    [
+        "nameserver".to_owned(),
+        "remoting".to_owned(),
+        name(answers.request).unwrap_or_else(|| "unknown".to_owned()),
+        name(answers.response).unwrap_or_default(),
+        "false".to_owned(),
+        result.to_owned(),
+    ]
+}
+
+/// A histogram with the buckets from `first_bound_us` on. `unit_us` is the unit of its values in
+/// microseconds.
+fn histogram(
+    labels: Labels<'_>,
+    latencies: &counters::Histogram,
+    first_bound_us: u64,
+    unit_us: f64,
+) -> Metric {
+    let mut histogram = Histogram::default();
+    let mut count = 0;
+    let mut buckets = Vec::new();
+    for (bound_us, in_bucket) in LATENCY_BOUNDS_US.iter().zip(latencies.buckets) {
+        count += in_bucket;
+        if *bound_us >= first_bound_us {
+            let mut bucket = Bucket::default();
+            bucket.set_upper_bound(*bound_us as f64 / unit_us);
+            bucket.set_cumulative_count(count);
+            buckets.push(bucket);
+        }
+    }
+    histogram.set_bucket(buckets);
+    histogram.set_sample_count(latencies.count());
+    histogram.set_sample_sum(latencies.sum_us as f64 / unit_us);
+    let mut metric = labelled(labels);
+    metric.set_histogram(histogram);
+    metric
+}

@@ -1,0 +1,12 @@
+//! The HTTP interface: health checks, metrics, JSON pages and the status page.
+
+mod brokers;
+mod clients;
+mod history;
+mod json;
+mod metrics;
+mod router;
+pub(super) mod server;
+mod status;
+mod topics;
+mod why;

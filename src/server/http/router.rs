@@ -1,0 +1,215 @@
+//! The paths of the HTTP server.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use axum::extract::{Query, Request, State};
+use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
+use axum::http::uri::Authority;
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get};
+use axum::{Extension, Router};
+use serde::Deserialize;
+use tokio::task::JoinSet;
+
+use super::history::{History, lock};
+use super::json::{self, Window};
+use super::{brokers, clients, metrics, status, topics, why};
+use crate::route::snapshot::Snapshot;
+use crate::server::health::readiness;
+use crate::server::health::recorder::Recorder;
+use crate::server::shared::SharedRef;
+
+type Server = State<SharedRef>;
+type Remembered = Extension<Arc<Mutex<History>>>;
+type Recorded = Extension<Arc<Recorder>>;
+
+/// Names on the page come from peers. Even if one became markup, it could run and load nothing.
+const PAGE_POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'";
+
+/// The paths for Kubernetes and Prometheus.
+pub(super) fn health_and_metrics(shared: SharedRef, recorder: &Arc<Recorder>) -> Router {
+    Router::new()
+        // The watchdog ends the process if a core or the writer is stuck, so a process that answers
+        // is alive.
+        .route("/livez", get(async || "ok\n"))
+        .route("/readyz", get(readyz))
+        .route("/metrics", get(show_metrics))
+        .with_state(shared)
+        .layer(Extension(Arc::clone(recorder)))
+}
+
+/// All paths.
+pub(super) fn all(
+    shared: SharedRef,
+    history: Arc<Mutex<History>>,
+    recorder: &Arc<Recorder>,
+) -> Router {
+    Router::new()
+        .route("/", file("text/html", include_str!("assets/index.html")))
+        .route(
+            "/page.css",
+            file("text/css", include_str!("assets/page.css")),
+        )
+        .route("/parts.js", script(include_str!("assets/parts.js")))
+        .route("/summary.js", script(include_str!("assets/summary.js")))
+        .route("/views.js", script(include_str!("assets/views.js")))
+        .route("/page.js", script(include_str!("assets/page.js")))
+        .route("/status", get(show_status))
+        .route("/clusters", get(clusters))
+        .route("/brokers", get(list_brokers))
+        .route("/topics", get(list_topics))
+        .route("/route", get(route))
+        .route("/why", get(explain))
+        .route("/clients", get(clients::list))
+        .route("/readers", get(clients::readers))
+        .route("/reads", get(clients::reads))
+        .route("/absent-topics", get(clients::absent_topics))
+        .route("/kv", get(kv))
+        .route("/settings", get(settings))
+        .with_state(Arc::clone(&shared))
+        .layer(Extension(history))
+        .layer(Extension(Arc::clone(recorder)))
+        .merge(health_and_metrics(shared, recorder))
+}
+
+fn file(media_type: &str, text: &'static str) -> MethodRouter<SharedRef> {
+    let headers = [
+        (CONTENT_TYPE, format!("{media_type}; charset=utf-8")),
+        (CONTENT_SECURITY_POLICY, PAGE_POLICY.to_owned()),
+    ];
+    get(async move || (headers, text))
+}
+
+fn script(text: &'static str) -> MethodRouter<SharedRef> {
+    file("text/javascript", text)
+}
+
+/// For pages that only this machine may read. Another site could otherwise let its name lead here, and
+/// read them in the browser of someone on this machine.
+pub(super) async fn refuse_other_names(request: Request, next: Next) -> Response {
+    let is_own = |host: &HeaderValue| {
+        let host = Authority::try_from(host.as_bytes());
+        host.is_ok_and(|host| {
+            let name = host.host().trim_matches(['[', ']']);
+            name == "localhost" || name.parse::<IpAddr>().is_ok()
+        })
+    };
+    if request.headers().get(HOST).is_none_or(is_own) {
+        return next.run(request).await;
+    }
+    let remark = "ask for localhost or 127.0.0.1, or set namesrv.adminAddress\n";
+    (StatusCode::FORBIDDEN, remark).into_response()
+}
+
+async fn readyz(State(shared): Server) -> Response {
+    match readiness::not_ready(&shared) {
+        None => "ready\n".into_response(),
+        Some(reason) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("not ready: {reason}\n"),
+        )
+            .into_response(),
+    }
+}
+
+async fn show_metrics(State(shared): Server, Extension(recorder): Recorded) -> Response {
+    local(async move {
+        let text = metrics::text(shared, recorder.present()).await;
+        ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response()
+    })
+    .await
+}
+
+/// Runs a future that must stay on this thread, because it reads the tables in slices. If the client
+/// closes the connection first, the future is dropped.
+fn local(
+    answer: impl Future<Output = Response> + 'static,
+) -> impl Future<Output = Response> + Send {
+    let mut tasks = JoinSet::new();
+    tasks.spawn_local(answer);
+    async move {
+        match tasks.join_next().await {
+            Some(Ok(response)) => response,
+            _ => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        }
+    }
+}
+
+async fn show_status(
+    State(shared): Server,
+    Extension(history): Remembered,
+    Extension(recorder): Recorded,
+) -> Response {
+    let present = recorder.present();
+    let report = lock(&history).report();
+    local(async move { json::json(&status::status(&shared, &present, report).await) }).await
+}
+
+async fn clusters(State(shared): Server) -> Response {
+    json::clusters(snapshot(&shared))
+}
+
+async fn list_brokers(
+    State(shared): Server,
+    Extension(recorder): Recorded,
+    Query(query): Query<brokers::Query>,
+) -> Response {
+    brokers::list(shared, recorder.present(), query)
+}
+
+async fn list_topics(
+    Extension(recorder): Recorded,
+    Query(query): Query<topics::Query>,
+) -> Response {
+    topics::list(recorder.present(), query)
+}
+
+async fn explain(
+    State(shared): Server,
+    Extension(history): Remembered,
+    Extension(recorder): Recorded,
+    Query(query): Query<why::Query>,
+) -> Response {
+    let limit = shared.limits.name_bytes;
+    if query.topic.is_empty() || query.topic.len() > limit {
+        let remark = format!("topic must be a name of 1 to {limit} bytes\n");
+        return (StatusCode::BAD_REQUEST, remark).into_response();
+    }
+    json::in_pieces(async move |pieces| {
+        let (present, events) = (recorder.present(), lock(&history).events());
+        let not_ready = readiness::not_ready(&shared);
+        pieces.object(&why::explain(&present, &query, &events, not_ready).await)
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RouteQuery {
+    topic: String,
+}
+
+async fn route(State(shared): Server, Query(query): Query<RouteQuery>) -> Response {
+    match json::route(&snapshot(&shared), &query.topic, None) {
+        Some(body) => ([(CONTENT_TYPE, "application/json")], body).into_response(),
+        None => (
+            StatusCode::NOT_FOUND,
+            "no broker has registered this topic\n",
+        )
+            .into_response(),
+    }
+}
+
+async fn kv(State(shared): Server, Query(window): Query<Window>) -> Response {
+    json::kv(snapshot(&shared), window)
+}
+
+async fn settings(State(shared): Server) -> Response {
+    json::settings(&snapshot(&shared))
+}
+
+fn snapshot(shared: &SharedRef) -> Arc<Snapshot> {
+    shared.published.load_full()
+}

@@ -1,0 +1,189 @@
+//! The HTTP server. One thread with the lowest priority reads the published tables and the
+//! counters, and changes nothing. So HTTP requests never delay route reads.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::panic::resume_unwind;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::{Router, middleware};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::net::TcpStream;
+use tokio::runtime;
+use tokio::task::{AbortHandle, JoinSet, LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::history::{History, SAMPLE_INTERVAL, lock};
+use super::router;
+use crate::rt;
+use crate::server::health::recorder::Recorder;
+use crate::server::process::threads;
+use crate::server::shared::SharedRef;
+
+/// Open connections to one address. One more closes the oldest, so that a flood cannot keep out the
+/// probes of Kubernetes.
+const MAX_CONNECTIONS: usize = 64;
+/// Time limit for the header of a request, and for the pause before the next request of the
+/// connection.
+const HEADER_TIME: Duration = Duration::from_secs(10);
+/// Largest header of a request.
+const HEADER_BYTES: usize = 16 * 1024;
+/// Longest life of a connection, because a slow reader keeps an old snapshot in memory.
+const CONNECTION_TIME: Duration = Duration::from_secs(60);
+/// Pause before another attempt to open a port or accept a connection.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// An address, and the pages that it serves.
+struct Site {
+    name: &'static str,
+    address: String,
+    listener: Option<TcpListener>,
+    router: Router,
+}
+
+/// Starts the HTTP server. Returns the address of the status page, if there is one. If a port is in
+/// use, the server starts without it and tries again later.
+pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Option<SocketAddr>> {
+    let settings = &shared.published.load().settings;
+    if !settings.has_http() {
+        return Ok(None);
+    }
+    let history = Arc::new(Mutex::new(History::default()));
+    let recorder = Recorder::start(shared, tables_path)?;
+    let admin = settings.admin_host_port().map(|address| {
+        let mut router = router::all(Arc::clone(shared), Arc::clone(&history), &recorder);
+        let is_loopback = |address: SocketAddr| address.ip().is_loopback();
+        if address.starts_with("localhost:") || address.parse().is_ok_and(is_loopback) {
+            router = router.layer(middleware::from_fn(router::refuse_other_names));
+        }
+        Site::new("status page", address, router)
+    });
+    let metrics = settings.metrics_host_port().map(|address| {
+        let router = router::health_and_metrics(Arc::clone(shared), &recorder);
+        Site::new("health and metrics", address, router)
+    });
+    let listener = admin.as_ref().and_then(|site| site.listener.as_ref());
+    let page = listener.and_then(|listener| listener.local_addr().ok());
+    let sites: Vec<_> = admin.into_iter().chain(metrics).collect();
+    let shared = Arc::clone(shared);
+    threads::spawn("namesrv-http", move || {
+        run(sites, remember(shared, history));
+    })?;
+    Ok(page)
+}
+
+fn run(sites: Vec<Site>, remember: impl Future<Output = ()> + 'static) {
+    rt::lower_priority();
+    let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            return warn!(%error, "no status page and no metrics: the HTTP thread cannot start");
+        }
+    };
+    LocalSet::new().block_on(&runtime, async {
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(remember);
+        for site in sites {
+            tasks.spawn_local(site.serve());
+        }
+        // Tokio catches the panics of tasks. That is right only for the task of a connection.
+        while let Some(result) = tasks.join_next().await {
+            if let Err(error) = result {
+                resume_unwind(error.into_panic());
+            }
+        }
+    });
+}
+
+async fn remember(shared: SharedRef, history: Arc<Mutex<History>>) {
+    loop {
+        lock(&history).update(&shared);
+        sleep(SAMPLE_INTERVAL).await;
+    }
+}
+
+impl Site {
+    fn new(name: &'static str, address: String, router: Router) -> Self {
+        let mut site = Self {
+            name,
+            address,
+            listener: None,
+            router,
+        };
+        if let Err(error) = site.listen() {
+            let (name, address, retry_s) = (site.name, &site.address, RETRY.as_secs());
+            warn!(%error, retry_s, "{name}: cannot listen on {address} yet");
+        }
+        site
+    }
+
+    fn listen(&mut self) -> io::Result<()> {
+        let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
+        for address in self.address.to_socket_addrs()? {
+            bound = bound.or_else(|_: io::Error| rt::listen_alone(address));
+        }
+        let listener = bound?;
+        listener.set_nonblocking(true)?;
+        info!("{}: http://{}/", self.name, listener.local_addr()?);
+        self.listener = Some(listener);
+        Ok(())
+    }
+
+    async fn serve(mut self) {
+        let listener = loop {
+            match self.listener.take() {
+                Some(listener) => break listener,
+                None => {
+                    sleep(RETRY).await;
+                    // The first failure has been logged. Once this succeeds, the address appears in
+                    // the log.
+                    let _ = self.listen();
+                }
+            }
+        };
+        let listener = match tokio::net::TcpListener::from_std(listener) {
+            Ok(listener) => listener,
+            Err(error) => return warn!(%error, "{} cannot be served", self.name),
+        };
+        let mut connections = VecDeque::<AbortHandle>::new();
+        loop {
+            let Ok((stream, _)) = listener.accept().await else {
+                sleep(RETRY).await;
+                continue;
+            };
+            connections.retain(|connection| !connection.is_finished());
+            if connections.len() == MAX_CONNECTIONS
+                && let Some(oldest) = connections.pop_front()
+            {
+                oldest.abort();
+            }
+            let connection = spawn_local(serve_connection(stream, self.router.clone()));
+            connections.push_back(connection.abort_handle());
+        }
+    }
+}
+
+async fn serve_connection(stream: TcpStream, router: Router) {
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIME)
+        .max_buf_size(HEADER_BYTES)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    // Errors concern only the peer, which notices them itself.
+    let _ = timeout(CONNECTION_TIME, connection).await;
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn panic_of_a_permanent_task_reaches_the_thread() {
+        let thread = std::thread::spawn(|| super::run(Vec::new(), async { panic!("planted") }));
+        assert!(thread.join().is_err());
+    }
+}

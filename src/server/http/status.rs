@@ -1,0 +1,166 @@
+//! The first part of the status page: whether the cluster is healthy, and if not, why.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use serde::Serialize;
+
+use super::brokers::{self, AbsentRow};
+use super::history::Report;
+use crate::route::kv::drain::Drain;
+use crate::route::read::overview::ClusterSize;
+use crate::route::snapshot::Snapshot;
+use crate::server::health::outage::Outage;
+use crate::server::health::recorder::Present;
+use crate::server::health::{readiness, usage};
+use crate::server::log::phrases::{count, few};
+use crate::server::process::log_queue::LOG_QUEUE;
+use crate::server::shared::Shared;
+use crate::wire::pace::Pace;
+
+/// From this share of a limit on, the page warns.
+const NEARLY_FULL: f64 = 0.9;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Status<'a> {
+    version: &'static str,
+    address: String,
+    uptime_seconds: u64,
+    /// Problems that an operator should solve; empty if all is well.
+    problems: Vec<String>,
+    /// Unconfirmed brokers, drains and gaps in views. They may be intended, so they are no problems.
+    notices: Vec<String>,
+    /// For a problem or notice that has one: the part of the status page that lists what it concerns.
+    links: BTreeMap<String, &'static str>,
+    /// Missing brokers, newest first.
+    lost: Vec<AbsentRow<'a>>,
+    lost_broker_names: usize,
+    lost_topics: usize,
+    unwritable_topics: usize,
+    /// Why the tables are not being saved; also among the problems.
+    saving_problem: Option<String>,
+    unconfirmed_brokers: usize,
+    brokers: usize,
+    broker_names: usize,
+    topics: usize,
+    clusters: usize,
+    connections: usize,
+    #[serde(flatten)]
+    report: Report,
+}
+
+pub(super) async fn status<'a>(
+    shared: &Shared,
+    present: &'a Present,
+    report: Report,
+) -> Status<'a> {
+    let snapshot = &present.snapshot;
+    let outage = Outage::of(present).await;
+    let sizes = snapshot.cluster_sizes(&Pace::default()).await;
+    let (topics, broker_names, brokers) = snapshot.counts();
+    let settings = &snapshot.settings;
+    let mut linked = outage.problems();
+    linked.extend(without_master(&sizes));
+    let problems = problems(shared, &linked, &report);
+    let notices = notices(snapshot);
+    Status {
+        version: env!("CARGO_PKG_VERSION"),
+        address: format!("{}:{}", settings.bind_address, settings.listen_port),
+        uptime_seconds: shared.clock.up_ms() / 1000,
+        problems,
+        notices: notices.iter().map(|(text, _)| text.clone()).collect(),
+        links: linked.into_iter().chain(notices).collect(),
+        lost: outage
+            .missing_brokers
+            .iter()
+            .map(|broker| brokers::absent_row(broker))
+            .collect(),
+        lost_broker_names: outage.lost_broker_names.len(),
+        lost_topics: outage.lost_topics.len(),
+        unwritable_topics: outage.unwritable_topics.len(),
+        saving_problem: shared.saving.problem(shared.clock.mono_ms()),
+        unconfirmed_brokers: snapshot.unconfirmed_brokers,
+        brokers,
+        broker_names,
+        topics,
+        clusters: sizes.len(),
+        connections: shared.connections.load(Ordering::Relaxed),
+        report,
+    }
+}
+
+fn without_master(
+    sizes: &BTreeMap<&str, ClusterSize>,
+) -> impl Iterator<Item = (String, &'static str)> {
+    let sizes = sizes.iter().filter(|(_, size)| size.without_master > 0);
+    sizes.map(|(cluster, size)| {
+        let text = format!(
+            "{} of {} broker names in {cluster} have no master: their topics can only be read.",
+            size.without_master, size.groups
+        );
+        (text, "#brokers/no_master")
+    })
+}
+
+fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
+    let mut notices = Vec::new();
+    let unconfirmed = snapshot.unconfirmed_brokers;
+    if unconfirmed > 0 {
+        let subject = count(unconfirmed, "broker is", "brokers are");
+        let text = format!("{subject} in the routes, but unconfirmed until the next registration.");
+        notices.push((text, "#brokers/unconfirmed"));
+    }
+    for (drain, state) in [
+        (Drain::ReadOnly, "drained"),
+        (Drain::Hidden, "drained and hidden from consumers"),
+    ] {
+        let drained = snapshot.kv.drained_brokers();
+        let names: Vec<_> = drained
+            .filter_map(|(name, own)| (own == drain).then_some(name))
+            .collect();
+        if !names.is_empty() {
+            let subject = count(names.len(), "broker name is", "broker names are");
+            let text = format!("{subject} {state}: {}.", few(&names));
+            notices.push((text, "#brokers/drained"));
+        }
+    }
+    for view in snapshot.views() {
+        let unmapped = snapshot.unmapped_brokers(view);
+        let addrs: Vec<_> = unmapped.iter().map(|(_, member)| &member.addr).collect();
+        if !addrs.is_empty() {
+            let text = format!(
+                "View {} does not map {}, so its clients get the registered address: {}.",
+                view.name,
+                count(addrs.len(), "broker", "brokers"),
+                few(&addrs)
+            );
+            notices.push((text, "#brokers/unmapped"));
+        }
+    }
+    notices
+}
+
+fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<String> {
+    let mut problems = Vec::new();
+    problems.extend(readiness::not_ready(shared).map(|reason| format!("Not ready: {reason}.")));
+    problems.extend(linked.iter().map(|(text, _)| text.clone()));
+    if report.busy > 0 {
+        problems.push(format!(
+            "{} requests were refused in the last minutes because the server was overloaded.",
+            report.busy
+        ));
+    }
+    let connections = shared.connections.load(Ordering::Relaxed);
+    if connections as f64 > shared.max_connections as f64 * NEARLY_FULL {
+        problems.push(format!(
+            "{connections} of {} possible connections are in use: raise LimitNOFILE (ulimit -n).",
+            shared.max_connections
+        ));
+    }
+    problems.extend(usage::all(shared).filter_map(|usage| usage.warning()));
+    let saving = shared.saving.problem(shared.clock.mono_ms());
+    problems.extend(saving.map(|problem| format!("{problem}. A restart would lose changes.")));
+    problems.extend(LOG_QUEUE.loss_warning());
+    problems
+}

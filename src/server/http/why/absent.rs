@@ -1,0 +1,82 @@
+//! Explains a topic that is not in the tables.
+
+use super::nearest::nearest;
+use super::{Explanation, Verdict};
+use crate::server::health::absent::brokers::Departure;
+use crate::server::health::absent::topics::{AbsentTopic, Fate};
+use crate::server::health::recorder::Present;
+use crate::server::http::topics::Absence;
+use crate::server::log::phrases::time;
+
+pub(super) async fn never_seen<'a>(present: &'a Present, topic: &'a str) -> Explanation<'a> {
+    let since = time(present.absent.complete_since(present.now.wall_ms));
+    let summary = format!("{topic} has no route: no broker has registered it here since {since}.");
+    let mut explanation = Explanation::new(topic, Verdict::NeverSeen, summary);
+    let routed = present.snapshot.topic_names();
+    let absent = present.absent.topics.iter().map(|topic| &*topic.name);
+    explanation.nearest = nearest(topic, routed.chain(absent)).await;
+    let advice = match topic.split_once('%') {
+        Some(("", rest)) if rest.starts_with("RETRY%") => {
+            "A broker creates a retry topic when a consumer of the group first connects."
+        }
+        _ => {
+            "Create it with mqadmin updateTopic, or check that its brokers have this server in namesrvAddr."
+        }
+    };
+    explanation.reasons.push(advice.to_owned());
+    if present.snapshot.settings.cluster_test {
+        let note =
+            "With clusterTest, clients get the production environment's route, if it has one.";
+        explanation.reasons.push(note.to_owned());
+    }
+    explanation
+}
+
+pub(super) fn vanished<'a>(present: &Present, topic: &'a AbsentTopic) -> Explanation<'a> {
+    let (name, at) = (&*topic.name, time(topic.time));
+    let (verdict, what) = match &topic.fate {
+        Fate::BrokerLeft(broker, Departure::Unregistered) => (
+            Verdict::Removed,
+            format!("its last broker, {broker}, unregistered at {at}"),
+        ),
+        Fate::BrokerLeft(broker, _) => (
+            Verdict::Lost,
+            format!("it was lost with broker {broker} at {at}"),
+        ),
+        Fate::Deleted(Some(sender)) => (
+            Verdict::Deleted,
+            format!("it was deleted by {sender} at {at}"),
+        ),
+        Fate::Deleted(None) => (Verdict::Deleted, format!("it was deleted at {at}")),
+        Fate::Unlisted(broker) => (
+            Verdict::Removed,
+            format!("broker {broker} registered without it at {at}"),
+        ),
+        Fate::NotRepeated(broker) => (
+            Verdict::Removed,
+            format!(
+                "it was restored or copied, and was dropped at {at} because broker {broker} had not confirmed it"
+            ),
+        ),
+    };
+    let mut explanation = Explanation::new(name, verdict, format!("{name} has no route: {what}."));
+    explanation.absence = Some(Absence::of(topic));
+    if let Fate::BrokerLeft(broker, departure) = &topic.fate {
+        if *departure != Departure::Unregistered {
+            let reason = format!(
+                "Broker {broker} was removed because {}.",
+                departure.phrase()
+            );
+            explanation.reasons.push(reason);
+        }
+        let state = match present.snapshot.group_named(broker) {
+            None => "has not returned. The route returns when it registers again",
+            Some(group) if group.has_master() => "is back, but has not registered this topic",
+            Some(_) => "is back only with slaves. The route returns with its master",
+        };
+        explanation
+            .reasons
+            .push(format!("Broker {broker} {state}."));
+    }
+    explanation
+}

@@ -1,0 +1,114 @@
+//! `/why`: whether clients can use a topic, and if not, why. The status page and `namesrv why` show
+//! its sentences.
+
+mod absent;
+mod nearest;
+mod routed;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::topics::Absence;
+use crate::server::health::recorder::Present;
+use crate::server::health::writable::Obstacle;
+use crate::server::log::recent::LogEvent;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Query {
+    pub(super) topic: String,
+    /// Explains the route that a client in zone mode gets.
+    zone: Option<String>,
+    /// Most rows of [`Explanation::queues`].
+    limit: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Verdict {
+    Ok,
+    NeverSeen,
+    /// With a broker that did not unregister.
+    Lost,
+    Deleted,
+    /// Its last broker has unregistered, or no longer registers it.
+    Removed,
+    Unwritable,
+    HiddenByZone,
+    HiddenByDrain,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Explanation<'a> {
+    topic: &'a str,
+    verdict: Verdict,
+    summary: String,
+    reasons: Vec<String>,
+    /// Similar names, if this one was never seen.
+    nearest: Vec<&'a str>,
+    #[serde(flatten)]
+    absence: Option<Absence<'a>>,
+    /// Broker names with queues of the topic.
+    brokers: usize,
+    /// Those that producers cannot use come first.
+    queues: Vec<Queues<'a>>,
+}
+
+/// The queues of a topic at one broker name, as they are registered.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Queues<'a> {
+    broker_name: &'a str,
+    broker_addrs: BTreeMap<i64, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zone_name: Option<&'a str>,
+    perm: i32,
+    read_queues: i32,
+    write_queues: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    obstacle: Option<Obstacle>,
+    /// `None` if the request has no zone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_in_zone: Option<bool>,
+}
+
+impl<'a> Explanation<'a> {
+    fn new(topic: &'a str, verdict: Verdict, summary: String) -> Self {
+        Self {
+            topic,
+            verdict,
+            summary,
+            reasons: Vec::new(),
+            nearest: Vec::new(),
+            absence: None,
+            brokers: 0,
+            queues: Vec::new(),
+        }
+    }
+}
+
+/// `events` are the recent ones, newest first. `not_ready` is the reason why `/readyz` fails.
+pub(super) async fn explain<'a>(
+    present: &'a Present,
+    query: &'a Query,
+    events: &[LogEvent],
+    not_ready: Option<&str>,
+) -> Explanation<'a> {
+    let topic = &*query.topic;
+    let mut explanation = if let Some(id) = present.snapshot.topic_id(topic) {
+        routed::explain(present, query, id, events)
+    } else if let Some(vanished) = present.absent.topics.get(topic) {
+        absent::vanished(present, vanished)
+    } else {
+        absent::never_seen(present, topic).await
+    };
+    if explanation.brokers == 0
+        && let Some(reason) = not_ready
+    {
+        let reason = format!("This server is not ready: {reason}.");
+        explanation.reasons.push(reason);
+    }
+    explanation
+}

@@ -1,0 +1,422 @@
+//! The log: one line for each change of state, none for each request. A thread of its own writes
+//! it, and drops and counts lines that the disk is too slow for.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use tracing::{info, warn};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use super::journal_queue;
+use super::recent::{KeepRecent, LOG_ONLY};
+use crate::connection::EndReason;
+use crate::route::command::{BrokerRef, Event, RemovalReason};
+use crate::route::kv::Kv;
+use crate::rt::Panicked;
+use crate::server::process::log_queue::LOG_QUEUE;
+use crate::server::process::threads;
+use crate::session::tally::AuditRecord;
+use crate::settings::Settings;
+use crate::settings::accounts::SignedRequests;
+use crate::settings::keys::{self, Effect};
+use crate::settings::values::LogTarget;
+use crate::wire::codes::request;
+
+/// Size at which the file is rotated, and number of old files, as in Java.
+const ROTATE_BYTES: u64 = 100 * 1024 * 1024;
+const KEEP_FILES: u32 = 5;
+/// Pause after each batch of lines. Waking the thread for each line would cost more than the change
+/// that the line reports.
+const GATHER_TIME: Duration = Duration::from_millis(20);
+
+/// Flushes the log when it is dropped.
+pub(crate) struct FlushGuard;
+
+impl Drop for FlushGuard {
+    fn drop(&mut self) {
+        LOG_QUEUE.wait_until_written();
+    }
+}
+
+/// Starts the log. If the file cannot be written, the log goes to standard error.
+pub(crate) fn start(target: &LogTarget) -> io::Result<FlushGuard> {
+    let (mut file, problem) = match target {
+        LogTarget::Stderr => (None, None),
+        LogTarget::File(path) => match LogFile::open(Path::new(path)) {
+            Ok(file) => (Some(file), None),
+            Err(error) => (None, Some(format!("{path} cannot be written: {error}"))),
+        },
+    };
+    threads::spawn("namesrv-log", move || {
+        loop {
+            match &mut file {
+                Some(file) => LOG_QUEUE.write_batch(file),
+                None => LOG_QUEUE.write_batch(&mut io::stderr()),
+            }
+            thread::sleep(GATHER_TIME);
+        }
+    })?;
+    // This fails only if a log exists already, which happens only in tests.
+    let lines = tracing_subscriber::fmt::layer()
+        .with_writer(|| &*LOG_QUEUE)
+        .with_ansi(false)
+        .with_target(false);
+    let _ = tracing_subscriber::registry()
+        .with(LevelFilter::INFO)
+        .with(lines)
+        .with(KeepRecent)
+        .try_init();
+    if let Some(problem) = problem {
+        warn!(problem, "the log goes to standard error");
+    }
+    threads::log_panics();
+    Ok(FlushGuard)
+}
+
+/// The warning of `--check` if [`start`] could not open the file. Creates nothing.
+pub(crate) fn check(target: &LogTarget) -> Option<String> {
+    let LogTarget::File(path) = target else {
+        return None;
+    };
+    let file = std::path::absolute(path).ok()?;
+    let nearest = file.ancestors().find(|found| found.exists())?;
+    let problem = match (nearest == file, nearest.is_dir()) {
+        (true, true) => Errno::ISDIR,
+        (false, false) => Errno::NOTDIR,
+        _ => access(nearest, Access::WRITE_OK).err()?,
+    };
+    Some(format!(
+        "the log would go to standard error, because {path} cannot be written: {problem}"
+    ))
+}
+
+/// Set after the file was moved away, so that a new one must be created.
+static REOPEN: AtomicBool = AtomicBool::new(false);
+
+/// Opens the log file again before the next line.
+pub(crate) fn reopen() {
+    REOPEN.store(true, Ordering::Relaxed);
+}
+
+struct LogFile {
+    path: PathBuf,
+    file: File,
+    bytes: u64,
+}
+
+impl LogFile {
+    fn open(path: &Path) -> io::Result<Self> {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let file = OpenOptions::new().append(true).create(true).open(path)?;
+        Ok(Self {
+            path: path.into(),
+            bytes: file.metadata()?.len(),
+            file,
+        })
+    }
+
+    /// Begins a new file. If that fails, the log goes on in the old one.
+    fn rotate(&mut self) {
+        // A link, for example to standard output, is not renamed.
+        if fs::symlink_metadata(&self.path).is_ok_and(|found| !found.is_file()) {
+            return;
+        }
+        let old = |number: u32| format!("{}.{number}", self.path.display());
+        for number in (1..KEEP_FILES).rev() {
+            let _ = fs::rename(old(number), old(number + 1));
+        }
+        let _ = fs::rename(&self.path, old(1));
+        self.reopen();
+    }
+
+    fn reopen(&mut self) {
+        if let Ok(file) = Self::open(&self.path) {
+            *self = file;
+        }
+    }
+}
+
+impl Write for LogFile {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if REOPEN.swap(false, Ordering::Relaxed) {
+            self.reopen();
+        }
+        if self.bytes >= ROTATE_BYTES {
+            self.rotate();
+            // If the file could not be renamed, the next attempt comes after as many bytes.
+            self.bytes = 0;
+        }
+        let written = self.file.write(line)?;
+        self.bytes += written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+/// Logs a change of the tables.
+pub(super) fn log_event(event: &Event) {
+    match event {
+        Event::BrokerJoined(broker) => joined(broker),
+        Event::BrokerLeft(broker, why) => left(broker, *why),
+        Event::StateVersionConflict {
+            broker,
+            holder,
+            state_versions,
+        } => warn!(
+            cluster = &*broker.cluster,
+            broker = &*broker.broker_name,
+            id = broker.broker_id,
+            addr = &*broker.addr,
+            holder = &**holder,
+            holder_state_version = state_versions.0,
+            state_version = state_versions.1,
+            "registration ignored: the broker that holds this id has a higher state version"
+        ),
+        Event::NameInTwoClusters {
+            broker,
+            group_cluster,
+        } => warn!(
+            cluster = &*broker.cluster,
+            broker = &*broker.broker_name,
+            addr = &*broker.addr,
+            group_cluster = &**group_cluster,
+            "one broker name is used in two clusters"
+        ),
+        Event::Stalled { late_ms } => {
+            warn!(
+                late_ms,
+                "the machine stood still for a while, so the deadlines of all brokers were extended"
+            );
+        }
+    }
+}
+
+fn joined(broker: &BrokerRef) {
+    info!(
+        cluster = &*broker.cluster,
+        broker = &*broker.broker_name,
+        id = broker.broker_id,
+        addr = &*broker.addr,
+        "broker registered"
+    );
+}
+
+fn left(broker: &BrokerRef, why: RemovalReason) {
+    let (reason, silent_ms) = match why {
+        RemovalReason::Unregistered => ("unregistered", 0),
+        RemovalReason::ConnectionClosed => ("connection closed", 0),
+        RemovalReason::Expired { silent_ms } => ("expired", silent_ms),
+        RemovalReason::Replaced => ("replaced", 0),
+        RemovalReason::Conflict => ("lost a conflict of state versions", 0),
+    };
+    info!(
+        cluster = &*broker.cluster,
+        broker = &*broker.broker_name,
+        id = broker.broker_id,
+        addr = &*broker.addr,
+        reason,
+        silent_ms,
+        "broker removed"
+    );
+}
+
+/// Logs the end of a connection, unless the peer ended it or the server stops.
+pub(crate) fn connection_ended(
+    conn: u64,
+    peer: Option<SocketAddr>,
+    reason: EndReason,
+    tls_error: Option<&rustls::Error>,
+) {
+    let why = match reason {
+        EndReason::Closed | EndReason::Broken | EndReason::Stopping => return,
+        EndReason::Stuck => "it waited for nothing, which is a bug in this server".to_owned(),
+        EndReason::Malformed(error) => error.to_string(),
+        EndReason::Transport(failure) => match tls_error {
+            Some(error) => format!("{failure}: {error}"),
+            None => failure.to_string(),
+        },
+        EndReason::Idle => "idle".to_owned(),
+        EndReason::StalledFrame => {
+            "a large request stopped arriving while others waited for memory".to_owned()
+        }
+        EndReason::Expired => "its last broker expired".to_owned(),
+        EndReason::Memory => {
+            "the server was short of memory, and this connection had kept unfinished data longest"
+                .to_owned()
+        }
+    };
+    info!(conn, peer = shown(peer), why, "connection closed");
+}
+
+fn shown(peer: Option<SocketAddr>) -> String {
+    peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string())
+}
+
+/// A peer has changed something, or was refused.
+pub(crate) fn audited(peer: Option<SocketAddr>, record: AuditRecord) {
+    let AuditRecord {
+        request: code,
+        account,
+        subject,
+        refusal,
+    } = record;
+    let mut names = request::ALL.iter();
+    let name = names.find(|(known, _)| *known == code);
+    let request = name.map_or("unknown", |(_, name)| *name);
+    let peer = shown(peer);
+    if code == request::DELETE_TOPIC_IN_NAMESRV && refusal.is_none() {
+        journal_queue::add_deleter(&subject, &peer, account.as_deref());
+    }
+    // The status page has these as "broker registered", "topics changed" and "broker removed".
+    let has_own_event = matches!(code, request::REGISTER_BROKER | request::UNREGISTER_BROKER);
+    match refusal {
+        None if has_own_event => {
+            info!(target: LOG_ONLY, peer, account, request, subject, "change made");
+        }
+        None => info!(peer, account, request, subject, "change made"),
+        Some(reason) => warn!(peer, account, request, subject, reason, "request refused"),
+    }
+}
+
+/// Warns if anyone can register brokers or change settings.
+pub(crate) fn open_access(settings: &Settings) {
+    if settings.require_signature != SignedRequests::None {
+        return;
+    }
+    for (ranges, what, key) in [
+        (
+            &settings.admin_allow,
+            "change routes and settings",
+            "namesrv.adminAllow",
+        ),
+        (
+            &settings.broker_allow,
+            "register brokers",
+            "namesrv.brokerAllow",
+        ),
+    ] {
+        if ranges.0.is_empty() {
+            warn!(
+                "anyone who can reach this port can {what}; set {key} or namesrv.requireSignature \
+                 to restrict that"
+            );
+        }
+    }
+}
+
+pub(crate) fn connection_panicked(conn: u64, panic: &Panicked) {
+    tracing::error!(conn, panic = %panic, "a connection's task panicked; the connection is closed");
+}
+
+/// Logs that a connection could not be accepted, most likely because no descriptor was free.
+pub(crate) fn accept_failed(error: &io::Error) {
+    warn!(
+        %error,
+        "cannot accept connections for now; if no descriptors are left, raise LimitNOFILE (ulimit -n)"
+    );
+}
+
+pub(crate) fn notice_failed(target: &str, error: &io::Error) {
+    info!(
+        target_broker = target,
+        %error,
+        "could not notify a broker that the lowest id of its group has changed; it will notice by \
+         polling"
+    );
+}
+
+/// Logs settings that were changed by a request (318) or read again from their files.
+pub(crate) fn settings_changed(changes: &[(String, String)]) {
+    for (key, value) in changes {
+        match keys::find(key).map(|key| key.effect) {
+            Some(Effect::AtRestart) => {
+                warn!(
+                    key,
+                    value, "setting changed; restart the server to apply it"
+                );
+            }
+            _ => info!(key, value, "setting changed"),
+        }
+    }
+}
+
+/// Logs the remark in the answer to a change of the settings (318).
+pub(crate) fn settings_remark(remark: &str) {
+    warn!(
+        remark,
+        "a change of the settings was accepted with a remark"
+    );
+}
+
+/// Lists the key-value tables, as Java does.
+pub(crate) fn kv_tables(kv: &Kv) {
+    for (namespace, key, value) in kv.entries() {
+        info!(target: LOG_ONLY, namespace, key, value, "key-value entry");
+    }
+}
+
+pub(crate) fn refused_in_a_minute(what: &str, count: u64) {
+    warn!(
+        what,
+        count, "requests or data were refused or dropped in the last minute"
+    );
+}
+
+pub(crate) fn write_failed(reason: &str) {
+    warn!(reason, "a change was refused");
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    /// Writes a line to a file that is full.
+    fn write_to_full(log: &mut LogFile, line: &str) {
+        log.bytes = ROTATE_BYTES;
+        log.write_all(line.as_bytes()).unwrap();
+    }
+
+    #[test]
+    fn five_old_files_are_kept_and_lines_are_written_whatever_happens_to_them() {
+        let name = format!("namesrv-rotation-{}", std::process::id());
+        let directory = std::env::temp_dir().join(name);
+        let _ = fs::remove_dir_all(&directory);
+        let path = directory.join("logs/namesrv.log");
+        let old = |number: u32| directory.join(format!("logs/namesrv.log.{number}"));
+        let mut log = LogFile::open(&path).unwrap();
+        for line in '1'..='8' {
+            write_to_full(&mut log, &line.to_string());
+        }
+        assert_eq!(fs::read_to_string(&path).unwrap(), "8");
+        for (number, line) in (1..=5).zip(["7", "6", "5", "4", "3"]) {
+            assert_eq!(fs::read_to_string(old(number)).unwrap(), line);
+        }
+        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 6);
+
+        // Someone has removed the file to free space.
+        fs::remove_file(&path).unwrap();
+        write_to_full(&mut log, "9");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "9");
+
+        // A link belongs to whoever made it.
+        let link = directory.join("link");
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        let mut log = LogFile::open(&link).unwrap();
+        write_to_full(&mut log, "0");
+        assert_eq!(fs::read_to_string(&path).unwrap(), "90");
+        fs::remove_dir_all(directory).unwrap();
+    }
+}

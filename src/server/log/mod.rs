@@ -1,0 +1,33 @@
+//! The log, and the queues that carry its events to the status page.
+
+pub(super) mod events;
+pub(super) mod journal_queue;
+pub(super) mod phrases;
+pub(super) mod recent;
+
+use super::shared::Shared;
+use crate::route::command::{Event, RemovalReason};
+
+pub(super) fn removal_word(reason: RemovalReason) -> &'static str {
+    match reason {
+        RemovalReason::Unregistered => "unregistered",
+        RemovalReason::ConnectionClosed => "connection_closed",
+        RemovalReason::Expired { .. } => "expired",
+        RemovalReason::Replaced => "replaced",
+        RemovalReason::Conflict => "conflict",
+    }
+}
+
+/// Reports a change of the tables in the log, the metrics and the status page.
+pub(super) fn table_changed(shared: &Shared, event: Event) {
+    events::log_event(&event);
+    if let Event::BrokerLeft(_, leave) = &event {
+        shared.counters.brokers_removed.add(removal_word(*leave));
+    }
+    let is_membership = matches!(event, Event::BrokerJoined(_) | Event::BrokerLeft(..));
+    // Without a status page nobody empties this queue, so its length is limited.
+    if is_membership && shared.membership.len() < shared.limits.brokers {
+        let time = shared.clock.now().wall_ms;
+        shared.membership.push((time, event));
+    }
+}

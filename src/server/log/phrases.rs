@@ -1,0 +1,69 @@
+//! Parts of the sentences that the status page, `namesrv why` and `namesrv drain` show.
+
+use std::fmt::Display;
+
+use chrono::DateTime;
+
+/// Names that a problem lists. The others are only counted.
+const NAMES: usize = 3;
+
+/// `a, b, c and 7 more`, for `total` names that begin with `first`.
+pub(crate) fn list(first: impl IntoIterator<Item = impl Display>, total: usize) -> String {
+    let names: Vec<_> = first.into_iter().map(|name| name.to_string()).collect();
+    match total - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+/// The first few of `names`, and the number of the others.
+pub(crate) fn few(names: &[impl Display]) -> String {
+    list(names.iter().take(NAMES), names.len())
+}
+
+/// `1 topic has`, `2 topics have`.
+pub(crate) fn count(count: usize, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// Milliseconds since 1970, in the time zone of the log.
+pub(crate) fn time(ms: i64) -> String {
+    let time = DateTime::from_timestamp_millis(ms).unwrap_or_default();
+    time.format("%Y-%m-%d %H:%M:%S UTC").to_string()
+}
+
+/// `10.0.0.1:51234 (account ops)`
+pub(crate) fn sender(peer: &str, account: Option<&str>) -> String {
+    match account {
+        Some(account) => format!("{peer} (account {account})"),
+        None => peer.to_owned(),
+    }
+}
+
+/// Whether the subject of an audit line has this field. The line quotes values with blanks, and
+/// shortens long ones.
+pub(crate) fn has_field(subject: &str, field: &str, value: &str) -> bool {
+    /// An audit line keeps more than this of each value.
+    const COMPARED_BYTES: usize = 120;
+    let logged = match value.contains(char::is_whitespace) {
+        true => format!("{value:?}"),
+        false => value.to_owned(),
+    };
+    let start = &logged[..logged.floor_char_boundary(COMPARED_BYTES)];
+    let end = if start == logged { " " } else { "" };
+    format!(" {subject} ").contains(&format!(" {field}={start}{end}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_matches_only_its_whole_value() {
+        let subject = "topic=orders-eu clusterName=c";
+        assert!(has_field(subject, "topic", "orders-eu"));
+        assert!(has_field(subject, "clusterName", "c"));
+        assert!(!has_field(subject, "topic", "orders"));
+        assert!(!has_field(subject, "Name", "c"));
+    }
+}

@@ -1,0 +1,170 @@
+//! The queue between the threads that log and the thread that writes the log. Logging never blocks:
+//! a line that finds the queue full, or that cannot be written, is dropped and counted.
+
+use std::io::{self, Write};
+use std::iter;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use chrono::{SecondsFormat, Utc};
+use crossbeam::channel::{Receiver, Sender, bounded};
+
+/// Lines that may wait for the disk or for the reader of standard error.
+const WAITING_LINES: usize = 16 * 1024;
+/// How long the end of the process waits for the log.
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the status page reports a loss.
+const WARNING_SECONDS: i64 = 600;
+
+pub(crate) static LOG_QUEUE: LazyLock<LogQueue> = LazyLock::new(|| LogQueue::new(WAITING_LINES));
+
+pub(crate) struct LogQueue {
+    sender: Sender<Entry>,
+    receiver: Receiver<Entry>,
+    dropped: AtomicU64,
+    /// Seconds since 1970.
+    last_drop_at: AtomicI64,
+    /// The part of `dropped` that the log has reported.
+    reported: AtomicU64,
+}
+
+enum Entry {
+    Line(Vec<u8>),
+    /// Acknowledged when all earlier lines are written.
+    Flush(Sender<()>),
+}
+
+impl LogQueue {
+    fn new(capacity: usize) -> Self {
+        let (sender, receiver) = bounded(capacity);
+        Self {
+            sender,
+            receiver,
+            dropped: AtomicU64::new(0),
+            last_drop_at: AtomicI64::new(0),
+            reported: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn dropped_lines(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+
+    /// A sentence for the status page, if lines were dropped recently.
+    pub(crate) fn loss_warning(&self) -> Option<String> {
+        let count = self.dropped_lines();
+        let age_seconds = Utc::now().timestamp() - self.last_drop_at.load(Ordering::Relaxed);
+        (count > 0 && age_seconds < WARNING_SECONDS).then(|| {
+            format!(
+                "{count} log lines were dropped since the start: check the disk of the log, or the \
+                 program that reads standard error."
+            )
+        })
+    }
+
+    /// Waits until all lines so far are written, but no longer than [`FLUSH_TIMEOUT`].
+    pub(crate) fn wait_until_written(&self) {
+        let deadline = Instant::now() + FLUSH_TIMEOUT;
+        let (done, flushed) = bounded(1);
+        let _ = self.sender.send_deadline(Entry::Flush(done), deadline);
+        let _ = flushed.recv_deadline(deadline);
+    }
+
+    /// Waits for lines and writes them, followed by the number of lines that are missing.
+    pub(crate) fn write_batch(&self, target: &mut impl Write) {
+        let Ok(first) = self.receiver.recv() else {
+            return;
+        };
+        for entry in iter::once(first).chain(self.receiver.try_iter().take(WAITING_LINES)) {
+            match entry {
+                Entry::Line(line) => target
+                    .write_all(&line)
+                    .unwrap_or_else(|_| self.count_drop()),
+                Entry::Flush(done) => {
+                    self.report_drops(target);
+                    let _ = done.send(());
+                }
+            }
+        }
+        self.report_drops(target);
+    }
+
+    fn count_drop(&self) {
+        self.last_drop_at
+            .store(Utc::now().timestamp(), Ordering::Relaxed);
+        self.dropped.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// This line bypasses the queue, where it could be dropped too.
+    fn report_drops(&self, target: &mut impl Write) {
+        let count = self.dropped_lines() - self.reported.load(Ordering::Relaxed);
+        if count == 0 {
+            return;
+        }
+        let time = Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true);
+        let line = format!(
+            "{time}  WARN log lines were dropped because the log was blocked or could not be \
+             written count={count}\n"
+        );
+        if target.write_all(line.as_bytes()).is_ok() {
+            self.reported.fetch_add(count, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Each call of `write` takes one whole line.
+impl Write for &LogQueue {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if self.sender.try_send(Entry::Line(line.to_vec())).is_err() {
+            self.count_drop();
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    fn log(mut queue: &LogQueue, lines: usize) {
+        (0..lines).for_each(|_| queue.write_all(b"line\n").unwrap());
+    }
+
+    fn written(queue: &LogQueue) -> String {
+        let mut text = Vec::new();
+        queue.write_batch(&mut text);
+        String::from_utf8(text).unwrap()
+    }
+
+    #[test]
+    fn lines_beyond_the_capacity_are_reported_once() {
+        let queue = LogQueue::new(3);
+        log(&queue, 3);
+        assert_eq!(queue.loss_warning(), None);
+        log(&queue, 7);
+        assert!(queue.loss_warning().unwrap().starts_with("7 log lines"));
+        let text = written(&queue);
+        assert!(
+            text.starts_with("line\nline\nline\n") && text.ends_with(" count=7\n"),
+            "{text}"
+        );
+        log(&queue, 1);
+        assert_eq!(written(&queue), "line\n");
+    }
+
+    #[test]
+    fn lines_that_a_full_disk_refuses_are_reported_when_it_has_room() {
+        let queue = LogQueue::new(3);
+        log(&queue, 2);
+        queue.write_batch(&mut [0; 0].as_mut_slice());
+        assert_eq!(queue.dropped_lines(), 2);
+        log(&queue, 1);
+        assert!(written(&queue).ends_with(" count=2\n"));
+    }
+}

@@ -1,0 +1,8 @@
+//! Threads, time and the service manager.
+
+pub(super) mod clock;
+pub(super) mod log_queue;
+pub(super) mod progress;
+pub(super) mod slices;
+pub(super) mod systemd;
+pub(super) mod threads;

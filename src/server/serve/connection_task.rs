@@ -1,0 +1,436 @@
+//! The task of one connection: it moves bytes between the socket and a [`Connection`], and performs
+//! the actions that this asks for.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+
+use super::core::{Core, LimitedLine};
+use super::link::{Link, Mail};
+use crate::connection::{Action, Connection, EndReason, Events, Step};
+use crate::route::Now;
+use crate::rt::{self, Stream};
+use crate::server::log::events;
+use crate::server::remote::upstream;
+use crate::session::Env;
+use crate::transport::{Failure, Opening, Transport};
+use crate::wire::codes::{request, response};
+
+/// Serves a connection until it ends. Not an `async fn`, which would keep its arguments beside the
+/// task that they move into.
+pub(crate) fn serve(
+    core: Rc<Core>,
+    link: Rc<Link>,
+    connection: Connection,
+    stream: Stream,
+) -> impl Future<Output = ()> {
+    let mut task = Task {
+        core,
+        link,
+        connection,
+        transport: Transport::Opening(Opening::default()),
+        open_until_ms: u64::MAX,
+        client: None,
+        stream,
+        is_broken: false,
+        now: Now::default(),
+        waiting_since_us: VecDeque::new(),
+    };
+    task.link.address.set(task.peer().map(|peer| peer.ip()));
+    async move {
+        let reason = loop {
+            match poll_fn(|cx| task.turn(cx)).await {
+                Some(reason) => break reason,
+                None => rt::yield_if_needed().await,
+            }
+        };
+        task.report(reason);
+    }
+}
+
+pub(super) struct Task {
+    pub(super) core: Rc<Core>,
+    pub(super) link: Rc<Link>,
+    pub(super) connection: Connection,
+    pub(super) transport: Transport,
+    /// When a PROXY header or a handshake that has begun must be complete.
+    pub(super) open_until_ms: u64,
+    /// The client's address, if a trusted proxy has named it.
+    pub(super) client: Option<SocketAddr>,
+    pub(super) stream: Stream,
+    /// The socket has failed.
+    is_broken: bool,
+    /// The time at which the current turn began.
+    pub(super) now: Now,
+    /// Arrival times of the requests that wait for the writer, a job or another server.
+    waiting_since_us: VecDeque<u64>,
+}
+
+/// Cleans up when the task ends, also after a panic.
+impl Drop for Task {
+    fn drop(&mut self) {
+        let core = &self.core;
+        core.jobs.forget(&self.link);
+        core.end_handshake(self.link.id);
+        if self.transport.is_tls() {
+            core.shared.tls_connections.give(1);
+        }
+        core.forget_kept(&self.link);
+        core.shared
+            .backlog
+            .update(self.link.bytes_under_way.get(), 0, 0);
+        core.keep_frame_memory(self.link.id, 0, false);
+        core.remove(self.link.id, self.connection.end_command());
+    }
+}
+
+impl Task {
+    /// Does what is possible now. Returns `Ready(None)` if there may be more to do, and `Pending`
+    /// if all events that can wake the task are registered.
+    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Option<EndReason>> {
+        self.link.register(cx.waker());
+        let began_us = self.core.shared.clock.mono_us();
+        self.now = self.core.now_at(began_us);
+        self.connection.lend(self.core.spare.take());
+        let turn = match self.work(cx) {
+            Poll::Ready(Err(_)) => {
+                self.is_broken = true;
+                Poll::Ready(None)
+            }
+            Poll::Ready(Ok(ended)) => Poll::Ready(ended),
+            Poll::Pending => Poll::Pending,
+        };
+        self.core.spare.set(self.connection.reclaim());
+        self.account();
+        self.count_answers(began_us);
+        turn
+    }
+
+    /// Counts the requests that were answered in this turn, which began at `began_us`.
+    fn count_answers(&mut self, began_us: u64) {
+        let (tally, numbers) = (&self.core.tally, &self.core.own_shared().numbers);
+        let waiting = &mut self.waiting_since_us;
+        let answered = tally.take_answered();
+        if !answered.is_empty() {
+            let now_us = self.core.shared.clock.mono_us();
+            for (kind, count) in answered {
+                if kind.response == Some(response::SYSTEM_BUSY)
+                    && kind.request == request::GET_BROKER_CLUSTER_INFO
+                {
+                    self.core.shared.counters.refused.add_many("poll", count);
+                }
+                if !kind.waited {
+                    numbers.add_answered(kind, count, now_us - began_us);
+                    continue;
+                }
+                // Results usually come in the order of their requests.
+                for _ in 0..count {
+                    let since_us = waiting.pop_front().unwrap_or(began_us);
+                    numbers.add_answered(kind, 1, now_us - since_us);
+                }
+            }
+            self.take_notes();
+        }
+        let waiting_requests = self.connection.waiting_requests();
+        self.waiting_since_us.resize(waiting_requests, began_us);
+    }
+
+    fn take_notes(&self) {
+        let (tally, numbers) = (&self.core.tally, &self.core.own_shared().numbers);
+        for (count, more) in numbers.registrations.iter().zip(tally.take_registrations()) {
+            if more > 0 {
+                count.add(more);
+            }
+        }
+        let too_large = tally.take_too_large();
+        if too_large > 0 {
+            let refused = &self.core.shared.counters.refused;
+            refused.add_many("too_large_answer", too_large);
+        }
+        for record in tally.take_audit() {
+            if record.refusal.is_none() || self.core.may_log(LimitedLine::Refusal, self.now.mono_ms)
+            {
+                events::audited(self.peer(), record);
+            } else {
+                self.core.shared.counters.refused.add("log_line");
+            }
+        }
+    }
+
+    fn work(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<EndReason>>> {
+        for mail in self.link.take_mail() {
+            self.open(mail);
+        }
+        if self.is_broken {
+            // The task goes on until the outcomes of its requests have come, so that the log can
+            // report them.
+            return match self.connection.has_outstanding() {
+                true => Poll::Pending,
+                false => Poll::Ready(Ok(Some(EndReason::Broken))),
+            };
+        }
+        self.flush(cx)?;
+        if self.now.mono_ms >= self.open_until_ms {
+            let reason = EndReason::Transport(Failure::TooSlow);
+            return Poll::Ready(Ok(Some(reason)));
+        }
+        let limits = &self.core.shared.limits;
+        match self.connection.next_step(self.now.mono_ms, limits) {
+            Step::Proceed => {
+                self.handle(&[]);
+                Poll::Ready(Ok(None))
+            }
+            // The log reports the outcomes of changes, also if the peer sends invalid records.
+            Step::End(EndReason::Transport(_)) if self.connection.has_outstanding() => {
+                Poll::Pending
+            }
+            Step::End(reason) => {
+                if reason == EndReason::Closed {
+                    // The peer may be gone already.
+                    let _ = self.finish_tls(cx);
+                }
+                Poll::Ready(Ok(Some(reason)))
+            }
+            Step::FinishSending => {
+                // If the socket is full, the rest is sent later, while received bytes are
+                // discarded.
+                if self.finish_tls(cx)? {
+                    // This fails if the peer has already closed the connection. The next receive
+                    // reports that.
+                    let _ = self.stream.shutdown_send();
+                }
+                Poll::Ready(Ok(None))
+            }
+            Step::Wait(events) => self.wait(events, cx),
+        }
+    }
+
+    fn wait(
+        &mut self,
+        events: Events,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<Option<EndReason>>> {
+        if events.is_none() {
+            return Poll::Ready(Ok(Some(EndReason::Stuck)));
+        }
+        if let Some(bytes) = events.memory {
+            let granted = self.core.ask_frame_memory(self.link.id, bytes);
+            if granted > 0 {
+                self.connection.grant(granted);
+                return Poll::Ready(Ok(None));
+            }
+        }
+        if events.bytes && !matches!(self.transport, Transport::TlsBusy { .. }) {
+            ready!(self.receive(cx))?;
+            self.flush(cx)?;
+            return Poll::Ready(Ok(None));
+        }
+        Poll::Pending
+    }
+
+    /// Receives once, and handles all requests that are complete.
+    fn receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let core = Rc::clone(&self.core);
+        let is_plain = matches!(self.transport, Transport::Plain);
+        let received = if let Some(room) = self.connection.room().filter(|_| is_plain) {
+            let received = ready!(self.stream.poll_recv(cx, room))?;
+            let action = self.call(|connection, env| connection.filled(received, env));
+            self.perform(action);
+            received
+        } else {
+            let mut buffer = core.receive_buffer.borrow_mut();
+            let received = ready!(self.stream.poll_recv(cx, &mut buffer))?;
+            if is_plain {
+                self.handle(&buffer[..received]);
+            } else {
+                self.receive_wrapped(&mut buffer[..received]);
+            }
+            received
+        };
+        self.core
+            .own_shared()
+            .numbers
+            .received_bytes
+            .add(received as u64);
+        if received == 0 {
+            self.connection.peer_finished();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Handles the requests in `received` and those that had to wait.
+    pub(super) fn handle(&mut self, mut received: &[u8]) {
+        while let Some(action) = self.call(|connection, env| connection.handle(&mut received, env))
+        {
+            self.perform(Some(action));
+        }
+    }
+
+    fn open(&mut self, mail: Mail) {
+        match mail {
+            Mail::CommandDone((origin, outcome)) => {
+                self.call(|connection, env| connection.command_done(origin, outcome, env));
+            }
+            Mail::UpstreamReplied(reply) => {
+                self.call(|connection, env| connection.upstream_replied(reply, env));
+            }
+            Mail::JobDone(done) => {
+                let action = self.call(|connection, env| connection.job_done(done, env));
+                self.perform(action);
+            }
+            Mail::PollTurn => self.answer_poll(),
+            Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
+            Mail::Granted(bytes) => self.connection.grant(bytes),
+            Mail::BrokerExpired => self.connection.broker_expired(),
+            Mail::Stop => self.connection.stop(),
+            Mail::Close(reason) => self.connection.close(reason),
+        }
+    }
+
+    /// Other lists may have caused a backlog since the poll got its turn. It then waits for another.
+    fn answer_poll(&mut self) {
+        let (backlog, now_ms) = (&self.core.shared.backlog, self.now.mono_ms);
+        if let Some(received_ms) = self.connection.poll_received_ms()
+            && !backlog.delays(received_ms, now_ms)
+        {
+            backlog.end_wait(received_ms, now_ms);
+            self.link.poll_ticket.set(None);
+            let action = self.call(Connection::answer_poll);
+            self.perform(action);
+        }
+    }
+
+    fn perform(&mut self, action: Option<Action>) {
+        let core = &self.core;
+        match action {
+            None => {}
+            Some(Action::Run(job)) => core.jobs.push(Rc::clone(&self.link), job),
+            Some(Action::UpstreamQuery(query)) => {
+                upstream::ask(&core.shared, core.upstream.as_ref(), query)
+            }
+            Some(Action::Submit(envelope)) => {
+                if let Err(envelope) = core.submit(envelope) {
+                    core.shared.counters.refused.add("change");
+                    self.call(|connection, env| connection.command_refused(envelope.origin, env));
+                }
+            }
+        }
+    }
+
+    /// Calls `call` with the newest snapshot.
+    fn call<T>(&mut self, call: impl FnOnce(&mut Connection, &Env<'_>) -> T) -> T {
+        let shared = &self.core.shared;
+        self.core.with_snapshot(|snapshot| {
+            let env = Env {
+                snapshot,
+                limits: &shared.limits,
+                keys: &shared.keys,
+                now: self.now,
+                leaving: shared.leaving.load(Ordering::Relaxed),
+                refuses_polls: shared.backlog.is_long(),
+                cluster_test: self.core.upstream.is_some(),
+                skips_unchanged: true,
+                tally: Some(&self.core.tally),
+            };
+            call(&mut self.connection, &env)
+        })
+    }
+
+    /// Sends answers until there are no more or the socket is full.
+    fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut total = 0;
+        self.send_encrypted(cx)?;
+        while let Some(batch) = self.connection.next_batch() {
+            let sent = match self.transport.is_tls() {
+                true => self.send_by_tls(&batch, cx)?,
+                false => send(&self.core, &mut self.stream, &batch.slices(), cx)?,
+            };
+            self.connection.sent(batch, sent, self.now.mono_ms);
+            total += sent;
+            if sent == 0 {
+                break;
+            }
+            if self.transport.is_tls() && total >= self.core.shared.limits.turn_bytes {
+                // Encrypting takes time, so others run first.
+                cx.waker().wake_by_ref();
+                break;
+            }
+        }
+        let after = self.connection.bytes_under_way(self.now.mono_ms);
+        let before = self.link.bytes_under_way.replace(after);
+        if before > 0 || after > 0 {
+            self.core.shared.backlog.update(before, total, after);
+        }
+        Ok(())
+    }
+
+    /// Updates the deadline, the memory and the poll of the connection until its next turn.
+    fn account(&self) {
+        let (core, link, connection) = (&self.core, &self.link, &self.connection);
+        let deadline_ms = connection.deadline_ms(self.now.mono_ms);
+        core.deadlines
+            .set(link, deadline_ms.min(self.open_until_ms));
+        if let Some(received_ms) = connection.poll_received_ms()
+            && link.ticket.get().is_none()
+        {
+            core.jobs.push_poll(Rc::clone(link), received_ms);
+        }
+        link.evictable_since_ms.set(connection.evictable_since_ms());
+        let granted = connection.granted_bytes();
+        core.keep_frame_memory(link.id, granted, connection.is_receiving_frame());
+        let wrapped_bytes = self.transport.kept_bytes();
+        core.keep(link, connection, wrapped_bytes, self.now.mono_ms);
+    }
+
+    fn report(&self, reason: EndReason) {
+        let word = match reason {
+            EndReason::Closed => "closed_by_peer",
+            EndReason::Broken => "broken",
+            EndReason::Malformed(_) => "malformed",
+            EndReason::Transport(_) => "tls_or_proxy",
+            EndReason::Idle => "idle",
+            EndReason::StalledFrame => "stalled_frame",
+            EndReason::Expired => "broker_expired",
+            EndReason::Memory => "memory",
+            EndReason::Stuck => "stuck",
+            EndReason::Stopping => "stopping",
+        };
+        self.core.shared.counters.closed.add(word);
+        // Strangers must not push all other lines out of the log.
+        let is_limited = matches!(
+            reason,
+            EndReason::Malformed(_)
+                | EndReason::Transport(_)
+                | EndReason::Idle
+                | EndReason::StalledFrame
+                | EndReason::Memory
+        );
+        if is_limited && !self.core.may_log(LimitedLine::Connection, self.now.mono_ms) {
+            return self.core.shared.counters.refused.add("log_line");
+        }
+        let tls_error = match &self.transport {
+            Transport::Tls(tls) => tls.error(),
+            _ => None,
+        };
+        events::connection_ended(self.link.id, self.peer(), reason, tls_error);
+    }
+}
+
+/// Sends as much as the kernel takes.
+pub(super) fn send(
+    core: &Core,
+    stream: &mut Stream,
+    slices: &[IoSlice<'_>],
+    cx: &mut Context<'_>,
+) -> io::Result<usize> {
+    let sent = match stream.poll_send(cx, slices) {
+        Poll::Ready(sent) => sent?,
+        Poll::Pending => 0,
+    };
+    core.own_shared().numbers.sent_bytes.add(sent as u64);
+    Ok(sent)
+}

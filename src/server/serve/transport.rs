@@ -1,0 +1,177 @@
+//! PROXY headers and TLS: everything around the frames of a connection.
+
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::panic::resume_unwind;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Context;
+
+use super::connection_task::{Task, send};
+use super::handshake_step::HandshakeStep;
+use crate::connection::{Batch, EndReason};
+use crate::settings::values::TlsMode;
+use crate::transport::{Failure, Protocol, Tls, Transport};
+
+impl Task {
+    /// The client's address: the socket's, unless a trusted proxy has named another.
+    pub(super) fn peer(&self) -> Option<SocketAddr> {
+        self.client.or_else(|| self.stream.peer_addr().ok())
+    }
+
+    /// Handles received bytes of a connection that uses TLS, or that has not shown yet what it
+    /// uses.
+    pub(super) fn receive_wrapped(&mut self, received: &mut [u8]) {
+        match &mut self.transport {
+            _ if self.connection.is_ending() => {}
+            Transport::Opening(_) => {
+                let result = self.find_protocol(received);
+                self.fail_after(result);
+            }
+            Transport::Tls(tls) if tls.is_shaking_hands() => self.queue_handshake_step(received),
+            Transport::Tls(tls) => {
+                let mut plain = self.core.plain.take();
+                let result = tls.receive(received, &mut plain, &self.core.shared.limits);
+                self.handle_decrypted(&plain, result);
+                plain.clear();
+                self.core.plain.set(plain);
+            }
+            Transport::Plain | Transport::TlsBusy { .. } => unreachable!("nothing to unwrap"),
+        }
+    }
+
+    fn fail_after(&mut self, result: Result<(), Failure>) {
+        if let Err(failure) = result {
+            self.connection.fail(EndReason::Transport(failure));
+        }
+    }
+
+    /// Finds out what the connection begins with.
+    fn find_protocol(&mut self, mut received: &[u8]) -> Result<(), Failure> {
+        let Transport::Opening(opening) = &mut self.transport else {
+            return Ok(());
+        };
+        let protocol = opening.receive(&mut received)?;
+        let client = opening.client();
+        let shared = Arc::clone(&self.core.shared);
+        let Some(protocol) = protocol else {
+            // After a complete PROXY header, the client may be silent for as long as any other.
+            self.open_until_ms = match opening.kept_bytes() {
+                0 => u64::MAX,
+                _ => (self.now.mono_ms + shared.limits.handshake_ms).min(self.open_until_ms),
+            };
+            return Ok(());
+        };
+        let Ok(socket) = self.stream.peer_addr() else {
+            // The peer has already gone, and the log could not name it.
+            self.connection.close(EndReason::Broken);
+            return Ok(());
+        };
+        let mode = self.core.with_snapshot(|snapshot| {
+            let is_trusted = snapshot.settings.trusted_proxies.contains(socket.ip());
+            self.client = client.filter(|_| is_trusted).or(Some(socket));
+            snapshot.settings.tls.mode
+        });
+        // A peer without an address is refused where a list limits addresses.
+        if let Some(peer) = self.peer() {
+            self.connection.set_peer(peer.ip());
+            self.link.address.set(Some(peer.ip()));
+        }
+        if let Ok(local) = self.stream.local_addr() {
+            self.connection.set_local_port(local.port());
+        }
+        match (protocol, &shared.tls) {
+            (Protocol::Frames, _) if mode == TlsMode::Enforcing => Err(Failure::TlsRequired),
+            (Protocol::Frames, _) => {
+                self.transport = Transport::Plain;
+                self.open_until_ms = u64::MAX;
+                self.handle(received);
+                Ok(())
+            }
+            (Protocol::Tls, None) => Err(Failure::TlsDisabled),
+            (Protocol::Tls, Some(config)) => {
+                let tls = Tls::new(config.load_full()).map_err(|_| Failure::Tls)?;
+                if !shared.tls_connections.take(1) {
+                    shared.counters.refused.add("tls_connection");
+                    return Err(Failure::TooManyTls);
+                }
+                self.transport = Transport::Tls(Box::new(tls));
+                self.core.begin_handshake(self.link.id)?;
+                self.open_until_ms = self.now.mono_ms + shared.limits.handshake_ms;
+                self.queue_handshake_step(received);
+                Ok(())
+            }
+        }
+    }
+
+    fn queue_handshake_step(&mut self, received: &[u8]) {
+        let kept_bytes = self.transport.kept_bytes() + received.len();
+        let busy = Transport::TlsBusy { kept_bytes };
+        if let Transport::Tls(tls) = std::mem::replace(&mut self.transport, busy) {
+            let step = HandshakeStep::new(tls, received, Arc::clone(&self.core.shared));
+            self.core.jobs.push_handshake(Rc::clone(&self.link), step);
+        }
+    }
+
+    pub(super) fn finish_handshake_step(&mut self, step: HandshakeStep) {
+        let result = step.result.unwrap_or_else(|panic| resume_unwind(panic));
+        if !step.tls.is_shaking_hands() {
+            self.core.end_handshake(self.link.id);
+            self.open_until_ms = u64::MAX;
+        }
+        self.transport = Transport::Tls(step.tls);
+        self.handle_decrypted(&step.plain, result);
+    }
+
+    /// Handles the requests that came before the end of the stream or an error.
+    fn handle_decrypted(&mut self, plain: &[u8], result: Result<(), Failure>) {
+        self.handle(plain);
+        if matches!(&self.transport, Transport::Tls(tls) if tls.has_peer_finished()) {
+            self.connection.peer_finished();
+        }
+        self.fail_after(result);
+    }
+
+    /// Encrypts and sends answers. Returns how many of their bytes the kernel has taken.
+    pub(super) fn send_by_tls(&mut self, batch: &Batch, cx: &mut Context<'_>) -> io::Result<usize> {
+        if let Transport::Tls(tls) = &mut self.transport
+            && let Err(failure) = tls.encrypt(&batch.slices(), &self.core.shared.limits)
+        {
+            // The answers of this connection can no longer be sent.
+            self.connection.close(EndReason::Transport(failure));
+            return Ok(0);
+        }
+        self.send_encrypted(cx)?;
+        match &mut self.transport {
+            Transport::Tls(tls) => Ok(tls.take_sent()),
+            _ => Ok(0),
+        }
+    }
+
+    /// With TLS, sends close_notify. Returns whether the kernel has taken everything.
+    pub(super) fn finish_tls(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+        if let Transport::Tls(tls) = &mut self.transport {
+            tls.finish();
+        }
+        self.send_encrypted(cx)?;
+        Ok(!matches!(&self.transport, Transport::Tls(tls) if !tls.unsent().is_empty()))
+    }
+
+    /// Sends what is encrypted, as far as the kernel takes it.
+    pub(super) fn send_encrypted(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        while let Transport::Tls(tls) = &mut self.transport
+            && !tls.unsent().is_empty()
+        {
+            match send(
+                &self.core,
+                &mut self.stream,
+                &[IoSlice::new(tls.unsent())],
+                cx,
+            )? {
+                0 => break,
+                sent => tls.sent(sent),
+            }
+        }
+        Ok(())
+    }
+}

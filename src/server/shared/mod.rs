@@ -1,0 +1,223 @@
+//! State that the cores, the writer and the other threads share: the published snapshot, queues,
+//! memory budgets, counters.
+
+pub(super) mod backlog;
+pub(super) mod counters;
+pub(crate) mod mailbox;
+pub(super) mod reload_gate;
+pub(super) mod save_status;
+
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use ahash::RandomState;
+use arc_swap::ArcSwap;
+use atomic_waker::AtomicWaker;
+use crossbeam::queue::{ArrayQueue, SegQueue};
+use crossbeam::utils::CachePadded;
+use rustls::ServerConfig;
+
+use super::process::clock::Clock;
+use super::process::progress::ProgressCounter;
+use crate::connection::memory::Budget;
+use crate::route::command::{Envelope, Event, Origin, Outcome};
+use crate::route::recovery::compare::Corrections;
+use crate::route::snapshot::Snapshot;
+use crate::session::census::{Census, Report};
+use crate::session::jobs::DigestKeys;
+use crate::session::upstream::UpstreamReply;
+use crate::settings::limits::Limits;
+use backlog::Backlog;
+use counters::{CoreNumbers, Latencies, NamedCounters};
+use mailbox::Mailbox;
+use reload_gate::Reloads;
+use save_status::Saving;
+
+/// The outcome of a command, with the connection that gets it.
+pub(super) type Answer = (Origin, Outcome);
+
+/// A command for the writer, and when it was sent (monotonic clock, microseconds).
+pub(super) type Submitted = (u64, Envelope);
+
+pub(super) struct Shared {
+    pub(super) clock: Clock,
+    pub(super) limits: Limits,
+    pub(super) keys: DigestKeys,
+    /// Hashes names from peers with random keys.
+    pub(super) hasher: RandomState,
+    /// The newest snapshot. Only the writer stores it; each core loads it after each receive.
+    pub(super) published: Arc<ArcSwap<Snapshot>>,
+    /// Commands for the writer.
+    pub(super) mailbox: Mailbox<Submitted>,
+    /// Shows the watchdog that the writer still runs.
+    pub(super) writer_beat: ProgressCounter,
+    pub(super) cores: Vec<CoreShared>,
+    /// Connections that may exist at once.
+    pub(super) max_connections: usize,
+    pub(super) connections: AtomicUsize,
+    pub(super) started_connections: AtomicU64,
+    /// The longest stall of a core that the writer does not know of yet.
+    pub(super) core_stall_ms: AtomicU64,
+    /// What the writer must change because of another NameServer.
+    pub(super) corrections: Mailbox<Corrections>,
+    pub(super) saving: Saving,
+    /// The configuration of new TLS connections; `None` when TLS is disabled.
+    pub(super) tls: Option<ArcSwap<ServerConfig>>,
+    /// Connections with TLS.
+    pub(super) tls_connections: Budget,
+    /// TLS handshakes under way.
+    pub(super) handshakes: Budget,
+    /// Memory for large frames.
+    pub(super) frame_memory: Budget,
+    pub(super) backlog: Backlog,
+    /// Memory of the commands that wait for the writer.
+    pub(super) parsed: Budget,
+    /// The process will stop soon, so it is not ready. It still serves.
+    pub(super) leaving: AtomicBool,
+    /// False once new connections are left in the listeners' queues for the next process.
+    pub(super) is_accepting: AtomicBool,
+    /// The process stops: no connection is accepted, and requests that were received are finished.
+    pub(super) stopping: AtomicBool,
+    pub(super) counters: Counters,
+    pub(super) reloads: Reloads,
+    /// Brokers that joined and left, with the time, for the status page.
+    pub(super) membership: SegQueue<(i64, Event)>,
+}
+
+/// How other threads reach a core.
+pub(super) struct CoreShared {
+    /// Outcomes of commands. Needs no limit of its own: the core limits its commands without an
+    /// outcome.
+    pub(super) outcomes: SegQueue<Answer>,
+    /// Connections to check because their last broker has expired. Needs no limit of its own: there
+    /// is at most one entry for each accepted registration.
+    pub(super) closing: SegQueue<u64>,
+    /// Replies to queries to the production environment. There are never more than may wait there.
+    pub(super) upstream_replies: SegQueue<UpstreamReply>,
+    /// Sockets that another core has accepted and passed to this one.
+    pub(super) incoming: ArrayQueue<OwnedFd>,
+    /// Wakes the core after anything was added to its queues.
+    pub(super) waker: AtomicWaker,
+    /// Number of open connections.
+    pub(super) connections: CachePadded<AtomicUsize>,
+    /// Bytes that the connections of the core keep between turns. Only the core changes it.
+    pub(super) kept_bytes: CachePadded<AtomicUsize>,
+    /// Large frames of the core that wait for memory.
+    pub(super) frames_waiting: AtomicUsize,
+    /// Shows the watchdog that the core still runs.
+    pub(super) beat: ProgressCounter,
+    pub(super) numbers: CachePadded<CoreNumbers>,
+    /// Set when the core starts.
+    pub(super) census: OnceLock<Arc<Census>>,
+}
+
+/// Sockets that may wait for another core. Further ones stay on the core that accepted them.
+const INCOMING_PLACES: usize = 256;
+
+impl Default for CoreShared {
+    fn default() -> Self {
+        Self {
+            outcomes: SegQueue::new(),
+            closing: SegQueue::new(),
+            upstream_replies: SegQueue::new(),
+            incoming: ArrayQueue::new(INCOMING_PLACES),
+            waker: AtomicWaker::new(),
+            connections: CachePadded::default(),
+            kept_bytes: CachePadded::default(),
+            frames_waiting: AtomicUsize::new(0),
+            beat: ProgressCounter::default(),
+            numbers: CachePadded::default(),
+            census: OnceLock::new(),
+        }
+    }
+}
+
+impl Shared {
+    /// Tells every core that the process is to stop.
+    pub(super) fn stop(&self) {
+        self.stopping.store(true, Ordering::SeqCst);
+        for core in &self.cores {
+            core.waker.wake();
+        }
+    }
+
+    /// Whether the process stops, or will do so soon.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.leaving.load(Ordering::Relaxed) || self.is_stopping()
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::SeqCst)
+    }
+
+    /// Whether the process is stopping, and no connection is open or on its way to another core.
+    ///
+    /// An accepting core first counts the connection, and then checks whether the process is
+    /// stopping before it passes the connection on. All these steps are sequentially consistent. So
+    /// a core that sees no connection here will not be given one later.
+    pub(super) fn is_over(&self) -> bool {
+        self.is_stopping() && self.connections.load(Ordering::SeqCst) == 0
+    }
+
+    /// The counters of each core.
+    pub(super) fn numbers(&self) -> Vec<&CoreNumbers> {
+        self.cores.iter().map(|core| &*core.numbers).collect()
+    }
+
+    /// The clients of all cores, and the topics that they ask for. Not for serving cores.
+    pub(super) fn census(&self) -> Report<'_> {
+        let cores = self.cores.iter().filter_map(|core| core.census.get());
+        Report::new(cores.map(|census| &**census), self.clock.mono_ms())
+    }
+
+    /// Bytes that all connections keep between turns.
+    pub(super) fn kept_bytes(&self) -> usize {
+        let of_core = |core: &CoreShared| core.kept_bytes.load(Ordering::Relaxed);
+        self.cores.iter().map(of_core).sum()
+    }
+
+    /// Wakes the cores where a large frame waits for memory.
+    pub(super) fn frame_memory_freed(&self) {
+        for core in &self.cores {
+            if core.frames_waiting.load(Ordering::Relaxed) > 0 {
+                core.waker.wake();
+            }
+        }
+    }
+
+    /// Whether a large frame waits for memory on any core.
+    pub(super) fn is_frame_memory_short(&self) -> bool {
+        let waits = |core: &CoreShared| core.frames_waiting.load(Ordering::Relaxed) > 0;
+        self.cores.iter().any(waits)
+    }
+}
+
+/// Counters of rare events, shared by all threads. Frequent events are counted in [`CoreNumbers`].
+#[derive(Debug, Default)]
+pub(super) struct Counters {
+    pub(super) accepted: AtomicU64,
+    /// Connections that another core took over from the one that accepted them.
+    pub(super) handed_over: AtomicU64,
+    /// Ended connections, by reason.
+    pub(super) closed: NamedCounters,
+    /// Requests, connections and data that were refused or dropped because of overload, by reason.
+    pub(super) refused: NamedCounters,
+    /// Brokers that left the tables, by reason.
+    pub(super) brokers_removed: NamedCounters,
+    /// Writes of the key-value file and the properties file.
+    pub(super) file_writes: NamedCounters,
+    /// Queries to the production environment (`clusterTest`).
+    pub(super) upstream_queries: AtomicU64,
+    /// Memory that old snapshots keep beyond what the size of the tables includes.
+    pub(super) old_snapshots_bytes: AtomicUsize,
+    /// Time from sending a change to the writer until its publication. Only the writer adds to it.
+    pub(super) publications: CachePadded<Latencies>,
+}
+
+/// Adds one.
+pub(super) fn count(counter: &AtomicU64) {
+    counter.fetch_add(1, Ordering::Relaxed);
+}
+
+pub(super) type SharedRef = Arc<Shared>;

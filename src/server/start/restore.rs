@@ -1,0 +1,144 @@
+//! Fills the tables before the first connection is accepted, from the saved file or from a server of
+//! `namesrv.warmFrom`.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use tracing::{info, warn};
+
+use crate::route::liveness::Source;
+use crate::route::recovery::compare::Peer;
+use crate::route::recovery::import::Knowledge;
+use crate::route::table::Table;
+use crate::server::files::tables_load;
+use crate::server::process::clock::Clock;
+use crate::server::remote::client::Identity;
+use crate::server::remote::copy::{ANSWER_LIMIT, Remote, Sources};
+use crate::server::remote::follower::Follower;
+use crate::settings::Settings;
+use crate::settings::limits::Limits;
+
+/// How long a server with an outdated file waits for other servers. Clients that wait for the port
+/// give up after 3 s.
+const LIMIT_WITH_FILE: Duration = Duration::from_secs(2);
+
+/// Returns the follower that must run while the server serves, if there are servers to follow.
+pub(super) fn fill(
+    settings: &Settings,
+    identity: Identity,
+    table: &mut Table,
+    limits: &Limits,
+    clock: Clock,
+) -> Option<Follower> {
+    if settings.warm_from.0.is_empty() {
+        restore(settings, table, clock, |_| true);
+        return None;
+    }
+    let sources = Sources {
+        servers: settings.warm_from.0.clone(),
+        identity,
+        clock,
+        room_bytes: table.restoring_bytes(),
+    };
+    let mut connected = None;
+    let has_brokers = |table: &Table| table.snapshot().has_remembered_brokers();
+    let has_file = restore(settings, table, clock, |saved| saved.is_current());
+    if !has_brokers(table) {
+        connected = copy(&sources, has_file, table, limits);
+    }
+    if has_file && !has_brokers(table) {
+        restore(settings, table, clock, |_| true);
+    }
+    if !has_brokers(table) {
+        warn!("starting with empty tables: no server in namesrv.warmFrom could be copied");
+    }
+    table.begin_following();
+    Some(Follower { sources, connected })
+}
+
+/// Restores the saved tables if `is_wanted` says so. Returns whether a usable file has brokers.
+fn restore(
+    settings: &Settings,
+    table: &mut Table,
+    clock: Clock,
+    is_wanted: impl Fn(&Knowledge<'_>) -> bool,
+) -> bool {
+    let (start, now, mut bytes) = (Instant::now(), clock.now(), Vec::new());
+    let complain = |reason: &str| {
+        let path = tables_load::path(settings);
+        let file = path.display();
+        warn!("{file} is not used, so routes appear only as brokers register again: {reason}");
+    };
+    let loaded = tables_load::load(settings, &mut bytes, table.restoring_bytes(), now);
+    let saved = loaded
+        .inspect_err(|reason| complain(reason))
+        .unwrap_or_default();
+    if !is_wanted(&saved) {
+        return saved.brokers() > 0;
+    }
+    if saved.is_cut() {
+        let path = tables_load::path(settings);
+        warn!(
+            "the end of {} is incomplete or damaged, so its last changes are lost",
+            path.display()
+        );
+    }
+    if let Err(reason) = table.inherit(&saved, Source::Restored, now) {
+        complain(reason);
+    }
+    let (topics, _, brokers) = table.snapshot().counts();
+    if brokers > 0 {
+        let (ms, current) = (start.elapsed().as_millis(), saved.is_current());
+        info!(
+            brokers,
+            topics, ms, current, "restored what brokers had registered"
+        );
+    }
+    brokers > 0
+}
+
+/// Copies the key-value tables and the routes of the best server. Returns it, if its routes are used.
+fn copy(
+    sources: &Sources,
+    has_file: bool,
+    table: &mut Table,
+    limits: &Limits,
+) -> Option<(Remote, Peer)> {
+    let complain = |server: &str, error| warn!("the tables of {server} cannot be copied: {error}");
+    let limit = if has_file {
+        LIMIT_WITH_FILE
+    } else {
+        ANSWER_LIMIT
+    };
+    let mut has_kv = false;
+    for (mut remote, mut download) in sources.survey(limit, complain) {
+        let server = remote.server.clone();
+        info!("copying the tables of {server}");
+        let mut try_copy = || {
+            has_kv = has_kv || remote.copy_kv(table, limits)?;
+            let theirs = remote.finish(&mut download, sources.room_bytes)?;
+            if theirs.brokers() == 0 {
+                return Err(io::Error::other("the server has no brokers"));
+            }
+            if has_file && !theirs.replaces_outdated_file() {
+                return Err(io::Error::other(
+                    "the server is not ready, so it only corrects the saved tables",
+                ));
+            }
+            let inherited = table.inherit(&theirs, Source::Copied, sources.clock.now());
+            inherited
+                .map(|()| theirs.is_current())
+                .map_err(io::Error::other)
+        };
+        match try_copy() {
+            Ok(current) => {
+                let snapshot = table.snapshot();
+                let (topics, _, brokers) = snapshot.counts();
+                info!(brokers, topics, current, "copied the tables of {server}");
+                return Some((remote, Peer::origin(&snapshot)));
+            }
+            Err(error) => complain(&server, error),
+        }
+    }
+    None
+}

@@ -1,0 +1,4 @@
+//! The task that changes the tables, and the notices that it sends to brokers.
+
+pub(super) mod notify;
+pub(super) mod task;

@@ -1,0 +1,240 @@
+//! The writer's task: passes events to the state machine in `route::writer`, and performs its
+//! actions. It runs in the urgent queue, on a core of its own if there are enough.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+
+use super::notify::Notifier;
+use crate::route::command::{Command, Effects, Outcome};
+use crate::route::recovery::compare::Corrections;
+use crate::route::snapshot::Snapshot;
+use crate::route::writer::{Action, Phase, Reload, Writer};
+use crate::rt;
+use crate::server::files::config::{Files, Written};
+use crate::server::log::{events, journal_queue, table_changed};
+use crate::server::process::progress::BEAT;
+use crate::server::process::slices::in_slices;
+use crate::server::shared::{Answer, SharedRef, Submitted};
+use crate::wire::codes::response;
+use crate::wire::pace::Pace;
+
+pub(crate) struct WriterTask {
+    pub(crate) shared: SharedRef,
+    pub(crate) writer: Writer,
+    pub(crate) notifier: Notifier,
+    pub(crate) files: Files,
+    /// Time between two checks for expired brokers (`scanNotActiveBrokerInterval`).
+    pub(crate) tick_ms: u64,
+    /// Replaced snapshots that may still be in use. They are freed here, not on a serving core.
+    pub(crate) retired: Vec<Arc<Snapshot>>,
+    /// When each command of the unpublished batch was submitted.
+    pub(crate) submitted_us: Vec<u64>,
+}
+
+impl WriterTask {
+    /// Runs for ever.
+    pub(crate) async fn run(self) {
+        let shared = Arc::clone(&self.shared);
+        shared.writer_beat.of(self.work()).await;
+    }
+
+    async fn work(mut self) {
+        // At once, as in Java: restored brokers may have expired.
+        let mut next_tick = self.shared.clock.mono_ms();
+        loop {
+            let woken = self.wait(next_tick).await;
+            let now = self.shared.clock.mono_ms();
+            if now >= next_tick {
+                self.tick(now - next_tick).await;
+                next_tick = self.shared.clock.mono_ms() + self.tick_ms;
+            }
+            if self.note_core_stall() {
+                self.act().await;
+            }
+            match woken {
+                Woken::Corrections(corrections) => {
+                    let (now, pace) = (self.shared.clock.now(), Pace::default());
+                    in_slices(self.writer.correct(corrections, now, self.phase(), &pace)).await;
+                    self.act().await;
+                }
+                Woken::Command(first) => self.batch(first).await,
+                Woken::Written((file, result)) => {
+                    let result = result.as_ref().copied().map_err(String::as_str);
+                    let changes = self.writer.written(file, result);
+                    self.act().await;
+                    events::settings_changed(&changes);
+                }
+                Woken::Reload(step) => {
+                    let changes = self.writer.reload(step);
+                    self.act().await;
+                    events::settings_changed(&changes);
+                }
+                Woken::Time => {}
+            }
+            self.free_retired().await;
+        }
+    }
+
+    async fn wait(&self, next_tick: u64) -> Woken {
+        let left = next_tick.saturating_sub(self.shared.clock.mono_ms());
+        let mut timer = pin!(rt::sleep(Duration::from_millis(left).min(BEAT)));
+        let (mailbox, written) = (&self.shared.mailbox, &self.files.written);
+        poll_fn(|cx| {
+            if let Poll::Ready(written) = written.poll_pop(cx) {
+                return Poll::Ready(Woken::Written(written));
+            }
+            if let Poll::Ready(step) = self.shared.reloads.poll_step(cx) {
+                return Poll::Ready(Woken::Reload(step));
+            }
+            if let Poll::Ready(corrections) = self.shared.corrections.poll_pop(cx) {
+                return Poll::Ready(Woken::Corrections(corrections));
+            }
+            if let Poll::Ready(envelope) = mailbox.poll_pop(cx) {
+                return Poll::Ready(Woken::Command(envelope));
+            }
+            timer.as_mut().poll(cx).map(|()| Woken::Time)
+        })
+        .await
+    }
+
+    async fn batch(&mut self, first: Submitted) {
+        let (clock, pace) = (self.shared.clock, Pace::default());
+        let waited_ms = clock.mono_us().saturating_sub(first.0) / 1000;
+        let mut next = Some(first);
+        while let Some((at_us, envelope)) = next.take() {
+            // Changes that must first be written to a file are published later, so they are not
+            // timed here.
+            self.submitted_us
+                .extend((!matches!(envelope.command, Command::Persist(_))).then_some(at_us));
+            let size_bytes = envelope.command.size_bytes();
+            self.note_core_stall();
+            in_slices(
+                self.writer
+                    .apply(envelope, clock.now(), self.phase(), &pace),
+            )
+            .await;
+            self.shared.parsed.give(size_bytes);
+            if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
+                next = self.shared.mailbox.queue.pop();
+            }
+        }
+        self.act().await;
+    }
+
+    async fn tick(&mut self, late_ms: u64) {
+        let (now, pace) = (self.shared.clock.now(), Pace::default());
+        in_slices(self.writer.tick(now, late_ms, self.phase(), &pace)).await;
+        self.act().await;
+    }
+
+    /// Returns whether a core has reported a stall.
+    fn note_core_stall(&mut self) -> bool {
+        let stall_ms = &self.shared.core_stall_ms;
+        let has_stalled = stall_ms.load(Ordering::Relaxed) > 0;
+        if has_stalled {
+            let late_ms = stall_ms.swap(0, Ordering::Relaxed);
+            self.writer.core_stalled(self.shared.clock.now(), late_ms);
+        }
+        has_stalled
+    }
+
+    fn phase(&self) -> Phase {
+        if self.shared.is_stopping() {
+            Phase::Stopping
+        } else {
+            Phase::Serving
+        }
+    }
+
+    /// Performs all actions that are due.
+    async fn act(&mut self) {
+        let pace = Pace::default();
+        while let Some(action) = in_slices(self.writer.next_action(&pace)).await {
+            // Notes follow the snapshot that they describe, and precede the answers.
+            if !matches!(action, Action::Publish(_)) {
+                journal_queue::add_notes(self.writer.take_notes());
+            }
+            match action {
+                Action::Publish(new) => {
+                    self.retired.push(self.shared.published.swap(new));
+                    self.shared.saving.wake();
+                }
+                Action::Answer(answers) => {
+                    self.time_publication();
+                    self.answer(answers);
+                }
+                Action::Perform(effects) => self.perform(effects),
+                Action::Write(write) => self.files.write(write),
+                Action::ReadSettings => self.shared.reloads.permit_read(),
+            }
+        }
+        self.time_publication();
+    }
+
+    fn time_publication(&mut self) {
+        let now_us = self.shared.clock.mono_us();
+        for at_us in self.submitted_us.drain(..) {
+            let publications = &self.shared.counters.publications;
+            publications.add(now_us.saturating_sub(at_us), 1);
+        }
+    }
+
+    /// Sends the outcomes to their cores.
+    fn answer(&self, answers: Vec<Answer>) {
+        for (origin, outcome) in answers {
+            match &outcome {
+                Outcome::Failed(response::SYSTEM_BUSY, _) => {
+                    self.shared.counters.refused.add("change")
+                }
+                Outcome::DoneWithRemark(remark) => events::settings_remark(remark),
+                _ => {}
+            }
+            let line = &self.shared.cores[origin.core];
+            line.outcomes.push((origin, outcome));
+            line.waker.wake();
+        }
+    }
+
+    fn perform(&mut self, effects: Effects) {
+        for event in effects.events {
+            table_changed(&self.shared, event);
+        }
+        for conn in effects.close {
+            let line = &self.shared.cores[core_of(conn, self.shared.cores.len())];
+            line.closing.push(conn);
+            line.waker.wake();
+        }
+        self.notifier.send(effects.notices);
+    }
+
+    async fn free_retired(&mut self) {
+        let pace = Pace::default();
+        let is_unused = |snapshot: &mut Arc<Snapshot>| Arc::strong_count(snapshot) == 1;
+        for snapshot in self.retired.extract_if(.., is_unused) {
+            if let Some(snapshot) = Arc::into_inner(snapshot) {
+                in_slices(snapshot.free(&pace)).await;
+            }
+        }
+        let bytes = self.writer.count_old_snapshots(&self.retired);
+        let counted = &self.shared.counters.old_snapshots_bytes;
+        counted.store(bytes, Ordering::Relaxed);
+    }
+}
+
+enum Woken {
+    Command(Submitted),
+    Corrections(Corrections),
+    Written(Written),
+    Reload(Reload),
+    /// Time for the tick, or for a beat.
+    Time,
+}
+
+/// The core of a connection: the remainder of the connection number divided by `cores`.
+pub(crate) fn core_of(conn: u64, cores: usize) -> usize {
+    (conn % cores as u64) as usize
+}
