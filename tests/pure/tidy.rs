@@ -1,12 +1,18 @@
 //! Checks that no compiler makes: the size of files, module comments, and what the layers without
 //! sockets may use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A file should be readable in one sitting.
 const FILE_LINES: usize = 600;
+
+/// A folder should be readable at one glance.
+const FOLDER_FILES: usize = 18;
+
+/// The only way in which a module may refer to `compat`.
+const COMPAT_EXPORT: &str = "pub use crate::compat::paths::";
 
 /// From the lowest to the highest layer.
 const PURE_LAYERS: [&str; 6] = [
@@ -25,6 +31,41 @@ fn files_can_be_read_in_one_sitting() {
         (lines > FILE_LINES).then(|| format!("{}: {lines} lines", path.display()))
     };
     assert_none(sources().iter().filter_map(too_long));
+}
+
+#[test]
+fn folders_can_be_read_at_one_glance() {
+    let mut counts = BTreeMap::<PathBuf, usize>::new();
+    for path in rust_files("src") {
+        *counts.entry(path.parent().unwrap().to_owned()).or_default() += 1;
+    }
+    let crowded = counts.iter().filter(|(_, count)| **count > FOLDER_FILES);
+    assert_none(crowded.map(|(folder, count)| format!("{}: {count} files", folder.display())));
+}
+
+/// The compiler warns of deprecated items, but not of a path through a module of `compat`.
+#[test]
+fn nothing_uses_the_paths_of_earlier_releases() {
+    let paths = read(Path::new("src/compat/paths.rs"));
+    let (mut parent, mut old) = ("", vec!["compat::".to_owned()]);
+    for line in paths.lines().filter_map(|line| line.strip_suffix(" {")) {
+        if let Some(name) = line.strip_prefix("pub(crate) mod ") {
+            parent = name;
+        } else if let Some(name) = line.strip_prefix("    pub mod ") {
+            old.push(format!("::{parent}::{name}::"));
+        }
+    }
+    assert!(old.contains(&"::route::join::".to_owned()), "{old:?}");
+    let may_use = |path: &PathBuf| {
+        path.starts_with("src/compat") || path.ends_with("tidy.rs") || path.ends_with("released.rs")
+    };
+    let mut wrong = Vec::new();
+    for path in sources().into_iter().filter(|path| !may_use(path)) {
+        let text = read(&path).replace(COMPAT_EXPORT, "");
+        let used = old.iter().filter(|old| text.contains(*old));
+        wrong.extend(used.map(|old| format!("{} uses {old}", path.display())));
+    }
+    assert_none(wrong);
 }
 
 #[test]
@@ -144,7 +185,7 @@ fn imports_of(root: &Path, file: &Path) -> Vec<(PathBuf, PathBuf)> {
     let code = text.split("mod tests {").next().unwrap().lines();
     let code: Vec<_> = code
         .map(str::trim)
-        .filter(|line| !line.starts_with("//"))
+        .filter(|line| !line.starts_with("//") && !line.starts_with(COMPAT_EXPORT))
         .collect();
     let code = code.concat();
     let used = [("crate::", root), ("super::", module.parent().unwrap())]
