@@ -1,12 +1,20 @@
-//! Released methods under their old names.
+//! Released methods that have another name now, or that the server no longer calls.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::route::liveness::Live;
-use crate::route::topics::entry::Mapping;
+use crate::route::Now;
+use crate::route::liveness::{Live, Source};
+use crate::route::recovery::import::ImportedTables;
+use crate::route::snapshot::group::Group;
+use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
+use crate::route::table::Table;
+use crate::route::topics::entry::{Mapping, Shape, Topic};
 use crate::session::upstream::UpstreamReply;
 use crate::session::{Env, Next, Session};
 use crate::wire::frame::SerializeType;
+use crate::wire::pace::Pace;
 use crate::wire::reply::Output;
 
 impl Live {
@@ -20,6 +28,68 @@ impl Mapping {
     #[deprecated = "`Mappings::entries` has the sum for a topic"]
     pub fn entries(&self) -> usize {
         1 + self.info.curr_id_map.as_ref().map_or(0, Vec::len)
+    }
+}
+
+impl Snapshot {
+    /// A copy of a topic, which lives as long as the snapshot.
+    #[deprecated = "use `queues_of`"]
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        let id = self.topic_id(name)?;
+        Some(self.topic_copy(id, name))
+    }
+
+    /// Copies of all topics, by ascending name.
+    #[deprecated = "the server does not use this"]
+    pub async fn sorted_topics(&self, pace: &Pace) -> Vec<(&str, &Topic)> {
+        let mut topics = Vec::new();
+        for (name, id) in self.sorted_topic_ids(pace).await {
+            let topic = self.topic_copy(id, name);
+            topics.push((name, &**topic));
+            pace.step(WALK_UNITS * topic.pairs.len()).await;
+        }
+        topics
+    }
+
+    #[deprecated = "use `queues_of`"]
+    pub fn queues(&self, topic: &Topic) -> impl Iterator<Item = (&Group, &Shape)> {
+        self.resolved(topic.pairs.iter().copied())
+    }
+
+    #[deprecated = "use `has_unconfirmed_brokers`"]
+    pub fn has_remembered_brokers(&self) -> bool {
+        self.has_unconfirmed_brokers()
+    }
+
+    #[deprecated = "use `is_ready`"]
+    pub fn is_current(&self, now_ms: u64) -> bool {
+        self.is_ready(now_ms)
+    }
+}
+
+impl LiveEntry {
+    #[deprecated = "use `is_unconfirmed`"]
+    pub fn is_remembered(&self) -> bool {
+        self.is_unconfirmed()
+    }
+}
+
+impl ImportedTables<'_> {
+    #[deprecated = "use `is_ready`"]
+    pub fn is_current(&self) -> bool {
+        self.is_ready()
+    }
+}
+
+impl Table {
+    #[deprecated = "use `import`"]
+    pub fn inherit(
+        &mut self,
+        tables: &ImportedTables<'_>,
+        source: Source,
+        now: Now,
+    ) -> Result<(), &'static str> {
+        self.import(tables, source, now)
     }
 }
 

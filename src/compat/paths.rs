@@ -1,5 +1,6 @@
 //! Released modules and types at their old paths. Each module here is re-exported by the module
 //! that it is named after.
+#![expect(deprecated, reason = "these are the deprecated items")]
 
 pub(crate) mod route {
     pub mod follow {
@@ -18,11 +19,15 @@ pub(crate) mod route {
     }
 
     pub mod join {
+        pub use crate::compat::functions::write_route;
         pub use crate::route::read::route::*;
     }
 
     pub mod knowledge {
         pub use crate::route::recovery::import::*;
+
+        #[deprecated = "use `ImportedTables`"]
+        pub type Knowledge<'a> = ImportedTables<'a>;
     }
 
     pub mod overview {
@@ -30,6 +35,7 @@ pub(crate) mod route {
     }
 
     pub mod query {
+        pub use crate::compat::functions::{topics_of_cluster, unit_topics};
         pub use crate::route::read::lists::*;
     }
 
@@ -38,6 +44,7 @@ pub(crate) mod route {
     }
 
     pub mod staging {
+        pub use crate::compat::functions::{split, stage_settings};
         pub use crate::route::writer::staging::*;
     }
 
@@ -47,6 +54,9 @@ pub(crate) mod route {
 
     pub mod topic {
         pub use crate::route::topics::entry::*;
+
+        #[deprecated = "use `QueueEntry`"]
+        pub type Pair = QueueEntry;
     }
 
     #[deprecated = "use `JsonFormat`"]

@@ -10,7 +10,9 @@ mod outgoing;
 mod process;
 mod remote;
 mod serve;
-pub(crate) mod shared;
+// Public only for the tests of the runtime, which use its mailbox.
+#[doc(hidden)]
+pub mod shared;
 mod start;
 mod tls;
 mod writer;

@@ -8,5 +8,6 @@ mod ledger;
 mod limits;
 mod links;
 mod model;
+mod released;
 mod sim;
 mod tidy;

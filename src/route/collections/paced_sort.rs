@@ -23,8 +23,8 @@ pub(in crate::route) async fn by_name<'a, T: Copy>(
     let mut width = RUN;
     while width < items.len() {
         merged.clear();
-        for pair in items.chunks(2 * width) {
-            let (mut left, mut right) = pair.split_at(width.min(pair.len()));
+        for entry in items.chunks(2 * width) {
+            let (mut left, mut right) = entry.split_at(width.min(entry.len()));
             while let ([a, behind_a @ ..], [b, behind_b @ ..]) = (left, right) {
                 if b.0 < a.0 {
                     merged.push(*b);

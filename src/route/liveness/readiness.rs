@@ -8,19 +8,19 @@ use super::REGISTRATION_PERIOD_MS;
 pub(in crate::route) const MAX_DOWNTIME_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::route) struct Currency {
+pub(in crate::route) struct Readiness {
     /// This process has received every registration that was sent after this time.
     listening_since_ms: u64,
     /// Set if the tables came from a current file or server. No registration before this time was
     /// missed.
-    inherited_ms: Option<u64>,
+    imported_ms: Option<u64>,
 }
 
-impl Currency {
+impl Readiness {
     /// The time up to which no registration was missed; `None` unless the tables are current.
     pub(in crate::route) fn complete_at_ms(self, now_ms: u64) -> Option<u64> {
         let has_listened = now_ms >= self.listening_since_ms + REGISTRATION_PERIOD_MS;
-        has_listened.then_some(now_ms).or(self.inherited_ms)
+        has_listened.then_some(now_ms).or(self.imported_ms)
     }
 
     /// The same for the next process, if this one ended at `end_ms`. Several restarts must fit into
@@ -37,8 +37,8 @@ impl Currency {
         self.listening_since_ms = now_ms;
     }
 
-    pub(in crate::route) fn inherit(&mut self, complete_at_ms: Option<u64>) {
-        self.inherited_ms = self.inherited_ms.max(complete_at_ms);
+    pub(in crate::route) fn import(&mut self, complete_at_ms: Option<u64>) {
+        self.imported_ms = self.imported_ms.max(complete_at_ms);
     }
 }
 
@@ -48,22 +48,22 @@ mod tests {
 
     #[test]
     fn empty_tables_are_current_after_one_period() {
-        let mut currency = Currency::default();
-        currency.listen_from(1000);
-        assert_eq!(currency.complete_at_ms(30_999), None);
-        assert_eq!(currency.complete_at_ms(31_000), Some(31_000));
-        assert_eq!(currency.after_downtime(30_999, 0), None);
-        assert_eq!(currency.after_downtime(31_000, 10_000), Some(31_000));
-        assert_eq!(currency.after_downtime(31_000, 10_001), None);
+        let mut readiness = Readiness::default();
+        readiness.listen_from(1000);
+        assert_eq!(readiness.complete_at_ms(30_999), None);
+        assert_eq!(readiness.complete_at_ms(31_000), Some(31_000));
+        assert_eq!(readiness.after_downtime(30_999, 0), None);
+        assert_eq!(readiness.after_downtime(31_000, 10_000), Some(31_000));
+        assert_eq!(readiness.after_downtime(31_000, 10_001), None);
     }
 
     #[test]
     fn restarts_that_span_a_period_are_not_current() {
-        let mut currency = Currency::default();
-        currency.inherit(Some(100_000));
-        currency.listen_from(102_000);
-        assert_eq!(currency.after_downtime(120_000, 2000), Some(100_000));
-        assert_eq!(currency.after_downtime(129_000, 2000), None);
-        assert_eq!(currency.after_downtime(132_000, 2000), Some(132_000));
+        let mut readiness = Readiness::default();
+        readiness.import(Some(100_000));
+        readiness.listen_from(102_000);
+        assert_eq!(readiness.after_downtime(120_000, 2000), Some(100_000));
+        assert_eq!(readiness.after_downtime(129_000, 2000), None);
+        assert_eq!(readiness.after_downtime(132_000, 2000), Some(132_000));
     }
 }

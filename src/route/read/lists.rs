@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::route::JsonFormat;
 use crate::route::collections::paced_sort;
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
-use crate::route::topics::entry::Pair;
+use crate::route::topics::entry::QueueEntry;
 use crate::wire::fastjson;
 use crate::wire::model::{DataVersion, TOPIC_SYS_FLAG_UNIT, TOPIC_SYS_FLAG_UNIT_SUB};
 use crate::wire::pace::Pace;
@@ -49,24 +49,11 @@ pub async fn topic_list(snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
     whole_list(snapshot, Selection::All, pace).await
 }
 
-/// `TopicList` of the topics that have queues in a cluster (224). It is empty for an unknown
-/// cluster.
-pub async fn topics_of_cluster(snapshot: &Snapshot, cluster: Option<&str>, pace: &Pace) -> Vec<u8> {
-    whole_list(snapshot, Selection::Cluster(cluster), pace).await
-}
-
-/// `TopicList` of the topics whose flags match (311, 312, 313). The flags are those of the topic's
-/// first broker by name.
-pub async fn unit_topics(
+pub(crate) async fn whole_list(
     snapshot: &Snapshot,
-    unit: Option<bool>,
-    sub: Option<bool>,
+    selection: Selection<'_>,
     pace: &Pace,
 ) -> Vec<u8> {
-    whole_list(snapshot, Selection::Units { unit, sub }, pace).await
-}
-
-async fn whole_list(snapshot: &Snapshot, selection: Selection<'_>, pace: &Pace) -> Vec<u8> {
     let list = selected_topics(snapshot, selection, usize::MAX, pace).await;
     list.unwrap_or_default()
 }
@@ -108,8 +95,8 @@ fn selects(snapshot: &Snapshot, selection: Selection<'_>, topic: u32) -> (bool, 
             let Some(cluster) = name.and_then(|name| snapshot.cluster(name)) else {
                 return (false, WALK_UNITS);
             };
-            let in_cluster = |pair: Pair| {
-                let name = snapshot.group(pair.group).map(|g| &g.name);
+            let in_cluster = |entry: QueueEntry| {
+                let name = snapshot.group(entry.group).map(|g| &g.name);
                 name.is_some_and(|n| cluster.brokers.get(snapshot.hash(n), |b| b == n).is_some())
             };
             let mut entries = snapshot.entries(topic);
@@ -119,7 +106,7 @@ fn selects(snapshot: &Snapshot, selection: Selection<'_>, topic: u32) -> (bool, 
         }
         Selection::Units { unit, sub } => {
             let first = snapshot.entries(topic).next();
-            let shape = first.and_then(|pair| snapshot.shapes.get(pair.shape));
+            let shape = first.and_then(|entry| snapshot.shapes.get(entry.shape));
             let flags = shape.map_or(0, |shape| shape.queues.topic_sys_flag);
             let fits = |bit: i32, wanted: Option<bool>| {
                 wanted.is_none_or(|wanted| (flags & bit != 0) == wanted)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::route::snapshot::group::{Group, Member};
 use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
-use crate::route::topics::entry::{Pair, Shape, Topic};
+use crate::route::topics::entry::{QueueEntry, Shape};
 use crate::route::topics::records::{Mask, bit_of, page_of};
 use crate::wire::pace::Pace;
 
@@ -124,7 +124,7 @@ impl Snapshot {
     /// The numbers of unconfirmed brokers, in the order of [`Source::ALL`](crate::route::liveness::Source::ALL).
     pub(crate) fn unconfirmed_by_source(&self) -> [usize; 3] {
         let mut counts = [0; 3];
-        let entries = self.live.iter().filter(|entry| entry.is_remembered());
+        let entries = self.live.iter().filter(|entry| entry.is_unconfirmed());
         for entry in entries.take(self.unconfirmed_brokers) {
             counts[entry.live.source() as usize] += 1;
         }
@@ -132,18 +132,19 @@ impl Snapshot {
     }
 
     /// The groups that have queues of a topic, with the shape of these queues.
-    pub fn queues(&self, topic: &Topic) -> impl Iterator<Item = (&Group, &Shape)> {
-        self.resolved(topic.pairs.iter().copied())
+    pub fn queues_of(&self, topic: &str) -> impl Iterator<Item = (&Group, &Shape)> {
+        let topic = self.topic_id(topic).into_iter();
+        self.resolved(topic.flat_map(|id| self.entries(id)))
     }
 
     /// The group and the shape of each entry.
     pub(crate) fn resolved(
         &self,
-        entries: impl Iterator<Item = Pair>,
+        entries: impl Iterator<Item = QueueEntry>,
     ) -> impl Iterator<Item = (&Group, &Shape)> {
-        entries.filter_map(|pair| {
-            let group = self.group(pair.group)?;
-            Some((&**group, &**self.shapes.get(pair.shape)?))
+        entries.filter_map(|entry| {
+            let group = self.group(entry.group)?;
+            Some((&**group, &**self.shapes.get(entry.shape)?))
         })
     }
 }

@@ -10,7 +10,7 @@ use super::audience::Audience;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
-use crate::route::topics::entry::{Pair, Topic};
+use crate::route::topics::entry::QueueEntry;
 use crate::route::{JsonFormat, Name};
 use crate::wire::fastjson;
 use crate::wire::model::PERM_WRITE;
@@ -29,18 +29,11 @@ pub struct RouteQuery<'a> {
     pub order_conf: bool,
 }
 
-/// Appends the route of a topic to `out`, without views and drains.
-pub fn write_route(snapshot: &Snapshot, topic: &Topic, query: RouteQuery<'_>, out: &mut Vec<u8>) {
-    let entries = topic.pairs.iter().copied();
-    let audience = Audience::raw(snapshot);
-    write_entries_for(snapshot, &audience, &topic.name, entries, query, out);
-}
-
 /// Appends the route of a topic with these entries to `out`, as a client without a view gets it.
 pub(crate) fn write_entries(
     snapshot: &Snapshot,
     topic: &str,
-    entries: impl Iterator<Item = Pair> + Clone,
+    entries: impl Iterator<Item = QueueEntry> + Clone,
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -53,7 +46,7 @@ pub(crate) fn write_entries_for(
     snapshot: &Snapshot,
     audience: &Audience<'_>,
     topic: &str,
-    entries: impl Iterator<Item = Pair> + Clone,
+    entries: impl Iterator<Item = QueueEntry> + Clone,
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -78,24 +71,6 @@ pub(crate) fn write_entries_for(
     out.push(b'}');
 }
 
-impl Snapshot {
-    /// The same for a name in all snapshots of a process.
-    #[inline]
-    pub(crate) fn topic_hash(&self, name: &str) -> u64 {
-        self.hash(name)
-    }
-
-    #[inline]
-    pub(crate) fn hashed_topic_id(&self, hash: u64, name: &str) -> Option<u32> {
-        self.topics.names.id(hash, name)
-    }
-
-    /// The names of all topics, in no order.
-    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &str> {
-        self.topics.names.iter().map(|(_, name)| name)
-    }
-}
-
 struct RouteWriter<'a> {
     snapshot: &'a Snapshot,
     audience: &'a Audience<'a>,
@@ -110,12 +85,12 @@ impl<'a> RouteWriter<'a> {
     }
 
     /// The group of an entry and the JSON of its broker, if the route shows the entry.
-    fn shown(&self, pair: Pair) -> Option<(&'a Group, &'a [u8])> {
-        if self.audience.is_hidden(pair.group) {
+    fn shown(&self, entry: QueueEntry) -> Option<(&'a Group, &'a [u8])> {
+        if self.audience.is_hidden(entry.group) {
             return None;
         }
-        let group = &**self.audience.groups.get(pair.group)?;
-        let acting = self.acting_fragment(group, pair);
+        let group = &**self.audience.groups.get(entry.group)?;
+        let acting = self.acting_fragment(group, entry);
         let zone = self.query.zone;
         let is_shown = zone.is_none_or(|zone| in_zone(group, acting.is_some(), zone));
         let fragment = acting.unwrap_or_else(|| group.fragments.broker.get(self.query.format));
@@ -124,34 +99,37 @@ impl<'a> RouteWriter<'a> {
 
     /// The JSON with an acting master, if clients should see one. That requires that the topic is
     /// read-only there: when a group loses its master, its topics lose their write permission.
-    fn acting_fragment(&self, group: &'a Group, pair: Pair) -> Option<&'a [u8]> {
+    fn acting_fragment(&self, group: &'a Group, entry: QueueEntry) -> Option<&'a [u8]> {
         let acting = group.fragments.acting.as_ref().filter(|_| self.acting)?;
-        let is_writable = self.snapshot.shapes.get(pair.shape)?.is_writable();
+        let is_writable = self.snapshot.shapes.get(entry.shape)?.is_writable();
         (!is_writable).then(|| &**acting.get(self.query.format))
     }
 
-    fn write_broker_datas(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+    fn write_broker_datas(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"brokerDatas\":");
         let start = out.len();
         let (groups, format) = (self.audience.groups, self.query.format);
         if self.is_plain() {
-            let groups = entries.filter_map(|pair| groups.get(pair.group));
+            let groups = entries.filter_map(|entry| groups.get(entry.group));
             groups.for_each(|group| out.extend_from_slice(group.fragments.broker.get(format)));
         } else {
-            let shown = entries.filter_map(|pair| self.shown(pair));
+            let shown = entries.filter_map(|entry| self.shown(entry));
             shown.for_each(|(_, fragment)| out.extend_from_slice(fragment));
         }
         end_list(out, start);
     }
 
-    fn write_queue_datas(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+    fn write_queue_datas(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
         out.extend_from_slice(b",\"queueDatas\":");
         let start = out.len();
         match self.query.zone {
             None if self.audience.drains.is_empty() => self.write_queues::<false>(entries, out),
             None => self.write_queues::<true>(entries, out),
             Some(_) => {
-                self.write_queues::<true>(entries.filter(|pair| self.shown(*pair).is_some()), out);
+                self.write_queues::<true>(
+                    entries.filter(|entry| self.shown(*entry).is_some()),
+                    out,
+                );
             }
         }
         end_list(out, start);
@@ -159,30 +137,30 @@ impl<'a> RouteWriter<'a> {
 
     fn write_queues<const MAY_BE_DRAINED: bool>(
         &self,
-        entries: impl Iterator<Item = Pair>,
+        entries: impl Iterator<Item = QueueEntry>,
         out: &mut Vec<u8>,
     ) {
         let (snapshot, format) = (self.snapshot, self.query.format);
         // Nearly all entries of a topic have the same shape, so its JSON is looked up once.
-        entries.fold((u32::MAX, &[][..]), |(last_shape, mut tail), pair| {
-            if pair.shape != last_shape {
-                tail = snapshot.shapes.get(pair.shape).map_or(&[], |s| &s.tail);
+        entries.fold((u32::MAX, &[][..]), |(last_shape, mut tail), entry| {
+            if entry.shape != last_shape {
+                tail = snapshot.shapes.get(entry.shape).map_or(&[], |s| &s.tail);
             }
-            if MAY_BE_DRAINED && self.audience.drain(pair.group).is_some() {
-                self.write_drained_queue(pair, out);
-            } else if let Some(group) = snapshot.group(pair.group) {
+            if MAY_BE_DRAINED && self.audience.drain(entry.group).is_some() {
+                self.write_drained_queue(entry, out);
+            } else if let Some(group) = snapshot.group(entry.group) {
                 out.extend_from_slice(group.fragments.queue_head.get(format));
                 out.extend_from_slice(tail);
             }
-            (pair.shape, tail)
+            (entry.shape, tail)
         });
     }
 
     /// Writes a `QueueData` without the permission to write, unless its group is hidden.
     #[cold]
-    fn write_drained_queue(&self, pair: Pair, out: &mut Vec<u8>) {
-        let shape = self.snapshot.shapes.get(pair.shape);
-        let Some(((group, _), shape)) = self.shown(pair).zip(shape) else {
+    fn write_drained_queue(&self, entry: QueueEntry, out: &mut Vec<u8>) {
+        let shape = self.snapshot.shapes.get(entry.shape);
+        let Some(((group, _), shape)) = self.shown(entry).zip(shape) else {
             return;
         };
         out.extend_from_slice(group.fragments.queue_head.get(self.query.format));
@@ -194,10 +172,10 @@ impl<'a> RouteWriter<'a> {
     }
 
     /// Only brokers before 5.0 have filter servers, so this is nearly always empty.
-    fn write_filter_servers(&self, entries: impl Iterator<Item = Pair>, out: &mut Vec<u8>) {
+    fn write_filter_servers(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
         out.extend_from_slice(b",\"filterServerTable\":{");
         if self.snapshot.groups_with_filter_servers > 0 {
-            let groups = entries.filter_map(|pair| Some(self.shown(pair)?.0));
+            let groups = entries.filter_map(|entry| Some(self.shown(entry)?.0));
             let groups = groups.filter(|group| group.fragments.has_filter_servers);
             let lists = groups.flat_map(Group::filter_servers);
             let by_addr: BTreeMap<&Name, _> = lists.collect();

@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::import::{Inherited, Knowledge, Report};
+use super::import::{ImportedBroker, ImportedTables, Report};
 use super::saved::{SavedGroup, SavedMember};
 use crate::route::Name;
 use crate::route::liveness::{Source, deadline_ms};
@@ -45,7 +45,7 @@ pub(in crate::route) struct Content {
     pub(in crate::route) cluster: Name,
     pub(in crate::route) enable_acting_master: bool,
     pub(in crate::route) zone_name: Option<Name>,
-    pub(in crate::route) brokers: Vec<Inherited>,
+    pub(in crate::route) brokers: Vec<ImportedBroker>,
     pub(in crate::route) topics: Vec<(Name, QueueShape)>,
     pub(in crate::route) deleted_topics: Vec<Name>,
     pub(in crate::route) mappings: Vec<(Name, TopicQueueMappingInfo)>,
@@ -78,15 +78,15 @@ impl Peer {
     /// server has heard.
     pub fn compare(
         &mut self,
-        theirs: &Knowledge<'_>,
+        theirs: &ImportedTables<'_>,
         local: &Snapshot,
         now_ms: u64,
     ) -> Corrections {
-        let listed = renew_listed(theirs, local);
+        let listed = refresh_heartbeats_from_peer(theirs, local);
         let mut gone = HashMap::<Name, Vec<LiveKey>>::new();
         // Groups with a broker that the other server does not know, for a reason that may be its own.
         let mut disputed = HashSet::<u32>::new();
-        for entry in local.live.iter().filter(|entry| entry.is_inherited()) {
+        for entry in local.live.iter().filter(|entry| entry.is_imported()) {
             let Some(hash) = hash_of_entry(local, entry).filter(|hash| !listed.contains(hash))
             else {
                 continue;
@@ -114,7 +114,7 @@ impl Peer {
         });
         let mut candidates: Vec<Option<Candidate>> = candidates.collect();
         compare_topics(theirs, local, &mut candidates);
-        if !theirs.is_current() && !self.is_origin {
+        if !theirs.is_ready() && !self.is_origin {
             // It may have received only a part of a registration.
             let all = candidates.iter_mut().flatten();
             all.for_each(|candidate| candidate.content.deleted_topics.clear());
@@ -163,7 +163,7 @@ impl Peer {
         group.members.iter().zip(reports).next().filter(counts)?;
         let brokers = group.members.iter().zip(reports).filter(counts);
         let brokers = brokers.map(|(member, report)| {
-            Inherited::new(member, member.cluster.into(), report.without_grace())
+            ImportedBroker::new(member, member.cluster.into(), report.without_grace())
         });
         let content = Content {
             cluster: group.cluster.into(),
@@ -177,7 +177,7 @@ impl Peer {
         let own = local.group_named(group.name);
         let lowest = own.and_then(|own| local.live_members(own).next());
         let first = &content.brokers[0];
-        if lowest.is_some_and(|entry| !entry.is_inherited() && entry.broker_id <= first.member.id) {
+        if lowest.is_some_and(|entry| !entry.is_imported() && entry.broker_id <= first.member.id) {
             return None;
         }
         let keeps_topics = lowest.is_some_and(|entry| {
@@ -216,13 +216,13 @@ impl Candidate {
 impl Snapshot {
     /// Whether another server can still correct these tables.
     pub fn should_follow(&self, now_ms: u64) -> bool {
-        !self.is_current(now_ms)
-            || self.has_remembered_brokers() && self.live.iter().any(|entry| entry.is_inherited())
+        !self.is_ready(now_ms)
+            || self.has_unconfirmed_brokers() && self.live.iter().any(|entry| entry.is_imported())
     }
 }
 
 /// Returns the hashes of all brokers in `theirs`.
-fn renew_listed(theirs: &Knowledge<'_>, local: &Snapshot) -> HashSet<u64> {
+fn refresh_heartbeats_from_peer(theirs: &ImportedTables<'_>, local: &Snapshot) -> HashSet<u64> {
     let mut listed = HashSet::new();
     for (group, reports) in theirs.tables.groups.iter().zip(&theirs.ages.brokers) {
         for (member, report) in group.members.iter().zip(reports) {
@@ -231,7 +231,7 @@ fn renew_listed(theirs: &Knowledge<'_>, local: &Snapshot) -> HashSet<u64> {
                 .hash_one((group.name, member.id, member.cluster, member.addr));
             listed.insert(hash);
             if let Some(entry) = local.live(member.cluster, member.addr)
-                && entry.is_inherited()
+                && entry.is_imported()
                 && hash_of_entry(local, entry) == Some(hash)
             {
                 entry
@@ -253,7 +253,7 @@ fn hash_of_entry(local: &Snapshot, entry: &LiveEntry) -> Option<u64> {
 }
 
 /// Java does not tell the data version, so a missing one is no difference.
-fn is_same_broker(entry: &LiveEntry, broker: &Inherited) -> bool {
+fn is_same_broker(entry: &LiveEntry, broker: &ImportedBroker) -> bool {
     let (member, version) = (&broker.member, broker.report.data_version);
     (entry.broker_id, &entry.addr) == (member.id, &member.addr)
         && (version.is_none() || version == entry.data_version)
@@ -262,16 +262,20 @@ fn is_same_broker(entry: &LiveEntry, broker: &Inherited) -> bool {
 /// Whether `own` has the flags and the brokers of `content`. A broker that has registered here is
 /// right as it is.
 fn has_members(local: &Snapshot, own: &Group, content: &Content) -> bool {
-    let has = |broker: &Inherited| {
+    let has = |broker: &ImportedBroker| {
         let entry = local.live(&broker.member.cluster, &broker.member.addr);
-        entry.is_some_and(|entry| !entry.is_inherited() || is_same_broker(entry, broker))
+        entry.is_some_and(|entry| !entry.is_imported() || is_same_broker(entry, broker))
     };
     (own.enable_acting_master, &own.zone_name) == (content.enable_acting_master, &content.zone_name)
         && content.brokers.iter().all(has)
 }
 
 /// Finds the queue entries that differ.
-fn compare_topics(theirs: &Knowledge<'_>, local: &Snapshot, candidates: &mut [Option<Candidate>]) {
+fn compare_topics(
+    theirs: &ImportedTables<'_>,
+    local: &Snapshot,
+    candidates: &mut [Option<Candidate>],
+) {
     let followed = candidates.iter().zip(0..).filter_map(|(candidate, at)| {
         let candidate = candidate
             .as_ref()
@@ -281,25 +285,26 @@ fn compare_topics(theirs: &Knowledge<'_>, local: &Snapshot, candidates: &mut [Op
     let positions: HashMap<u32, u32> = followed.collect();
     // The entries of a topic here, by the position of their candidate.
     let own_entries = |id: u32| {
-        local.entries(id).filter_map(|pair| {
-            let queues = local.shapes.get(pair.shape)?.queues;
-            Some((*positions.get(&pair.group)?, queues))
+        local.entries(id).filter_map(|entry| {
+            let queues = local.shapes.get(entry.shape)?.queues;
+            Some((*positions.get(&entry.group)?, queues))
         })
     };
-    let doubts = theirs.ages.doubts.iter();
-    let doubted = doubts.flat_map(|doubt| doubt.topics.iter().map(|topic| (doubt.group, *topic)));
-    let doubted: HashSet<(u32, u32)> = doubted.collect();
+    let grace_periods = theirs.ages.grace_periods.iter();
+    let in_grace_period =
+        grace_periods.flat_map(|period| period.topics.iter().map(|topic| (period.group, *topic)));
+    let in_grace_period: HashSet<(u32, u32)> = in_grace_period.collect();
     let (mut own, mut compared) = (HashMap::new(), HashSet::new());
     for ((name, pairs), topic) in theirs.tables.topics.iter().zip(0..) {
         let (id, name) = (local.topic_id(name), Name::from(*name));
         compared.extend(id);
         own.extend(id.into_iter().flat_map(own_entries));
-        for pair in pairs {
-            let had = own.remove(&pair.group);
-            if let Some(candidate) = &mut candidates[pair.group as usize]
-                && !doubted.contains(&(pair.group, topic))
+        for entry in pairs {
+            let had = own.remove(&entry.group);
+            if let Some(candidate) = &mut candidates[entry.group as usize]
+                && !in_grace_period.contains(&(entry.group, topic))
             {
-                candidate.compare_entry(&name, had, theirs.tables.shapes[pair.shape as usize]);
+                candidate.compare_entry(&name, had, theirs.tables.shapes[entry.shape as usize]);
             }
         }
         note_deleted(&name, own.drain(), candidates);
@@ -324,7 +329,7 @@ fn note_deleted(
 }
 
 fn compare_mappings(
-    theirs: &Knowledge<'_>,
+    theirs: &ImportedTables<'_>,
     local: &Snapshot,
     candidates: &mut [Option<Candidate>],
 ) {

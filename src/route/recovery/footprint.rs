@@ -4,7 +4,7 @@
 use super::saved::{Saved, SavedError, SavedGroup, checked_content};
 use crate::route::snapshot::group::names_bytes;
 use crate::route::snapshot::memory;
-use crate::route::topics::entry::{Pair, mapping_entries};
+use crate::route::topics::entry::{QueueEntry, mapping_entries};
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
 
@@ -12,7 +12,7 @@ pub(crate) const TOO_LARGE: &str = "the tables are too large for this server's m
 
 /// A topic while it is restored: in the file, decoded, and in the tables.
 const TOPIC_BYTES: usize = 120;
-/// The same for a queue entry, with its mark as remembered.
+/// The same for a queue entry, with its mark as unconfirmed.
 const ENTRY_BYTES: usize = 48;
 
 /// The peak of memory while tables are restored, the file and its decoded form included.
@@ -56,7 +56,7 @@ impl Footprint {
         each(&mut rest, |group| sum.add_group(&group))?;
         each(&mut rest, |_: (&str, Vec<&str>)| ())?;
         each(&mut rest, |_: QueueShape| sum.add_shapes(1))?;
-        each(&mut rest, |(name, pairs): (&str, Vec<Pair>)| {
+        each(&mut rest, |(name, pairs): (&str, Vec<QueueEntry>)| {
             sum.add_topic(name, pairs.len());
         })?;
         each(&mut rest, |(_, _, info): (&str, &str, _)| {
@@ -85,7 +85,7 @@ impl Saved<'_> {
     pub(in crate::route) fn footprint(&self) -> Footprint {
         let mut sum = Footprint(self.shapes.len() * memory::SHAPE_BYTES);
         self.groups.iter().for_each(|group| sum.add_group(group));
-        let add_topic = |(name, pairs): &(&str, Vec<Pair>)| sum.add_topic(name, pairs.len());
+        let add_topic = |(name, pairs): &(&str, Vec<QueueEntry>)| sum.add_topic(name, pairs.len());
         self.topics.iter().for_each(add_topic);
         for (_, _, info) in &self.mappings {
             sum.add_mapping(info);

@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::footprint::{Footprint, TOO_LARGE};
 use super::saved::{self, Saved, SavedError, SavedMember};
-use crate::route::liveness::readiness::Currency;
+use crate::route::liveness::readiness::Readiness;
 use crate::route::snapshot::group::{Member, names_bytes};
 use crate::route::{Name, Now};
 
@@ -17,7 +17,7 @@ pub(crate) const MAX_AGE_MS: u64 = 600_000;
 const FORMAT_1_PERIOD_MS: u64 = 3000;
 
 #[derive(Debug, Default)]
-pub struct Knowledge<'a> {
+pub struct ImportedTables<'a> {
     pub(in crate::route) tables: Saved<'a>,
     pub(in crate::route) ages: Ages,
 }
@@ -27,8 +27,8 @@ pub struct Knowledge<'a> {
 pub(in crate::route) struct Ages {
     /// For each group and member of the tables.
     pub(in crate::route) brokers: Vec<Vec<Report>>,
-    pub(in crate::route) doubts: Vec<DoubtedTopics>,
-    /// Set if the tables are current: see [`Currency`].
+    pub(in crate::route) grace_periods: Vec<ImportedGracePeriod>,
+    /// Set if the tables are current: see [`Readiness`].
     pub(in crate::route) complete_at_ms: Option<u64>,
     /// Whether the end of the file is missing or damaged.
     pub(super) is_cut: bool,
@@ -48,17 +48,17 @@ pub(in crate::route) struct Report {
     pub(super) is_registered: bool,
 }
 
-/// A [`Doubt`](crate::route::snapshot::group::Doubt), with positions in the lists of [`Saved`].
+/// A [`GracePeriod`](crate::route::snapshot::group::GracePeriod), with positions in the lists of [`Saved`].
 #[derive(Debug)]
-pub(in crate::route) struct DoubtedTopics {
+pub(in crate::route) struct ImportedGracePeriod {
     pub(in crate::route) group: u32,
     pub(in crate::route) until_ms: u64,
     pub(in crate::route) topics: Vec<u32>,
 }
 
-/// One broker of a [`Knowledge`], ready for the tables.
+/// One broker of a [`ImportedTables`], ready for the tables.
 #[derive(Clone, Debug)]
-pub(in crate::route) struct Inherited {
+pub(in crate::route) struct ImportedBroker {
     pub(in crate::route) member: Member,
     pub(in crate::route) ha_server_addr: Option<Name>,
     pub(in crate::route) timeout_ms: i64,
@@ -76,7 +76,7 @@ pub enum Unusable {
     TooOld,
 }
 
-impl<'a> Knowledge<'a> {
+impl<'a> ImportedTables<'a> {
     /// Reads a file in format 1 that was last changed `age_ms` ago.
     pub(super) fn of_format_1(
         bytes: &'a [u8],
@@ -113,7 +113,7 @@ impl<'a> Knowledge<'a> {
     }
 
     /// Whether a server with these tables is ready at once.
-    pub fn is_current(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.ages.complete_at_ms.is_some()
     }
 
@@ -129,7 +129,7 @@ impl<'a> Knowledge<'a> {
     /// Whether a start takes these tables of another server instead of an outdated file. A server
     /// that says that it is not ready may know less than the file.
     pub fn replaces_outdated_file(&self) -> bool {
-        self.brokers() > 0 && (self.is_current() || self.ages.are_unknown)
+        self.brokers() > 0 && (self.is_ready() || self.ages.are_unknown)
     }
 
     pub fn brokers(&self) -> usize {
@@ -154,16 +154,16 @@ impl Ages {
             }
         };
         let groups = tables.groups.iter();
-        let mut currency = Currency::default();
-        currency.inherit(Some(ago(age_ms)));
+        let mut readiness = Readiness::default();
+        readiness.import(Some(ago(age_ms)));
         Self {
             brokers: groups
                 .map(|group| group.members.iter().map(report).collect())
                 .collect(),
-            doubts: Vec::new(),
+            grace_periods: Vec::new(),
             is_cut: false,
             are_unknown: false,
-            complete_at_ms: currency
+            complete_at_ms: readiness
                 .after_downtime(ago(age_ms), age_ms)
                 .filter(|_| !tables.groups.is_empty()),
         }
@@ -181,7 +181,7 @@ impl Report {
     }
 }
 
-impl Inherited {
+impl ImportedBroker {
     pub(in crate::route) fn new(saved: &SavedMember<'_>, cluster: Name, report: Report) -> Self {
         let servers = &saved.filter_servers;
         let names = || servers.iter().copied();

@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::route::Now;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::{Group, Member};
-use crate::route::topics::entry::{Mapping, Pair};
+use crate::route::topics::entry::{Mapping, QueueEntry};
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
 
@@ -18,15 +18,15 @@ const CHECKSUM_BYTES: usize = size_of::<u32>();
 /// The tables, without the parts that are computed from others.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Saved<'a> {
-    /// [`Pair::group`] is a position in this list.
+    /// [`QueueEntry::group`] is a position in this list.
     #[serde(borrow)]
     pub groups: Vec<SavedGroup<'a>>,
     /// Cluster names with the broker names in them.
     pub clusters: Vec<(&'a str, Vec<&'a str>)>,
-    /// [`Pair::shape`] is a position in this list.
+    /// [`QueueEntry::shape`] is a position in this list.
     pub shapes: Vec<QueueShape>,
     /// Topics with their queue entries, by ascending broker name.
-    pub topics: Vec<(&'a str, Vec<Pair>)>,
+    pub topics: Vec<(&'a str, Vec<QueueEntry>)>,
     /// Static mappings: topic, broker name that registered it, mapping.
     pub mappings: Vec<(&'a str, &'a str, TopicQueueMappingInfo)>,
 }
@@ -113,7 +113,7 @@ impl<'a> Saved<'a> {
         let content = checked_content(bytes)?;
         let saved: Self = postcard::from_bytes(content).map_err(|_| SavedError::Damaged)?;
         let (groups, shapes) = (saved.groups.len(), saved.shapes.len());
-        let is_known = |p: &Pair| (p.group as usize) < groups && (p.shape as usize) < shapes;
+        let is_known = |p: &QueueEntry| (p.group as usize) < groups && (p.shape as usize) < shapes;
         let mut pairs = saved.topics.iter().flat_map(|(_, pairs)| pairs);
         pairs
             .all(is_known)
@@ -131,12 +131,12 @@ pub(super) fn checked_content(bytes: &[u8]) -> Result<&[u8], SavedError> {
 }
 
 /// [`Saved::topics`] of a snapshot.
-fn saved_topics(snapshot: &Snapshot) -> Vec<(&str, Vec<Pair>)> {
+fn saved_topics(snapshot: &Snapshot) -> Vec<(&str, Vec<QueueEntry>)> {
     let groups = positions(snapshot.groups.iter().map(|(id, _)| id));
     let shapes = positions(snapshot.shapes.iter().map(|(id, _)| id));
-    let saved = |pair: Pair| Pair {
-        group: groups[pair.group as usize],
-        shape: shapes[pair.shape as usize],
+    let saved = |entry: QueueEntry| QueueEntry {
+        group: groups[entry.group as usize],
+        shape: shapes[entry.shape as usize],
     };
     let topics = snapshot.topics.names.iter();
     topics
@@ -170,7 +170,7 @@ pub(super) fn saved_group<'a>(
             ha_server_addr: live.and_then(|entry| entry.ha_server_addr.as_deref()),
             timeout_ms: live.map_or(0, |entry| entry.timeout_ms),
             unconfirmed_since_ms: live
-                .filter(|entry| entry.is_remembered())
+                .filter(|entry| entry.is_unconfirmed())
                 .and_then(|entry| entry.live.last_seen_ms())
                 .map(|last_ms| now.wall_offset_ms().saturating_add_unsigned(last_ms)),
         }
@@ -213,7 +213,7 @@ mod tests {
                 perm: 6,
                 topic_sys_flag: 1,
             }],
-            topics: vec![("t", vec![Pair { group: 0, shape: 0 }])],
+            topics: vec![("t", vec![QueueEntry { group: 0, shape: 0 }])],
             mappings: vec![(
                 "t",
                 "b",

@@ -47,15 +47,15 @@ pub struct Group {
     pub fragments: Fragments,
 }
 
-/// Remembered topics of one group that are removed at the same time.
+/// Unconfirmed topics of one group that are removed at the same time.
 #[derive(Clone, Debug)]
-pub(in crate::route) struct Doubt {
+pub(in crate::route) struct GracePeriod {
     pub(in crate::route) until_ms: u64,
     /// By page. No mask is empty.
     pub(in crate::route) topics: BTreeMap<u32, Mask>,
 }
 
-impl Doubt {
+impl GracePeriod {
     pub(in crate::route) fn ids(&self) -> impl Iterator<Item = u32> {
         let pages = self.topics.iter();
         pages.flat_map(|(page, topics)| ids_of(*page, *topics))

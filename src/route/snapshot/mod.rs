@@ -14,9 +14,9 @@ use super::collections::index::{Index, Slots};
 use super::collections::paced_sort;
 use super::command::Master;
 use super::kv::Kv;
-use super::liveness::readiness::Currency;
+use super::liveness::readiness::Readiness;
 use super::liveness::{Live, Source};
-use super::topics::copies::TopicViews;
+use super::topics::copies::TopicCopies;
 use super::topics::entry::{Mappings, Shape, Topic};
 use super::topics::{Entries, Topics};
 use super::{Name, PerFormat};
@@ -24,12 +24,12 @@ use crate::settings::Settings;
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;
 use broker_list::BrokerList;
-use group::{Doubt, Group};
+use group::{GracePeriod, Group};
 use memory::Size;
 use overlay::Overlay;
 
 /// [`Pace`] units for reading one item of a table.
-pub(super) const WALK_UNITS: usize = 32;
+pub(crate) const WALK_UNITS: usize = 32;
 
 /// [`Pace`] units for freeing one item.
 const FREE_UNITS: usize = 64;
@@ -54,11 +54,11 @@ pub struct Snapshot {
     /// When these tables began to be filled by registrations alone; `None` if they were restored or
     /// copied.
     pub waiting_since_ms: Option<u64>,
-    pub(super) currency: Currency,
+    pub(super) readiness: Readiness,
     /// Number of brokers without a connection.
     pub(crate) unconfirmed_brokers: usize,
     /// By group id. Nearly always empty.
-    pub(super) doubts: Slots<Vec<Doubt>>,
+    pub(super) grace_periods: Slots<Vec<GracePeriod>>,
     /// Number of groups with filter servers, nearly always 0.
     pub(super) groups_with_filter_servers: usize,
     pub(super) hasher: RandomState,
@@ -66,7 +66,7 @@ pub struct Snapshot {
     pub(crate) overlay: Option<Arc<Overlay>>,
     pub(crate) size: Size,
     pub(super) topics: Topics,
-    topic_views: TopicViews,
+    topic_copies: TopicCopies,
     pub(super) groups: Slots<Group>,
     pub(super) group_names: Index<GroupName>,
     pub(super) clusters: Index<Arc<Cluster>>,
@@ -112,12 +112,12 @@ pub struct LiveEntry {
 impl LiveEntry {
     /// Whether the broker is unconfirmed: it was restored or copied, or has lost its connection, and
     /// has not registered since.
-    pub fn is_remembered(&self) -> bool {
+    pub fn is_unconfirmed(&self) -> bool {
         self.conn.is_none()
     }
 
     /// Whether the broker was restored or copied, and has not registered since.
-    pub(super) fn is_inherited(&self) -> bool {
+    pub(super) fn is_imported(&self) -> bool {
         self.live.source() != Source::Registered
     }
 }
@@ -132,16 +132,16 @@ impl Snapshot {
             topic_list: Arc::default(),
             system_topic_list: Arc::default(),
             waiting_since_ms: Some(0),
-            currency: Currency::default(),
+            readiness: Readiness::default(),
             unconfirmed_brokers: 0,
-            doubts: Slots::default(),
+            grace_periods: Slots::default(),
             groups_with_filter_servers: 0,
             hasher,
             broker_list: BrokerList::default(),
             overlay: None,
             size: Size::default(),
             topics: Topics::default(),
-            topic_views: TopicViews::default(),
+            topic_copies: TopicCopies::default(),
             groups: Slots::default(),
             group_names: Index::default(),
             clusters: Index::default(),
@@ -171,15 +171,30 @@ impl Snapshot {
         free_each(self.mappings.into_unshared(), pace).await;
     }
 
-    /// A copy of a topic, which lives as long as the snapshot. The server reads [`Self::entries`].
-    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        let id = self.topic_id(name)?;
-        Some(self.topic_views.get(&self.topics, id, name))
+    /// A copy of a topic, which lives as long as the snapshot. Only `compat` needs it.
+    pub(crate) fn topic_copy(&self, id: u32, name: &str) -> &Arc<Topic> {
+        self.topic_copies.get(&self.topics, id, name)
     }
 
     #[inline]
     pub(crate) fn topic_id(&self, name: &str) -> Option<u32> {
         self.topics.names.id(self.hash(name), name)
+    }
+
+    /// The same for a name in all snapshots of a process.
+    #[inline]
+    pub(crate) fn topic_hash(&self, name: &str) -> u64 {
+        self.hash(name)
+    }
+
+    #[inline]
+    pub(crate) fn hashed_topic_id(&self, hash: u64, name: &str) -> Option<u32> {
+        self.topics.names.id(hash, name)
+    }
+
+    /// The names of all topics, in no order.
+    pub(crate) fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.topics.names.iter().map(|(_, name)| name)
     }
 
     /// The queue entries of a topic, by ascending broker name.
@@ -214,17 +229,17 @@ impl Snapshot {
     /// restored. If not, 322 must ask for a registration even if the version is equal.
     pub fn is_confirmed(&self, entry: &LiveEntry) -> bool {
         let group = self.group(entry.group);
-        !entry.is_remembered() && group.is_none_or(|g| g.remembered_topics.is_empty())
+        !entry.is_unconfirmed() && group.is_none_or(|g| g.remembered_topics.is_empty())
     }
 
     /// Whether any broker is unconfirmed.
-    pub fn has_remembered_brokers(&self) -> bool {
+    pub fn has_unconfirmed_brokers(&self) -> bool {
         self.unconfirmed_brokers > 0
     }
 
     /// Whether the tables have every broker that has been registering for a period.
-    pub fn is_current(&self, now_ms: u64) -> bool {
-        self.currency.complete_at_ms(now_ms).is_some()
+    pub fn is_ready(&self, now_ms: u64) -> bool {
+        self.readiness.complete_at_ms(now_ms).is_some()
     }
 
     /// The live entries of a group's members, by ascending broker id.
@@ -271,17 +286,6 @@ impl Snapshot {
 
     pub(super) fn hash_pair(&self, cluster: &str, addr: &str) -> u64 {
         self.hasher.hash_one((cluster, addr))
-    }
-
-    /// Copies of all topics, by ascending name.
-    pub async fn sorted_topics(&self, pace: &Pace) -> Vec<(&str, &Topic)> {
-        let mut topics = Vec::with_capacity(self.topics.len());
-        for (name, id) in self.sorted_topic_ids(pace).await {
-            let topic = self.topic_views.get(&self.topics, id, name);
-            topics.push((name, &**topic));
-            pace.step(WALK_UNITS * topic.pairs.len()).await;
-        }
-        topics
     }
 
     /// Names and ids of all topics, by ascending name.

@@ -38,8 +38,8 @@ impl Table {
                 None => return Outcome::Done,
             },
         };
-        for pair in self.next.entries(id).collect::<Vec<_>>() {
-            let Some(name) = self.next.group(pair.group).map(|g| g.name.clone()) else {
+        for entry in self.next.entries(id).collect::<Vec<_>>() {
+            let Some(name) = self.next.group(entry.group).map(|g| g.name.clone()) else {
                 continue;
             };
             let hash = self.next.hash(&name);
@@ -47,8 +47,8 @@ impl Table {
                 .as_ref()
                 .is_none_or(|c| c.brokers.get(hash, |n| *n == name).is_some())
             {
-                self.stop_following_group(pair.group);
-                self.remove_queues(pair.group, id);
+                self.stop_following_group(entry.group);
+                self.remove_queues(entry.group, id);
             }
             pace.step(CHANGE_UNITS).await;
         }

@@ -8,7 +8,7 @@ use crate::route::Now;
 use crate::route::command::{Effects, Event, RemovalReason};
 use crate::route::liveness::Source;
 use crate::route::recovery::compare::{Content, Corrections};
-use crate::route::recovery::import::Inherited;
+use crate::route::recovery::import::ImportedBroker;
 use crate::route::snapshot::LiveKey;
 use crate::route::snapshot::group::Member;
 use crate::route::topics::entry::{Mapping, mapping_entries};
@@ -46,7 +46,7 @@ impl Table {
         let mut is_complete = true;
         for group in corrections.groups {
             for key in &group.gone {
-                self.remove_inherited(key, now, effects, pace).await;
+                self.remove_imported(key, now, effects, pace).await;
             }
             if let Some(content) = &group.content {
                 is_complete &= self.follows(&group.name)
@@ -54,9 +54,8 @@ impl Table {
             }
             pace.step(CHANGE_UNITS).await;
         }
-        if is_complete && corrections.complete_at_ms.is_some() && !self.next.is_current(now.mono_ms)
-        {
-            self.next.currency.inherit(corrections.complete_at_ms);
+        if is_complete && corrections.complete_at_ms.is_some() && !self.next.is_ready(now.mono_ms) {
+            self.next.readiness.import(corrections.complete_at_ms);
             self.next.waiting_since_ms = None;
             self.changed();
         }
@@ -64,7 +63,7 @@ impl Table {
         self.settle();
     }
 
-    async fn remove_inherited(
+    async fn remove_imported(
         &mut self,
         key: &LiveKey,
         now: Now,
@@ -93,7 +92,7 @@ impl Table {
         pace: &Pace,
     ) -> bool {
         let brokers = content.brokers.iter();
-        let brokers: Vec<&Inherited> = brokers
+        let brokers: Vec<&ImportedBroker> = brokers
             .filter(|b| self.may_place(name, &b.member))
             .collect();
         // The topics belong to the data version of the lowest broker id.
@@ -114,7 +113,7 @@ impl Table {
         let group = self.group_or_new(name, &content.cluster);
         for broker in &brokers {
             self.join_cluster(&broker.member.cluster, group);
-            self.insert_inherited(group, broker, Source::Copied);
+            self.insert_imported(group, broker, Source::Copied);
         }
         self.change_group(group, |stored| {
             stored.enable_acting_master = content.enable_acting_master;
@@ -133,12 +132,12 @@ impl Table {
         brokers.len() == content.brokers.len()
     }
 
-    /// Whether a copied broker displaces no other entry than its own inherited one.
+    /// Whether a copied broker displaces no other entry than its own imported one.
     fn may_place(&self, name: &str, member: &Member) -> bool {
         let group = self.next.group_named(name);
         match self.next.live(&member.cluster, &member.addr) {
             Some(entry) => {
-                entry.is_inherited()
+                entry.is_imported()
                     && entry.broker_id == member.id
                     && Some(entry.group) == self.next.group_id(name)
             }
@@ -151,7 +150,7 @@ impl Table {
     async fn adopt_topics(&mut self, group: u32, name: &str, content: &Content, pace: &Pace) {
         for topic in &content.deleted_topics {
             if let Some(id) = self.next.topic_id(topic)
-                && self.remembered(group, page_of(id)) & bit_of(id) != 0
+                && self.unconfirmed_topics(group, page_of(id)) & bit_of(id) != 0
             {
                 pace.step(self.remove_queues(group, id)).await;
             }

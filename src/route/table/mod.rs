@@ -456,7 +456,7 @@ impl Table {
             self.brokers_by_conn
                 .insert((conn, entry.live.serial), key.clone());
         }
-        self.next.unconfirmed_brokers += usize::from(entry.is_remembered());
+        self.next.unconfirmed_brokers += usize::from(entry.is_unconfirmed());
         let entry = Arc::new(entry);
         self.file(&entry, key);
         let hash = self.next.hash_pair(&entry.cluster, &entry.addr);
@@ -490,7 +490,7 @@ impl Table {
         if let Some(conn) = entry.conn {
             self.brokers_by_conn.remove(&(conn, entry.live.serial));
         }
-        self.next.unconfirmed_brokers -= usize::from(entry.is_remembered());
+        self.next.unconfirmed_brokers -= usize::from(entry.is_unconfirmed());
         self.dirty = true;
         Some(entry)
     }

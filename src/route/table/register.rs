@@ -77,7 +77,7 @@ impl Table {
         let live = self.next.live(&id.cluster, &holder.addr);
         let is_recent = |seen_ms: u64| now.mono_ms < seen_ms + REGISTRATION_PERIOD_MS;
         let live = live.filter(|entry| {
-            !entry.is_remembered() || entry.live.last_seen_ms().is_some_and(is_recent)
+            !entry.is_unconfirmed() || entry.live.last_seen_ms().is_some_and(is_recent)
         })?;
         let state = |version: Option<DataVersion>| version.map_or(0, |v| v.state_version);
         let versions = (state(live.data_version), state(r.body.data_version));
@@ -359,7 +359,7 @@ impl Table {
         };
         self.register_queues(group, topics, entry_of, all, pace)
             .await;
-        self.doubt_unrepeated(group, now, pace).await;
+        self.start_grace_period(group, now, pace).await;
         for (topic, mapping) in &r.body.mappings {
             self.put_mapping(group, topic, mapping, all);
             pace.step(STEP_UNITS + MAPPED_QUEUE_UNITS * mapping_entries(mapping))

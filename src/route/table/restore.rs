@@ -1,14 +1,14 @@
 //! How tables are restored, and how registrations confirm them.
 //!
 //! After a restart, brokers need up to a minute to register again. Until then clients get the
-//! routes that were saved or copied. Such a broker, topic or static mapping is *remembered*, or
-//! unconfirmed, until a registration repeats it. Remembered entries count like all others, but they
-//! leave the tables after one grace period: [`Report`] has that of a broker, [`Doubt`] that of a topic.
+//! routes that were saved or copied. Such a broker, topic or static mapping is *unconfirmed*, or
+//! unconfirmed, until a registration repeats it. Unconfirmed entries count like all others, but they
+//! leave the tables after one grace period: [`Report`] has that of a broker, [`GracePeriod`] that of a topic.
 //!
 //! The marks are [`LiveEntry::conn`], [`Group::remembered_topics`] and [`Mapping::is_remembered`].
 //!
 //! [`Group::remembered_topics`]: crate::route::snapshot::group::Group::remembered_topics
-//! [`Doubt`]: crate::route::snapshot::group::Doubt
+//! [`GracePeriod`]: crate::route::snapshot::group::GracePeriod
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::grace_period::REPEAT_MS;
 use super::{STEP_UNITS, Table};
 use crate::route::liveness::Source;
 use crate::route::recovery::footprint::TOO_LARGE;
-use crate::route::recovery::import::{Ages, Inherited, Knowledge, Report};
+use crate::route::recovery::import::{Ages, ImportedBroker, ImportedTables, Report};
 use crate::route::recovery::saved::{Saved, SavedGroup};
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::names_bytes;
@@ -30,7 +30,7 @@ use crate::route::{Name, Now};
 use crate::wire::pace::Pace;
 
 impl Table {
-    /// As [`Self::inherit`], for tables in format 1.
+    /// As [`Self::import`], for tables in format 1.
     pub fn restore(&mut self, saved: &Saved<'_>, now: Now) -> Result<(), &'static str> {
         let ages = Ages::of_format_1(saved, now, 0);
         self.fill(saved, &ages, Source::Restored, now)
@@ -38,13 +38,13 @@ impl Table {
 
     /// Fills empty tables from a file or another server, without notices to brokers. If that exceeds
     /// a limit, it fails and the tables stay empty.
-    pub fn inherit(
+    pub fn import(
         &mut self,
-        knowledge: &Knowledge<'_>,
+        tables: &ImportedTables<'_>,
         source: Source,
         now: Now,
     ) -> Result<(), &'static str> {
-        self.fill(&knowledge.tables, &knowledge.ages, source, now)
+        self.fill(&tables.tables, &tables.ages, source, now)
     }
 
     fn fill(
@@ -69,7 +69,7 @@ impl Table {
             .iter()
             .map(|(name, _)| (*name, Name::from(*name)));
         let clusters = names.collect();
-        self.next.currency.inherit(ages.complete_at_ms);
+        self.next.readiness.import(ages.complete_at_ms);
         let groups = saved.groups.iter().zip(&ages.brokers);
         let groups =
             groups.map(|(group, reports)| self.restore_group(group, reports, &clusters, source));
@@ -82,15 +82,15 @@ impl Table {
             }
         }
         self.restore_topics(saved, &groups);
-        for doubt in &ages.doubts {
-            let names = doubt
+        for period in &ages.grace_periods {
+            let names = period
                 .topics
                 .iter()
                 .map(|topic| saved.topics[*topic as usize].0);
-            let group = groups[doubt.group as usize];
+            let group = groups[period.group as usize];
             let ids = names.filter_map(|name| self.next.topic_id(name));
             let ids = ids.filter(|id| self.has_queues(group, *id)).collect();
-            self.add_doubt(group, doubt.until_ms, ids);
+            self.add_grace_period(group, period.until_ms, ids);
         }
         for (topic, owner, info) in &saved.mappings {
             if let Some(bname) = &info.bname
@@ -107,7 +107,7 @@ impl Table {
 
     /// From now on brokers can register. Tables that are still empty wait for them.
     pub fn begin_service(&mut self, now: Now) {
-        self.next.currency.listen_from(now.mono_ms);
+        self.next.readiness.listen_from(now.mono_ms);
         if let Some(since_ms) = &mut self.next.waiting_since_ms {
             *since_ms = now.mono_ms;
         }
@@ -141,8 +141,8 @@ impl Table {
         let id = self.group_or_new(saved.name, &cluster(saved.cluster));
         let mut members = SmallVec::new();
         for (member, report) in saved.members.iter().zip(reports) {
-            let broker = Inherited::new(member, cluster(member.cluster), *report);
-            self.insert_inherited(id, &broker, source);
+            let broker = ImportedBroker::new(member, cluster(member.cluster), *report);
+            self.insert_imported(id, &broker, source);
             members.push(broker.member);
         }
         self.change_group(id, |group| {
@@ -155,7 +155,7 @@ impl Table {
 
     /// Stores the live entry of a broker that has not registered here. A broker that the tables have
     /// keeps its clock.
-    pub(super) fn insert_inherited(&mut self, group: u32, broker: &Inherited, source: Source) {
+    pub(super) fn insert_imported(&mut self, group: u32, broker: &ImportedBroker, source: Source) {
         let (member, report) = (&broker.member, broker.report);
         let before = self.next.live(&member.cluster, &member.addr).cloned();
         let ha_before = before
@@ -190,11 +190,11 @@ impl Table {
                 self.restore_page(page, std::mem::take(&mut records));
                 page = page_of(id);
             }
-            for pair in pairs {
-                let (group, topics) = (groups[pair.group as usize], bit_of(id));
-                let shape = self.acquire_shape(saved.shapes[pair.shape as usize], 1);
+            for entry in pairs {
+                let (group, topics) = (groups[entry.group as usize], bit_of(id));
+                let shape = self.acquire_shape(saved.shapes[entry.shape as usize], 1);
                 self.count_entries(group, page, 0, topics);
-                topics_of[pair.group as usize].push(id);
+                topics_of[entry.group as usize].push(id);
                 records.push(Record {
                     topics,
                     group,
@@ -226,7 +226,7 @@ impl Table {
 
     /// The topics of a page whose entries at a group no registration has sent since the tables were
     /// restored.
-    pub(super) fn remembered(&self, group: u32, page: u32) -> Mask {
+    pub(super) fn unconfirmed_topics(&self, group: u32, page: u32) -> Mask {
         let Some(group) = self.next.group(group) else {
             return 0;
         };
@@ -235,17 +235,17 @@ impl Table {
         ids.fold(0, |all, id| all | bit_of(*id))
     }
 
-    /// Marks a group's entries of these topics as no longer remembered, because they were registered
+    /// Marks a group's entries of these topics as no longer unconfirmed, because they were registered
     /// or removed.
     pub(super) fn mark_registered(&mut self, group: u32, page: u32, topics: Mask) {
         if topics != 0
-            && topics & self.remembered(group, page) != 0
+            && topics & self.unconfirmed_topics(group, page) != 0
             && let Some(stored) = self.next.groups.get_mut(group)
         {
             for id in ids_of(page, topics) {
                 stored.remembered_topics.remove(&id);
             }
-            self.clear_doubts(group, page, topics);
+            self.cancel_grace_periods(group, page, topics);
             self.changed();
         }
     }
@@ -258,7 +258,7 @@ impl Table {
             .group(group)
             .and_then(|group| self.next.live_members(group).next());
         let has_no_version =
-            lowest.is_some_and(|entry| entry.is_inherited() && entry.data_version.is_none());
+            lowest.is_some_and(|entry| entry.is_imported() && entry.data_version.is_none());
         if has_no_version && !is_writable {
             self.wiped_without_version.insert(group);
         } else {
@@ -266,7 +266,7 @@ impl Table {
         }
     }
 
-    /// Called when a broker registers its topics. The group's other remembered mappings and clusters
+    /// Called when a broker registers its topics. The group's other unconfirmed mappings and clusters
     /// are removed after [`REPEAT_MS`].
     pub(super) fn expect_mappings(&mut self, group: u32, now: Now) {
         if let Some(group) = self.next.group(group)
@@ -279,7 +279,7 @@ impl Table {
 
     /// Removes topics, mappings and clusters that no registration has repeated in time.
     pub(super) async fn forget_unrepeated(&mut self, now: Now, pace: &Pace) {
-        self.remove_doubted(now, pace).await;
+        self.remove_expired_topics(now, pace).await;
         let due = self
             .forget_at
             .extract_if(.., |_, until| *until < now.mono_ms);

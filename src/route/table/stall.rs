@@ -3,7 +3,7 @@
 use super::Table;
 use crate::route::Now;
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
-use crate::route::liveness::readiness::Currency;
+use crate::route::liveness::readiness::Readiness;
 
 /// A Java broker closes its connection when a request has had no answer for 3 s. A stall may look a
 /// second shorter than it was.
@@ -18,7 +18,7 @@ impl Table {
             entry.live.add_grace(late_ms, now.mono_ms);
         }
         self.forget_at.values_mut().for_each(|at| *at += late_ms);
-        self.postpone_doubts(late_ms);
+        self.extend_grace_periods(late_ms);
         self.note_stall(now, late_ms);
     }
 
@@ -29,8 +29,8 @@ impl Table {
             self.closes_excused_until_ms = now.mono_ms + EXCUSED_MS;
         }
         if late_ms >= REGISTRATION_PERIOD_MS {
-            self.next.currency = Currency::default();
-            self.next.currency.listen_from(now.mono_ms);
+            self.next.readiness = Readiness::default();
+            self.next.readiness.listen_from(now.mono_ms);
             self.changed();
         }
     }

@@ -8,21 +8,21 @@ use super::entry::Topic;
 
 /// By topic id. A clone is empty, because its tables may change.
 #[derive(Debug, Default)]
-pub(in crate::route) struct TopicViews(OnceLock<Box<[OnceLock<Arc<Topic>>]>>);
+pub(in crate::route) struct TopicCopies(OnceLock<Box<[OnceLock<Arc<Topic>>]>>);
 
-impl Clone for TopicViews {
+impl Clone for TopicCopies {
     fn clone(&self) -> Self {
         Self::default()
     }
 }
 
-impl TopicViews {
+impl TopicCopies {
     pub(in crate::route) fn get(&self, topics: &Topics, id: u32, name: &str) -> &Arc<Topic> {
-        let views = self.0.get_or_init(|| {
+        let copies = self.0.get_or_init(|| {
             let last = topics.names.iter().last().map_or(0, |(id, _)| id);
             (0..=last).map(|_| OnceLock::new()).collect()
         });
-        views[id as usize].get_or_init(|| {
+        copies[id as usize].get_or_init(|| {
             let (name, pairs) = (name.into(), topics.entries(id).collect());
             Arc::new(Topic { name, id, pairs })
         })

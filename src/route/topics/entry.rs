@@ -12,7 +12,7 @@ use crate::wire::register::TopicQueueMappingInfo;
 
 /// A queue entry: which group, and which queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pair {
+pub struct QueueEntry {
     pub group: u32,
     pub shape: u32,
 }
@@ -24,7 +24,7 @@ pub struct Topic {
     /// Short id, used instead of the name in the writer's sets.
     pub id: u32,
     /// By ascending broker name.
-    pub pairs: Vec<Pair>,
+    pub pairs: Vec<QueueEntry>,
 }
 
 /// A queue shape with its JSON. There are few different ones, so entries refer to them by number.

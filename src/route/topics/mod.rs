@@ -9,7 +9,7 @@ pub(super) mod records;
 use std::hint::black_box;
 
 use super::collections::sparse_array::Tree;
-use entry::Pair;
+use entry::QueueEntry;
 use names::TopicNames;
 use page::{EMPTY_PAGE, Page};
 use records::{Iter, Mask, Record, Records, bit_of, page_of};
@@ -76,15 +76,15 @@ impl Entries<'_> {
 }
 
 impl Iterator for Entries<'_> {
-    type Item = Pair;
+    type Item = QueueEntry;
 
     #[inline]
-    fn next(&mut self) -> Option<Pair> {
+    fn next(&mut self) -> Option<QueueEntry> {
         self.records.next_with(self.topic).map(pair_of)
     }
 
     #[inline]
-    fn fold<B, F: FnMut(B, Pair) -> B>(self, init: B, mut step: F) -> B {
+    fn fold<B, F: FnMut(B, QueueEntry) -> B>(self, init: B, mut step: F) -> B {
         self.records
             .fold(init, |state, record| match record.topics & self.topic {
                 0 => state,
@@ -104,8 +104,8 @@ fn load_lists<'a>(pages: impl Iterator<Item = &'a Page>) {
 }
 
 #[inline]
-fn pair_of(record: Record) -> Pair {
-    Pair {
+fn pair_of(record: Record) -> QueueEntry {
+    QueueEntry {
         group: record.group,
         shape: record.shape,
     }

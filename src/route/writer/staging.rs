@@ -1,7 +1,7 @@
 //! Prepares changes that take effect only once they are written to a file. Each change is checked
 //! against the result of those before it. Then all are written together, applied and answered.
 
-use crate::route::command::{Change, KvChange, Origin, Outcome};
+use crate::route::command::{KvChange, Origin, Outcome};
 use crate::route::kv::Kv;
 use crate::settings::Settings;
 use crate::settings::launch::Launch;
@@ -57,15 +57,6 @@ pub async fn stage_kv(
 /// The new settings, and the keys and values to write into the properties file.
 pub type NewSettings = (Settings, Vec<(String, String)>);
 
-/// [`stage_settings_for`] a server that was started with `-c` alone.
-pub async fn stage_settings(
-    current: &Settings,
-    bodies: impl IntoIterator<Item = (Origin, bytes::Bytes)>,
-    pace: &Pace,
-) -> Staged<NewSettings> {
-    stage_settings_for(&Launch::default(), current, bodies, pace).await
-}
-
 /// Checks the bodies of requests that change settings (318).
 pub(crate) async fn stage_settings_for(
     launch: &Launch,
@@ -112,14 +103,6 @@ pub(crate) async fn stage_settings_for(
     staged
 }
 
-/// Separates changes by file: `Ok` for the key-value tables, `Err` for the settings.
-pub fn split(change: Change) -> Result<KvChange, bytes::Bytes> {
-    match change {
-        Change::Kv(change) => Ok(change),
-        Change::Settings(body) => Err(body),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
@@ -148,7 +131,8 @@ mod tests {
         let changes = (0..100).map(|number| (origin, change(number)));
         let mut of_kv = pin!(stage_kv(&kv, changes, &limits, &pace));
         let bodies = (0..100).map(|_| (origin, body()));
-        let mut of_settings = pin!(stage_settings(&settings, bodies, &pace));
+        let launch = Launch::default();
+        let mut of_settings = pin!(stage_settings_for(&launch, &settings, bodies, &pace));
         let mut cx = Context::from_waker(Waker::noop());
         assert!(of_kv.as_mut().poll(&mut cx).is_pending());
         assert!(of_settings.as_mut().poll(&mut cx).is_pending());

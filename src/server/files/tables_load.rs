@@ -9,7 +9,7 @@ use super::atomic::{check_writable, if_found, with_suffix};
 use crate::route::Now;
 use crate::route::recovery::file::read_file;
 use crate::route::recovery::footprint::Footprint;
-use crate::route::recovery::import::{Knowledge, Unusable, is_format_1};
+use crate::route::recovery::import::{ImportedTables, Unusable, is_format_1};
 use crate::settings::Settings;
 
 const DEFAULT_KV_FILE: &str = "kvConfig.json";
@@ -39,11 +39,11 @@ pub(crate) fn load<'a>(
     bytes: &'a mut Vec<u8>,
     room_bytes: usize,
     now: Now,
-) -> Result<Knowledge<'a>, String> {
+) -> Result<ImportedTables<'a>, String> {
     let text = |error: io::Error| error.to_string();
     let path = &find(settings).map_err(text)?;
     let Some(mut file) = if_found(File::open(path)).map_err(text)? else {
-        return Ok(Knowledge::default());
+        return Ok(ImportedTables::default());
     };
     let metadata = file.metadata().map_err(text)?;
     let modified_ms = metadata.mtime().saturating_mul(1000) + metadata.mtime_nsec() / 1_000_000;
@@ -52,15 +52,15 @@ pub(crate) fn load<'a>(
     }
     file.read_to_end(bytes).map_err(text)?;
     let read = read_file(bytes, modified_ms, room_bytes, now);
-    let mut knowledge = read.map_err(|reason| set_aside(path, reason))?;
+    let mut tables = read.map_err(|reason| set_aside(path, reason))?;
     match check_writable(path) {
         Ok(()) => {}
         // The process before this one may have been unable to write it too.
-        Err(_) if knowledge.is_current() => knowledge.outdate(),
+        Err(_) if tables.is_ready() => tables.outdate(),
         // Each start would give its brokers another grace period.
         Err(error) => return Err(format!("it is outdated, and cannot be replaced: {error}")),
     }
-    Ok(knowledge)
+    Ok(tables)
 }
 
 /// The file to read. One in format 1 gets the new name, if it is the newer one.

@@ -17,7 +17,7 @@ pub(crate) fn not_ready(shared: &Shared) -> Option<&'static str> {
     let is_recent = |since_ms: u64| now_ms < since_ms + REGISTRATION_PERIOD_MS;
     if shared.is_leaving() {
         Some("the server is shutting down")
-    } else if snapshot.is_current(now_ms) {
+    } else if snapshot.is_ready(now_ms) {
         None
     } else if snapshot.waiting_since_ms.is_some_and(is_recent) {
         Some("the server began with empty tables, and brokers register within 30 s")

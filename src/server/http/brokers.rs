@@ -112,7 +112,7 @@ impl Health {
                 .advertised_addrs(snapshot)
                 .values()
                 .any(Option::is_none),
-            Self::Unconfirmed => matches!(item, Item::Live(broker) if broker.live.is_remembered()),
+            Self::Unconfirmed => matches!(item, Item::Live(broker) if broker.live.is_unconfirmed()),
             wanted => wanted == health,
         }
     }
@@ -173,7 +173,7 @@ fn health(broker: &Broker<'_>, now_ms: u64) -> Health {
         Health::NoMaster
     } else if silent_ms as f64 > broker.live.timeout_ms as f64 * LATE_SHARE {
         Health::Late
-    } else if broker.live.is_remembered() {
+    } else if broker.live.is_unconfirmed() {
         Health::Unconfirmed
     } else {
         Health::Up

@@ -10,7 +10,7 @@ use super::kv;
 use super::routes::Routes;
 use crate::route::Now;
 use crate::route::recovery::file::read_copy;
-use crate::route::recovery::import::Knowledge;
+use crate::route::recovery::import::ImportedTables;
 use crate::route::table::Table;
 use crate::server::outgoing::late;
 use crate::server::process::clock::Clock;
@@ -142,7 +142,7 @@ impl Remote {
         &mut self,
         download: &'a mut Download,
         room_bytes: usize,
-    ) -> io::Result<Knowledge<'a>> {
+    ) -> io::Result<ImportedTables<'a>> {
         match &mut download.form {
             Form::Whole(bytes) => {
                 read_copy(bytes, room_bytes, download.asked).map_err(io::Error::other)
@@ -154,7 +154,7 @@ impl Remote {
                         "the server has brokers, but no routes yet",
                     ));
                 }
-                Ok(Knowledge::without_ages(routes.saved(), download.asked))
+                Ok(ImportedTables::without_ages(routes.saved(), download.asked))
             }
         }
     }
@@ -172,10 +172,7 @@ impl Download {
         match &self.form {
             Form::Whole(bytes) => {
                 let tables = read_copy(bytes, room_bytes, self.asked).map_err(io::Error::other)?;
-                Ok((
-                    tables.is_current() && tables.brokers() > 0,
-                    tables.brokers(),
-                ))
+                Ok((tables.is_ready() && tables.brokers() > 0, tables.brokers()))
             }
             Form::Routes(routes) => Ok((false, routes.brokers())),
         }

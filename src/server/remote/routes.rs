@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::client::{Answer, Client, read_info};
 use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
 use crate::route::recovery::saved::{Saved, SavedGroup, SavedMember};
-use crate::route::topics::entry::Pair;
+use crate::route::topics::entry::QueueEntry;
 use crate::wire::answers::{BrokerData, ClusterInfo, RouteData};
 use crate::wire::codes::response;
 use crate::wire::model::QueueShape;
@@ -29,7 +29,7 @@ pub(super) struct Routes {
     /// The topics whose routes are not read yet.
     unread: BTreeSet<String>,
     shapes: Vec<QueueShape>,
-    topics: Vec<(String, Vec<Pair>)>,
+    topics: Vec<(String, Vec<QueueEntry>)>,
     mappings: Vec<(String, String, TopicQueueMappingInfo)>,
     filter_servers: BTreeMap<String, Vec<String>>,
 }
@@ -86,7 +86,7 @@ impl Routes {
                     self.shapes.push(*queues);
                     new
                 });
-                pairs.push(Pair { group, shape });
+                pairs.push(QueueEntry { group, shape });
             }
             if pairs.is_empty() {
                 return Ok(());

@@ -3,7 +3,7 @@
 
 pub(super) mod backlog;
 pub(super) mod counters;
-pub(crate) mod mailbox;
+pub mod mailbox;
 pub(super) mod reload_gate;
 pub(super) mod save_status;
 

@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use crate::route::liveness::Source;
 use crate::route::recovery::compare::Peer;
-use crate::route::recovery::import::Knowledge;
+use crate::route::recovery::import::ImportedTables;
 use crate::route::table::Table;
 use crate::server::files::tables_load;
 use crate::server::process::clock::Clock;
@@ -41,8 +41,8 @@ pub(super) fn fill(
         room_bytes: table.restoring_bytes(),
     };
     let mut connected = None;
-    let has_brokers = |table: &Table| table.snapshot().has_remembered_brokers();
-    let has_file = restore(settings, table, clock, |saved| saved.is_current());
+    let has_brokers = |table: &Table| table.snapshot().has_unconfirmed_brokers();
+    let has_file = restore(settings, table, clock, |saved| saved.is_ready());
     if !has_brokers(table) {
         connected = copy(&sources, has_file, table, limits);
     }
@@ -61,7 +61,7 @@ fn restore(
     settings: &Settings,
     table: &mut Table,
     clock: Clock,
-    is_wanted: impl Fn(&Knowledge<'_>) -> bool,
+    is_wanted: impl Fn(&ImportedTables<'_>) -> bool,
 ) -> bool {
     let (start, now, mut bytes) = (Instant::now(), clock.now(), Vec::new());
     let complain = |reason: &str| {
@@ -83,12 +83,12 @@ fn restore(
             path.display()
         );
     }
-    if let Err(reason) = table.inherit(&saved, Source::Restored, now) {
+    if let Err(reason) = table.import(&saved, Source::Restored, now) {
         complain(reason);
     }
     let (topics, _, brokers) = table.snapshot().counts();
     if brokers > 0 {
-        let (ms, current) = (start.elapsed().as_millis(), saved.is_current());
+        let (ms, current) = (start.elapsed().as_millis(), saved.is_ready());
         info!(
             brokers,
             topics, ms, current, "restored what brokers had registered"
@@ -125,9 +125,9 @@ fn copy(
                     "the server is not ready, so it only corrects the saved tables",
                 ));
             }
-            let inherited = table.inherit(&theirs, Source::Copied, sources.clock.now());
+            let inherited = table.import(&theirs, Source::Copied, sources.clock.now());
             inherited
-                .map(|()| theirs.is_current())
+                .map(|()| theirs.is_ready())
                 .map_err(io::Error::other)
         };
         match try_copy() {

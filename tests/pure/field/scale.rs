@@ -405,6 +405,7 @@ fn routes_are_exact_at_every_width() {
             assert_eq!(world.queues(topic), expected);
             // Programs that use the library see the same entries.
             let snapshot = world.node.snapshot();
+            #[expect(deprecated, reason = "released programs still call it")]
             let pairs = snapshot.topic(topic).map_or(&[][..], |topic| &topic.pairs);
             let names = pairs.iter().map(|p| &snapshot.group(p.group).unwrap().name);
             assert!(names.map(|name| format!("{name} 6")).eq(expected));

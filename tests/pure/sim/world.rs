@@ -572,7 +572,7 @@ impl<'a> World<'a> {
         self.server.sweep();
         let left = self.server.snapshot().counts();
         // A stop leaves the tables as they are, and unconfirmed brokers wait for a tick.
-        let may_stay = self.plan.stops || self.server.snapshot().has_remembered_brokers();
+        let may_stay = self.plan.stops || self.server.snapshot().has_unconfirmed_brokers();
         let is_left_over = !may_stay && left != (0, 0, 0);
         if is_left_over || left.2 != self.auditor.alive() || self.server.waiting() > 0 {
             return Err(format!("topics, groups, brokers left: {left:?}"));

@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
 use namesrv::route::recovery::saved::{Saved, SavedGroup, SavedMember};
-use namesrv::route::topics::entry::Pair;
+use namesrv::route::topics::entry::QueueEntry;
 use namesrv::wire::answers::RouteData;
 use namesrv::wire::model::QueueShape;
 use serde_json::Value;
@@ -60,7 +60,7 @@ fn write_ready_home(home: &Home, settings: &[(&str, &str)]) {
             topic_sys_flag: 0,
         }],
         topics: ["t", "u"]
-            .map(|name| (name, vec![Pair { group: 0, shape: 0 }]))
+            .map(|name| (name, vec![QueueEntry { group: 0, shape: 0 }]))
             .into(),
         mappings: Vec::new(),
     };

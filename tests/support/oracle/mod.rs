@@ -155,14 +155,14 @@ struct Queue {
     write: i32,
     perm: i32,
     sys_flag: i32,
-    remembered: bool,
-    /// When a remembered entry is removed, once its broker has registered without it.
+    unconfirmed: bool,
+    /// When a unconfirmed entry is removed, once its broker has registered without it.
     until: Option<i64>,
 }
 
 #[derive(Clone, Debug)]
 struct Mapping {
-    remembered: bool,
+    unconfirmed: bool,
     info: MappingSpec,
     /// The brokerName that registered it last.
     owner: String,
@@ -400,7 +400,7 @@ impl Oracle {
                 write,
                 perm,
                 sys_flag,
-                remembered: false,
+                unconfirmed: false,
                 until: None,
             };
             self.topics

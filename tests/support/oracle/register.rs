@@ -230,20 +230,20 @@ impl Oracle {
                 write: t.write,
                 perm: if mask_write { t.perm & !2 } else { t.perm },
                 sys_flag: t.sys_flag,
-                remembered: false,
+                unconfirmed: false,
                 until: None,
             };
             let queue = queues.entry(who.name.clone()).or_insert(new);
             if changed {
                 *queue = new;
             }
-            (queue.remembered, queue.until) = (false, None);
+            (queue.unconfirmed, queue.until) = (false, None);
         }
         self.doubt_unrepeated(&who.name, now);
         for (topic, info) in &what.mappings {
             if changed || self.mapping_absent(topic, &info.bname) {
                 let mapping = Mapping {
-                    remembered: false,
+                    unconfirmed: false,
                     info: info.clone(),
                     owner: who.name.clone(),
                 }; // S10c

@@ -1,5 +1,5 @@
 //! The state after a restart. Java loses everything; this server restores its tables. Restored
-//! entries are *remembered* until a registration repeats them.
+//! entries are *unconfirmed* until a registration repeats them.
 
 use std::collections::BTreeSet;
 
@@ -28,9 +28,9 @@ impl Oracle {
             .topics
             .values_mut()
             .flat_map(|queues| queues.values_mut());
-        queues.for_each(|queue| queue.remembered = true);
+        queues.for_each(|queue| queue.unconfirmed = true);
         let mappings = self.mappings.values_mut().flat_map(|all| all.values_mut());
-        mappings.for_each(|mapping| mapping.remembered = true);
+        mappings.for_each(|mapping| mapping.unconfirmed = true);
         self.forget_at.clear();
         self.wiped.clear();
         self.waiting_since = self.live.is_empty().then_some(now);
@@ -39,7 +39,7 @@ impl Oracle {
     /// Whether a broker name has topics that were not registered since the restart.
     pub(super) fn has_remembered_topics(&self, name: &str) -> bool {
         let mut queues = self.topics.values().filter_map(|queues| queues.get(name));
-        queues.any(|queue| queue.remembered)
+        queues.any(|queue| queue.unconfirmed)
     }
 
     /// Whether the answer to a 322 of this broker may be "unchanged".
@@ -50,7 +50,7 @@ impl Oracle {
         };
         let name = self.groups.iter().find(here).map(|(name, _)| name);
         let live = self.live.get(&super::key(cluster, addr));
-        live.is_some_and(|live| !live.is_remembered())
+        live.is_some_and(|live| !live.is_unconfirmed())
             && !name.is_some_and(|name| self.has_remembered_topics(name))
     }
 
@@ -68,7 +68,7 @@ impl Oracle {
         self.forget_at.retain(|name, _| !due.contains(name));
         for name in due {
             for mappings in self.mappings.values_mut() {
-                mappings.retain(|_, mapping| mapping.owner != name || !mapping.remembered);
+                mappings.retain(|_, mapping| mapping.owner != name || !mapping.unconfirmed);
             }
             self.mappings.retain(|_, mappings| !mappings.is_empty());
             if let Some(group) = self.groups.get_mut(&name) {
@@ -94,7 +94,7 @@ impl Oracle {
             .topics
             .values_mut()
             .filter_map(|queues| queues.get_mut(name));
-        for queue in queues.filter(|queue| queue.remembered) {
+        for queue in queues.filter(|queue| queue.unconfirmed) {
             queue.until.get_or_insert(now + REPEAT_MS);
         }
     }
@@ -124,11 +124,11 @@ impl Oracle {
 }
 
 impl Live {
-    pub(super) fn is_remembered(&self) -> bool {
+    pub(super) fn is_unconfirmed(&self) -> bool {
         self.conn == NO_CONN
     }
 
     pub(super) fn is_fenced(&self, now: i64) -> bool {
-        !self.is_remembered() || now < self.last_ms + FENCE_MS
+        !self.is_unconfirmed() || now < self.last_ms + FENCE_MS
     }
 }

@@ -440,7 +440,7 @@ impl Oracle {
     pub(super) fn mapping_absent(&self, topic: &str, bname: &str) -> bool {
         let there = |mappings: &BTreeMap<String, Mapping>| {
             let mapping = mappings.get(bname);
-            mapping.is_some_and(|mapping| !mapping.remembered)
+            mapping.is_some_and(|mapping| !mapping.unconfirmed)
         };
         !self.java.has(Rule::Mappings) && !self.mappings.get(topic).is_some_and(there)
     }

@@ -28,7 +28,7 @@ impl Server {
         let saved = read_file(&self.saved.1, now.wall_ms, usize::MAX, now).expect("what was saved");
         let mut table = self.setup.table(&self.disk.files);
         table
-            .inherit(&saved, Source::Restored, now)
+            .import(&saved, Source::Restored, now)
             .expect("what had room");
         let mut new = Self::with_table(self.setup.clone(), table);
         new.disk.files = take(&mut self.disk.files);

@@ -36,7 +36,7 @@ pub(super) fn grace_of(entry: &LiveEntry) -> Option<u64> {
     let live = &entry.live;
     let since_ms = live.last_seen_ms().unwrap_or(0);
     let is_heard = live.is_heard_here() && live.heard_ms() >= Some(since_ms);
-    (entry.is_inherited() && !is_heard).then_some(since_ms)
+    (entry.is_imported() && !is_heard).then_some(since_ms)
 }
 
 pub(super) struct Frame<'a> {
@@ -63,7 +63,7 @@ impl<'a> Frame<'a> {
         frame.add(&Item::Time(Time {
             mono_ms: now.mono_ms,
             wall_ms: now.wall_ms,
-            currency: new.currency,
+            readiness: new.readiness,
         }));
         frame.changes_start = frame.bytes.len();
         frame
@@ -113,11 +113,15 @@ impl<'a> Frame<'a> {
             }
         }
         self.add_mappings(old, pace).await;
-        for group in new.doubts.changed_ids(&old.doubts) {
-            let doubts = new.doubts.get(group).into_iter().flat_map(|all| all.iter());
-            let doubts =
-                doubts.map(|doubt| (doubt.until_ms, doubt.topics.clone().into_iter().collect()));
-            self.add(&Item::Doubts(group, doubts.collect()));
+        for group in new.grace_periods.changed_ids(&old.grace_periods) {
+            let grace_periods = new
+                .grace_periods
+                .get(group)
+                .into_iter()
+                .flat_map(|all| all.iter());
+            let grace_periods = grace_periods
+                .map(|period| (period.until_ms, period.topics.clone().into_iter().collect()));
+            self.add(&Item::GracePeriods(group, grace_periods.collect()));
             pace.step(GROUP_UNITS).await;
         }
     }
@@ -232,7 +236,7 @@ fn group_item<'a>(snapshot: &'a Snapshot, group: &'a Group, now: Now) -> GroupIt
         data_version: entry
             .data_version
             .map(|version| [version.state_version, version.timestamp, version.counter]),
-        is_registered: !entry.is_inherited(),
+        is_registered: !entry.is_imported(),
         clock: clock_of(entry),
     };
     let mut saved = saved_group(snapshot, group, now);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::route::liveness::readiness::Currency;
+use crate::route::liveness::readiness::Readiness;
 use crate::route::recovery::saved::SavedGroup;
 use crate::route::topics::records::Mask;
 use crate::wire::model::QueueShape;
@@ -39,17 +39,17 @@ pub(super) enum Item<'a> {
         bname: &'a str,
         value: Option<(&'a str, TopicQueueMappingInfo)>,
     },
-    /// The doubts of a group: each deadline with its topics, by page.
-    Doubts(u32, Vec<DoubtItem>),
+    /// The grace_periods of a group: each deadline with its topics, by page.
+    GracePeriods(u32, Vec<GracePeriodItem>),
 }
 
-pub(super) type DoubtItem = (u64, Vec<(u32, Mask)>);
+pub(super) type GracePeriodItem = (u64, Vec<(u32, Mask)>);
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Time {
     pub(super) mono_ms: u64,
     pub(super) wall_ms: i64,
-    pub(super) currency: Currency,
+    pub(super) readiness: Readiness,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

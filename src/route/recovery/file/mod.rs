@@ -81,7 +81,7 @@ impl FileTracker {
                 .live
                 .iter()
                 .for_each(|entry| frame.add_clock(entry));
-        } else if snapshot.has_remembered_brokers() && now.mono_ms >= self.unconfirmed_at_ms {
+        } else if snapshot.has_unconfirmed_brokers() && now.mono_ms >= self.unconfirmed_at_ms {
             self.unconfirmed_at_ms = now.mono_ms + RENEW_MS;
             let moved = snapshot
                 .live
@@ -89,7 +89,7 @@ impl FileTracker {
                 .filter(|entry| self.has_grace_moved(entry));
             moved.for_each(|entry| frame.add_clock(entry));
         }
-        if frame.is_empty() && !has_all_clocks && old.currency == snapshot.currency {
+        if frame.is_empty() && !has_all_clocks && old.readiness == snapshot.readiness {
             return Save::Renew;
         }
         let bytes = frame.close();
@@ -119,7 +119,7 @@ impl FileTracker {
     }
 
     fn has_grace_moved(&mut self, entry: &LiveEntry) -> bool {
-        if !entry.is_inherited() {
+        if !entry.is_imported() {
             return false;
         }
         let step_ms = (entry.timeout_ms.unsigned_abs() / TIMEOUT_STEPS).max(1);

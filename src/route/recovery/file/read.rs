@@ -3,7 +3,7 @@
 use super::item::{CLOCKS_PERIOD_MS, RENEW_MS};
 use super::replay::{Replay, Shift};
 use crate::route::Now;
-use crate::route::recovery::import::{Knowledge, MAX_AGE_MS, Unusable, is_format_1};
+use crate::route::recovery::import::{ImportedTables, MAX_AGE_MS, Unusable, is_format_1};
 
 /// A file that is kept up to date gets a frame at least this often. A later modification time comes
 /// from something else, such as `cp`.
@@ -18,7 +18,7 @@ pub fn read_file(
     modified_ms: i64,
     room_bytes: usize,
     now: Now,
-) -> Result<Knowledge<'_>, Unusable> {
+) -> Result<ImportedTables<'_>, Unusable> {
     let age_of = |time_ms: i64| {
         let age_ms = now.wall_ms.saturating_sub(time_ms).max(0).unsigned_abs();
         (age_ms <= MAX_AGE_MS)
@@ -26,8 +26,8 @@ pub fn read_file(
             .ok_or(Unusable::TooOld)
     };
     let file_age_ms = age_of(modified_ms)?;
-    let mut knowledge = if is_format_1(bytes) {
-        Knowledge::of_format_1(bytes, file_age_ms, room_bytes, now)?
+    let mut tables = if is_format_1(bytes) {
+        ImportedTables::of_format_1(bytes, file_age_ms, room_bytes, now)?
     } else {
         let replay = Replay::of(bytes, room_bytes)?;
         let time = replay.time;
@@ -48,20 +48,24 @@ pub fn read_file(
             served_ms: age_ms.min(RENEW_MS),
             now_ms: now.mono_ms,
         };
-        let complete_at_ms = time.currency.after_downtime(shift.end_ms, age_ms);
+        let complete_at_ms = time.readiness.after_downtime(shift.end_ms, age_ms);
         let complete_at_ms = complete_at_ms.filter(|_| !replay.is_cut);
         replay.finish(shift, complete_at_ms, room_bytes)?
     };
     // The clock was set back, so the age is unknown.
     if modified_ms > now.wall_ms.saturating_add(CLOCK_TOLERANCE_MS) {
-        knowledge.outdate();
+        tables.outdate();
     }
-    Ok(knowledge)
+    Ok(tables)
 }
 
 /// Reads the tables of another server. `asked` is the time of the request, so that nothing looks
 /// younger than it is. The wall clocks of the two machines do not matter.
-pub fn read_copy(bytes: &[u8], room_bytes: usize, asked: Now) -> Result<Knowledge<'_>, Unusable> {
+pub fn read_copy(
+    bytes: &[u8],
+    room_bytes: usize,
+    asked: Now,
+) -> Result<ImportedTables<'_>, Unusable> {
     let replay = Replay::of(bytes, room_bytes)?;
     let time = replay.time;
     let shift = Shift {
@@ -72,7 +76,7 @@ pub fn read_copy(bytes: &[u8], room_bytes: usize, asked: Now) -> Result<Knowledg
     };
     replay.finish(
         shift,
-        time.currency.complete_at_ms(time.mono_ms),
+        time.readiness.complete_at_ms(time.mono_ms),
         room_bytes,
     )
 }

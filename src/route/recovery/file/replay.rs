@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::item::{DoubtItem, FRAME_HEAD_BYTES, GroupItem, Item, MAGIC, Time, Toggle};
+use super::item::{FRAME_HEAD_BYTES, GracePeriodItem, GroupItem, Item, MAGIC, Time, Toggle};
 use crate::route::recovery::footprint::Footprint;
-use crate::route::recovery::import::{Ages, DoubtedTopics, Knowledge, Report, Unusable};
+use crate::route::recovery::import::{Ages, ImportedGracePeriod, ImportedTables, Report, Unusable};
 use crate::route::recovery::saved::{Saved, SavedError, SavedGroup};
-use crate::route::topics::entry::Pair;
+use crate::route::topics::entry::QueueEntry;
 use crate::route::topics::records::{PAGE_TOPICS, ids_of};
 use crate::wire::model::{DataVersion, QueueShape};
 use crate::wire::register::TopicQueueMappingInfo;
@@ -14,7 +14,7 @@ use crate::wire::register::TopicQueueMappingInfo;
 const DAMAGED: Unusable = Unusable::Unreadable(SavedError::Damaged);
 /// Ids are reused, so no tables within the limits have a higher one.
 const MAX_TOPIC_ID: u32 = 1 << 24;
-/// Memory of a group, cluster entry, mapping or doubt during the replay, for each byte of its item.
+/// Memory of a group, cluster entry, mapping or period during the replay, for each byte of its item.
 const DECODED_BYTES_PER_BYTE: usize = 16;
 
 /// The tables after the last intact frame, by the ids of their writer.
@@ -29,7 +29,7 @@ pub(super) struct Replay<'a> {
     topics: Vec<Option<&'a str>>,
     toggles: Vec<Toggle>,
     mappings: BTreeMap<(&'a str, &'a str), (&'a str, TopicQueueMappingInfo)>,
-    doubts: BTreeMap<u32, Vec<DoubtItem>>,
+    grace_periods: BTreeMap<u32, Vec<GracePeriodItem>>,
     /// Memory of the file and of the first version of each other item.
     other_bytes: usize,
 }
@@ -140,7 +140,9 @@ impl<'a> Replay<'a> {
                 bname,
                 value,
             } => store(&mut self.mappings, (topic, bname), value),
-            Item::Doubts(group, doubts) => store(&mut self.doubts, group, Some(doubts)),
+            Item::GracePeriods(group, grace_periods) => {
+                store(&mut self.grace_periods, group, Some(grace_periods))
+            }
         })
     }
 
@@ -150,7 +152,7 @@ impl<'a> Replay<'a> {
         shift: Shift,
         complete_at_ms: Option<u64>,
         room_bytes: usize,
-    ) -> Result<Knowledge<'a>, Unusable> {
+    ) -> Result<ImportedTables<'a>, Unusable> {
         self.merge_toggles();
         let widths = self.widths()?;
         if self.footprint(&widths).bytes() > room_bytes {
@@ -175,14 +177,14 @@ impl<'a> Replay<'a> {
                 .filter(|at| *at != u32::MAX)
         };
         for toggle in &self.toggles {
-            let pair = Pair {
+            let entry = QueueEntry {
                 group: *groups.get(&toggle.group).ok_or(DAMAGED)?,
                 shape: *shapes.get(&toggle.shape).ok_or(DAMAGED)?,
             };
             for id in ids_of(toggle.page, toggle.topics) {
                 tables.topics[position(id).ok_or(DAMAGED)? as usize]
                     .1
-                    .push(pair);
+                    .push(entry);
             }
         }
         let mut ages = Ages {
@@ -190,11 +192,11 @@ impl<'a> Replay<'a> {
             is_cut: self.is_cut,
             ..Ages::default()
         };
-        for (group, doubts) in &self.doubts {
-            for (until_ms, pages) in doubts {
+        for (group, grace_periods) in &self.grace_periods {
+            for (until_ms, pages) in grace_periods {
                 let pages = pages.iter().filter(|(page, _)| *page <= MAX_TOPIC_ID);
                 let ids = pages.flat_map(|(page, topics)| ids_of(*page, *topics));
-                ages.doubts.push(DoubtedTopics {
+                ages.grace_periods.push(ImportedGracePeriod {
                     group: *groups.get(group).ok_or(DAMAGED)?,
                     until_ms: shift.grace(*until_ms),
                     topics: ids.filter_map(position).collect(),
@@ -216,7 +218,7 @@ impl<'a> Replay<'a> {
         let mappings = mappings.map(|((topic, _), (owner, info))| (topic, owner, info));
         tables.mappings = mappings.collect();
         is_consistent(&tables).then_some(()).ok_or(DAMAGED)?;
-        Ok(Knowledge { tables, ages })
+        Ok(ImportedTables { tables, ages })
     }
 
     /// Leaves one toggle for each record that exists.

@@ -3,7 +3,7 @@
 use ahash::RandomState;
 
 use super::super::compare::Peer;
-use super::super::import::{Knowledge, Unusable};
+use super::super::import::{ImportedTables, Unusable};
 use super::super::saved::SavedError;
 use super::item::FRAME_HEAD_BYTES;
 use super::*;
@@ -99,13 +99,13 @@ fn file_of(table: &Table, now: Now) -> Vec<u8> {
     run_to_end(encode(&table.snapshot(), now, &Pace::default()))
 }
 
-fn read(file: &[u8], now: Now) -> Result<Knowledge<'_>, Unusable> {
+fn read(file: &[u8], now: Now) -> Result<ImportedTables<'_>, Unusable> {
     read_file(file, now.wall_ms, usize::MAX, now)
 }
 
 fn restarted(old: &Table, now: Now) -> Table {
     let (file, mut new) = (file_of(old, now), table());
-    new.inherit(&read(&file, now).unwrap(), Source::Restored, now)
+    new.import(&read(&file, now).unwrap(), Source::Restored, now)
         .unwrap();
     new
 }
@@ -118,7 +118,7 @@ fn tick(table: &mut Table, now: Now) {
     run_to_end(table.tick(now, 0, &mut Effects::default(), &Pace::default()));
 }
 
-fn follow(own: &mut Table, peer: &mut Peer, theirs: &Knowledge<'_>, now: Now) {
+fn follow(own: &mut Table, peer: &mut Peer, theirs: &ImportedTables<'_>, now: Now) {
     let corrections = peer.compare(theirs, &own.snapshot(), now.mono_ms);
     run_to_end(own.correct(corrections, now, &mut Effects::default(), &Pace::default()));
 }
@@ -128,12 +128,12 @@ fn follow(own: &mut Table, peer: &mut Peer, theirs: &Knowledge<'_>, now: Now) {
 #[test]
 fn file_of_this_format_opens_whole() {
     let saved = read(include_bytes!("format-2"), at(41_000)).unwrap();
-    assert!(saved.is_current());
+    assert!(saved.is_ready());
     let mut table = table();
-    table.inherit(&saved, Source::Restored, at(41_000)).unwrap();
+    table.import(&saved, Source::Restored, at(41_000)).unwrap();
     let snapshot = table.snapshot();
     assert_eq!(snapshot.counts(), (4, 2, 2));
-    assert_eq!(snapshot.topic("u").unwrap().pairs.len(), 2);
+    assert_eq!(snapshot.queues_of("u").count(), 2);
     assert!(snapshot.mappings("t").is_some() && snapshot.mappings("gone").is_none());
     assert_eq!(
         snapshot.group_named("b2").unwrap().zone_name.as_deref(),
@@ -152,12 +152,12 @@ fn damage_in_the_first_frame_is_refused_and_later_damage_outdates_the_file() {
     let length = u32::from_le_bytes(*file[MAGIC.len()..].first_chunk().unwrap());
     let first_end = MAGIC.len() + FRAME_HEAD_BYTES + length as usize;
     let torn = [&file[..], &[9, 0]].concat();
-    assert!(!read(&torn, at(41_000)).unwrap().is_current());
+    assert!(!read(&torn, at(41_000)).unwrap().is_ready());
     for at_byte in 0..file.len() {
         let mut damaged = file.to_vec();
         damaged[at_byte] ^= 1;
         match read(&damaged, at(41_000)) {
-            Ok(saved) => assert!(at_byte >= first_end && !saved.is_current(), "{at_byte}"),
+            Ok(saved) => assert!(at_byte >= first_end && !saved.is_ready(), "{at_byte}"),
             Err(_) => assert!(at_byte < first_end, "{at_byte}"),
         }
     }
@@ -185,7 +185,7 @@ fn no_content_breaks_the_tables() {
             };
             accepted += 1;
             let (mut copied, mut following) = (table(), restarted(&source, at(0)));
-            copied.inherit(&theirs, Source::Copied, at(0)).unwrap();
+            copied.import(&theirs, Source::Copied, at(0)).unwrap();
             following.begin_following();
             follow(&mut following, &mut Peer::default(), &theirs, at(0));
             for mut table in [copied, following] {
@@ -211,7 +211,7 @@ fn modification_time_counts_only_near_the_last_frame() {
             usize::MAX,
             at(now_s * 1000),
         );
-        read.map(|saved| saved.is_current())
+        read.map(|saved| saved.is_ready())
     };
     assert_eq!(is_current(69, 70), Ok(true));
     assert_eq!(is_current(59, 70), Ok(false));
@@ -275,7 +275,7 @@ fn following_adds_nothing_beyond_the_limits() {
     let mut own = small();
     follow(&mut own, &mut Peer::default(), &theirs, at(60_000));
     assert_eq!(own.snapshot().counts(), (2, 2, 2));
-    assert!(theirs.is_current() && !own.snapshot().is_current(at(60_000).mono_ms));
+    assert!(theirs.is_ready() && !own.snapshot().is_ready(at(60_000).mono_ms));
     // It no longer knows which broker names have left.
     let mut own = small();
     for broker in 10..20 {
@@ -297,7 +297,7 @@ fn removal_here_wins_over_the_other_server() {
     let file = file_of(&source, at(0));
     let theirs = read_copy(&file, usize::MAX, at(0)).unwrap();
     let mut own = table();
-    own.inherit(&theirs, Source::Copied, at(0)).unwrap();
+    own.import(&theirs, Source::Copied, at(0)).unwrap();
     own.begin_following();
     let mut peer = Peer::origin(&own.snapshot());
     register(&mut own, 1, &["t", "u"], at(0));
@@ -322,7 +322,7 @@ fn ready_server_cannot_deny_a_broker_that_is_newer_than_its_file() {
     for (now, is_kept) in [(at(6000), true), (at(35_000), false)] {
         let file = file_of(&source, now);
         let theirs = read_copy(&file, usize::MAX, now).unwrap();
-        assert!(theirs.is_current());
+        assert!(theirs.is_ready());
         follow(&mut own, &mut Peer::default(), &theirs, now);
         assert_eq!(own.snapshot().live("c", "a:2").is_some(), is_kept);
     }

@@ -48,10 +48,7 @@ impl Fleet {
         }
         for topic in &broker.topics {
             let is_shown = || {
-                let mut queues = tables
-                    .topic(&topic.name)
-                    .into_iter()
-                    .flat_map(|t| tables.queues(t));
+                let mut queues = tables.queues_of(&topic.name);
                 queues.any(|(group, _)| *group.name == broker.name)
             };
             let (is_wrong, why) = if topic.is_deleted {
@@ -75,7 +72,7 @@ impl Fleet {
 
     /// Whether the server is ready, and something has been registered for a period since `since_ms`.
     fn must_know(&self, since_ms: u64, tables: &Snapshot, now: Now) -> bool {
-        self.now_ms > since_ms + PERIOD_MS && tables.is_current(now.mono_ms)
+        self.now_ms > since_ms + PERIOD_MS && tables.is_ready(now.mono_ms)
     }
 
     fn untroubled_ms(&self, since: Moment) -> u64 {

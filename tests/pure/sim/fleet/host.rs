@@ -9,7 +9,7 @@ use namesrv::route::recovery::compare::Peer;
 use namesrv::route::recovery::file::{
     FileTracker, OUTDATED_MS, Save, encode, read_copy, read_file,
 };
-use namesrv::route::recovery::import::Knowledge;
+use namesrv::route::recovery::import::ImportedTables;
 use namesrv::route::recovery::saved::Saved;
 use namesrv::route::snapshot::Snapshot;
 use namesrv::route::table::Table;
@@ -237,18 +237,18 @@ impl Host {
         });
         let saved = saved.unwrap_or_default();
         let mut origin = None;
-        if (!saved.is_current() || saved.brokers() == 0)
+        if (!saved.is_ready() || saved.brokers() == 0)
             && let Some((index, theirs, their_now)) = best_source(&self.sources, now_ms, peer)
         {
             let bytes = run_to_end(encode(theirs, their_now, &Pace::default()));
             let copy = match self.fault {
                 Some(Fault::CopyWithoutAges) => {
-                    Knowledge::without_ages(Saved::of(theirs, their_now), now)
+                    ImportedTables::without_ages(Saved::of(theirs, their_now), now)
                 }
                 _ => read_copy(&bytes, usize::MAX, now).unwrap(),
             };
             if copy.brokers() > 0 && saved.brokers() == 0 || copy.replaces_outdated_file() {
-                table.inherit(&copy, Source::Copied, now).unwrap();
+                table.import(&copy, Source::Copied, now).unwrap();
                 origin = Some((
                     index,
                     their_now.mono_ms - now_ms,
@@ -257,7 +257,7 @@ impl Host {
             }
         }
         if origin.is_none() {
-            table.inherit(&saved, Source::Restored, now).unwrap();
+            table.import(&saved, Source::Restored, now).unwrap();
         }
         if self.fault == Some(Fault::RestartRenews) {
             for broker in run_to_end(table.snapshot().brokers(&Pace::default())) {
@@ -354,7 +354,7 @@ fn best_source<'a>(
         let (tables, now) = peer(*index).serving(now_ms)?;
         Some((*index, tables, now))
     });
-    serving.max_by_key(|(_, tables, now)| (tables.is_current(now.mono_ms), tables.counts().2))
+    serving.max_by_key(|(_, tables, now)| (tables.is_ready(now.mono_ms), tables.counts().2))
 }
 
 fn now_at(clock_offset_ms: u64, now_ms: u64) -> Now {
