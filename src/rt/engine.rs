@@ -130,11 +130,27 @@ fn open_io_uring() -> io::Result<(Ring, LocalExecutor)> {
             .preempt_timer(NEVER)
             .make()
     };
-    // glommio first opens a ring to ask what the kernel can do. It panics if that fails, and at each
-    // later attempt in this process. The ring above shows that the kernel is able, so memory ran out.
-    let executor = catch_unwind(make).map_err(|_| io::ErrorKind::OutOfMemory)??;
+    // glommio panics if it cannot start its thread for blocking calls.
+    let made = catch_unwind(make).map_err(|_| io::Error::other("glommio panicked"))?;
+    let executor = made.map_err(|error| recover_cause(error.into()))?;
     unregister_buffers(ring.fd());
     Ok((ring, executor))
+}
+
+/// glommio opens one ring per process to ask what the kernel can do. If that fails, this and every
+/// later start report `Unsupported`, and only the text has the cause. Our own ring has already shown
+/// that the kernel is new enough.
+fn recover_cause(error: io::Error) -> io::Error {
+    if error.kind() != io::ErrorKind::Unsupported {
+        return error;
+    }
+    let no_memory = io::Error::from_raw_os_error(libc::ENOMEM);
+    let text = error.to_string();
+    if text.contains(&no_memory.to_string()) {
+        no_memory
+    } else {
+        io::Error::other(text)
+    }
 }
 
 /// glommio registers a file buffer with each of its rings. That locks four times as much memory as
@@ -162,5 +178,19 @@ fn unregister_buffers(before: RawFd) {
                 io_uring_register(ring, IoringRegisterOp::UnregisterBuffers, null(), 0)
             };
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `tests/rt/memory.rs` shows this only on kernels that count rings as locked memory.
+    #[test]
+    fn a_probe_without_memory_does_not_blame_the_kernel() {
+        let cause = io::Error::from_raw_os_error(libc::ENOMEM);
+        let text = format!("failed to create an io_uring: {cause}");
+        let error = recover_cause(io::Error::new(io::ErrorKind::Unsupported, text));
+        assert_eq!(NoIoUring::from_error(&error), NoIoUring::NoMemory);
     }
 }

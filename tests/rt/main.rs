@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod cores;
+mod descriptors;
 mod host;
 mod idle;
 mod memory;
