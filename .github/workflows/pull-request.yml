@@ -1,6 +1,11 @@
 # Checks a pull request. The tests that need Java, root or minutes run before a release (.ci/run --all).
+# It also runs on main, to fill the caches: a pull request can read those of its base branch, but not
+# those of other pull requests.
 name: pull request
-on: pull_request
+on:
+  pull_request:
+  push:
+    branches: [main]
 
 permissions:
   contents: read
@@ -15,12 +20,9 @@ jobs:
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/cache@v4
+      - uses: Swatinem/rust-cache@v2
         with:
-          path: |
-            ~/.cargo/registry
-            target
-          key: test-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: cargo fmt --all --check
       - run: cargo clippy --workspace --all-targets --locked -- -D warnings
       - run: cargo test --workspace --locked
@@ -32,6 +34,9 @@ jobs:
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: cargo install --locked cargo-deny
       - run: cargo deny --locked check
 
@@ -40,6 +45,9 @@ jobs:
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
       - run: cargo bench --bench icount --no-default-features --locked
 
@@ -51,11 +59,16 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 2 # HEAD merges the pull request into its first parent, the base commit
-      - run: git worktree add ../base HEAD^
-      - run: cd ../base && cargo build --release --locked --bin namesrv
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - name: Build the base commit
+        if: github.event_name == 'pull_request'
+        run: git worktree add ../base HEAD^ && cd ../base && cargo build --release --locked --bin namesrv
       # Separately, so that loadgen adds no features to the server's dependencies.
       - run: cargo build --release --locked --bin namesrv && cargo build --release --locked -p loadgen
       - name: The change needs no more CPU time for a request
+        if: github.event_name == 'pull_request'
         shell: bash # with pipefail
         run: |
           target/release/loadgen compare --a ../base/target/release/namesrv --b target/release/namesrv \
