@@ -10,7 +10,6 @@ use std::process::Command;
 
 use testkit::harness::{Home, binary, target};
 
-const RELEASE: &str = "34c2380";
 /// Must be as in the build of the workspace, or the dependencies are built again.
 const DEBUG: &str = "CARGO_PROFILE_DEV_DEBUG";
 const INSTALL: &str = "cargo install --debug --locked --root .";
@@ -114,23 +113,38 @@ fn programs_install_from_git() {
     assert_small_load_is_answered(&home, "bin/loadgen", &home.path("bin/namesrv"));
 }
 
-#[test]
-#[ignore = "release: builds an old loadgen, from the history of the repository"]
-fn released_loadgen_builds_with_todays_library() {
+/// A workspace with the loadgen of a release, which depends on the library of this checkout.
+fn released_loadgen(commit: &str) -> Home {
     let home = outside();
     run(
         &home,
         &format!(
-            r#"git -C "$checkout" archive {RELEASE} loadgen Cargo.toml | tar --touch -x
-                    cp "$checkout/Cargo.lock" ."#
+            r#"git -C "$checkout" archive {commit} loadgen Cargo.toml | tar --touch -x
+               cp "$checkout/Cargo.lock" ."#
         ),
     );
-    let root = home.read("Cargo.toml");
+    // The released test kit is left out: only loadgen's own tests need it.
+    let root = home.read("Cargo.toml").replace(r#", "tests/support""#, "");
     let (workspace, _) = root.split_once("[package]").unwrap();
     fs::write(home.path("Cargo.toml"), workspace).unwrap();
     let today = format!("{:?}", env!("CARGO_MANIFEST_DIR"));
     let manifest = home.read("loadgen/Cargo.toml").replace(r#""..""#, &today);
+    let lines = manifest.lines().filter(|line| !line.starts_with("testkit"));
+    let manifest = lines.collect::<Vec<_>>().join("\n");
     fs::write(home.path("loadgen/Cargo.toml"), manifest).unwrap();
+    home
+}
+
+#[test]
+#[ignore = "release: builds an old loadgen, from the history of the repository"]
+fn released_loadgen_builds_with_todays_library() {
+    let home = released_loadgen("34c2380");
     run(&home, "cargo build");
     assert_small_load_is_answered(&home, "target/debug/loadgen", Path::new(binary()));
+}
+
+#[test]
+#[ignore = "release: checks an old loadgen, from the history of the repository"]
+fn loadgen_of_0_1_1_compiles_with_todays_library() {
+    run(&released_loadgen("431775d"), "cargo check");
 }
