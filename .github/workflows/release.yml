@@ -46,8 +46,10 @@ jobs:
         run: |
           image=${image,,} # the account's name may have capital letters
           podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          podman build --platform linux/amd64,linux/arm64 --format docker \
-            --manifest "$image:${GITHUB_REF_NAME#v}" --file packaging/Containerfile .
+          for arch in amd64 arm64; do
+            podman build --platform "linux/$arch" --build-arg "binary=target/dist/namesrv-$arch" --format docker \
+              --manifest "$image:${GITHUB_REF_NAME#v}" --file packaging/Containerfile .
+          done
           podman manifest push --all "$image:${GITHUB_REF_NAME#v}"
         env:
           TOKEN: ${{ github.token }}

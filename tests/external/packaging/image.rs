@@ -139,6 +139,8 @@ pub(super) fn build_with(options: &[&str], directory: &Path) -> String {
         "--network=host",
         &format!("--tag={image}"),
         "--build-arg=binary=namesrv",
+        // With a finished binary, the build must not need the compiler's image.
+        "--build-arg=rust=localhost/namesrv-test-absent",
         &format!("--file={sources}/Containerfile"),
         directory.to_str().unwrap(),
     ];

@@ -3,6 +3,7 @@
 //!
 //! - The image takes the place of Apache's in each way in which compose files, charts and the
 //!   operator start it, with a real broker (`image.rs`). A second image has `mqadmin` (`mqadmin.rs`).
+//! - Without a finished binary, the image's build compiles the server, only if asked for (`compile.rs`).
 //! - The files of a release are made and verified, and its packages installed, upgraded and removed
 //!   below systemd (`packages.rs`). The port stays open across restarts of that service (`restarts.rs`).
 //! - The binaries of both architectures are built and started, only if asked for (`binaries.rs`).
@@ -11,6 +12,7 @@
 //! Needs root, and Debian's packages `podman`, `runc`, `mmdebstrap`, `rpm`, `jq` and `openssh-client`.
 
 mod binaries;
+mod compile;
 mod image;
 mod kubernetes;
 mod mqadmin;
