@@ -125,7 +125,7 @@ impl Session {
             ),
         };
         let is_inside = |peer| allowed.contains(peer);
-        if allowed.0.is_empty() || self.peer.is_some_and(is_inside) {
+        if allowed.0.is_empty() || self.peer.address().is_some_and(is_inside) {
             Ok(())
         } else {
             Err(remark)

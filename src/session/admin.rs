@@ -33,7 +33,7 @@ impl Session {
             reply.error(out, remark);
             return None;
         }
-        self.persist(header, Change::Kv(change))
+        self.submit(header, Command::Persist(Change::Kv(change)))
     }
 
     /// DELETE_KV_CONFIG (102): deleting a key that does not exist succeeds.
@@ -47,7 +47,7 @@ impl Session {
             reply.success(out);
             return None;
         };
-        self.persist(header, Change::Kv(change))
+        self.submit(header, Command::Persist(Change::Kv(change)))
     }
 
     /// UPDATE_NAMESRV_CONFIG (318)
@@ -69,12 +69,7 @@ impl Session {
         }
         // A copy, because a large frame around it would stay in memory, too.
         let body = Bytes::copy_from_slice(body.bytes);
-        self.persist(header, Change::Settings(body))
-    }
-
-    fn persist(&mut self, header: &Header<'_>, change: Change) -> Option<Next> {
-        self.is_writing_file = true;
-        self.submit(header, Command::Persist(change))
+        self.submit(header, Command::Persist(Change::Settings(body)))
     }
 }
 

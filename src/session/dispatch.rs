@@ -44,7 +44,9 @@ impl Session {
         // Most requests are reads that anyone may send, and they must not pay for the others.
         if role > Role::Client || env.snapshot.settings.require_signature.include(role) {
             match self.check_sender(role, header, body, is_verified, env) {
-                Ok(None) => self.note_permitted(role, frame, header, env),
+                Ok(None) => self
+                    .peer
+                    .note_permitted(self.conn, role, frame, header, env),
                 Ok(Some(job)) => return Some(Next::Run(Job::Verify(job))),
                 Err(remark) => {
                     let (code, remark) = (response::NO_PERMISSION, Some(&*remark));
@@ -144,7 +146,7 @@ impl Session {
         let is_raw = wants_raw_tables(header);
         let id = name.and_then(|name| match is_raw {
             true => env.snapshot.topic_id(name),
-            false => self.find_topic(name, env),
+            false => self.peer.find_topic(name, env),
         });
         let Some((topic, id)) = name.zip(id) else {
             if env.cluster_test

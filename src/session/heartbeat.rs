@@ -87,7 +87,7 @@ impl Session {
             entry
                 .live
                 .senders
-                .note_other(&sender, self.open.get_or_insert_default());
+                .note_other(&sender, self.peer.open_connection());
         }
     }
 
@@ -103,19 +103,19 @@ impl Session {
         if entry.is_some_and(|entry| entry.conn == Some(self.conn)) {
             senders.set_owner(sender);
         } else {
-            senders.note_other(&sender, self.open.get_or_insert_default());
+            senders.note_other(&sender, self.peer.open_connection());
         }
     }
 
     /// Whether a broker has registered over this connection, or has been heard on it.
     #[cfg(feature = "server")]
     pub(crate) fn carries_broker(&self) -> bool {
-        self.registered || self.open.is_some()
+        self.registered || self.peer.has_foreign_broker()
     }
 
     fn sender(&self, account: Option<String>) -> Sender {
         Sender {
-            address: self.peer,
+            address: self.peer.address(),
             account,
         }
     }

@@ -24,17 +24,17 @@ pub(crate) mod census;
 mod dispatch;
 pub mod fields;
 mod heartbeat;
+mod in_flight;
 mod inventory;
 pub mod jobs;
 pub mod notice;
+mod peer;
 mod poll;
 mod register;
 mod reply;
-mod sender;
 pub mod tally;
 pub mod upstream;
 
-use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -43,7 +43,6 @@ use smallvec::SmallVec;
 
 use crate::route::Now;
 use crate::route::command::{Accepted, Change, Command, Envelope, Origin, Outcome, Refusal};
-use crate::route::liveness::senders::OpenConnection;
 use crate::route::snapshot::Snapshot;
 use crate::settings::limits::Limits;
 use crate::wire::codes::{remark, response};
@@ -54,11 +53,10 @@ use crate::wire::reply::{Output, ReplyExt};
 pub use crate::compat::paths::session::*;
 
 use access::needed_role;
-use audience::ChosenView;
 use audit::{Subject, setting_names};
-use census::Connected;
+use in_flight::InFlight;
 use jobs::{DigestKeys, Job};
-use poll::Poll;
+use peer::Peer;
 use reply::Reply;
 use tally::{AuditRecord, RegistrationResult, Tally};
 use upstream::UpstreamQuery;
@@ -190,26 +188,13 @@ pub struct Session {
     conn: u64,
     /// The last accepted registration of each broker on this connection.
     accepted: SmallVec<[Accepted; 1]>,
-    /// One log record for each command whose outcome has not come back, in their order.
-    outstanding: VecDeque<AuditRecord>,
-    /// Queries to the production environment without a reply yet.
-    upstream_queries: usize,
-    /// Whether a registration was sent to the writer. If so, it must be told when the connection
-    /// ends.
+    /// Whether a registration was sent to the writer. If so, the writer must learn when the
+    /// connection ends.
     registered: bool,
-    /// Whether a change that must be written to a file is outstanding. Later requests wait for it.
-    is_writing_file: bool,
-    /// The peer's address, if it is known.
-    peer: Option<IpAddr>,
-    /// Set once a broker was heard here that belongs to another connection, or to none.
-    open: Option<Arc<OpenConnection>>,
-    local_port: Option<u16>,
-    view: Option<ChosenView>,
-    /// Where requests are counted, from the first one on.
-    client: Option<Connected>,
+    peer: Peer,
+    in_flight: InFlight,
     /// See [`Session::queue_polls`].
     queues_polls: bool,
-    waiting_poll: Option<Poll>,
 }
 
 impl Session {
@@ -219,24 +204,21 @@ impl Session {
             core,
             conn,
             accepted: SmallVec::new(),
-            outstanding: VecDeque::new(),
-            upstream_queries: 0,
             registered: false,
-            is_writing_file: false,
-            peer: None,
-            open: None,
-            local_port: None,
-            view: None,
-            client: None,
+            peer: Peer::default(),
+            in_flight: InFlight::default(),
             queues_polls: false,
-            waiting_poll: None,
         }
     }
 
     /// Requests come from this address.
     pub fn set_peer(&mut self, peer: IpAddr) {
-        self.peer = Some(peer);
-        self.view = None;
+        self.peer.set_address(peer);
+    }
+
+    /// The connection was accepted on this port.
+    pub fn set_local_port(&mut self, port: u16) {
+        self.peer.set_local_port(port);
     }
 
     /// Handles the complete frames at the start of `input`.
@@ -302,27 +284,22 @@ impl Session {
 
     /// The writer's queue had no room for a command from [`Next::Submit`].
     pub fn overloaded(&mut self, origin: Origin, env: &Env<'_>, out: &mut Output) {
-        // The refused command is the newest one.
-        if let Some(record) = self.outstanding.pop_back() {
+        if let Some(record) = self.in_flight.cancel_command() {
             env.audit(record, Some(remark::OVERLOAD));
         }
-        self.is_writing_file = false;
         self.accepted.iter_mut().for_each(|a| a.digest = None);
         Reply::to_origin(origin, env).busy(out);
     }
 
     /// The writer has published the result of a command of this connection.
     pub fn outcome(&mut self, origin: Origin, outcome: Outcome, env: &Env<'_>, out: &mut Output) {
-        let record = self.outstanding.pop_front();
+        let record = self.in_flight.finish_command();
         let account = record.as_ref().and_then(|record| record.account.clone());
         if let Some(record) = record
             && !matches!(&outcome, Outcome::Registered(registered) if !registered.is_change)
         {
             env.audit(record, refusal_of(&outcome));
         }
-        // No command is sent after a change that must be written to a file, so its outcome is the
-        // last one.
-        self.is_writing_file &= !self.outstanding.is_empty();
         let reply = Reply::to_origin(origin, env);
         match outcome {
             Outcome::Done => reply.success(out),
@@ -360,14 +337,12 @@ impl Session {
 
     /// Whether further requests must wait for an outcome or a poll.
     pub fn must_wait(&self, limits: &Limits) -> bool {
-        self.is_writing_file
-            || self.waiting_poll.is_some()
-            || self.outstanding() >= limits.outstanding_commands
+        self.in_flight.must_wait(limits)
     }
 
     /// Number of commands and queries without an outcome yet.
     pub fn outstanding(&self) -> usize {
-        self.outstanding.len() + self.upstream_queries
+        self.in_flight.count()
     }
 
     /// The command that tells the writer about the end of this connection. It must be sent after
@@ -400,7 +375,7 @@ impl Session {
             Ok(header) => {
                 // A request comes here again after its signature was verified.
                 if is_verified.is_none() {
-                    self.count_request(frame, header, env);
+                    self.peer.count_request(frame, header, env);
                 }
                 self.dispatch(frame, header, large_frame, is_verified, env, out)
             }
@@ -430,7 +405,8 @@ impl Session {
             opaque,
             oneway,
         };
-        self.outstanding.push_back(record);
+        let writes_file = matches!(command, Command::Persist(_));
+        self.in_flight.begin_command(record, writes_file);
         Next::Submit(Envelope { origin, command })
     }
 

@@ -2,24 +2,16 @@
 
 use super::audience::wants_raw_tables;
 use super::dispatch::requested_format;
+use super::in_flight::Poll;
 use super::jobs::{BodyJob, BodyKind, Job};
 use super::reply::Reply;
 use super::{Env, Next, Session};
-use crate::route::JsonFormat;
 use crate::wire::codes::request;
 use crate::wire::header::Header;
 use crate::wire::reply::{Output, ReplyExt};
 
 /// Sending a list of this many names, about 80 KB, takes as long as several route reads.
 const LONG_LIST_NAMES: usize = 500;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Poll {
-    opaque: i32,
-    format: JsonFormat,
-    is_raw: bool,
-    received_ms: u64,
-}
 
 impl Session {
     /// From now on a poll waits for [`Self::answer_poll`] if the list is long or polls are refused.
@@ -30,12 +22,12 @@ impl Session {
 
     /// When the waiting poll was received, if there is one.
     pub fn poll_received_ms(&self) -> Option<u64> {
-        self.waiting_poll.map(|poll| poll.received_ms)
+        self.in_flight.waiting_poll().map(|poll| poll.received_ms)
     }
 
     /// Answers the waiting poll from the newest snapshot, or refuses it.
     pub fn answer_poll(&mut self, env: &Env<'_>, out: &mut Output) -> Next {
-        let next = self.waiting_poll.take().and_then(|poll| {
+        let next = self.in_flight.take_poll().and_then(|poll| {
             let reply = Reply::later(request::GET_BROKER_CLUSTER_INFO, poll.opaque, false, env);
             self.broker_list(poll, reply, out)
         });
@@ -61,7 +53,7 @@ impl Session {
             received_ms: env.now.mono_ms,
         };
         if self.queues_polls && (env.refuses_polls || env.snapshot.counts().1 >= LONG_LIST_NAMES) {
-            self.waiting_poll = Some(poll);
+            self.in_flight.queue_poll(poll);
             return Some(Next::Wait);
         }
         self.broker_list(poll, reply, out)

@@ -60,7 +60,7 @@ impl Session {
         env: &Env<'_>,
         out: &mut Output,
     ) -> bool {
-        if !self.outstanding.is_empty() || !env.skips_unchanged {
+        if self.in_flight.has_commands() || !env.skips_unchanged {
             return false;
         }
         let Some(known) = self.accepted.iter().find(|a| a.digest == Some(digest)) else {

@@ -51,7 +51,7 @@ impl Session {
         if header.is_oneway() || is_upstream_query || topic.len() > env.limits.name_bytes {
             return None;
         }
-        self.upstream_queries += 1;
+        self.in_flight.begin_upstream_query();
         let origin = Origin {
             core: self.core,
             conn: self.conn,
@@ -65,7 +65,7 @@ impl Session {
 
     /// Answers the request that waited for this reply.
     pub fn upstream_replied(&mut self, reply: UpstreamReply, env: &Env<'_>, out: &mut Output) {
-        self.upstream_queries -= 1;
+        self.in_flight.finish_upstream_query();
         let UpstreamReply { query, body } = reply;
         let reply = Reply::to_origin(query.origin, env);
         match body {

@@ -1,0 +1,144 @@
+//! The other end of a connection: its address, its view, and its entry in the census.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::Env;
+use super::census::{Connected, Identity};
+use crate::route::liveness::senders::OpenConnection;
+use crate::route::snapshot::Snapshot;
+use crate::settings::accounts::Role;
+use crate::settings::views;
+use crate::wire::codes::request;
+use crate::wire::frame::Frame;
+use crate::wire::header::Header;
+
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    address: Option<IpAddr>,
+    /// The port that accepted the connection.
+    local_port: Option<u16>,
+    view: Option<ChosenView>,
+    /// The census entry that counts the requests, from the first one on.
+    client: Option<Connected>,
+    /// Set once the connection carries a heartbeat of a broker that belongs to another connection,
+    /// or to none.
+    open: Option<Arc<OpenConnection>>,
+}
+
+/// The view of a connection, as long as the settings stay the same.
+#[derive(Clone, Copy, Debug)]
+struct ChosenView {
+    settings_epoch: u64,
+    index: Option<usize>,
+}
+
+impl Peer {
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.address
+    }
+
+    pub(super) fn set_address(&mut self, address: IpAddr) {
+        self.address = Some(address);
+        self.view = None;
+    }
+
+    pub(super) fn set_local_port(&mut self, port: u16) {
+        self.local_port = Some(port);
+        self.view = None;
+    }
+
+    /// The index of the peer's view in the settings of `snapshot`, if a view applies.
+    #[inline]
+    pub(super) fn view(&mut self, snapshot: &Snapshot) -> Option<usize> {
+        match self.view {
+            Some(view) if view.settings_epoch == snapshot.settings_epoch => view.index,
+            _ => self.choose_view(snapshot),
+        }
+    }
+
+    #[cold]
+    fn choose_view(&mut self, snapshot: &Snapshot) -> Option<usize> {
+        let index = views::choose(snapshot.views(), self.local_port, self.address);
+        self.view = Some(ChosenView {
+            settings_epoch: snapshot.settings_epoch,
+            index,
+        });
+        index
+    }
+
+    /// Counts a request. The first one identifies the client.
+    #[inline]
+    pub(super) fn count_request(&mut self, frame: &Frame<'_>, header: &Header<'_>, env: &Env<'_>) {
+        if self.client.is_none() {
+            self.identify(frame, header, false, None, env);
+        }
+        if let Some(client) = &self.client {
+            client.add_request(env.now.mono_ms);
+        }
+    }
+
+    /// A request that needs `role` has passed the checks of its sender. That can show that the client
+    /// is a broker, or that it owns its account.
+    #[inline]
+    pub(super) fn note_permitted(
+        &mut self,
+        conn: u64,
+        role: Role,
+        frame: &Frame<'_>,
+        header: &Header<'_>,
+        env: &Env<'_>,
+    ) {
+        let Some(client) = &self.client else {
+            return;
+        };
+        let is_verified = env.snapshot.settings.require_signature.include(role);
+        let is_broker = header.code == request::REGISTER_BROKER;
+        if is_verified && !client.is_verified || is_broker && !client.is_broker {
+            let broker_conn = (is_broker || client.is_broker).then_some(conn);
+            self.identify(frame, header, is_verified, broker_conn, env);
+        }
+    }
+
+    #[cold]
+    fn identify(
+        &mut self,
+        frame: &Frame<'_>,
+        header: &Header<'_>,
+        is_verified: bool,
+        broker_conn: Option<u64>,
+        env: &Env<'_>,
+    ) {
+        if let Some(tally) = env.tally {
+            let mut identity = Identity::of(self.address, frame, header);
+            identity.is_verified = is_verified;
+            identity.broker_conn = broker_conn;
+            self.client = Some(tally.counter.connect(identity, env.now.mono_ms));
+        }
+    }
+
+    /// Looks a topic up for a route request, and counts the client as its reader.
+    #[inline]
+    pub(super) fn find_topic(&self, topic: &str, env: &Env<'_>) -> Option<u32> {
+        let hash = env.snapshot.topic_hash(topic);
+        let id = env.snapshot.hashed_topic_id(hash, topic);
+        if let (Some(tally), Some(client)) = (env.tally, &self.client) {
+            match id {
+                Some(_) => tally.counter.add_read(hash, client, env.now.mono_ms),
+                None => tally.counter.add_miss(topic, hash, client, env.now.mono_ms),
+            }
+        }
+        id
+    }
+
+    /// A token that shows other threads that the connection is still open.
+    pub(super) fn open_connection(&mut self) -> &Arc<OpenConnection> {
+        self.open.get_or_insert_default()
+    }
+
+    /// Whether [`Self::open_connection`] was called.
+    #[cfg(feature = "server")]
+    pub(super) fn has_foreign_broker(&self) -> bool {
+        self.open.is_some()
+    }
+}
