@@ -205,7 +205,7 @@ fn search(args: &FindMaxArgs) -> Outcome<Vec<Try>> {
 /// Searches, and writes the outcome. Returns the exit code.
 ///
 /// # Errors
-/// A run could not take place, or the server gave wrong answers.
+/// A run could not take place, or the server gave wrong responses.
 pub fn find_max(args: &FindMaxArgs) -> Outcome<i32> {
     if args.options.rate.is_some() {
         return Err("find-max chooses --rate itself: use --start-rate and --max-rate".into());

@@ -15,7 +15,7 @@ use namesrv::settings::Settings;
 use namesrv::settings::limits::Limits;
 use namesrv::wire::pace::{Pace, run_to_end};
 
-/// Answers to changes of files, which this server does not have.
+/// Responses to changes of files, which this server does not have.
 const NO_FILES: Outcome = Outcome::Failed(1, std::borrow::Cow::Borrowed("no files here"));
 
 pub struct Node {
@@ -53,7 +53,7 @@ impl Node {
         self.last_connection
     }
 
-    /// Handles received bytes and returns all answers.
+    /// Handles received bytes and returns all responses.
     pub fn receive(&mut self, number: u64, mut bytes: &[u8], now_ms: u64) -> Vec<u8> {
         let now = Now {
             mono_ms: now_ms,

@@ -43,7 +43,7 @@ const COMPARE_DEFAULTS: [&str; 3] = ["--scenario=reads", "--warmup=1s", "--durat
 const FIND_MAX_DEFAULTS: [&str; 2] = ["--warmup=2s", "--duration=5s"];
 /// `DEFAULT_BROKER_CHANNEL_EXPIRED_TIME` of the Java NameServer.
 const DEFAULT_BROKER_TIMEOUT: Nanos = 120 * SECOND;
-/// Fewer brokers than this can all be answered within `--slow`.
+/// Fewer brokers than this can all get their responses within `--slow`.
 const MASS_START_BROKERS: f64 = 32.0;
 
 /// How the NameServer is stopped before it starts again.

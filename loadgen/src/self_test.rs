@@ -1,4 +1,4 @@
-//! Measures the tool alone: it encodes requests and judges the answers of a NameServer in its own
+//! Measures the tool alone: it encodes requests and judges the responses of a NameServer in its own
 //! thread, whose time does not count.
 
 use std::error::Error;
@@ -28,7 +28,7 @@ type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 /// Returns the requests per second that one core of the tool can handle, as text.
 ///
 /// # Errors
-/// An answer was missing or was judged wrong.
+/// A response was missing or was judged wrong.
 pub fn self_test(options: Options) -> Outcome<String> {
     let run = Arc::new(Run::new(Plan::new(options), ([127, 0, 0, 1], 0).into()));
     let (mut judge, mut queue) = Judge::new(Arc::clone(&run));

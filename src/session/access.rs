@@ -75,7 +75,7 @@ impl VerifyJob {
 
 impl Session {
     /// Whether the sender may send this request, which needs `role`. The error is the remark of the
-    /// answer. A job must verify the signature of a large request first; `is_verified` is its
+    /// response. A job must verify the signature of a large request first; `is_verified` is its
     /// result.
     #[inline(never)]
     pub(super) fn check_sender(
@@ -164,7 +164,7 @@ struct Signature {
 }
 
 impl Signature {
-    /// Reads the signature of a request with this code. The error is the remark of the answer.
+    /// Reads the signature of a request with this code. The error is the remark of the response.
     fn read(
         ext: &ExtFields<'_>,
         code: i32,

@@ -73,7 +73,7 @@ impl Session {
     }
 }
 
-/// Deletes the key that a request names.
+/// The change that deletes the key which a request names.
 fn kv_change(header: &Header<'_>) -> Option<KvChange> {
     Some(KvChange {
         namespace: header.ext.get("namespace")?.to_owned(),

@@ -5,8 +5,9 @@ use crate::route::read::audience::Audience;
 use crate::route::snapshot::Snapshot;
 use crate::wire::header::Header;
 
-/// With this ext field set to `true`, 105 and 106 ignore views and drains. It is for programs that
-/// copy or compare the tables, so they do not count as readers of a topic either.
+/// With this ext field set to `true`, routes (105) and the broker list (106) ignore views and
+/// drains. It is for programs that copy or compare the tables, so they do not count as readers of a
+/// topic either.
 pub(crate) const RAW_TABLES: &str = "rawTables";
 
 #[inline]

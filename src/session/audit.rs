@@ -52,7 +52,7 @@ pub(super) fn account_of(ext: &ExtFields<'_>) -> Option<String> {
     Some(shorten(key, LOGGED_BYTES).to_owned())
 }
 
-/// The subject of a 318.
+/// The subject of a settings update (318).
 pub(super) fn setting_names(body: &[u8]) -> String {
     let entries = properties::read(body).unwrap_or_default();
     let keys: Vec<_> = entries.into_iter().map(|entry| entry.key).collect();

@@ -1,5 +1,5 @@
-//! Calls the function for each request code. A request is answered at once, becomes a command for
-//! the writer or a job, or is refused (`DefaultRequestProcessor`, `ClientRequestProcessor`).
+//! Calls the function for each request code. A request gets its response at once, becomes a command
+//! for the writer or a job, or is refused (`DefaultRequestProcessor`, `ClientRequestProcessor`).
 
 use bytes::Bytes;
 
@@ -73,10 +73,10 @@ impl Session {
                     let job = BodyJob::of_tables(header.opaque, env.snapshot.clone(), env.now);
                     return Some(Next::Run(Job::Body(job)));
                 }
-                return large_answer(header, BodyKind::TopicList, env, reply, out);
+                return large_response(header, BodyKind::TopicList, env, reply, out);
             }
             request::GET_SYSTEM_TOPIC_LIST_FROM_NS => {
-                return large_answer(header, BodyKind::SystemTopicList, env, reply, out);
+                return large_response(header, BodyKind::SystemTopicList, env, reply, out);
             }
             request::GET_TOPICS_BY_CLUSTER
             | request::GET_UNIT_TOPIC_LIST
@@ -174,7 +174,7 @@ impl Session {
         None
     }
 
-    /// DELETE_TOPIC_IN_NAMESRV (216): if the topic is missing or unknown, the answer is success,
+    /// DELETE_TOPIC_IN_NAMESRV (216): if the topic is missing or unknown, the response is success,
     /// and nothing changes.
     fn delete_topic(
         &mut self,
@@ -194,8 +194,8 @@ impl Session {
         self.submit(header, Command::DeleteTopic { topic, cluster })
     }
 
-    /// REGISTER_TOPIC_IN_NAMESRV (217): without queues the answer is success, and nothing changes.
-    /// Old clients use code 217 for another request, which also ends here.
+    /// REGISTER_TOPIC_IN_NAMESRV (217): without queues the response is success, and nothing
+    /// changes. Old clients use code 217 for another request, which also ends here.
     fn register_topic(
         &mut self,
         header: &Header<'_>,
@@ -224,8 +224,8 @@ impl Session {
     }
 }
 
-/// The JSON format of a route answer: strict JSON for clients from 4.9.4 on, and for those that ask
-/// for it.
+/// The JSON format of a route response: strict JSON for clients from 4.9.4 on, and for those that
+/// ask for it.
 fn route_format(header: &Header<'_>) -> JsonFormat {
     if header.version >= version::V4_9_4 {
         JsonFormat::Standard
@@ -249,7 +249,7 @@ fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
         .filter(|zone| !zone.trim().is_empty())
 }
 
-/// GET_BROKER_MEMBER_GROUP (901): the answer has the same leftover error text as in Java.
+/// GET_BROKER_MEMBER_GROUP (901): the response has the same leftover error text as in Java.
 fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
     let (cluster, broker) = (header.ext.get("clusterName"), header.ext.get("brokerName"));
     let remark = Some(remark::STALE_DEFAULT);
@@ -263,8 +263,9 @@ fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut 
     });
 }
 
-/// Answers 206 and 304: at once if the body exists, otherwise by a job.
-fn large_answer(
+/// Responds with the topic list (206) or the system topics (304): at once if the body exists,
+/// otherwise by a job.
+fn large_response(
     header: &Header<'_>,
     kind: BodyKind,
     env: &Env<'_>,
@@ -285,7 +286,7 @@ fn large_answer(
     None
 }
 
-/// 224, 311, 312, 313: lists some of the topics.
+/// Lists the topics of a cluster (224), or the unit topics (311, 312, 313).
 fn filtered_topics(
     header: &Header<'_>,
     env: &Env<'_>,

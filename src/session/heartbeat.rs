@@ -1,4 +1,4 @@
-//! The two requests that count as heartbeats, and which connection a broker is heard on.
+//! The two requests that count as heartbeats, and the connections on which a broker sends them.
 
 use super::audit::account_of;
 use super::dispatch::small_body;
@@ -127,7 +127,7 @@ fn cluster_and_addr<'a>(header: &'a Header<'_>) -> Option<(&'a str, &'a str)> {
     ext.get("clusterName").zip(ext.get("brokerAddr"))
 }
 
-/// Parses the `DataVersion` in the body of a 322.
+/// Parses the `DataVersion` in the body of a data version query (322).
 fn parse_version(text: &str, now_ms: i64) -> Result<Option<DataVersion>, JsonError> {
     let Some(value) = answers::object(text)? else {
         return Ok(None);

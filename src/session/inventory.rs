@@ -2,7 +2,7 @@
 //! namespaces, and the brokers that have not registered here.
 //!
 //! Ext fields of existing requests select them. Java ignores unknown fields, but its 4.9 never
-//! answers an unknown request code.
+//! responds to an unknown request code.
 
 use super::reply::Reply;
 use super::{Env, Next};
@@ -17,8 +17,8 @@ const MAX_KEYS: usize = 100_000;
 /// Size at which the list of namespaces is cut off.
 const MAX_LIST_BYTES: usize = 256 * 1024;
 
-/// 219 with `listNamespaces=true`: `{"namespaces":["a"],"isComplete":true}`. A server that hides its
-/// topics hides its namespaces too.
+/// The KV list (219) with `listNamespaces=true`: `{"namespaces":["a"],"isComplete":true}`. A server
+/// that hides its topics hides its namespaces too.
 pub(super) fn list_namespaces(env: &Env<'_>, reply: Reply<'_>, out: &mut Output) -> Next {
     reply.write(out, response::SUCCESS, None, ReplyExt::None, |body| {
         body.extend_from_slice(b"{\"namespaces\":[");
@@ -48,8 +48,8 @@ fn write_namespaces(kv: &Kv, body: &mut Vec<u8>) -> bool {
     true
 }
 
-/// 901 with `listUnconfirmed=true`: the addresses of a group's brokers whose entries are still
-/// restored or copied ones, as a JSON array.
+/// The member group (901) with `listUnconfirmed=true`: the addresses of a group's brokers whose
+/// entries are still unconfirmed, as a JSON array.
 pub(super) fn list_unconfirmed(
     header: &Header<'_>,
     env: &Env<'_>,

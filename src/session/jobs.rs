@@ -1,5 +1,5 @@
 //! Work that takes too long for one turn: digesting and parsing registrations, and making large
-//! answers. It runs in slices on the core of the connection.
+//! responses. It runs in slices on the core of the connection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::wire::pace::{Pace, SLICE_UNITS};
 use crate::wire::register::{self, BodyLimits, RegisterBody, RegisterInput};
 use crate::wire::reply::Output;
 
-/// Ext field of a 206 that asks for the whole tables, in the form of their file.
+/// Ext field of a request for the topic list (206) that asks for the whole tables, in the form of
+/// their file.
 pub(crate) const COPY_TABLES: &str = "copyTables";
 
 pub(super) const BODY_CRC32: &str = "bodyCrc32";
@@ -53,7 +54,7 @@ pub enum Done {
     Verified(Bytes, bool),
     /// Of [`Job::Digest`]
     Digested(Box<RegisterJob>),
-    /// Result of [`Job::Parse`]. The error is the remark of the answer.
+    /// Result of [`Job::Parse`]. The error is the remark of the response.
     Parsed(Box<RegisterJob>, Result<RegisterBody, String>),
     /// Of [`Job::Body`]
     Body(BodyJob, Bytes),
@@ -79,31 +80,31 @@ pub struct RegisterJob {
     pub(super) crc_matches: Option<bool>,
 }
 
-/// A large answer to make from `snapshot`.
+/// A large response to make from `snapshot`.
 #[derive(Debug)]
 pub struct BodyJob {
     pub(super) opaque: i32,
     pub(super) kind: BodyKind,
     pub(super) snapshot: Arc<Snapshot>,
-    /// A larger answer cannot be sent.
+    /// A larger response cannot be sent.
     most_bytes: usize,
     /// Set for [`COPY_TABLES`]: the time of the request.
     copy_at: Option<Now>,
 }
 
-/// The kind of a large answer.
+/// The kind of a large response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BodyKind {
-    /// 106
+    /// The broker list (106).
     ClusterInfo(JsonFormat),
-    /// 206
+    /// All topics (206).
     TopicList,
-    /// 304
+    /// The system topics (304).
     SystemTopicList,
     /// 224
     Cluster(Option<String>),
-    /// 311, 312, 313: topics selected by the flags of their first queue entry. `None` accepts both
-    /// values of a flag.
+    /// The unit topic lists (311, 312, 313): topics selected by the flags of their first queue
+    /// entry. `None` accepts both values of a flag.
     Units {
         /// `TopicSysFlag` UNIT
         unit: Option<bool>,
@@ -125,7 +126,7 @@ impl BodyKind {
         }
     }
 
-    /// Where the finished answer is kept for other requests, if it is kept.
+    /// Where the finished response is kept for other requests, if it is kept.
     pub(super) fn shared<'a>(&self, snapshot: &'a Snapshot) -> Option<&'a Arc<SharedBody>> {
         match self {
             Self::ClusterInfo(format) => Some(snapshot.cluster_info.get(*format)),
@@ -237,12 +238,12 @@ impl BodyJob {
         }
     }
 
-    /// Replaces the snapshot by a newer one, which gives an equally correct answer.
+    /// Replaces the snapshot by a newer one, which gives an equally correct response.
     pub fn renew(&mut self, snapshot: Arc<Snapshot>) {
         self.snapshot = snapshot;
     }
 
-    /// Whether both jobs make the same kind of answer.
+    /// Whether both jobs make the same kind of response.
     pub fn asks_for_same(&self, other: &Self) -> bool {
         self.kind == other.kind && self.copy_at == other.copy_at
     }
@@ -252,7 +253,7 @@ impl BodyJob {
         Done::Body(self, body)
     }
 
-    /// Makes the body, unless the snapshot already has it. An empty one stands for an answer that
+    /// Makes the body, unless the snapshot already has it. An empty one stands for a response that
     /// is too large.
     pub async fn make(&self, pace: &Pace) -> Bytes {
         let snapshot = &*self.snapshot;

@@ -1,16 +1,17 @@
-//! The protocol of one connection, without its socket: received bytes go in, answers and commands
+//! The protocol of one connection, without its socket: received bytes go in, responses and commands
 //! come out.
 //!
 //! The caller owns the socket, the clock and the queues. It passes received bytes and the newest
 //! snapshot to the session, and sends the [`Output`]. It passes each [`Envelope`] to the writer and
 //! its outcome back, and runs [`Job`]s in slices. Requests of a connection are handled in their
-//! order. Reads are answered at once, so an answer from the writer may come after the answer to a
-//! later read. Clients allow that, because they match answers by `opaque`, and Java reorders, too.
+//! order. Reads get their responses at once, so a response from the writer may come after the
+//! response to a later read. Clients allow that, because they match responses by `opaque`, and Java
+//! reorders, too.
 //!
-//! Every call has one of three results: an answer, the end of this connection ([`Next::Close`]), or
-//! a panic if an invariant is broken. The caller closes the connection after a panic.
+//! Every call has one of three results: a response, the end of this connection ([`Next::Close`]),
+//! or a panic if an invariant is broken. The caller closes the connection after a panic.
 //!
-//! Deliberately absent: waiting, logging, and a cache of encoded answers.
+//! Deliberately absent: waiting, logging, and a cache of encoded responses.
 
 pub mod access;
 mod admin;
@@ -70,18 +71,18 @@ pub struct Env<'a> {
     /// Secret keys for digests of registrations.
     pub keys: &'a DigestKeys,
     pub now: Now,
-    /// The server will stop soon. That changes no answer: after GO_AWAY, a Java client would connect
-    /// to the same address again, and then fail.
+    /// The server will stop soon. That changes no response: after GO_AWAY, a Java client would
+    /// connect to the same address again, and then fail.
     pub leaving: bool,
-    /// Large answers cannot be sent as fast as they are requested, so polls by brokers (106) are
-    /// refused.
+    /// Large responses cannot be sent as fast as they are requested, so brokers' polls of the
+    /// broker list (106) are refused.
     pub refuses_polls: bool,
     /// `clusterTest`: unknown topics are looked up in a production environment.
     pub cluster_test: bool,
-    /// Whether a repeated registration may be answered without the writer. Only tests turn this
-    /// off, to compare the results.
+    /// Whether a repeated registration may get its response without the writer. Only tests turn
+    /// this off, to compare the results.
     pub skips_unchanged: bool,
-    /// Where answered requests are counted, if at all.
+    /// Where responses are counted, if at all.
     pub tally: Option<&'a Tally>,
 }
 
@@ -115,11 +116,10 @@ impl Env<'_> {
 pub struct Fed {
     /// Bytes of the input that have been handled.
     pub used: usize,
-    /// What the caller must do next.
     pub next: Next,
 }
 
-/// What the caller must do before it calls the session again.
+/// The caller's next step, before it calls the session again.
 #[derive(Debug)]
 pub enum Next {
     /// Receive more. The rest of the input is the start of a frame.
@@ -211,7 +211,7 @@ impl Session {
         }
     }
 
-    /// Requests come from this address.
+    /// Sets the address from which the requests come.
     pub fn set_peer(&mut self, peer: IpAddr) {
         self.peer.set_address(peer);
     }
@@ -265,7 +265,8 @@ impl Session {
         self.handle_whole(bytes, None, env, out)
     }
 
-    /// The same; `is_verified` says whether its signature is right, once that is known.
+    /// Handles one complete frame. `is_verified` is the result of its signature check, if a job has
+    /// made one.
     fn handle_whole(
         &mut self,
         bytes: &Bytes,
@@ -314,15 +315,15 @@ impl Session {
                 env.count_registration(RegistrationResult::Applied);
                 reply.registered(out, registered.master.as_ref());
                 self.note_registration(&registered.accepted, account, env);
-                self.remember(registered.accepted, env.limits);
+                self.keep_accepted(registered.accepted, env.limits);
             }
             Outcome::Conflict(identity) => {
                 env.count_registration(RegistrationResult::Conflict);
-                self.forget_digest(&identity.cluster, &identity.broker_addr);
+                self.clear_digest(&identity.cluster, &identity.broker_addr);
                 reply.registered(out, None);
             }
             Outcome::Refused(identity, refusal) => {
-                self.forget_digest(&identity.cluster, &identity.broker_addr);
+                self.clear_digest(&identity.cluster, &identity.broker_addr);
                 let (result, remark) = match refusal {
                     Refusal::SingleTopic => {
                         (RegistrationResult::SingleTopic, remark::REGISTER_FAILED)
@@ -411,12 +412,12 @@ impl Session {
     }
 
     /// Whether a broker that registered on this connection is alive. Only the last registrations
-    /// are remembered.
+    /// are kept.
     pub fn has_live_broker(&self) -> bool {
         self.accepted.iter().any(|a| a.live.is_alive())
     }
 
-    fn remember(&mut self, accepted: Accepted, limits: &Limits) {
+    fn keep_accepted(&mut self, accepted: Accepted, limits: &Limits) {
         let same = |a: &Accepted| *a.cluster == *accepted.cluster && *a.addr == *accepted.addr;
         self.accepted.retain(|a| !same(a));
         if self.accepted.len() >= limits.accepted_per_connection {
@@ -426,7 +427,7 @@ impl Session {
     }
 
     /// Makes sure that the broker's next registration goes to the writer, even if it is unchanged.
-    fn forget_digest(&mut self, cluster: &str, addr: &str) {
+    fn clear_digest(&mut self, cluster: &str, addr: &str) {
         let same = |a: &&mut Accepted| *a.cluster == *cluster && *a.addr == *addr;
         for accepted in self.accepted.iter_mut().filter(same) {
             accepted.digest = None;

@@ -25,7 +25,7 @@ impl Session {
         self.in_flight.waiting_poll().map(|poll| poll.received_ms)
     }
 
-    /// Answers the waiting poll from the newest snapshot, or refuses it.
+    /// Responds to the waiting poll from the newest snapshot, or refuses it.
     pub fn answer_poll(&mut self, env: &Env<'_>, out: &mut Output) -> Next {
         let next = self.in_flight.take_poll().and_then(|poll| {
             let reply = Reply::later(request::GET_BROKER_CLUSTER_INFO, poll.opaque, false, env);

@@ -52,7 +52,7 @@ impl Session {
         Some(Next::Run(Job::Parse(job)))
     }
 
-    /// If the registration would change nothing, answers it from the snapshot and returns true.
+    /// If the registration would change nothing, responds from the snapshot and returns true.
     pub(super) fn is_unchanged(
         &self,
         digest: RegistrationDigest,
@@ -109,7 +109,7 @@ impl Session {
             }
             Err(remark) => {
                 let identity = &job.registration.identity;
-                self.forget_digest(&identity.cluster, &identity.broker_addr);
+                self.clear_digest(&identity.cluster, &identity.broker_addr);
                 // A broker that has outgrown a limit keeps the routes that it has.
                 if remark.starts_with(OVER_LIMIT_PREFIX)
                     && let Some(entry) = env.snapshot.live(&identity.cluster, &identity.broker_addr)
@@ -119,7 +119,7 @@ impl Session {
                 env.count_registration(RegistrationResult::Malformed);
                 let reply = job.reply(env);
                 env.audit(job.record, Some(&remark));
-                // As in Java: if the checksum is wrong, the answer has ext fields; if the body is
+                // As in Java: if the checksum is wrong, the response has ext fields; if the body is
                 // invalid, it has none.
                 if remark == remark::CRC_MISMATCH {
                     reply.register_error(out, &remark);
@@ -185,7 +185,7 @@ impl Session {
 }
 
 impl Reply<'_> {
-    /// Answers a registration with the master's address and, if enabled, the order topics.
+    /// Responds to a registration with the master's address and, if enabled, the order topics.
     pub(super) fn registered(self, out: &mut Output, master: Option<&Master>) {
         let mut ext = smallvec::SmallVec::<[(&str, &str); 2]>::new();
         if let Some(master) = master {

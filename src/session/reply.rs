@@ -1,4 +1,4 @@
-//! Answers to requests: writes, counts and logs them.
+//! Writes, counts and logs responses.
 
 use bytes::Bytes;
 
@@ -14,11 +14,11 @@ use crate::wire::frame::{FrameLimits, Framing};
 use crate::wire::header::{ExtFields, Header};
 use crate::wire::reply::{Output, ReplyExt, ReplySize};
 
-/// What the log says about an answer that was too large.
+/// The reason that is logged for a response that was too large.
 const TOO_LARGE_REASON: &str = "answer too large; raise com.rocketmq.remoting.frameMaxLength on this \
                                 server and on the client";
 
-/// Writes the answer to one request. A one-way request gets none.
+/// Writes the response to one request. A one-way request gets none.
 #[derive(Clone, Copy)]
 pub(super) struct Reply<'a> {
     /// The request's code.
@@ -41,7 +41,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Answers a request of an earlier turn.
+    /// Responds to a request of an earlier turn.
     pub(super) fn later(request: i32, opaque: i32, oneway: bool, env: &'a Env<'a>) -> Self {
         Self {
             request,
@@ -58,7 +58,7 @@ impl<'a> Reply<'a> {
 
     fn count(self, response: i32) {
         if let Some(tally) = self.env.tally {
-            tally.add_answered(Answered {
+            tally.add_response(Answered {
                 request: self.request,
                 response: (!self.oneway).then_some(response),
                 waited: self.ext.is_none(),
@@ -73,7 +73,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Counts an answer with `code`, or the error that has replaced it.
+    /// Counts a response with `code`, or the error that has replaced it.
     #[inline]
     fn count_written(self, out: &mut Output, code: i32, size: ReplySize) {
         match size {
@@ -136,7 +136,7 @@ impl<'a> Reply<'a> {
         self.count_written(out, code, size);
     }
 
-    /// Answers with the result of [`BodyJob::make`](super::jobs::BodyJob::make).
+    /// Responds with the result of [`BodyJob::make`](super::jobs::BodyJob::make).
     pub(super) fn made(self, out: &mut Output, body: Bytes) {
         if !body.is_empty() {
             return self.shared(out, ReplyExt::None, [body]);
@@ -145,7 +145,8 @@ impl<'a> Reply<'a> {
         self.count_written(out, response::SUCCESS, size);
     }
 
-    /// Answers with the whole tables. Only other NameServers ask for them, and accept the largest frame.
+    /// Responds with the whole tables. Only other NameServers ask for them, and accept the largest
+    /// frame.
     pub(super) fn tables(self, out: &mut Output, body: Bytes) {
         let limits = &FrameLimits {
             frame_bytes: MAX_FRAME_BYTES,
@@ -163,7 +164,7 @@ impl<'a> Reply<'a> {
         self.count_written(out, code, size);
     }
 
-    /// Answers without ext fields and body.
+    /// Responds without ext fields and body.
     pub(super) fn empty(self, out: &mut Output, code: i32, remark: Option<&str>) {
         self.write(out, code, remark, ReplyExt::None, |_| {});
     }

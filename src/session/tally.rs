@@ -1,4 +1,4 @@
-//! Records which requests were answered, for the metrics and the log. The connection's task, which
+//! Records which requests got a response, for the metrics and the log. The connection's task, which
 //! has a clock and knows the peer, collects the records after each turn.
 
 use std::cell::{Cell, RefCell};
@@ -10,19 +10,19 @@ use super::census::Counter;
 /// Records of the connections of one core.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The last kind of answered request, and how often it occurred in a row. In most turns there
-    /// is only one kind.
+    /// The last kind of request and response, and how often it occurred in a row. In most turns
+    /// there is only one kind.
     latest: Cell<(Answered, u64)>,
     earlier: RefCell<SmallVec<[(Answered, u64); 4]>>,
     registrations: [Cell<u64>; RegistrationResult::ALL.len()],
     too_large: Cell<u64>,
     audit: RefCell<Vec<AuditRecord>>,
     pub(super) counter: Counter,
-    /// A buffer for the remark of "no route", so that this answer needs no allocation.
+    /// A buffer for the remark of "no route", so that this response needs no allocation.
     pub(super) spare_remark: RefCell<String>,
 }
 
-/// One kind of answered request.
+/// One kind of request, with the code of its response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Answered {
     pub request: i32,
@@ -35,7 +35,7 @@ pub struct Answered {
 /// The result of a registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegistrationResult {
-    /// It repeats the last one and was answered without the writer.
+    /// It repeats the last one and got its response without the writer.
     Unchanged,
     /// The writer applied it.
     Applied,
@@ -83,13 +83,13 @@ impl Tally {
     }
 
     #[inline]
-    pub(super) fn add_answered(&self, answered: Answered) {
+    pub(super) fn add_response(&self, response: Answered) {
         let (latest, count) = self.latest.get();
-        if latest == answered {
+        if latest == response {
             self.latest.set((latest, count + 1));
             return;
         }
-        self.latest.set((answered, 1));
+        self.latest.set((response, 1));
         if count > 0 {
             self.earlier.borrow_mut().push((latest, count));
         }
@@ -108,11 +108,11 @@ impl Tally {
         self.audit.borrow_mut().push(record);
     }
 
-    /// The requests answered since the last call, in their order.
+    /// The requests that got a response since the last call, in their order.
     pub fn take_answered(&self) -> SmallVec<[(Answered, u64); 4]> {
-        let mut answered = self.earlier.take();
-        answered.extend(Some(self.latest.take()).filter(|(_, count)| *count > 0));
-        answered
+        let mut responses = self.earlier.take();
+        responses.extend(Some(self.latest.take()).filter(|(_, count)| *count > 0));
+        responses
     }
 
     /// How many registrations had each result since the last call.
@@ -120,7 +120,7 @@ impl Tally {
         std::array::from_fn(|result| self.registrations[result].take())
     }
 
-    /// How many answers were too large since the last call.
+    /// How many responses were too large since the last call.
     #[cfg(feature = "server")]
     pub(crate) fn take_too_large(&self) -> u64 {
         self.too_large.take()

@@ -1,12 +1,13 @@
 //! `clusterTest`: in a test environment, routes of unknown topics are taken from a production
-//! environment. This module has the rules for the query and its answer
+//! environment. This module has the rules for the query and its response
 //! (`ClusterTestRequestProcessor` of 4.9; the mode is broken in 5.x).
 //!
-//! Java decodes the other server's answer and encodes it again in the legacy form. Here the query
-//! has a version that gets the legacy form, and the answer is passed on unchanged, so that nothing
-//! a newer server adds is lost. The query also says that it comes from a test environment, and such
-//! a query is never passed on. So servers that have each other or themselves as production
-//! environment (`NAMESRV_ADDR` is set on many hosts) do not query in circles, as Java's do.
+//! Java decodes the other server's response and encodes it again in the legacy form. Here the query
+//! has a version that gets the legacy form, and the response is passed on unchanged, so that
+//! nothing a newer server adds is lost. The query also says that it comes from a test environment,
+//! and such a query is never passed on. So servers that have each other or themselves as production
+//! environment (`NAMESRV_ADDR` is set on many hosts) do not query each other for ever, as Java's
+//! do.
 //!
 //! Deliberately absent: finding the other server, connecting to it, and waiting for it.
 
@@ -28,7 +29,7 @@ pub const FROM_CLUSTER_TEST: &str = "namesrvClusterTest";
 /// A route request (105) for the production environment.
 #[derive(Debug)]
 pub struct UpstreamQuery {
-    /// The request that waits for the answer.
+    /// The request that waits for the response.
     pub origin: Origin,
     pub topic: String,
 }
@@ -38,7 +39,7 @@ pub struct UpstreamQuery {
 pub struct UpstreamReply {
     pub query: UpstreamQuery,
     /// The route, unchanged; `None` if the other server does not know the topic or has not
-    /// answered.
+    /// responded.
     pub body: Option<Bytes>,
 }
 
@@ -63,7 +64,7 @@ impl Session {
         Some(Next::UpstreamQuery(UpstreamQuery { origin, topic }))
     }
 
-    /// Answers the request that waited for this reply.
+    /// Responds to the request that waited for this reply.
     pub fn upstream_replied(&mut self, reply: UpstreamReply, env: &Env<'_>, out: &mut Output) {
         self.in_flight.finish_upstream_query();
         let UpstreamReply { query, body } = reply;
@@ -75,7 +76,7 @@ impl Session {
     }
 }
 
-/// The answer "no route" (17), with the topic in its remark.
+/// The response "no route" (17), with the topic in its remark.
 pub(super) fn no_route(reply: Reply<'_>, topic: Option<&str>, out: &mut Output) {
     let topic = topic.unwrap_or("null");
     let spare = reply.env.tally.map(|tally| &tally.spare_remark);

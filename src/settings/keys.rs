@@ -30,15 +30,17 @@ pub struct Key {
 /// The origin of a key. It decides where the key is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
-    /// `NamesrvConfig`: shown by `-p` and 319.
+    /// `NamesrvConfig`: shown by `-p` and the settings listing (319).
     Namesrv,
-    /// `NettyServerConfig`: shown by `-p` and 319.
+    /// `NettyServerConfig`: shown by `-p` and the settings listing (319).
     NettyServer,
-    /// `NettyClientConfig`: shown by `-p`; by 319 only when the file has it.
+    /// `NettyClientConfig`: shown by `-p`; by the settings listing (319) only when the file has it.
     NettyClient,
-    /// A JVM property in Java; here also taken from the file. Shown by 319 when the file has it.
+    /// A JVM property in Java; here also taken from the file. Shown by the settings listing (319)
+    /// when the file has it.
     Jvm,
-    /// This server's own. Shown by 319 when the file has it, as Java shows unknown keys.
+    /// This server's own. Shown by the settings listing (319) when the file has it, as Java shows
+    /// unknown keys.
     Own,
 }
 
@@ -219,9 +221,10 @@ impl Key {
     /// Checks `text`, without the blanks around it, and stores it in `settings`. Returns `None` and
     /// changes nothing if the value is invalid; [`Self::expected`] describes valid ones.
     ///
-    /// Texts may contain control characters here. After a 318, Java rewrites its file without
-    /// escapes, so a backslash before an `n` becomes a line feed when it is read again. Callers
-    /// that can report a better value refuse control characters before ([`is_plain_text`]).
+    /// Texts may contain control characters here. After a settings update (318), Java rewrites its
+    /// file without escapes, so a backslash before an `n` becomes a line feed when it is read
+    /// again. Callers that can report a better value refuse control characters before
+    /// ([`is_plain_text`]).
     pub fn set(&self, settings: &mut Settings, text: &str) -> Option<()> {
         let text = trim(text);
         // Tabs may separate the items of a list.
@@ -289,7 +292,7 @@ impl Key {
     /// Whether a request (318) to change this key is refused with code 16, whatever
     /// `configBlackList` says. This applies to four keys, as in Java. It also applies to JVM
     /// properties and to our own keys, because they decide which files are written and who may send
-    /// a 318.
+    /// a settings update (318).
     pub fn refused_by_update(&self) -> bool {
         const JAVA: [&str; 4] = [
             "configBlackList",
@@ -341,7 +344,7 @@ pub(super) fn plain_text() -> String {
     format!("a text of at most {TEXT_MAX_BYTES} bytes without control characters")
 }
 
-/// Characters that could fake another line in the answer to 319, or hide a part of it.
+/// Characters that could fake another line in the settings listing (319), or hide a part of it.
 pub(super) fn is_control(c: char) -> bool {
     c.is_ascii_control()
 }

@@ -62,7 +62,8 @@ pub struct Limits {
     pub kv_total_bytes: usize,
     /// Memory of the changes that wait while a file is written.
     pub changes_waiting_bytes: usize,
-    /// Body of a request that needs only a few bytes, such as 322. Java accepts any size.
+    /// Body of a request that needs only a few bytes, such as a data version query (322). Java
+    /// accepts any size.
     pub small_body_bytes: usize,
     /// Accepted registrations that are cached for one connection. A broker container has a few.
     pub accepted_per_connection: usize,
@@ -91,7 +92,7 @@ pub struct Limits {
     /// Memory of commands that wait for the writer.
     pub commands_total_bytes: usize,
     /// Queries to a production environment that may wait (`clusterTest`). Further requests are
-    /// answered with "no route" (17) at once.
+    /// refused with "no route" (17) at once.
     pub upstream_queries: usize,
     /// Timeout of a `clusterTest` query. Clients wait 3 s for a route and then close the connection, so
     /// the 5 s of Java's admin client would be too long.

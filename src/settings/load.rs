@@ -211,7 +211,7 @@ impl SourceEntry {
         self.key.starts_with([';', '＃']) || self.key.starts_with("//")
     }
 
-    /// The value for 319, which keeps blanks at the end, as in Java.
+    /// The value for the settings listing (319), which keeps blanks at the end, as in Java.
     fn listed_value(&self) -> String {
         let is_same = keys::trim(&self.whole) == self.value;
         if is_same { &self.whole } else { &self.value }.clone()

@@ -65,7 +65,8 @@ pub struct Settings {
     pub rocketmq_home: Option<String>,
     /// `kvConfigPath`: file of the KV tables.
     pub kv_config_path: String,
-    /// `configStorePath`: file that 318 changes; the `-c` file when there is one.
+    /// `configStorePath`: file that a settings update (318) changes; the `-c` file when there is
+    /// one.
     pub config_store_path: String,
     /// `productEnvName`: the production environment that `clusterTest` queries for unknown topics.
     pub product_env_name: String,
@@ -73,9 +74,9 @@ pub struct Settings {
     pub cluster_test: bool,
     /// How to find that production environment.
     pub production: Production,
-    /// `orderMessageEnable`: route answers contain `orderTopicConf`.
+    /// `orderMessageEnable`: route responses contain `orderTopicConf`.
     pub order_message_enable: bool,
-    /// `returnOrderTopicConfigToBroker`: answers to registrations (103) contain the order topics.
+    /// `returnOrderTopicConfigToBroker`: responses to registrations (103) contain the order topics.
     pub return_order_topic_config_to_broker: bool,
     /// `defaultThreadPoolQueueCapacity`: requests that may wait for the writer.
     pub default_thread_pool_queue_capacity: u32,
@@ -84,9 +85,9 @@ pub struct Settings {
     /// `supportActingMaster`: if a group has no master, routes show its member with the lowest id
     /// as master.
     pub support_acting_master: bool,
-    /// `enableAllTopicList`: whether 206 is answered.
+    /// `enableAllTopicList`: whether the topic list (206) is served.
     pub enable_all_topic_list: bool,
-    /// `enableTopicList`: whether 224, 311, 312 and 313 are answered.
+    /// `enableTopicList`: whether the filtered topic lists (224, 311, 312, 313) are served.
     pub enable_topic_list: bool,
     /// `notifyMinBrokerIdChanged`: brokers are notified when the lowest id of their group changes
     /// (905).
@@ -124,7 +125,7 @@ pub struct Settings {
 
     /// `com.rocketmq.remoting.frameMaxLength` in bytes, including the length field.
     pub frame_max_length: u32,
-    /// `rocketmq.serialize.type`: encoding of the headers of answers.
+    /// `rocketmq.serialize.type`: encoding of the headers of responses.
     pub serialize_type: SerializeType,
     /// `tls.server.*`
     pub tls: Tls,
@@ -156,8 +157,9 @@ pub struct Settings {
     /// Keys without a field that were set, with their values in Java's format: those without effect
     /// here, `tls.protocols`, `tls.ciphers`, and `namesrv.views` with the content of its file.
     pub inert: BTreeMap<&'static str, String>,
-    /// Keys of the file that have no field here, but that 319 shows: unknown ones, and known ones
-    /// that are not fields of Java's classes. Values are not trimmed, as in Java. Passwords are never stored here.
+    /// Keys of the file that have no field here, but that the settings listing (319) shows: unknown
+    /// ones, and known ones that are not fields of Java's classes. Values are not trimmed, as in
+    /// Java. Passwords are never stored here.
     pub extra: BTreeMap<String, String>,
     /// What the defaults depend on.
     pub surroundings: Surroundings,

@@ -209,7 +209,8 @@ fn every_key_refuses_a_bad_value_and_says_what_it_must_be() {
     assert!(long[0].contains(&shown), "{long:?}");
 }
 
-/// At each 318, Java writes values without escapes, although it expects escapes when it reads them.
+/// At each settings update (318), Java writes values without escapes, although it expects escapes
+/// when it reads them.
 #[test]
 fn a_file_that_java_has_spoilt_is_read_as_java_reads_it() {
     let settings = loaded(
@@ -510,7 +511,7 @@ fn check_prints_every_value_but_no_password() {
     assert!(!listing(&settings).contains("secret"));
 }
 
-/// The file and the expected answer come from a real 5.3.3 server.
+/// The file and the expected response come from a real 5.3.3 server.
 #[test]
 fn the_listing_is_that_of_java() {
     let settings = loaded(

@@ -3,7 +3,7 @@
 //!
 //! Invariants: either all changes of a request are applied or none; keys that decide which files
 //! are written or who may administer are never changed; each value is a single line. Java applies
-//! the values that it can parse, ignores the others and answers with success. Here one invalid
+//! the values that it can parse, ignores the others and responds with success. Here one invalid
 //! value refuses the whole request, with the reason. Deliberately absent: writing the file, and
 //! publishing the new settings.
 
@@ -21,12 +21,12 @@ use super::properties;
 use super::protection::{hidden_key, is_black_listed, meant_key};
 use crate::wire::codes::response::{NO_PERMISSION, SYSTEM_ERROR};
 
-/// Largest number of problems in one answer. Checking stops after them, because the search for
+/// Largest number of problems in one response. Checking stops after them, because the search for
 /// similar keys takes time, and the writer waits for it.
 const SHOWN_PROBLEMS: usize = 8;
 /// Largest number of unknown keys that one request may have, for the same reason.
 const DROPPED_KEYS: usize = 32;
-/// Most bytes of a dropped key in the answer and in the log.
+/// Most bytes of a dropped key in the response and in the log.
 const SHOWN_KEY_BYTES: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub enum UpdateError {
 }
 
 impl UpdateError {
-    /// The code of the answer; the error's text is the remark.
+    /// The code of the response; the error's text is the remark.
     pub fn code(&self) -> i32 {
         match self {
             Self::BadText | Self::BadValue(_) => SYSTEM_ERROR,

@@ -1,5 +1,5 @@
-//! Parses the answers of other NameServers of any version, in both JSON formats: routes, lists and
-//! tables. The results are maps and sets, so two answers are equal whatever their order.
+//! Parses the responses of other NameServers of any version, in both JSON formats: routes, lists
+//! and tables. The results are maps and sets, so two responses are equal whatever their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ pub struct ClusterInfo {
 }
 
 impl RouteData {
-    /// Parses the body of an answer to 105, or of a request 217.
+    /// Parses the body of a route (105), or of a topic registration (217).
     pub fn parse(text: &str) -> Result<Self, JsonError> {
         let Some(route) = object(text)? else {
             return Ok(Self::default());
@@ -59,7 +59,7 @@ impl RouteData {
 }
 
 impl ClusterInfo {
-    /// Parses the body of an answer to 106.
+    /// Parses the broker list (106).
     pub fn parse(text: &str) -> Result<Self, JsonError> {
         let Some(info) = object(text)? else {
             return Ok(Self::default());

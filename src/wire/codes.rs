@@ -39,7 +39,7 @@ pub mod request {
     }
 }
 
-/// Codes of answers (`ResponseCode`, `RemotingSysResponseCode`).
+/// Codes of responses (`ResponseCode`, `RemotingSysResponseCode`).
 pub mod response {
     named_codes! {
         SUCCESS: i32 = 0;
@@ -53,28 +53,28 @@ pub mod response {
     }
 }
 
-/// Versions from which an answer changes, as numbers of `MQVersion`.
+/// Versions from which a response changes, as numbers of `MQVersion`.
 pub mod version {
-    /// Since this version the body of 103 is a `RegisterBrokerBody`.
+    /// Since this version the body of a registration (103) is a `RegisterBrokerBody`.
     pub const V3_0_11: i32 = 37;
-    /// Since this version the answer to 105 is in standard JSON.
+    /// Since this version a route (105) is in standard JSON.
     pub const V4_9_4: i32 = 401;
-    /// Since this version a compressed 103 has a block with static-topic mappings.
+    /// Since this version a compressed registration (103) has a block with static-topic mappings.
     pub const V5_0_0: i32 = 413;
-    /// During a graceful stop, Java answers newer clients with GO_AWAY. This server does not.
+    /// During a graceful stop, Java responds to newer clients with GO_AWAY. This server does not.
     pub const V5_3_1: i32 = 475;
-    /// The version that this server has in its answers.
+    /// The version that this server has in its responses.
     pub const V5_3_3: i32 = 479;
 }
 
-/// Bit of `flag`: the frame is an answer, not a request.
+/// Bit of `flag`: the frame is a response, not a request.
 pub const FLAG_RESPONSE: i32 = 1;
-/// Bit of `flag`: the request wants no answer.
+/// Bit of `flag`: the request wants no response.
 pub const FLAG_ONEWAY: i32 = 2;
 
-/// Remarks of answers, exactly as Java 5.3.3 writes them, because clients and tools print them, and
-/// some compare them. If a remark contains a value, there is one constant for the text before it
-/// and one for the text after it.
+/// Remarks of responses, exactly as Java 5.3.3 writes them, because clients and tools print them,
+/// and some compare them. If a remark contains a value, there is one constant for the text before
+/// it and one for the text after it.
 pub mod remark {
     /// Code 17, the topic has no route. The topic follows (`null` if it is missing), then
     /// [`ROUTE_MISS_SUFFIX`].
@@ -108,11 +108,12 @@ pub mod remark {
     pub const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a while";
     /// Code 1500, Java's server will stop soon.
     pub const GO_AWAY: &str = "please go away";
-    /// Code 0, 901 has succeeded. Java's handler forgets to clear this default.
+    /// Code 0, a member group request (901) has succeeded. Java's handler forgets to clear this
+    /// default.
     pub const STALE_DEFAULT: &str = "not set any response code";
     /// Code 1, the body is larger than this kind of request needs. Java has no such limit.
     pub const BODY_TOO_LARGE: &str = "the body is larger than this request needs";
-    /// Code 1, the answer exceeds 16 MiB and `frameMaxLength`. Java sends it anyway.
+    /// Code 1, the response exceeds 16 MiB and `frameMaxLength`. Java sends it anyway.
     pub const ANSWER_TOO_LARGE: &str = "answer too large";
     #[deprecated = "`settings::update::UpdateError` displays this text"]
     pub const BAD_PROPERTIES: &str = "string2Properties error";

@@ -85,7 +85,7 @@ pub struct Frame<'a> {
     pub total_bytes: usize,
 }
 
-/// Why a frame is invalid. The connection is then closed without an answer, as in Java.
+/// Why a frame is invalid. The connection is then closed without a response, as in Java.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// `length + 4` exceeds the limit.

@@ -22,10 +22,10 @@ pub struct Header<'a> {
     pub code: i32,
     /// Version of the sender as a number of `MQVersion`; 0 if missing.
     pub version: i32,
-    /// Number that connects an answer with its request; 0 if missing. Java uses an arbitrary number
-    /// then.
+    /// Number that connects a response with its request; 0 if missing. Java uses an arbitrary
+    /// number then.
     pub opaque: i32,
-    /// Bit 0: answer. Bit 1: one-way request.
+    /// Bit 0: response. Bit 1: one-way request.
     pub flag: i32,
     /// The encoding of the header.
     pub serialize: SerializeType,
@@ -55,12 +55,12 @@ impl<'a> Header<'a> {
         }
     }
 
-    /// Whether the frame is an answer. The server ignores those, whatever bit 1 says.
+    /// Whether the frame is a response. The server ignores those, whatever bit 1 says.
     pub fn is_response(&self) -> bool {
         self.flag & codes::FLAG_RESPONSE != 0
     }
 
-    /// Whether the sender wants no answer.
+    /// Whether the sender wants no response.
     pub fn is_oneway(&self) -> bool {
         self.flag & codes::FLAG_ONEWAY != 0
     }
@@ -85,7 +85,7 @@ impl ExtFields<'_> {
     }
 }
 
-/// Why a header is invalid. The connection is then closed without an answer, as in Java.
+/// Why a header is invalid. The connection is then closed without a response, as in Java.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HeaderError {
     /// Not a JSON object that fastjson would accept.
@@ -113,9 +113,9 @@ pub struct HeaderFields<'a> {
     pub code: i32,
     /// Version of the sender as a number of `MQVersion`.
     pub version: i32,
-    /// Number that connects an answer with its request.
+    /// Number that connects a response with its request.
     pub opaque: i32,
-    /// Bit 0: answer. Bit 1: one-way request.
+    /// Bit 0: response. Bit 1: one-way request.
     pub flag: i32,
     /// Not written if `None`.
     pub remark: Option<&'a str>,

@@ -8,7 +8,7 @@
 //!
 //! Invariant: work and memory are limited by the size of the text. The parser does not recurse, and
 //! code that walks a tree recurses no deeper than [`MAX_DEPTH`]. Deliberately absent: writing
-//! answers, decoding by traits, and fastjson's `new`, `Set` and `x'00'`, which no peer sends.
+//! responses, decoding by traits, and fastjson's `new`, `Set` and `x'00'`, which no peer sends.
 
 mod coerce;
 mod lexer;

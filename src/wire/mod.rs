@@ -10,8 +10,8 @@
 //! ```
 //!
 //! This module uses no clock, socket or file. Handling a route request allocates nothing. Errors
-//! are returned: an invalid frame or header ends the connection, an invalid body is answered with
-//! code 1.
+//! are returned: an invalid frame or header ends the connection, an invalid body gets a response
+//! with code 1.
 
 pub mod answers;
 pub mod codes;

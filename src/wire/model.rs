@@ -1,4 +1,4 @@
-//! Values that the wire, the tables and the answers share.
+//! Values that the wire, the tables and the responses share.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! Splits long work into slices, without depending on a runtime.
 //!
 //! Parsing 16 MiB or applying 200,000 topics takes tens of milliseconds. A core that did this in
-//! one go would answer no other request meanwhile. So such work is an `async fn` that reports its
-//! progress to a [`Pace`]. At the end of each slice it returns `Pending` once, and its caller
+//! one go would respond to no other request meanwhile. So such work is an `async fn` that reports
+//! its progress to a [`Pace`]. At the end of each slice it returns `Pending` once, and its caller
 //! decides what runs in between. Progress is counted in units of work, not in time, so that results
 //! do not depend on a clock.
 

@@ -65,7 +65,7 @@ pub struct TopicConfig {
 /// The queues of a static topic at one broker (`TopicQueueMappingInfo`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicQueueMappingInfo {
-    /// Left out of answers if `None`.
+    /// Left out of responses if `None`.
     pub topic: Option<String>,
     /// `scope`; the default is `__global__`.
     pub scope: Option<String>,
@@ -118,7 +118,7 @@ impl Default for BodyLimits {
 /// Begins the text of each [`BodyError`] about a valid body that exceeds a limit.
 pub(crate) const OVER_LIMIT_PREFIX: &str = "registration refused: ";
 
-/// Why a registration is refused with code 1. The text is the remark of the answer.
+/// Why a registration is refused with code 1. The text is the remark of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum BodyError {
     /// Java fails here with an array index error.

@@ -1,4 +1,4 @@
-//! Writes answers, byte for byte as Java 5.3.3 does.
+//! Writes responses, byte for byte as Java 5.3.3 does.
 //!
 //! Invariant: an [`Output`] contains only complete frames, and none that is too long for Java
 //! peers. A frame is written directly into the output, and its length is filled in afterwards.
@@ -14,19 +14,19 @@ use super::fastjson::write_i32;
 use super::frame::{self, Framing, SerializeType};
 use super::header::{HeaderFields, write_header};
 
-/// Bytes to send. Small answers are in one buffer. Large bodies that many connections share are not
-/// copied; they are kept separately, with their position.
+/// Bytes to send. Small responses are in one buffer. Large bodies that many connections share are
+/// not copied; they are kept separately, with their position.
 #[derive(Debug, Default)]
 pub struct Output {
     /// All bytes except the shared bodies.
     pub buf: Vec<u8>,
     /// Shared bodies, each with its position in `buf`, ascending.
     pub shared: Vec<(usize, Bytes)>,
-    /// Number of answers that were too large for peers and were replaced by an error.
+    /// Number of responses that were too large for peers and were replaced by an error.
     pub too_large: u64,
 }
 
-/// The ext fields of an answer. A missing `extFields` and an empty one differ in the frame.
+/// The ext fields of a response. A missing `extFields` and an empty one differ in the frame.
 #[derive(Clone, Copy, Debug)]
 pub enum ReplyExt<'a> {
     /// No `extFields`.
@@ -35,17 +35,17 @@ pub enum ReplyExt<'a> {
     Fields(&'a [(&'a str, &'a str)]),
 }
 
-/// Whether an answer was written as intended.
+/// Whether a response was written as intended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "count answers that were replaced by an error"]
 pub enum ReplySize {
     Fits,
-    /// The frame would be too long for Java peers. An answer with code 1 was written instead.
+    /// The frame would be too long for Java peers. A response with code 1 was written instead.
     TooLarge,
 }
 
 impl Output {
-    /// Appends an answer. `body` must only append to the buffer.
+    /// Appends a response. `body` must only append to the buffer.
     #[inline]
     pub fn reply(
         &mut self,
@@ -81,7 +81,7 @@ impl Output {
         self.replace_too_large(start, serialize, opaque)
     }
 
-    /// Appends an answer whose body is shared with other connections and not copied.
+    /// Appends a response whose body is shared with other connections and not copied.
     pub fn reply_shared(
         &mut self,
         serialize: SerializeType,
@@ -195,7 +195,7 @@ impl Output {
     ) -> ReplySize {
         self.buf.truncate(start);
         let (code, text) = (response::SYSTEM_ERROR, Some(remark::ANSWER_TOO_LARGE));
-        // This answer is short, so its result need not be checked.
+        // This response is short, so its result need not be checked.
         let _ = self.reply(serialize, opaque, code, text, ReplyExt::None, |_| ());
         ReplySize::TooLarge
     }
@@ -208,7 +208,7 @@ fn skip_front<'a>(segment: &'a [u8], skip: &mut usize) -> &'a [u8] {
     &segment[skipped..]
 }
 
-/// Most answers have the same header except for `opaque`, so its other bytes are constants.
+/// Most responses have the same header except for `opaque`, so its other bytes are constants.
 #[inline]
 fn write_reply_header(
     out: &mut Vec<u8>,

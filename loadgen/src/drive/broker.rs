@@ -1,8 +1,8 @@
 //! The behaviour of a broker, without sockets and clocks.
 //!
-//! Due events and answers are passed in, and the requests to send are returned. The expected state
-//! of the cluster is updated along the way. The behaviour is that of `BrokerController` in Java
-//! 5.3.3.
+//! Due events and responses are passed in, and the requests to send are returned. The expected
+//! state of the cluster is updated along the way. The behaviour is that of `BrokerController` in
+//! Java 5.3.3.
 
 use crate::judge::measure::{Milestone, Sent};
 use crate::judge::run::Run;
@@ -21,8 +21,8 @@ const REGISTER_AGAIN_AFTER: Nanos = 10 * SECOND;
 pub enum Effect {
     /// Close the connection.
     Close,
-    /// Send a request, and connect first if necessary. The answer may show that a milestone is reached,
-    /// which began at this time.
+    /// Send a request, and connect first if necessary. The response may show that a milestone is
+    /// reached, which began at this time.
     Send(Op, Request, Option<(Milestone, Nanos)>),
     /// Repeat an action after this time.
     Retry(Action, Nanos),
@@ -48,7 +48,7 @@ pub struct Broker {
     started_at: Nanos,
     /// When the last request was sent that counts as a heartbeat.
     refreshed_at: Nanos,
-    /// Requests of the current registration that have no answer yet.
+    /// Requests of the current registration that have no response yet.
     chunks: u32,
     is_refused: bool,
     /// When the topic change in flight was due.
@@ -108,7 +108,7 @@ impl Broker {
         let is_idle = self.chunks == 0 && self.change.is_none();
         match (action, self.life) {
             (Action::Start, Life::Absent | Life::Silent) => self.start(run, due, now),
-            // It returns as soon as the answer to its unregistration is there.
+            // It returns as soon as the response to its unregistration is there.
             (Action::Start, Life::Unregistering) => vec![Effect::Retry(action, 0)],
             // A broker that is lost or unregistering sends nothing.
             (_, Life::Absent | Life::Silent | Life::Unregistering) => Vec::new(),
@@ -133,7 +133,8 @@ impl Broker {
         }
     }
 
-    /// Handles an answer. `changed` is the field of that name in the answer to 322.
+    /// Handles a response. `changed` is the field of that name in the response to a data version
+    /// query (322).
     pub fn answered(
         &mut self,
         run: &Run,

@@ -1,6 +1,6 @@
 //! Reuses the buffers of large bodies. While brokers come and go, each broker list differs from the
 //! last one. Fresh memory for each would take the tool longer than sending them takes the server, and
-//! the unread answers would count as slow.
+//! the unread responses would count as slow.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 

@@ -27,7 +27,7 @@ pub(super) struct InFlight {
     pub(super) timing: Timing,
 }
 
-/// An action of a broker that must wait for the answer to an earlier request.
+/// An action of a broker that must wait for the response to an earlier request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Held {
     pub(super) action: Action,
@@ -48,7 +48,7 @@ pub(super) struct Conn {
     pub(super) generation: u32,
     pub(super) in_flight: Vec<InFlight>,
     pub(super) held: VecDeque<Held>,
-    /// Requests that wait for a milestone, and whose answers were refused or not judged.
+    /// Requests that wait for a milestone, and whose responses were refused or not judged.
     pub(super) unjudged: Vec<Sent>,
     pub(super) inbound: Inbound,
     /// Wakes the task that reads from the connection.
@@ -129,7 +129,7 @@ impl Conn {
         Ok(())
     }
 
-    /// Takes the request that an answer belongs to.
+    /// Takes the request that a response belongs to.
     pub(super) fn take_request(&mut self, opaque: i32) -> Option<InFlight> {
         let mut requests = self.in_flight.iter();
         let at = requests.position(|request| request.opaque == opaque)?;

@@ -30,7 +30,7 @@ const RECEIVES_PER_TURN: usize = 4;
 /// Bytes that a slow reader receives in each second.
 const SLOW_BYTES: usize = 16 << 10;
 const SLOW_IN_FLIGHT: usize = 16;
-/// Events that are handled at once. So a core that is late still reads answers in between.
+/// Events that are handled at once. So a core that is late still reads responses in between.
 const EVENTS_PER_TURN: usize = 256;
 
 pub(super) struct Core {
@@ -73,7 +73,7 @@ pub(super) enum Stage {
     Ready,
     /// The plan has been running since this time.
     Running(Nanos),
-    /// Nothing new is sent, but answers may still come.
+    /// Nothing new is sent, but responses may still come.
     Draining,
     Over,
 }
@@ -381,7 +381,7 @@ impl Core {
         self.submit(slot, Op::Route, request, due, None);
     }
 
-    /// In a closed loop each answer sends the next request.
+    /// In a closed loop each response sends the next request.
     pub(super) fn read_next(&mut self, slot: usize, opaque: i32) {
         if let (Stage::Running(_), Peer::Client(client)) = (self.stage, self.peers[slot]) {
             self.read(slot, client, opaque as u32, host::now());
@@ -425,8 +425,8 @@ impl Core {
         let _ = self.messages.send(second);
     }
 
-    /// Records which requests have no answer at the end of the run. Milestones that were not reached
-    /// count as if they were reached now.
+    /// Records which requests have no response at the end of the run. Milestones that were not
+    /// reached count as if they were reached now.
     fn count_unanswered(&mut self, now: Nanos) {
         let starting = self.brokers.iter().filter_map(Broker::start_milestone);
         let mut open: Vec<_> = starting.collect();

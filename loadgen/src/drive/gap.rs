@@ -22,7 +22,7 @@ use crate::plan::encode::encode_signed;
 use crate::plan::request::{Op, Request};
 use crate::units::Nanos;
 
-/// Reads that wait for their answers at the same time.
+/// Reads that wait for their responses at the same time.
 const IN_FLIGHT: usize = 64;
 /// The pause before the next attempt to connect, and between two rounds at least.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -33,7 +33,7 @@ const MILESTONES: [Milestone; 3] = [
     Milestone::TopicClean,
 ];
 
-/// A topic, the answer to a read of its route, and the times of that request and answer.
+/// A topic, the response to a read of its route, and the times of that request and response.
 type RouteRead = (u32, Answer, Nanos, Nanos);
 
 /// Measures until every route is as before the restart, or until `end`. Routes that are not as
@@ -72,7 +72,7 @@ pub fn measure(run: &Run, stopped_at: Nanos, end: Nanos) -> Findings {
     findings
 }
 
-/// Whether a topic is answered, has all brokers that live, and has no other.
+/// Whether a topic has a route, which has all live brokers and no other.
 fn judge(run: &Run, (topic, answer, sent, arrived): &RouteRead) -> [bool; MILESTONES.len()] {
     let truth = run.truth(*sent, *arrived);
     let (topology, is_found) = (&run.plan.topology, answer.code == response::SUCCESS);
@@ -82,7 +82,7 @@ fn judge(run: &Run, (topic, answer, sent, arrived): &RouteRead) -> [bool; MILEST
     let lives = |broker: u32| run.state.down_from(broker).is_none();
     let groups = &topology.topic(*topic).groups;
     let mut members = groups.iter().flat_map(|group| topology.members(*group));
-    // Without any broker that lives, the right answer is that the topic does not exist.
+    // Without any broker that lives, the right response is that the topic does not exist.
     let is_answered = is_found || !members.any(lives);
     let mut groups = groups.iter();
     let is_complete = groups.all(|group| check_missing(&truth, *group, &shown).is_ok());

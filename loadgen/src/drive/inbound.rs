@@ -1,4 +1,4 @@
-//! Splits received bytes into answers, and compares large bodies while they arrive.
+//! Splits received bytes into responses, and compares large bodies while they arrive.
 //!
 //! Usually the expected body is known. Then the received bytes are compared with it piece by piece
 //! and not stored. Only if a byte differs, the body is collected, and the equal part is copied from
@@ -13,17 +13,17 @@ use namesrv::wire::header::Header;
 
 use super::buffers::Buffers;
 
-/// Larger than any answer of a NameServer.
+/// Larger than any response of a NameServer.
 const LIMITS: FrameLimits = FrameLimits {
     frame_bytes: 256 << 20,
     header_bytes: 1 << 20,
     ext_fields: 1024,
 };
 
-/// Why the bytes are no answers.
+/// Why the bytes are no responses.
 type Invalid = Box<dyn Error + Send + Sync>;
 
-/// The server answered NO_PERMISSION, with this remark.
+/// The server responded with NO_PERMISSION, with this remark.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the server denies access: {0:?}. The tool needs what a broker needs: an allowed address and, if \
@@ -42,9 +42,9 @@ pub(super) struct TooLarge;
 pub struct Answer {
     pub opaque: i32,
     pub code: i32,
-    /// Only in answers to 322.
+    /// Only in responses to a data version query (322).
     pub changed: Option<bool>,
-    /// Only in answers to 103.
+    /// Only in responses to a registration (103).
     pub master_addr: Option<String>,
     pub body: Bytes,
 }
@@ -53,7 +53,7 @@ pub struct Answer {
 pub struct Inbound {
     /// The start of a frame until its header is complete.
     head: Vec<u8>,
-    /// The answer whose body is arriving.
+    /// The response whose body is arriving.
     current: Option<Partial>,
 }
 
@@ -68,11 +68,11 @@ struct Partial {
 }
 
 impl Inbound {
-    /// Takes bytes from `input` up to the end of the next answer. Returns `None` if the answer is
-    /// not complete. `expect` returns the probable body of the answer to a request.
+    /// Takes bytes from `input` up to the end of the next response. Returns `None` if the response
+    /// is not complete. `expect` returns the probable body of the response to a request.
     ///
     /// # Errors
-    /// The bytes are not a stream of answers, the server denies access, or an answer exceeds the
+    /// The bytes are not a stream of responses, the server denies access, or a response exceeds the
     /// server's limit. The connection cannot be used any more.
     pub fn next(
         &mut self,

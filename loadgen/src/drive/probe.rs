@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// If no broker is removed for this long, the remaining ones are not from an earlier run.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Unregistrations in flight. Their answers must fit into the socket's buffers.
+/// Unregistrations in flight. Their responses must fit into the socket's buffers.
 const UNREGISTER_AT_ONCE: usize = 32;
 
 pub(super) trait Transport: Read + Write {}
@@ -36,7 +36,7 @@ pub(super) fn wrap<'a>(
     })
 }
 
-/// Sends encoded requests, and passes each of their `count` answers to `handle`.
+/// Sends encoded requests, and passes each of their `count` responses to `handle`.
 ///
 /// # Errors
 /// The connection ended, or the server sent something else.
@@ -175,7 +175,7 @@ pub(crate) fn unregister_all(run: &Run) -> io::Result<()> {
 /// Waits until the server has removed the brokers of an earlier run.
 ///
 /// # Errors
-/// The server has other brokers, or does not answer.
+/// The server has other brokers, or does not respond.
 pub fn wait_until_empty(addr: SocketAddr) -> Result<(), String> {
     wait_until_gone(addr, &Access::default(), |_| true)
 }

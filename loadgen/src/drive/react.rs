@@ -1,4 +1,4 @@
-//! Handles answers and closed connections.
+//! Handles responses and closed connections.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ impl Core {
         }
     }
 
-    /// Accepts an answer that equals one already known to be right, and passes all others to the
+    /// Accepts a response that equals one already known to be right, and passes all others to the
     /// judge. Returns false if the judge has no time for it.
     fn judge_body(&mut self, case: Case) -> bool {
         let is_measured = case.sent.is_measured;
@@ -114,7 +114,7 @@ impl Core {
         }
     }
 
-    /// Checks `masterAddr` in the answer to a registration: a slave must get the address of its
+    /// Checks `masterAddr` in the response to a registration: a slave must get the address of its
     /// master, if there is one; the master must get none.
     fn judge_master(
         &self,
@@ -181,7 +181,7 @@ impl Core {
         self.run.plan.options.has_mass_start() && self.brokers[slot].start_milestone().is_some()
     }
 
-    /// Carries out the actions of a broker that no longer have to wait for an answer.
+    /// Carries out the actions of a broker that no longer have to wait for a response.
     pub(super) fn release_held(&mut self, slot: usize) {
         while let Some(held) = self.conns[slot]
             .held

@@ -50,12 +50,12 @@ struct Process {
 
 impl Server {
     /// Finds the server at `host:port`. Anything else is the path of a namesrv binary, or a command with
-    /// `{port}` or `{addr}`: starts it on these CPUs, and waits until it answers.
+    /// `{port}` or `{addr}`: starts it on these CPUs, and waits until it responds.
     ///
     /// A started server ends when the calling thread ends.
     ///
     /// # Errors
-    /// The server does not start or does not answer.
+    /// The server does not start or does not respond.
     pub fn find(target: &str, cpus: &[usize]) -> Result<Self, Box<dyn Error>> {
         Self::find_with(target, cpus, &Access::default())
     }
@@ -150,7 +150,7 @@ impl Server {
     }
 
     /// Ends the process and starts another one at the same address, with the same files. Returns its id
-    /// without waiting for an answer. Does nothing if the server ran before.
+    /// without waiting for a response. Does nothing if the server ran before.
     ///
     /// # Errors
     /// It cannot be started.

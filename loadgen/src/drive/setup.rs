@@ -83,8 +83,8 @@ impl Core {
         spawn(Queue::Default, task, |panicked| on_panic(&panicked));
     }
 
-    /// Starts due brokers, a few at a time. Otherwise answers would wait unread behind the encoding of
-    /// thousands of registrations, and the server would be blamed.
+    /// Starts due brokers, a few at a time. Otherwise responses would wait unread behind the
+    /// encoding of thousands of registrations, and the server would be blamed.
     pub(super) fn start_brokers(&mut self, now: Nanos) {
         self.starting.retain(|slot| {
             let conn = &self.conns[*slot];

@@ -1,4 +1,4 @@
-//! Compares the bodies of answers with the simulated cluster.
+//! Compares the bodies of responses with the simulated cluster.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
@@ -18,14 +18,14 @@ use crate::units::Nanos;
 /// `PermName.PERM_WRITE`
 const PERM_WRITE: i32 = 2;
 
-/// The expected state of the cluster for one answer.
+/// The expected state of the cluster for one response.
 #[derive(Clone, Copy, Debug)]
 pub struct Truth<'a> {
     pub topology: &'a Topology,
     pub state: &'a ClusterState,
     /// When the request was sent.
     pub sent: Nanos,
-    /// When the answer had arrived.
+    /// When the response had arrived.
     pub arrived: Nanos,
 }
 
@@ -76,10 +76,10 @@ struct ClusterInfo {
     cluster_addr_table: HashMap<String, Vec<String>>,
 }
 
-/// The numbers of the brokers in an answer.
+/// The numbers of the brokers in a response.
 pub type Shown = HashSet<u32>;
 
-/// Checks an answer to GET_ROUTEINFO_BY_TOPIC.
+/// Checks a response to GET_ROUTEINFO_BY_TOPIC.
 ///
 /// # Errors
 /// The first thing that is wrong with it.
@@ -89,10 +89,10 @@ pub fn check_route(truth: &Truth<'_>, topic: u32, code: i32, body: &[u8]) -> Res
     groups.try_for_each(|group| check_missing(truth, *group, &shown))
 }
 
-/// Returns the brokers in an answer to GET_ROUTEINFO_BY_TOPIC.
+/// Returns the brokers in a response to GET_ROUTEINFO_BY_TOPIC.
 ///
 /// # Errors
-/// The first thing that is wrong with what the answer shows.
+/// The first thing that is wrong with what the response shows.
 pub fn read_route(truth: &Truth<'_>, topic: u32, code: i32, body: &[u8]) -> Result<Shown, Finding> {
     match code {
         response::SUCCESS => check_route_data(truth, topic, &parse(body)?),
@@ -125,7 +125,7 @@ fn check_route_data(truth: &Truth<'_>, topic: u32, route: &Route) -> Result<Show
     Ok(shown)
 }
 
-/// Checks an answer to GET_BROKER_CLUSTER_INFO.
+/// Checks a response to GET_BROKER_CLUSTER_INFO.
 ///
 /// # Errors
 /// The first thing that is wrong with it.
@@ -164,7 +164,7 @@ pub fn check_broker_list(truth: &Truth<'_>, code: i32, body: &[u8]) -> Result<Sh
     Ok(shown)
 }
 
-/// The names in an answer to GET_BROKER_CLUSTER_INFO.
+/// The names in a response to GET_BROKER_CLUSTER_INFO.
 ///
 /// # Errors
 /// The body is no `ClusterInfo`.

@@ -1,10 +1,10 @@
 //! Records the latencies of each kind of request, and the findings of the judges.
 //!
 //! A latency begins when the request is handed to the socket. Requests are sent according to a
-//! schedule and do not wait for earlier answers. If the tool sends one late, that delay is measured
-//! separately. If a broker holds one back until the server has answered an earlier one, that time is
-//! part of the latency. Every request that was due in the measured time counts; those that no stall
-//! delayed are recorded a second time.
+//! schedule and do not wait for earlier responses. If the tool sends one late, that delay is
+//! measured separately. If a broker holds one back until the server has responded to an earlier
+//! one, that time is part of the latency. Every request that was due in the measured time counts;
+//! those that no stall delayed are recorded a second time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -77,8 +77,8 @@ pub enum Milestone {
 pub struct Measured {
     pub sent: u64,
     pub answered: u64,
-    /// Requests that were refused, never answered, or answered later than `--slow`, although the machine
-    /// did not stand still and the tool was punctual.
+    /// Requests that were refused, got no response, or got it later than `--slow`, although the
+    /// machine did not stand still and the tool was punctual.
     pub slow: u64,
     /// The part of `slow` that stalls might explain.
     pub doubtful: u64,
@@ -135,7 +135,7 @@ pub struct Interval {
     pub periods: [Latencies; 3],
     /// Requests that were not sent because an earlier one of the same broker was still in flight.
     pub skipped: u64,
-    /// How long requests waited unsent for the answer to an earlier one.
+    /// How long requests waited unsent for the response to an earlier one.
     pub held: Latencies,
     /// Slow readers whose connection the server closed.
     pub slow_closed: u64,
@@ -181,14 +181,14 @@ impl Interval {
     }
 }
 
-/// The results of checking answers.
+/// The results of checking responses.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// Answers of the measured time that were read in full.
+    /// Responses of the measured time that were read in full.
     pub read: u64,
-    /// Answers that are equal to one that was read in full.
+    /// Responses that are equal to one that was read in full.
     pub equal: u64,
-    /// Answers that were not read, except for their response code.
+    /// Responses that were not read, except for their response code.
     pub unread: u64,
     /// Faults during the whole run.
     pub faults: BTreeMap<Fault, u64>,
@@ -251,7 +251,7 @@ pub struct Sent {
     pub at: Nanos,
     /// Whether it was due in the measured time.
     pub is_measured: bool,
-    /// The milestone that a right answer shows, and when it began.
+    /// The milestone that a right response shows, and when it began.
     pub milestone: Option<(Milestone, Nanos)>,
 }
 
@@ -265,7 +265,7 @@ impl Sent {
 /// Circumstances of a request that change how its latency is judged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Timing {
-    /// How long the request waited unsent for the answer to an earlier one.
+    /// How long the request waited unsent for the response to an earlier one.
     pub(crate) held: Nanos,
     /// Whether it is a registration of one of many brokers that start at once.
     pub(crate) is_mass_start: bool,
@@ -278,8 +278,8 @@ pub enum End {
     /// Response code 2, SYSTEM_BUSY.
     Refused,
     Unanswered,
-    /// The tool closed the connection before the answer came. That counts only if the request was slow
-    /// already.
+    /// The tool closed the connection before the response came. That counts only if the request was
+    /// slow already.
     Dropped,
 }
 
@@ -327,7 +327,7 @@ impl Recorder {
         self.send_held(op, request, due, milestone, 0)
     }
 
-    /// Records the sending of a request that has waited `held` for the answer to an earlier one.
+    /// Records the sending of a request that has waited `held` for the response to an earlier one.
     pub(crate) fn send_held(
         &mut self,
         op: Op,
@@ -354,7 +354,7 @@ impl Recorder {
         }
     }
 
-    /// Records that an action no longer waits for the answer to an earlier request.
+    /// Records that an action no longer waits for the response to an earlier request.
     pub(crate) fn end_hold(&mut self, due: Nanos, now: Nanos, is_sent: bool) {
         if self.measured.contains(&due) {
             self.now.held.record(now.saturating_sub(due));

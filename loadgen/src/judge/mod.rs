@@ -1,8 +1,8 @@
-//! Checks answers, and decides on the verdict of a run.
+//! Checks responses, and decides on the verdict of a run.
 //!
-//! An answer that equals a known right one is accepted by the core that receives it. All others go
+//! A response that equals a known right one is accepted by the core that receives it. All others go
 //! to a [`Judge`]. Each core has one, on a thread that only uses CPU time which the core does not
-//! need, so that it never delays requests. If its queue is full, the answer is counted as unread.
+//! need, so that it never delays requests. If its queue is full, the response is counted as unread.
 
 pub mod answers;
 pub mod measure;
@@ -33,12 +33,12 @@ use crate::judge::run::Run;
 use crate::plan::request::{Op, Request};
 use crate::units::Nanos;
 
-/// Bytes of answers that can wait for a judge. While brokers come and go, thousands of different
+/// Bytes of responses that can wait for a judge. While brokers come and go, thousands of different
 /// lists of 815 KB arrive each second.
 pub(crate) const QUEUED_BYTES: usize = 64 << 20;
 /// Broker lists leave this much of the queue to routes, which are small.
 const RESERVED_BYTES: usize = 16 << 20;
-/// Answers that can wait for a judge, and right answers that can wait for a core.
+/// Responses that can wait for a judge, and right responses that can wait for a core.
 const QUEUED: usize = 1 << 16;
 /// The number of listed brokers is kept for so many points in time, however long the run is.
 const LISTED_POINTS: Nanos = 1000;
@@ -47,7 +47,7 @@ const POLL: Duration = Duration::from_millis(2);
 /// Limits the pauses of `--check-share`, so that they do not delay the end of a run.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
-/// Everything that can be wrong with an answer, or with its absence. Users read the comments.
+/// Everything that can be wrong with a response, or with its absence. Users read the comments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
@@ -79,7 +79,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Whether the server's answer was wrong. Otherwise it was only too slow or refused.
+    /// Whether the server's response was wrong. Otherwise it was only too slow or refused.
     pub const fn is_wrong(self) -> bool {
         !matches!(self, Self::Overloaded | Self::Late | Self::Unanswered)
     }
@@ -106,7 +106,7 @@ impl Finding {
     }
 }
 
-/// An answer to be judged.
+/// A response to be judged.
 #[derive(Debug)]
 pub struct Case {
     pub sent: Sent,
@@ -122,10 +122,11 @@ impl Case {
     }
 }
 
-/// A right answer: the request, the state of the cluster in which the answer is right, and its body.
+/// A right response: the request, the state of the cluster in which the response is right, and its
+/// body.
 pub type Known = (Request, u64, Bytes);
 
-/// Known right answers. An equal answer need not be read.
+/// Known right responses. An equal response need not be read.
 #[derive(Debug, Default)]
 pub struct KnownAnswers {
     answers: HashMap<Request, (u64, Bytes)>,
@@ -134,12 +135,12 @@ pub struct KnownAnswers {
 }
 
 impl KnownAnswers {
-    /// The probable body of the next answer to `request`.
+    /// The probable body of the next response to `request`.
     pub fn body(&self, request: &Request) -> Option<Bytes> {
         self.answers.get(request).map(|(_, body)| body.clone())
     }
 
-    /// Whether an equal answer was right in the same state of the cluster.
+    /// Whether an equal response was right in the same state of the cluster.
     pub fn accepts(&mut self, run: &Run, case: &Case) -> bool {
         let epoch = self.epoch(run, case);
         let Some((known_epoch, body)) = self.answers.get(&case.sent.request) else {
@@ -150,7 +151,8 @@ impl KnownAnswers {
         case.code == response::SUCCESS && epoch == Some(*known_epoch) && is_equal()
     }
 
-    /// Returns the epoch of the brokers in the answer, or `None` if they changed during the request.
+    /// Returns the epoch of the brokers in the response, or `None` if they changed during the
+    /// request.
     fn epoch(&mut self, run: &Run, case: &Case) -> Option<u64> {
         match case.sent.request {
             Request::Route(topic) => {
@@ -185,7 +187,7 @@ pub struct JudgeQueue {
 }
 
 impl JudgeQueue {
-    /// Passes an answer to the judge. Returns false if its queue is full.
+    /// Passes a response to the judge. Returns false if its queue is full.
     pub fn submit(&mut self, case: Case) -> bool {
         let size = case.size();
         let limit = match case.sent.request {
@@ -200,7 +202,7 @@ impl JudgeQueue {
         cases.push(case).is_ok()
     }
 
-    /// The next answer that the judge has found right.
+    /// The next response that the judge has found right.
     pub fn next_right(&mut self) -> Option<Known> {
         self.right.pop().ok()
     }
@@ -211,7 +213,7 @@ impl JudgeQueue {
     }
 }
 
-/// Judges the answers of one core.
+/// Judges the responses of one core.
 pub struct Judge {
     run: Arc<Run>,
     cases: Consumer<Case>,
@@ -300,7 +302,7 @@ impl Judge {
             return;
         }
         self.reach(case);
-        // The answer was checked against the current state, which must not have changed since the
+        // The response was checked against the current state, which must not have changed since the
         // request.
         if let Some(epoch) = epoch
             && self.known.epoch(&run, case) == Some(epoch)
@@ -308,7 +310,7 @@ impl Judge {
         {
             let known = (case.sent.request, epoch, case.body.clone());
             self.known.insert(known.clone());
-            // If there is no room, the core passes the next equal answer to the judge again.
+            // If there is no room, the core passes the next equal response to the judge again.
             let _ = self.right.push(known);
         }
     }

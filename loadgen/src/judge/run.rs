@@ -28,9 +28,9 @@ pub struct Run {
     start: AtomicU64,
     /// When the NameServer was last stopped; 0 if it never was.
     stopped_at: AtomicU64,
-    /// When the NameServer first answered after that; 0 until then.
+    /// When the NameServer first responded after that; 0 until then.
     back_at: AtomicU64,
-    /// Set when an answer shows something that no simulated broker has registered.
+    /// Set when a response shows something that no simulated broker has registered.
     pub(crate) has_unknown_entry: AtomicBool,
     abort_reason: OnceLock<String>,
 }
@@ -61,7 +61,7 @@ impl Run {
         self.abort_reason.get().map(String::as_str)
     }
 
-    /// The expected cluster for an answer.
+    /// The expected cluster for a response.
     pub fn truth(&self, sent: Nanos, arrived: Nanos) -> Truth<'_> {
         Truth {
             topology: &self.plan.topology,
@@ -93,18 +93,18 @@ impl Run {
         self.back_at.store(0, SeqCst);
     }
 
-    /// The NameServer answers after its restart.
+    /// The NameServer responds after its restart.
     pub fn server_answers(&self, now: Nanos) {
-        // Only the first answer counts.
+        // Only the first response counts.
         let _ = self.back_at.compare_exchange(0, now, SeqCst, SeqCst);
     }
 
-    /// When the NameServer answered for the first time after its restart.
+    /// When the NameServer responded for the first time after its restart.
     pub fn back_at(&self) -> Option<Nanos> {
         Some(self.back_at.load(SeqCst)).filter(|at| *at > 0)
     }
 
-    /// Whether the NameServer restarts and does not answer yet.
+    /// Whether the NameServer restarts and does not respond yet.
     pub fn is_server_away(&self) -> bool {
         self.stopped_at.load(SeqCst) > 0 && self.back_at().is_none()
     }

@@ -1,12 +1,12 @@
 //! Which brokers and topic versions the server must, may and must not show at any moment.
 //!
-//! The core that owns a broker writes here, and all judges read. An answer is checked against the
+//! The core that owns a broker writes here, and all judges read. A response is checked against the
 //! time between sending its request and receiving it. A fact that was certain during all of that
-//! time must be in the answer. A fact that changed in between may be in it.
+//! time must be in the response. A fact that changed in between may be in it.
 //!
 //! Invariant: a change is stored before its request is sent, and its acknowledgement after the
-//! answer has arrived. So an answer never shows anything that is not stored here yet, and a later
-//! check is never stricter.
+//! response has arrived. So a response never shows anything that is not stored here yet, and a
+//! later check is never stricter.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 
@@ -14,7 +14,7 @@ use crate::plan::topology::{HOT_TOPICS, Topology};
 use crate::units::Nanos;
 
 const NEVER: Nanos = Nanos::MAX;
-/// Answers are checked a little after they arrive. Until then, a topic can have changed this many
+/// Responses are checked a little after they arrive. Until then, a topic can have changed this many
 /// times.
 const REMEMBERED_VERSIONS: u32 = 8;
 
@@ -49,7 +49,7 @@ struct HotTopic {
     acked_at: [AtomicU64; REMEMBERED_VERSIONS as usize],
 }
 
-/// Whether an answer has to show a broker.
+/// Whether a response has to show a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     Must,
@@ -138,7 +138,7 @@ impl ClusterState {
         Some(self.broker(broker).down_from.load(SeqCst)).filter(|from| *from != 0)
     }
 
-    /// Whether an answer that arrived at `now` to a request sent at `sent` has to show `broker`.
+    /// Whether a response that arrived at `now` to a request sent at `sent` has to show `broker`.
     pub fn presence(&self, broker: u32, sent: Nanos, now: Nanos) -> Presence {
         let broker = self.broker(broker);
         // `registering` stores these in the opposite order, so a broker that returns meanwhile is not
@@ -158,7 +158,7 @@ impl ClusterState {
         }
     }
 
-    /// The oldest and the newest version of a hot topic that an answer may show.
+    /// The oldest and the newest version of a hot topic that a response may show.
     pub fn versions(&self, group: u32, index: usize, sent: Nanos) -> (u32, u32) {
         let hot = &self.groups[group as usize][index];
         let acked = hot.acked.load(SeqCst);
@@ -171,7 +171,7 @@ impl ClusterState {
     }
 
     /// A number for the state of some groups; `None` if anything about them has changed since
-    /// `sent`. The same number means that the same answer is right.
+    /// `sent`. The same number means that the same response is right.
     pub fn settled_groups(&self, topology: &Topology, groups: &[u32], sent: Nanos) -> Option<u64> {
         let mut epoch = 0;
         for broker in groups.iter().flat_map(|group| topology.members(*group)) {
@@ -310,7 +310,7 @@ mod tests {
         assert_eq!(state.versions(0, 2, 99), (0, 1));
         assert_eq!(state.versions(0, 2, 100), (1, 1));
         assert_eq!(state.sent_versions(0), [0, 0, 1, 0]);
-        // An answer that is judged late is judged by what was known when it was requested.
+        // A response that is judged late is judged by what was known when it was requested.
         for version in 2..=20 {
             state.changing(0, 0, 2);
             state.changed(0, 0, 2, version, 100 * u64::from(version));

@@ -1,4 +1,4 @@
-//! Right answers are accepted, and each kind of error is reported as the right fault.
+//! Right responses are accepted, and each kind of error is reported as the right fault.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -10,8 +10,8 @@ use crate::plan::Plan;
 use crate::plan::topology::{Topology, broker_addr, cluster_name, group_name};
 use crate::units::MILLISECOND;
 
-/// Eight brokers in four groups, all registered since 500. Requests are sent at 1000 and answered
-/// at 1100.
+/// Eight brokers in four groups, all registered since 500. Requests are sent at 1000 and get a
+/// response at 1100.
 fn cluster() -> Run {
     let options = Options::parse(["--brokers=8", "--topics=20"]).unwrap();
     let run = Run::new(Plan::new(options), ([127, 0, 0, 1], 1).into());
@@ -260,8 +260,8 @@ fn an_equal_answer_is_read_once_for_each_state_of_the_cluster() {
     judge.judge(&case);
     assert_eq!((judge.findings.read, judge.findings.equal), (1, 1));
 
-    // The judge sends the right answer to the core. The core then accepts equal answers itself, but
-    // only in the same state of the cluster.
+    // The judge sends the right response to the core. The core then accepts equal responses itself,
+    // but only in the same state of the cluster.
     let mut of_core = KnownAnswers::default();
     assert!(!of_core.accepts(&run, &case));
     of_core.insert(desk.next_right().unwrap());

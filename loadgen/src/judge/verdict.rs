@@ -1,12 +1,11 @@
 //! Decides on the verdict of a run, and on its exit code.
 //!
-//! Wrong answers always decide. Slow answers can also have other causes: the machine stood still,
-//! or the tool was too busy. If the answers were fast in spite of that, the server is fast.
-//! Otherwise only the requests without a stall count. If many of them were refused or timed out, or
-//! if one was never answered, the server is saturated; if many were slow, the server is slow. If
-//! there are too few of them, if stalls might explain them, or if the tool was too busy,
-//! the run has no verdict, and the output
-//! says what would help.
+//! Wrong responses always decide. Slow responses can also have other causes: the machine stood
+//! still, or the tool was too busy. If the responses were fast in spite of that, the server is
+//! fast. Otherwise only the requests without a stall count. If many of them were refused or timed
+//! out, or if one never got a response, the server is saturated; if many were slow, the server is
+//! slow. If there are too few of them, if stalls might explain them, or if the tool was too busy,
+//! the run has no verdict, and the output says what would help.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,14 +16,15 @@ use crate::options::Options;
 use crate::plan::request::Op;
 use crate::units::{count_text, latency_text, meaning};
 
-/// The server is saturated if more than 1 in 1,000 requests were refused or not answered in time.
+/// The server is saturated if more than 1 in 1,000 requests were refused or got no response in
+/// time.
 const SATURATED_ONE_IN: u64 = 1000;
-/// The server is slow if more than 1 in 200 answers were slow.
+/// The server is slow if more than 1 in 200 responses were slow.
 const SLOW_ONE_IN: u64 = 200;
 /// Fewer of them than this may be an accident.
 const AT_LEAST: u64 = 5;
 /// Number of requests without stalls that is enough for a verdict. If none of them is slow, then
-/// with a probability of 95 % fewer than 1 in 200 answers are slow.
+/// with a probability of 95 % fewer than 1 in 200 responses are slow.
 const ENOUGH: u64 = 600;
 /// If the tool is busy for more than this share of its time, it cannot keep up.
 pub const BUSY_LIMIT: f64 = 0.97;
@@ -102,7 +102,7 @@ pub fn decide(
     let (clean, done) = (all.latency.0.len(), all.with_stalls.0.len());
     let failed = faults(false).map(|(_, count)| count).sum();
     let is_often = |count: u64, one_in: u64, of: u64| count >= AT_LEAST && count * one_in > of;
-    // The answers of a closed loop are as slow as the load makes them.
+    // The responses of a closed loop are as slow as the load makes them.
     let is_slow = |slow, of| !options.closed && is_often(slow, SLOW_ONE_IN, of);
     let is_busy = machine.tool_busy_share > BUSY_LIMIT && !options.closed;
     // Route reads are also judged alone, so that other requests cannot dilute them.

@@ -49,7 +49,7 @@ impl Op {
         format!("{} ({})", meaning(&self), self.code())
     }
 
-    /// An answer that takes longer than this is late.
+    /// A response that takes longer than this is late.
     pub const fn time_limit(self, options: &Options) -> Nanos {
         // Java brokers wait 24 s for a registration, clients 3 s for a route.
         match self {
@@ -58,7 +58,7 @@ impl Op {
         }
     }
 
-    /// Whether the server does not answer it.
+    /// Whether the server does not respond to it.
     pub const fn is_oneway(self) -> bool {
         matches!(self, Self::Heartbeat)
     }

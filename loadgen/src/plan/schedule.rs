@@ -1,6 +1,6 @@
 //! Decides when each request is due. Each core has one queue of events.
 //!
-//! Events do not wait for earlier answers, so a slow server does not reduce the load. Latencies
+//! Events do not wait for earlier responses, so a slow server does not reduce the load. Latencies
 //! count from these times. All cores together have the same events, whatever their number.
 
 use std::cmp::Reverse;

@@ -1,9 +1,9 @@
 //! The simulated cluster: which broker has which topics. It follows from the options alone.
 //!
-//! Every possible answer can be computed from this, so requests need not be stored. A broker group
-//! has a master and slaves. All members have the same topics, because slaves copy those of their
-//! master. Each group has the 13 system topics of a 5.3.3 broker (`TopicConfigManager`), and user
-//! topics, of which a third are retry topics. Most user topics are on 4 to 16 groups of one
+//! Every possible response can be computed from this, so requests need not be stored. A broker
+//! group has a master and slaves. All members have the same topics, because slaves copy those of
+//! their master. Each group has the 13 system topics of a 5.3.3 broker (`TopicConfigManager`), and
+//! user topics, of which a third are retry topics. Most user topics are on 4 to 16 groups of one
 //! cluster; a few are on almost all groups.
 
 use std::ops::Range;

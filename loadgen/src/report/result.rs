@@ -81,14 +81,14 @@ pub struct Requests {
     pub curve: Vec<(f64, u64)>,
 }
 
-/// How the answers of the measured time were judged.
+/// How the responses of the measured time were judged.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Answers {
     pub read: u64,
     pub equal_to_read: u64,
     pub unread: u64,
-    /// Share of the answers whose body was not checked.
+    /// Share of the responses whose body was not checked.
     pub unread_share: f64,
     /// Share of all requests that failed or took longer than `--slow`.
     pub slow_share: f64,
@@ -96,12 +96,12 @@ pub struct Answers {
     pub slow_by_stalls_share: f64,
     pub slow_by_tool_share: f64,
     pub slow_in_mass_start_share: f64,
-    /// How long requests waited unsent for the answer to an earlier one.
+    /// How long requests waited unsent for the response to an earlier one.
     pub held: Quantiles,
     /// Share of the requests that stalls delayed. Only figures named `without_stalls` leave them out.
     pub set_aside_share: f64,
     /// Number of requests that were not sent, because the broker still waited for an earlier
-    /// answer.
+    /// response.
     pub skipped_requests: u64,
     pub closed_slow_readers: u64,
 }

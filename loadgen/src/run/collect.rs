@@ -200,7 +200,7 @@ impl<'a> Collector<'a> {
         self.server.restart(how)?;
         let watched = Arc::clone(&run);
         thread::spawn(move || watch_restarted(&watched, until));
-        // Not earlier: while it stops, the old process may still answer.
+        // Not earlier: while it stops, the old process may still respond.
         self.gap = Some(thread::spawn(move || gap::measure(&run, now, until)));
         Ok(())
     }

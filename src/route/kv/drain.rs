@@ -1,5 +1,5 @@
 //! Marks that take a broker name out of service. They are entries of a key-value namespace, so they
-//! are stored, signed and logged like any other. They change answers, never the tables.
+//! are stored, signed and logged like any other. They change responses, never the tables.
 
 use super::Kv;
 

@@ -45,7 +45,7 @@ impl KvWrite {
     pub(crate) fn edit(&self, old: &[u8], limits: &Limits) -> Result<Option<Vec<u8>>, String> {
         let text_of = |kv: &Kv| run_to_end(kv.file_text(&Pace::default()));
         let is_own = old == text_of(&self.before);
-        // This also makes the answer bodies, which must exist before the tables are published.
+        // This also makes the response bodies, which must exist before the tables are published.
         let own_text = text_of(&self.after);
         if is_own || is_blank(old) {
             let is_lost = !is_own && !self.before.is_empty();

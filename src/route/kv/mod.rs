@@ -21,12 +21,12 @@ use crate::wire::pace::{Pace, run_to_end};
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
 pub(super) const TOTAL_TOO_LARGE: &str = "the key-value tables would be too large";
 
-/// Size of the fixed text around a namespace, in the answer and in the file. Its name is added.
+/// Size of the fixed text around a namespace, in the response and in the file. Its name is added.
 const NAMESPACE_BYTES: usize = 16;
 
-/// The text before a table in the answer to 219.
+/// The text before a table in a KV list (219).
 const BODY_HEAD: &[u8] = b"{\"table\":";
-/// The text after a table in the answer to 219.
+/// The text after a table in a KV list (219).
 const BODY_END: &[u8] = b"}";
 
 /// Bytes that are copied between two calls of [`Pace::step`].
@@ -126,8 +126,8 @@ impl Kv {
         Ok(Some(new))
     }
 
-    /// The text of the file: `{"configTable":{"NS":{"k":"v"}}}`. This also makes the answer bodies
-    /// of changed namespaces, so that requests need not wait for them.
+    /// The text of the file: `{"configTable":{"NS":{"k":"v"}}}`. This also makes the response
+    /// bodies of changed namespaces, so that requests need not wait for them.
     pub async fn file_text(&self, pace: &Pace) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.encoded_bytes + NAMESPACE_BYTES);
         out.extend_from_slice(b"{\"configTable\":{");
@@ -238,8 +238,8 @@ impl Namespace {
         self.table.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// The answer to 219, `{"table":{…}}` (`KVTable`). A published namespace already has it, from
-    /// [`Kv::file_text`] or [`Kv::from_file`].
+    /// The body of a KV list (219), `{"table":{…}}` (`KVTable`). A published namespace already has
+    /// it, from [`Kv::file_text`] or [`Kv::from_file`].
     pub fn body(&self) -> Bytes {
         let body = self.shared.get().cloned();
         body.unwrap_or_else(|| run_to_end(self.made_body(&Pace::new(usize::MAX))))

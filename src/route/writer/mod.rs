@@ -3,7 +3,7 @@
 //!
 //! The caller passes in one event (a batch of commands, a tick, the end of a write, a step of a
 //! reload), and then performs each [`Writer::next_action`] until there is none. The order of these
-//! actions makes the guarantees: a change is written, then published, then answered.
+//! actions makes the guarantees: a change is written, then published, then acknowledged.
 
 mod persist;
 pub mod staging;
@@ -35,7 +35,7 @@ pub struct Writer {
     table: Table,
     persist: Persist,
     batch: Option<Batch>,
-    answers: Vec<(Origin, Outcome)>,
+    responses: Vec<(Origin, Outcome)>,
     effects: Option<Effects>,
 }
 
@@ -78,7 +78,7 @@ impl Writer {
             table,
             persist: Persist::new(launch),
             batch: None,
-            answers: Vec::new(),
+            responses: Vec::new(),
             effects: None,
         }
     }
@@ -88,7 +88,7 @@ impl Writer {
         self.has_room_after_wait(now_ms, 0)
     }
 
-    /// The same, if the first command of the batch was queued for `waited_ms`.
+    /// Like [`Self::has_room`], if the first command of the batch was queued for `waited_ms`.
     pub fn has_room_after_wait(&self, now_ms: u64, waited_ms: u64) -> bool {
         let limit_ms = (waited_ms / WAIT_PER_BATCH).clamp(BATCH_MS, LONGEST_BATCH_MS);
         let has_room =
@@ -115,7 +115,7 @@ impl Writer {
                 is_request.then_some(outcome)
             }
         };
-        self.answers
+        self.responses
             .extend(outcome.map(|outcome| (origin, outcome)));
     }
 
@@ -144,7 +144,7 @@ impl Writer {
     /// settings that have changed.
     pub fn written(&mut self, file: StoredFile, result: Result<(), &str>) -> Vec<(String, String)> {
         self.persist
-            .written(file, result, &mut self.table, &mut self.answers)
+            .written(file, result, &mut self.table, &mut self.responses)
     }
 
     /// Takes a step of a reload. Returns the settings that have changed.
@@ -168,8 +168,8 @@ impl Writer {
         if let Some(snapshot) = self.table.publish() {
             return Some(Action::Publish(snapshot.into()));
         }
-        if let Some(answers) = self.take_answers() {
-            return Some(answers);
+        if let Some(responses) = self.take_responses() {
+            return Some(responses);
         }
         if let Some(effects) = self.effects.take() {
             return Some(Action::Perform(effects));
@@ -180,14 +180,14 @@ impl Writer {
         }
         let write = self
             .persist
-            .begin_write(&self.table, &mut self.answers, pace);
+            .begin_write(&self.table, &mut self.responses, pace);
         write
             .await
             .map(Action::Write)
-            .or_else(|| self.take_answers())
+            .or_else(|| self.take_responses())
     }
 
-    fn take_answers(&mut self) -> Option<Action> {
-        (!self.answers.is_empty()).then(|| Action::Answer(take(&mut self.answers)))
+    fn take_responses(&mut self) -> Option<Action> {
+        (!self.responses.is_empty()).then(|| Action::Answer(take(&mut self.responses)))
     }
 }

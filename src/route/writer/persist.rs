@@ -21,7 +21,7 @@ use crate::settings::{Settings, properties};
 use crate::wire::codes::{remark, response};
 use crate::wire::pace::Pace;
 
-type Answers = Vec<(Origin, Outcome)>;
+type Responses = Vec<(Origin, Outcome)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredFile {
@@ -82,8 +82,8 @@ pub(super) struct Persist {
 struct FileQueue<C, T> {
     waiting: Vec<(Origin, C)>,
     waiting_bytes: usize,
-    /// The value that is being written, and the answers that wait for it.
-    current_write: Option<(T, Answers)>,
+    /// The value that is being written, and the responses that wait for it.
+    current_write: Option<(T, Responses)>,
 }
 
 impl<C, T> FileQueue<C, T> {
@@ -106,13 +106,13 @@ impl<C, T> FileQueue<C, T> {
         })
     }
 
-    /// Answers the changes of the current write. Returns its value if it has succeeded.
-    fn finish(&mut self, result: Result<(), &str>, answers: &mut Answers) -> Option<T> {
+    /// Responds to the changes of the current write. Returns its value if it has succeeded.
+    fn finish(&mut self, result: Result<(), &str>, responses: &mut Responses) -> Option<T> {
         let (value, waiting) = self.current_write.take()?;
         let failed =
             |reason: &str| Outcome::Failed(response::SYSTEM_ERROR, reason.to_owned().into());
         for (origin, outcome) in waiting {
-            answers.push((origin, result.map_or_else(failed, |()| outcome)));
+            responses.push((origin, result.map_or_else(failed, |()| outcome)));
         }
         result.is_ok().then_some(value)
     }
@@ -153,12 +153,12 @@ impl Persist {
     pub(super) async fn begin_write(
         &mut self,
         table: &Table,
-        answers: &mut Answers,
+        responses: &mut Responses,
         pace: &Pace,
     ) -> Option<FileWrite> {
-        match self.begin_kv(table, answers, pace).await {
+        match self.begin_kv(table, responses, pace).await {
             None if self.reload == ReloadState::Idle => {
-                self.begin_settings(table, answers, pace).await
+                self.begin_settings(table, responses, pace).await
             }
             write => write,
         }
@@ -167,7 +167,7 @@ impl Persist {
     async fn begin_kv(
         &mut self,
         table: &Table,
-        answers: &mut Answers,
+        responses: &mut Responses,
         pace: &Pace,
     ) -> Option<FileWrite> {
         let waiting = self.kv.take_waiting()?;
@@ -182,7 +182,7 @@ impl Persist {
             if staged.refused.is_empty() {
                 write.push(change, staged.value);
             }
-            answers.extend(staged.refused);
+            responses.extend(staged.refused);
             accepted.extend(staged.waiting);
         }
         if accepted.is_empty() {
@@ -195,14 +195,14 @@ impl Persist {
     async fn begin_settings(
         &mut self,
         table: &Table,
-        answers: &mut Answers,
+        responses: &mut Responses,
         pace: &Pace,
     ) -> Option<FileWrite> {
         let bodies = self.settings.take_waiting()?;
         let staged = stage_settings_for(&self.launch, table.settings(), bodies, pace).await;
-        answers.extend(staged.refused);
+        responses.extend(staged.refused);
         let Some(new) = staged.value else {
-            answers.extend(staged.waiting);
+            responses.extend(staged.waiting);
             return None;
         };
         let write = FileWrite::Settings(new.1.clone());
@@ -215,16 +215,16 @@ impl Persist {
         file: StoredFile,
         result: Result<(), &str>,
         table: &mut Table,
-        answers: &mut Answers,
+        responses: &mut Responses,
     ) -> Vec<(String, String)> {
         match file {
             StoredFile::Kv => {
-                if let Some(kv) = self.kv.finish(result, answers) {
+                if let Some(kv) = self.kv.finish(result, responses) {
                     table.set_kv(kv);
                 }
             }
             StoredFile::Settings => {
-                if let Some((settings, changes)) = self.settings.finish(result, answers) {
+                if let Some((settings, changes)) = self.settings.finish(result, responses) {
                     table.set_settings(Arc::new(settings));
                     return changes;
                 }

@@ -1,5 +1,6 @@
 //! Prepares changes that take effect only once they are written to a file. Each change is checked
-//! against the result of those before it. Then all are written together, applied and answered.
+//! against the result of those before it. Then all are written together and applied, and get their
+//! responses.
 
 use crate::route::command::{KvChange, Origin, Outcome};
 use crate::route::kv::Kv;
@@ -21,7 +22,7 @@ pub struct Staged<T> {
     pub value: Option<T>,
     /// Changes that are refused at once.
     pub refused: Vec<(Origin, Outcome)>,
-    /// The answers to send once the write has succeeded.
+    /// The responses to send once the write has succeeded.
     pub waiting: Vec<(Origin, Outcome)>,
 }
 

@@ -26,7 +26,7 @@ const BATCH: usize = 64;
 const RECEIVE_BYTES: usize = 256 * 1024;
 /// A busy server is asked again after this time.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// An address that does not answer must leave time for the next one.
+/// An address that does not respond must leave time for the next one.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 /// Java ignores this field, and has neither views nor drains.
@@ -40,7 +40,7 @@ pub(crate) struct Request<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct Response<'a> {
     /// The code of its request.
     request: i32,
     pub(crate) code: i32,
@@ -51,7 +51,7 @@ pub(crate) struct Answer<'a> {
     pub(crate) tables: Option<&'a [u8]>,
 }
 
-/// The error for an answer that the other server has refused to send. `what` names the answer.
+/// The error for a response that the other server has refused to send. `what` names the response.
 pub(super) fn too_large(what: &str) -> io::Error {
     io::Error::other(format!(
         "{what}: {}; raise com.rocketmq.remoting.frameMaxLength on that server",
@@ -59,8 +59,8 @@ pub(super) fn too_large(what: &str) -> io::Error {
     ))
 }
 
-impl<'a> Answer<'a> {
-    /// Whether the server has sent an error because the answer exceeds its limit.
+impl<'a> Response<'a> {
+    /// Whether the server has sent an error because the response exceeds its limit.
     pub(super) fn is_too_large(&self) -> bool {
         self.code == response::SYSTEM_ERROR && self.remark == remark::ANSWER_TOO_LARGE
     }
@@ -87,7 +87,7 @@ pub(crate) struct Identity {
     pub(crate) tls: Option<ClientTls>,
     /// Access key and account that sign the requests.
     pub(crate) account: Option<(String, Account)>,
-    /// Where this server listens. While it starts, a connection to itself may never be answered.
+    /// Where this server listens. While it starts, a connection to itself may never get a response.
     pub(crate) own_addr: Option<SocketAddr>,
 }
 
@@ -114,11 +114,11 @@ pub(crate) struct Client {
     stream: Outgoing,
     account: Option<(String, Account)>,
     input: Vec<u8>,
-    /// By default, the client accepts the largest answer that any setting allows.
+    /// By default, the client accepts the largest response that any setting allows.
     pub(crate) limits: FrameLimits,
     /// After this time every request fails.
     pub(crate) until: Instant,
-    /// Version in the requests, on which the form of some answers depends.
+    /// Version in the requests, on which the form of some responses depends.
     pub(crate) version: i32,
 }
 
@@ -144,29 +144,29 @@ impl Client {
     }
 
     /// Sends all requests, and again those that the server was too busy for. Calls `take` for each
-    /// answer, with the position of its request.
+    /// response, with the position of its request.
     pub(crate) fn ask_all(
         &mut self,
         requests: &[Request<'_>],
-        mut take: impl FnMut(usize, Answer<'_>) -> io::Result<()>,
+        mut take: impl FnMut(usize, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
         self.stream.set_deadline(self.until);
         let mut open: Vec<usize> = (0..requests.len()).collect();
         while !open.is_empty() {
             let mut refused = Vec::new();
-            let mut take = |position, answer: Answer<'_>| {
-                if answer.code == response::SYSTEM_BUSY {
+            let mut take = |position, response: Response<'_>| {
+                if response.code == response::SYSTEM_BUSY {
                     refused.push(position);
                     return Ok(());
                 }
-                take(position, answer)
+                take(position, response)
             };
             for batch in open.chunks(BATCH) {
                 self.send(requests, batch)?;
                 let mut waiting = batch.iter().copied().collect();
                 while !BTreeSet::is_empty(&waiting) {
                     self.receive()?;
-                    self.take_answers(requests, &mut waiting, &mut take)?;
+                    self.take_responses(requests, &mut waiting, &mut take)?;
                 }
             }
             if !refused.is_empty() {
@@ -177,23 +177,23 @@ impl Client {
         Ok(())
     }
 
-    /// Requests the routes of these topics, without views and drains. Calls `take` for each answer,
-    /// with its topic. A route that is too large is an error.
+    /// Requests the routes of these topics, without views and drains. Calls `take` for each
+    /// response, with its topic. A route that is too large is an error.
     pub(crate) fn ask_routes(
         &mut self,
         topics: &BTreeSet<String>,
-        mut take: impl FnMut(&str, Answer<'_>) -> io::Result<()>,
+        mut take: impl FnMut(&str, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
         let ext = topics.iter().map(|topic| [("topic", &**topic), RAW]);
         let ext: Vec<_> = ext.collect();
         let code = request::GET_ROUTEINFO_BY_TOPIC;
         let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
-        self.ask_all(&requests, |at, answer| {
+        self.ask_all(&requests, |at, response| {
             let topic = ext[at][0].1;
-            if answer.is_too_large() {
+            if response.is_too_large() {
                 return Err(too_large(&format!("the route of {topic}")));
             }
-            take(topic, answer)
+            take(topic, response)
         })
     }
 
@@ -222,7 +222,7 @@ impl Client {
         self.stream.write_all(&frames)
     }
 
-    /// Appends what one read brings to the input.
+    /// Reads once from the socket, and appends the bytes to the input.
     fn receive(&mut self) -> io::Result<()> {
         let kept = self.input.len();
         self.input.resize(kept + RECEIVE_BYTES, 0);
@@ -236,11 +236,11 @@ impl Client {
         }
     }
 
-    fn take_answers(
+    fn take_responses(
         &mut self,
         requests: &[Request<'_>],
         waiting: &mut BTreeSet<usize>,
-        take: &mut impl FnMut(usize, Answer<'_>) -> io::Result<()>,
+        take: &mut impl FnMut(usize, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
         if self.input.starts_with(b"HTTP/") {
             let reason = "this is an HTTP port; name the NameServer's listenPort";
@@ -268,14 +268,14 @@ impl Client {
             let body = std::str::from_utf8(text).map_err(io::Error::other)?;
             let is_failure = header.code != response::SUCCESS;
             let remark = is_failure.then(|| remark_of(&frame)).flatten();
-            let answer = Answer {
+            let response = Response {
                 request: requests[position].code,
                 code: header.code,
                 remark: &remark.unwrap_or_default(),
                 body,
                 tables,
             };
-            take(position, answer)?;
+            take(position, response)?;
         }
         self.input.drain(..used);
         Ok(())
@@ -314,8 +314,8 @@ fn frame_error(error: FrameError) -> io::Error {
 pub(crate) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
     let code = request::GET_BROKER_CLUSTER_INFO;
     let mut info = ClusterInfo::default();
-    client.ask_all(&[Request { code, ext: &[RAW] }], |_, answer| {
-        info = ClusterInfo::parse(answer.success()?).map_err(io::Error::other)?;
+    client.ask_all(&[Request { code, ext: &[RAW] }], |_, response| {
+        info = ClusterInfo::parse(response.success()?).map_err(io::Error::other)?;
         Ok(())
     })?;
     Ok(info)
@@ -325,9 +325,9 @@ pub(crate) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
 pub(crate) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<String>>> {
     let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
     let mut topics = None;
-    client.ask_all(&[Request { code, ext: &[] }], |_, answer| {
-        if answer.remark != remark::DISABLED {
-            topics = Some(answers::topic_list(answer.success()?).map_err(io::Error::other)?);
+    client.ask_all(&[Request { code, ext: &[] }], |_, response| {
+        if response.remark != remark::DISABLED {
+            topics = Some(answers::topic_list(response.success()?).map_err(io::Error::other)?);
         }
         Ok(())
     })?;

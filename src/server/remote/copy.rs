@@ -21,8 +21,8 @@ use crate::wire::answers;
 use crate::wire::codes::{remark, request};
 
 /// Time limit for the tables of one of our servers, for the lists of another, and for key-value tables.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// Once a server that is not ready has answered, the others get this much more time.
+pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+/// Once a server that is not ready has responded, the others get this much more time.
 const OTHERS_LIMIT: Duration = Duration::from_secs(1);
 /// Memory that a list of topics needs while it is parsed, for each byte of its text.
 const PARSED_BYTES_PER_BYTE: usize = 8;
@@ -37,7 +37,7 @@ pub(crate) struct Sources {
     pub(crate) room_bytes: usize,
 }
 
-/// A connection to one of them.
+/// A connection to one of the [`Sources`].
 pub(crate) struct Remote {
     pub(crate) server: String,
     client: Client,
@@ -55,14 +55,14 @@ enum Form {
 }
 
 impl Sources {
-    /// Asks all servers at once. Returns those that have answered within `limit`, the best first: a
-    /// ready one, or the one with the most brokers. Calls `complain` for each of the others.
+    /// Asks all servers at once. Returns those that have responded within `limit`, the best first:
+    /// a ready one, or the one with the most brokers. Calls `complain` for each of the others.
     pub(crate) fn survey(
         &self,
         limit: Duration,
         mut complain: impl FnMut(&str, io::Error),
     ) -> Vec<(Remote, Download)> {
-        let (sender, answers) = channel();
+        let (sender, results) = channel();
         let mut until = Instant::now() + limit;
         let mut silent = self.servers.clone();
         for server in &self.servers {
@@ -75,7 +75,7 @@ impl Sources {
         drop(sender);
         let mut found = Vec::new();
         while let Ok((server, opened)) =
-            answers.recv_timeout(until.saturating_duration_since(Instant::now()))
+            results.recv_timeout(until.saturating_duration_since(Instant::now()))
         {
             silent.retain(|other| *other != server);
             let ranked = |(remote, download): (Remote, Download)| {
@@ -111,25 +111,26 @@ impl Sources {
 }
 
 impl Remote {
-    /// Asks for the tables. A server that does not know the request answers with its topics.
+    /// Asks for the tables. A server that does not know the request responds with its topics.
     pub(crate) fn begin(&mut self, clock: Clock, until: Instant) -> io::Result<Download> {
         self.client.until = until;
         let asked = clock.now();
         let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
         let ext = &[(COPY_TABLES, "true")];
         let (mut whole, mut topics) = (None, Default::default());
-        self.client.ask_all(&[Request { code, ext }], |_, answer| {
-            if answer.remark == remark::DISABLED {
-                let advice =
-                    "the server does not list its topics; set enableAllTopicList=true there";
-                return Err(io::Error::other(advice));
-            }
-            whole = answer.tables.map(<[u8]>::to_vec);
-            if whole.is_none() {
-                topics = answers::topic_list(answer.success()?).map_err(io::Error::other)?;
-            }
-            Ok(())
-        })?;
+        self.client
+            .ask_all(&[Request { code, ext }], |_, response| {
+                if response.remark == remark::DISABLED {
+                    let advice =
+                        "the server does not list its topics; set enableAllTopicList=true there";
+                    return Err(io::Error::other(advice));
+                }
+                whole = response.tables.map(<[u8]>::to_vec);
+                if whole.is_none() {
+                    topics = answers::topic_list(response.success()?).map_err(io::Error::other)?;
+                }
+                Ok(())
+            })?;
         let form = match whole {
             Some(bytes) => Form::Whole(bytes),
             None => Form::Routes(Box::new(Routes::begin(&mut self.client, topics)?)),
@@ -161,7 +162,7 @@ impl Remote {
 
     /// Copies the key-value namespaces that `table` lacks. Returns whether the server has any.
     pub(crate) fn copy_kv(&mut self, table: &mut Table, limits: &Limits) -> io::Result<bool> {
-        self.client.until = Instant::now() + ANSWER_LIMIT;
+        self.client.until = Instant::now() + RESPONSE_LIMIT;
         kv::copy(&self.server, &mut self.client, table, limits)
     }
 }

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
-use super::copy::{ANSWER_LIMIT, Download, Remote, Sources};
+use super::copy::{Download, RESPONSE_LIMIT, Remote, Sources};
 use crate::route::recovery::compare::Peer;
 use crate::server::process::threads;
 use crate::server::shared::{Shared, SharedRef};
 
 /// Pause between two downloads.
 const PERIOD: Duration = Duration::from_secs(3);
-/// A server that does not begin to answer in this time is replaced by another one.
+/// A server that does not begin to respond in this time is replaced by another one.
 const POLL_LIMIT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Follower {
@@ -65,7 +65,7 @@ impl Follower {
 
     /// Failures are not logged, because this is repeated for as long as all servers are down.
     fn connect(&mut self, shared: &Shared) {
-        for (mut remote, download) in self.sources.survey(ANSWER_LIMIT, |_, _| {}) {
+        for (mut remote, download) in self.sources.survey(RESPONSE_LIMIT, |_, _| {}) {
             let mut peer = Peer::default();
             if self
                 .compare(&mut remote, &mut peer, download, shared)

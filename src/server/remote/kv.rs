@@ -39,10 +39,10 @@ pub(crate) fn list(client: &mut Client) -> io::Result<Listing> {
     let code = request::GET_KVLIST_BY_NAMESPACE;
     let ext = &[("namespace", ""), ("listNamespaces", "true")];
     let mut listing = Listing::default();
-    client.ask_all(&[Request { code, ext }], |_, answer| {
-        // Java answers with the table of the empty name, if it has one.
-        if answer.code != response::QUERY_NOT_FOUND
-            && let Ok(own) = serde_json::from_str(answer.success()?)
+    client.ask_all(&[Request { code, ext }], |_, response| {
+        // Java responds with the table of the empty name, if it has one.
+        if response.code != response::QUERY_NOT_FOUND
+            && let Ok(own) = serde_json::from_str(response.success()?)
         {
             listing = own;
             listing.has_inventory = true;
@@ -60,11 +60,11 @@ pub(crate) fn read(client: &mut Client, namespaces: &BTreeSet<String>) -> io::Re
     let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
     let mut tables = Tables::new();
     let mut room_bytes = Limits::default().kv_total_bytes;
-    client.ask_all(&requests, |at, answer| {
-        if answer.code == response::QUERY_NOT_FOUND {
+    client.ask_all(&requests, |at, response| {
+        if response.code == response::QUERY_NOT_FOUND {
             return Ok(());
         }
-        let body = answer.success()?;
+        let body = response.success()?;
         room_bytes = room_bytes.checked_sub(body.len()).ok_or_else(|| {
             io::Error::other("its key-value tables are larger than this server allows")
         })?;

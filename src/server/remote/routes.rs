@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::client::{Answer, Client, read_info};
+use super::client::{Client, Response, read_info};
 use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
 use crate::route::recovery::saved::{Saved, SavedGroup, SavedMember};
 use crate::route::topics::entry::QueueEntry;
@@ -65,8 +65,8 @@ impl Routes {
         topics
             .iter()
             .for_each(|topic| footprint.add_topic(topic, 0));
-        let mut take = |topic: &str, answer: Answer<'_>| {
-            match answer.code {
+        let mut take = |topic: &str, response: Response<'_>| {
+            match response.code {
                 response::SUCCESS => {}
                 // It was deleted after the list was made.
                 response::TOPIC_NOT_EXIST => return Ok(()),
@@ -75,7 +75,7 @@ impl Routes {
                     return Err(io::Error::other(what));
                 }
             }
-            let route = RouteData::parse(answer.body).map_err(io::Error::other)?;
+            let route = RouteData::parse(response.body).map_err(io::Error::other)?;
             let mut pairs = Vec::new();
             for (name, queues) in &route.queues {
                 let Some(group) = groups.get(&**name).copied() else {

@@ -2,7 +2,7 @@
 //! not know. `session::upstream` has the rules.
 //!
 //! A thread does this, never a core. It sends all waiting queries at once, over one connection that
-//! it keeps. Every query is answered exactly once, because dropping a [`PendingQuery`] answers it.
+//! it keeps. Every query gets exactly one reply, because dropping a [`PendingQuery`] sends one.
 
 use std::io;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ pub(crate) struct PendingQuery {
 
 impl PendingQuery {
     /// Sends the reply. Without a route, the topic counts as unknown.
-    fn answer(&mut self, route: Option<Bytes>) {
+    fn reply(&mut self, route: Option<Bytes>) {
         if let Some(mut reply) = self.reply.take() {
             reply.body = route;
             let core = &self.shared.cores[reply.query.origin.core];
@@ -102,13 +102,13 @@ impl PendingQuery {
 
 impl Drop for PendingQuery {
     fn drop(&mut self) {
-        self.answer(None);
+        self.reply(None);
     }
 }
 
 struct Upstream {
     identity: Identity,
-    /// Largest answer that this server can pass on.
+    /// Largest response that this server can pass on.
     frame_bytes: usize,
     production: Production,
     environment: String,
@@ -123,7 +123,8 @@ struct Upstream {
 }
 
 impl Upstream {
-    /// Queries that no server has answered in time are dropped, which answers them with "no route".
+    /// Queries that no server has responded to in time are dropped, so their clients get "no
+    /// route".
     fn ask(&mut self, mut batch: Vec<PendingQuery>) {
         drop_late(&mut batch);
         if batch.is_empty() {
@@ -176,8 +177,8 @@ impl Upstream {
         Err(problem)
     }
 
-    /// Sends the queries and answers them, until the first is late. Keeps the connection if all were
-    /// answered. Otherwise those that are not late stay in `batch`.
+    /// Sends the queries and passes the replies on, until the first is late. Keeps the connection
+    /// if all got a response. Otherwise those that are not late stay in `batch`.
     fn send(&mut self, mut client: Client, batch: &mut Vec<PendingQuery>) -> io::Result<()> {
         let topic = |pending: &PendingQuery| Some(pending.reply.as_ref()?.query.topic.clone());
         let topics: Vec<String> = batch.iter().filter_map(topic).collect();
@@ -191,13 +192,13 @@ impl Upstream {
         client.version = version::V4_9_4 - 1;
         client.until = batch.first().map_or_else(Instant::now, |first| first.until);
         let mut refused = None;
-        let result = client.ask_all(&requests, |position, answer| {
-            if answer.is_too_large() {
+        let result = client.ask_all(&requests, |position, response| {
+            if response.is_too_large() {
                 refused = Some(too_large(&format!("the route of {:?}", topics[position])));
             }
-            let has_route = answer.code == response::SUCCESS && !answer.body.is_empty();
-            let route = has_route.then(|| Bytes::copy_from_slice(answer.body.as_bytes()));
-            batch[position].answer(route);
+            let has_route = response.code == response::SUCCESS && !response.body.is_empty();
+            let route = has_route.then(|| Bytes::copy_from_slice(response.body.as_bytes()));
+            batch[position].reply(route);
             Ok(())
         });
         batch.retain(|pending| pending.reply.is_some());

@@ -13,7 +13,7 @@ use crate::route::table::Table;
 use crate::server::files::tables_load;
 use crate::server::process::clock::Clock;
 use crate::server::remote::client::Identity;
-use crate::server::remote::copy::{ANSWER_LIMIT, Remote, Sources};
+use crate::server::remote::copy::{RESPONSE_LIMIT, Remote, Sources};
 use crate::server::remote::follower::Follower;
 use crate::settings::Settings;
 use crate::settings::limits::Limits;
@@ -108,7 +108,7 @@ fn copy(
     let limit = if has_file {
         LIMIT_WITH_FILE
     } else {
-        ANSWER_LIMIT
+        RESPONSE_LIMIT
     };
     let mut has_kv = false;
     for (mut remote, mut download) in sources.survey(limit, complain) {
@@ -125,8 +125,8 @@ fn copy(
                     "the server is not ready, so it only corrects the saved tables",
                 ));
             }
-            let inherited = table.import(&theirs, Source::Copied, sources.clock.now());
-            inherited
+            let imported = table.import(&theirs, Source::Copied, sources.clock.now());
+            imported
                 .map(|()| theirs.is_ready())
                 .map_err(io::Error::other)
         };

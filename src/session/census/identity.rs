@@ -1,4 +1,4 @@
-//! What a connection's requests say about their sender.
+//! The identity of a client, as its requests state it.
 
 use std::net::IpAddr;
 use std::sync::Arc;

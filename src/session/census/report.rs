@@ -75,7 +75,7 @@ pub(crate) struct Reader {
     pub(crate) idle_ms: u64,
 }
 
-/// A topic whose route requests were not answered from the tables. It may exist by now.
+/// A topic whose route requests found no route in the tables. It may exist by now.
 #[derive(Clone, Debug)]
 pub(crate) struct AbsentTopic {
     /// Any text. After 256 bytes it is cut, and ends with `…`.

@@ -152,7 +152,7 @@ fn one_bad_value_refuses_the_whole_update() {
     assert_eq!(controller.code(), 1);
 }
 
-/// A key that a 318 may change, usually with a valid value.
+/// A key that a settings update (318) may change, usually with a valid value.
 fn wish() -> impl Strategy<Value = (String, String)> {
     let allowed = KEYS.iter().filter(|key| !key.refused_by_update());
     let known: Vec<_> = allowed
@@ -170,7 +170,8 @@ fn wish() -> impl Strategy<Value = (String, String)> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// After a successful 318, the next start reads the same settings from the file.
+    /// After a successful settings update (318), the next start reads the same settings from the
+    /// file.
     #[test]
     fn a_restart_after_an_update_gives_the_same_settings(
         wishes in prop::collection::vec(wish(), 1..6),
@@ -186,8 +187,8 @@ proptest! {
         prop_assert_eq!(reread, next.settings);
     }
 
-    /// Whatever a 318 contains, the answer to 319 keeps its lines, and the written file can be
-    /// read.
+    /// Whatever a settings update (318) contains, the settings listing (319) keeps its lines, and
+    /// the written file can be read.
     #[test]
     fn no_body_adds_a_line_to_the_listing(
         name in prop::sample::select(vec!["productEnvName", "my.key", "bindAddress", "nope"]),

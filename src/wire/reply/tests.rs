@@ -1,4 +1,4 @@
-//! Compares answers with frames recorded from real servers.
+//! Compares responses with frames recorded from real servers.
 
 #![allow(
     clippy::unwrap_used,
@@ -27,8 +27,8 @@ fn frame(head: [u8; 8], rest: &str) -> Vec<u8> {
     [&head[..], rest.as_bytes()].concat()
 }
 
-/// One answer with a text body.
-fn answer(
+/// One response with a text body.
+fn response_frame(
     serialize: SerializeType,
     opaque: i32,
     code: i32,
@@ -60,7 +60,7 @@ fn a_route_miss_names_the_topic() {
     );
     let code = response::TOPIC_NOT_EXIST;
     assert_eq!(
-        answer(JSON, 1, code, Some(&miss("T")), ReplyExt::None, ""),
+        response_frame(JSON, 1, code, Some(&miss("T")), ReplyExt::None, ""),
         expected
     );
 }
@@ -81,7 +81,7 @@ fn an_unknown_code_has_a_leading_blank() {
     );
     let code = response::REQUEST_CODE_NOT_SUPPORTED;
     assert_eq!(
-        answer(JSON, 2, code, Some(&text), ReplyExt::None, ""),
+        response_frame(JSON, 2, code, Some(&text), ReplyExt::None, ""),
         expected
     );
 }
@@ -95,7 +95,10 @@ fn registrations_carry_ext_fields_even_when_empty() {
             r#""serializeTypeCurrentRPC":"JSON","version":479}"#,
         ),
     );
-    assert_eq!(answer(JSON, 3, 0, None, ReplyExt::Fields(&[]), ""), master);
+    assert_eq!(
+        response_frame(JSON, 3, 0, None, ReplyExt::Fields(&[]), ""),
+        master
+    );
     let slave = frame(
         [0, 0, 0, 0xaf, 0, 0, 0, 0xab],
         concat!(
@@ -108,7 +111,10 @@ fn registrations_carry_ext_fields_even_when_empty() {
         ("haServerAddr", "10.0.0.1:10912"),
         ("masterAddr", "10.0.0.1:10911"),
     ];
-    assert_eq!(answer(JSON, 4, 0, None, ReplyExt::Fields(&ext), ""), slave);
+    assert_eq!(
+        response_frame(JSON, 4, 0, None, ReplyExt::Fields(&ext), ""),
+        slave
+    );
 }
 
 #[test]
@@ -127,14 +133,14 @@ fn route_hits_have_the_short_header() {
     ] {
         let expected = frame(head, &(header(opaque) + body));
         assert_eq!(
-            answer(JSON, opaque, 0, None, ReplyExt::None, body),
+            response_frame(JSON, opaque, 0, None, ReplyExt::None, body),
             expected
         );
     }
 }
 
 #[test]
-fn binary_answers_mirror_the_binary_layout() {
+fn binary_responses_mirror_the_binary_layout() {
     // The recorded server is a 4.9.8: its version is 409, and its remark links to another address.
     let expected = [
         &[0, 0, 0, 0x8a, 1, 0, 0, 0x86][..],
@@ -148,7 +154,7 @@ fn binary_answers_mirror_the_binary_layout() {
         "No topic route info in name server for the topic: X\n",
         "See http://rocketmq.apache.org/docs/faq/ for further details.",
     );
-    let mut written = answer(BINARY, 7, 17, Some(text), ReplyExt::None, "");
+    let mut written = response_frame(BINARY, 7, 17, Some(text), ReplyExt::None, "");
     assert_eq!(
         &written[HEAD_BYTES + 3..HEAD_BYTES + 5],
         &479u16.to_be_bytes()
@@ -158,8 +164,8 @@ fn binary_answers_mirror_the_binary_layout() {
 }
 
 #[test]
-fn a_binary_request_may_get_a_json_answer() {
-    let json = answer(JSON, 7, 17, Some(&miss("X")), ReplyExt::None, "");
+fn a_binary_request_may_get_a_json_response() {
+    let json = response_frame(JSON, 7, 17, Some(&miss("X")), ReplyExt::None, "");
     assert_eq!(&json[..HEAD_BYTES], &[0, 0, 0, 0xf1, 0, 0, 0, 0xed]);
 }
 
@@ -172,23 +178,23 @@ fn a_data_version_has_ext_fields_and_a_body() {
     );
     let expected = frame([0, 0, 0, 0xbb, 0, 0, 0, 0x7f], &[header, body].concat());
     let ext = ReplyExt::Fields(&[("changed", "false")]);
-    assert_eq!(answer(JSON, 8, 0, None, ext, body), expected);
+    assert_eq!(response_frame(JSON, 8, 0, None, ext, body), expected);
 }
 
 #[test]
-fn answers_have_the_lengths_that_java_wrote() {
+fn responses_have_the_lengths_that_java_wrote() {
     let cluster = concat!(
         r#"{"brokerAddrTable":{"a":{"brokerAddrs":{0:"10.0.0.1:10911",1:"10.0.0.2:10911"},"#,
         r#""brokerName":"a","cluster":"C","enableActingMaster":false}},"#,
         r#""clusterAddrTable":{"C":["a"]}}"#,
     );
-    let written = answer(JSON, 10, 0, None, ReplyExt::None, cluster);
+    let written = response_frame(JSON, 10, 0, None, ReplyExt::None, cluster);
     assert_eq!(&written[..HEAD_BYTES], &[0, 0, 1, 0x0e, 0, 0, 0, 0x60]);
     let group = concat!(
         r#"{"brokerMemberGroup":{"brokerAddrs":{0:"10.0.0.1:10911",1:"10.0.0.2:10911"},"#,
         r#""brokerName":"a","cluster":"C"}}"#,
     );
-    let written = answer(
+    let written = response_frame(
         JSON,
         11,
         0,
@@ -198,7 +204,7 @@ fn answers_have_the_lengths_that_java_wrote() {
     );
     assert_eq!(&written[..HEAD_BYTES], &[0, 0, 0, 0xf5, 0, 0, 0, 0x85]);
     let text = [remark::KV_MISS_PREFIX, "N", remark::KV_MISS_KEY, "K"].concat();
-    let written = answer(
+    let written = response_frame(
         JSON,
         13,
         response::QUERY_NOT_FOUND,
@@ -215,16 +221,16 @@ fn answers_have_the_lengths_that_java_wrote() {
         ),
     );
     assert_eq!(written, expected);
-    let written = answer(JSON, 14, 0, None, ReplyExt::None, "");
+    let written = response_frame(JSON, 14, 0, None, ReplyExt::None, "");
     assert_eq!(&written[..HEAD_BYTES], &[0, 0, 0, 0x64, 0, 0, 0, 0x60]);
     let go_away = Some(remark::GO_AWAY);
-    let written = answer(JSON, 1, response::GO_AWAY, go_away, ReplyExt::None, "");
+    let written = response_frame(JSON, 1, response::GO_AWAY, go_away, ReplyExt::None, "");
     assert_eq!(&written[..HEAD_BYTES], &[0, 0, 0, 0x80, 0, 0, 0, 0x7c]);
 }
 
 #[test]
 fn binary_ext_fields_are_length_prefixed() {
-    let written = answer(
+    let written = response_frame(
         BINARY,
         -2,
         0,
@@ -244,13 +250,16 @@ fn binary_ext_fields_are_length_prefixed() {
     let head = [0, 0, 0, 42, 1, 0, 0, 34];
     assert_eq!(written, [&head[..], &header, b"body"].concat());
     // No map and an empty map are the same bytes.
-    let empty = answer(BINARY, 1, 0, None, ReplyExt::Fields(&[]), "");
-    assert_eq!(empty, answer(BINARY, 1, 0, None, ReplyExt::None, ""));
+    let empty = response_frame(BINARY, 1, 0, None, ReplyExt::Fields(&[]), "");
+    assert_eq!(
+        empty,
+        response_frame(BINARY, 1, 0, None, ReplyExt::None, "")
+    );
 }
 
 #[test]
 fn remarks_are_escaped_as_fastjson_does() {
-    let written = answer(JSON, 1, 1, Some("a\"b\\c/\u{7f}é"), ReplyExt::None, "");
+    let written = response_frame(JSON, 1, 1, Some("a\"b\\c/\u{7f}é"), ReplyExt::None, "");
     let text = String::from_utf8(written[HEAD_BYTES..].to_vec()).unwrap();
     assert!(text.contains(r#""remark":"a\"b\\c/\u007Fé","#), "{text}");
 }
@@ -267,17 +276,18 @@ fn the_short_header_equals_the_general_one() {
             ..HeaderFields::default()
         };
         write_header(&mut general, JSON, &fields);
-        let written = answer(JSON, opaque, 0, None, ReplyExt::None, "");
+        let written = response_frame(JSON, opaque, 0, None, ReplyExt::None, "");
         assert_eq!(written[HEAD_BYTES..], general);
     }
 }
 
 #[test]
-fn the_largest_answer_passes_and_one_byte_more_is_replaced() {
+fn the_largest_response_passes_and_one_byte_more_is_replaced() {
     for serialize in [JSON, BINARY] {
-        let header_bytes = answer(serialize, 9, 0, None, ReplyExt::None, "").len() - HEAD_BYTES;
+        let header_bytes =
+            response_frame(serialize, 9, 0, None, ReplyExt::None, "").len() - HEAD_BYTES;
         let largest = MAX_LENGTH - 4 - header_bytes;
-        let refusal = answer(
+        let refusal = response_frame(
             serialize,
             9,
             1,
@@ -326,7 +336,7 @@ fn a_raised_limit_is_exact_and_does_not_raise_that_of_headers() {
     };
     let (serialize, none) = (JSON, ReplyExt::None);
     let framing = Framing { serialize, limits };
-    let largest = limits.frame_bytes - answer(JSON, 9, 0, None, none, "").len();
+    let largest = limits.frame_bytes - response_frame(JSON, 9, 0, None, none, "").len();
     let body = Bytes::from(vec![0; largest + 1]);
     let mut out = Output::default();
     let size = out.reply_shared_framed(framing, 9, 0, None, none, [body.slice(1..)]);
@@ -363,7 +373,7 @@ fn an_endless_remark_is_replaced_as_well() {
     assert_eq!(size, ReplySize::TooLarge);
     assert_eq!(
         out.buf,
-        answer(JSON, 9, 1, Some("answer too large"), ReplyExt::None, "")
+        response_frame(JSON, 9, 1, Some("answer too large"), ReplyExt::None, "")
     );
 }
 
@@ -373,7 +383,10 @@ fn an_empty_shared_body_leaves_no_splice() {
     let size = out.reply_shared(JSON, 14, 0, None, ReplyExt::None, Bytes::new());
     assert_eq!(size, ReplySize::Fits);
     assert!(out.shared.is_empty());
-    assert_eq!(out.buf, answer(JSON, 14, 0, None, ReplyExt::None, ""));
+    assert_eq!(
+        out.buf,
+        response_frame(JSON, 14, 0, None, ReplyExt::None, "")
+    );
 }
 
 /// All slices for the kernel, joined.
@@ -384,10 +397,10 @@ fn gathered(out: &Output, skip_bytes: usize) -> Vec<u8> {
         .collect()
 }
 
-fn output(answers: &[(bool, i32, Vec<u8>)]) -> (Output, Vec<u8>) {
+fn output(responses: &[(bool, i32, Vec<u8>)]) -> (Output, Vec<u8>) {
     let mut out = Output::default();
     let mut plain = Output::default();
-    for (is_shared, opaque, body) in answers {
+    for (is_shared, opaque, body) in responses {
         let size = if *is_shared {
             let body = Bytes::copy_from_slice(body);
             out.reply_shared(JSON, *opaque, 0, None, ReplyExt::None, body)
@@ -429,12 +442,12 @@ fn clear_drops_shared_bodies_too() {
 proptest! {
     #[test]
     fn splices_are_sent_in_order_whatever_was_sent_before(
-        answers in prop::collection::vec(
+        responses in prop::collection::vec(
             (any::<bool>(), any::<i32>(), prop::collection::vec(any::<u8>(), 0..30)), 0..8),
         first in any::<prop::sample::Index>(),
         second in any::<prop::sample::Index>(),
     ) {
-        let (mut out, plain) = output(&answers);
+        let (mut out, plain) = output(&responses);
         prop_assert_eq!(out.len(), plain.len());
         prop_assert_eq!(&gathered(&out, 0), &plain);
         prop_assert!(out.io_slices(0).iter().all(|slice| !slice.is_empty()));
@@ -450,7 +463,7 @@ proptest! {
     }
 
     #[test]
-    fn every_answer_reads_back(
+    fn every_response_reads_back(
         is_binary in any::<bool>(),
         opaque in any::<i32>(),
         code in 0..=i32::from(i16::MAX),

@@ -17,7 +17,7 @@ fn recorder_for(slow: &str, stalls: Arc<Stalls>) -> Recorder {
     Recorder::new(Options::parse(["--slow", slow]).unwrap(), stalls)
 }
 
-/// Sends a request that is due at this time, 2 ms late, and answers it 5 ms later.
+/// Sends a request that is due at this time, 2 ms late, and responds to it 5 ms later.
 fn request(recorder: &mut Recorder, due: Nanos) {
     let mut sent = recorder.send(Op::Route, Request::Route(0), due, None);
     sent.at = due + 2 * MILLISECOND;
