@@ -101,7 +101,7 @@ pub enum BodyKind {
     TopicList,
     /// The system topics (304).
     SystemTopicList,
-    /// 224
+    /// The topics of a cluster (224).
     Cluster(Option<String>),
     /// The unit topic lists (311, 312, 313): topics selected by the flags of their first queue
     /// entry. `None` accepts both values of a flag.

@@ -19,11 +19,11 @@ const BINARY: SerializeType = SerializeType::RocketMq;
 const LIMITS: FrameLimits = FrameLimits::DEFAULT;
 
 fn json(header: &[u8]) -> Result<Header<'_>, HeaderError> {
-    header_json::parse(header, &LIMITS)
+    json::parse(header, &LIMITS)
 }
 
 fn binary(header: &[u8]) -> Result<Header<'_>, HeaderError> {
-    header_binary::parse(header, &LIMITS)
+    binary::parse(header, &LIMITS)
 }
 
 fn pairs<'a>(header: &'a Header<'_>) -> Vec<(&'a str, &'a str)> {

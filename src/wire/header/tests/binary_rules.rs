@@ -117,12 +117,9 @@ fn ext_fields_are_limited() {
         ..LIMITS
     };
     let two = with_map(&[entry(b"a", b"1"), entry(b"b", b"")].concat());
-    assert!(header_binary::parse(&two, &limits).is_ok());
+    assert!(binary::parse(&two, &limits).is_ok());
     let three = with_map(&[entry(b"a", b""), entry(b"b", b""), entry(b"c", b"")].concat());
-    assert_eq!(
-        header_binary::parse(&three, &limits),
-        Err(HeaderError::ExtFields)
-    );
+    assert_eq!(binary::parse(&three, &limits), Err(HeaderError::ExtFields));
 }
 
 #[test]

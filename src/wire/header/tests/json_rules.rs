@@ -257,7 +257,7 @@ fn ext_fields_are_counted_with_their_repetitions_and_nulls() {
         ext_fields: 3,
         ..LIMITS
     };
-    let parse = |header: &'static [u8]| header_json::parse(header, &limits);
+    let parse = |header: &'static [u8]| json::parse(header, &limits);
     assert!(parse(br#"{"extFields":{"a":"1","b":null,"c":3}}"#).is_ok());
     for header in [
         &br#"{"extFields":{"a":"1","b":"2","c":"3","d":"4"}}"#[..],

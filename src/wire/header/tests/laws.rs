@@ -117,7 +117,7 @@ fn header_text() -> impl Strategy<Value = String> {
 
 fn scan(text: &str) -> Option<Header<'_>> {
     let mut header = Header::empty(SerializeType::Json);
-    header_json::scan(text, &LIMITS, &mut header).map(|()| header)
+    json::scan(text, &LIMITS, &mut header).map(|()| header)
 }
 
 /// Whether the fast parser accepted the text. The last test makes sure that it accepts enough for
@@ -126,7 +126,7 @@ fn check_scan(text: &str) -> Result<bool, TestCaseError> {
     let Some(scanned) = scan(text) else {
         return Ok(false);
     };
-    let lenient = header_json::parse_lenient(text, &LIMITS);
+    let lenient = json::parse_lenient(text, &LIMITS);
     prop_assert_eq!(Ok(scanned), lenient, "{}", text);
     Ok(true)
 }
@@ -167,7 +167,7 @@ proptest! {
         let fields =
             HeaderFields { code, version, opaque, flag, remark: remark.as_deref(), ext: ext.as_deref() };
         let mut out = Vec::new();
-        header_json::write(&mut out, &fields);
+        json::write(&mut out, &fields);
         prop_assert!(check_scan(str::from_utf8(&out).unwrap())?);
     }
 
