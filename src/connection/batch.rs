@@ -1,4 +1,4 @@
-//! Answers that are sent together.
+//! Responses that are sent together.
 
 use std::io::IoSlice;
 
@@ -10,7 +10,7 @@ use crate::wire::reply::Output;
 /// A buffer of this size is small enough to be kept by a slow reader.
 const SMALL_BUFFER_BYTES: usize = 4096;
 
-/// Answers that a socket is sending. The socket owns them until it reports how many bytes it has
+/// Responses that a socket is sending. The socket owns them until it reports how many bytes it has
 /// sent.
 #[derive(Debug)]
 pub struct Batch {

@@ -2,13 +2,13 @@
 //!
 //! The owner of the socket tells a [`Connection`] everything that happens: received bytes, outcomes
 //! of commands, results of jobs, granted memory, sent bytes, the time. Then it asks what to do next
-//! ([`Connection::next_step`]). The connection computes the answer from its state each time. It has
+//! ([`Connection::next_step`]). The connection derives the step from its state each time. It has
 //! no flag such as "may read" or "may write" that could be wrong.
 //!
 //! The task that owns the socket only moves bytes and follows these instructions.
-//! `server::serve::socket` has this task for the server; the simulation has its own. Received bytes
+//! `server::serve::connection_task` has this task for the server; the simulation has its own. Received bytes
 //! are borrowed for one call, and may still come when the connection no longer waits for them.
-//! Answers are sent as a [`Batch`], which the socket owns until it reports how much it has sent.
+//! Responses are sent as a [`Batch`], which the socket owns until it reports how much it has sent.
 //!
 //! Deliberately absent: sockets, clocks, and coordination between connections ([`memory`] divides
 //! the memory for large frames).
@@ -32,8 +32,8 @@ pub use batch::Batch;
 use frame_buffer::FrameBuffer;
 pub use step::{Action, EndReason, Events, Step};
 
-/// After the last answer, received bytes are discarded for this time before the socket is closed. A
-/// socket that is closed with unread bytes sends a reset, which can overtake answers that are still
+/// After the last response, received bytes are discarded for this time before the socket is closed. A
+/// socket that is closed with unread bytes sends a reset, which can overtake responses that are still
 /// on their way.
 const DISCARD_MS: u64 = 1000;
 
@@ -48,12 +48,12 @@ pub struct Connection {
     /// The large frame that is arriving.
     large: Option<FrameBuffer>,
     job: Option<RunningJob>,
-    /// Answers for the next batch.
-    answers: Output,
+    /// Responses for the next batch.
+    responses: Output,
     outgoing: Outgoing,
     peer_finished: bool,
     order: Order,
-    /// Why nothing more is read.
+    /// Set once an error has ended the reading.
     failure: Option<EndReason>,
     /// Set when everything is sent and the sending side is shut down.
     finished: Option<Finished>,
@@ -72,7 +72,7 @@ struct RunningJob {
     copied_bytes: usize,
 }
 
-/// The batch that was taken from [`Connection::answers`] before.
+/// The batch that was taken from [`Connection::responses`] before.
 #[derive(Debug, Default)]
 enum Outgoing {
     #[default]
@@ -90,7 +90,7 @@ enum Order {
     /// Close the connection once nothing is outstanding, unless a broker that registered on it is
     /// alive.
     CloseIfExpired,
-    /// Answer the received requests, and then close the connection.
+    /// Respond to the received requests, and then close the connection.
     Stop,
     Close(EndReason),
 }
@@ -110,7 +110,7 @@ impl Connection {
             input: Vec::new(),
             large: None,
             job: None,
-            answers: Output::default(),
+            responses: Output::default(),
             outgoing: Outgoing::Nothing,
             peer_finished: false,
             order: Order::Serve,
@@ -144,7 +144,7 @@ impl Connection {
 
     /// The waiting poll has its turn. The request may need another action.
     pub fn answer_poll(&mut self, env: &Env<'_>) -> Option<Action> {
-        let next = self.session.answer_poll(env, &mut self.answers);
+        let next = self.session.answer_poll(env, &mut self.responses);
         self.follow(next, 0)
     }
 
@@ -182,7 +182,7 @@ impl Connection {
                 }
                 continue;
             }
-            let fed = self.session.feed(rest, env, &mut self.answers);
+            let fed = self.session.feed(rest, env, &mut self.responses);
             *rest = &rest[fed.used..];
             if fed.used > 0 {
                 self.note_activity(env.now.mono_ms);
@@ -225,7 +225,7 @@ impl Connection {
         let large = self.large.take_if(|_| is_complete)?;
         let granted_bytes = large.granted_bytes();
         let frame = large.into_bytes();
-        let next = self.session.handle_large(&frame, env, &mut self.answers);
+        let next = self.session.handle_large(&frame, env, &mut self.responses);
         self.follow(next, granted_bytes)
     }
 
@@ -234,31 +234,32 @@ impl Connection {
         self.peer_finished = true;
     }
 
-    /// Reads nothing more. The connection ends once the requests received before are answered.
+    /// Reads nothing more. The connection ends once the earlier requests have their responses.
     pub fn fail(&mut self, reason: EndReason) {
         self.failure.get_or_insert(reason);
     }
 
     /// The writer's queue had no room for a command from [`Action::Submit`].
     pub fn command_refused(&mut self, origin: Origin, env: &Env<'_>) {
-        self.session.overloaded(origin, env, &mut self.answers);
+        self.session.overloaded(origin, env, &mut self.responses);
     }
 
     /// The writer has applied and published a command of this connection.
     pub fn command_done(&mut self, origin: Origin, outcome: Outcome, env: &Env<'_>) {
         self.session
-            .outcome(origin, outcome, env, &mut self.answers);
+            .outcome(origin, outcome, env, &mut self.responses);
     }
 
     /// The production environment has replied, or the time for that has passed.
     pub fn upstream_replied(&mut self, reply: UpstreamReply, env: &Env<'_>) {
-        self.session.upstream_replied(reply, env, &mut self.answers);
+        self.session
+            .upstream_replied(reply, env, &mut self.responses);
     }
 
     /// A job has ended. The request may need another action.
     pub fn job_done(&mut self, done: Done, env: &Env<'_>) -> Option<Action> {
         let ended = self.job.take();
-        let next = self.session.job_done(done, env, &mut self.answers);
+        let next = self.session.job_done(done, env, &mut self.responses);
         self.follow(next, ended.map_or(0, |job| job.granted_bytes))
     }
 
@@ -302,7 +303,7 @@ impl Connection {
         }
     }
 
-    /// Answers the received requests, and then ends the connection.
+    /// Responds to the received requests, and then ends the connection.
     pub fn stop(&mut self) {
         if !matches!(self.order, Order::Close(_)) {
             self.order = Order::Stop;
@@ -312,25 +313,25 @@ impl Connection {
     /// Lends an empty output buffer to the connection, so that it needs none of its own while it is
     /// idle.
     pub fn lend(&mut self, buffer: Output) {
-        if self.answers.is_empty() && buffer.buf.capacity() > self.answers.buf.capacity() {
-            self.answers = buffer;
+        if self.responses.is_empty() && buffer.buf.capacity() > self.responses.buf.capacity() {
+            self.responses = buffer;
         }
     }
 
-    /// Takes the buffer back. If it contains answers, they move to a smaller one or keep it.
+    /// Takes the buffer back. If it contains responses, they move to a smaller one or keep it.
     pub fn reclaim(&mut self) -> Output {
-        let (unsent, buffer) = Batch::new(std::mem::take(&mut self.answers)).split();
-        self.answers = unsent.map(|batch| batch.output).unwrap_or_default();
+        let (unsent, buffer) = Batch::new(std::mem::take(&mut self.responses)).split();
+        self.responses = unsent.map(|batch| batch.output).unwrap_or_default();
         buffer.unwrap_or_default()
     }
 
-    /// The next answers to send, or `None` if the socket is still sending. Call
+    /// The next responses to send, or `None` if the socket is still sending. Call
     /// [`Connection::sent`] for each batch, even if nothing was sent.
     pub fn next_batch(&mut self) -> Option<Batch> {
         let batch = match std::mem::take(&mut self.outgoing) {
             Outgoing::Rest(batch) => batch,
-            Outgoing::Nothing if !self.answers.is_empty() => {
-                Batch::new(std::mem::take(&mut self.answers))
+            Outgoing::Nothing if !self.responses.is_empty() => {
+                Batch::new(std::mem::take(&mut self.responses))
             }
             other => {
                 self.outgoing = other;
@@ -357,7 +358,7 @@ impl Connection {
     }
 
     /// Returns what to do next. Call it after each event, when the socket has been offered all
-    /// answers.
+    /// responses.
     pub fn next_step(&mut self, now_ms: u64, limits: &Limits) -> Step {
         if let Order::Close(reason) = self.order {
             return Step::End(reason);
@@ -372,7 +373,7 @@ impl Connection {
             }
             self.order = Order::Serve;
         }
-        if matches!(self.outgoing, Outgoing::Nothing) && !self.answers.is_empty() {
+        if matches!(self.outgoing, Outgoing::Nothing) && !self.responses.is_empty() {
             return Step::Proceed;
         }
         let may_handle = self.may_handle(limits);
@@ -484,17 +485,17 @@ impl Connection {
         };
         let copied = self.job.map_or(0, |job| job.copied_bytes);
         let ungranted = self.large.as_ref().map_or(0, FrameBuffer::ungranted_bytes);
-        self.input.len() + ungranted + copied + rest + self.answers.buf.len()
+        self.input.len() + ungranted + copied + rest + self.responses.buf.len()
     }
 
-    /// Shared bodies in answers that are not completely sent.
+    /// Shared bodies in responses that are not completely sent.
     pub fn shared_bodies(&self) -> impl Iterator<Item = &bytes::Bytes> {
         let rest = match &self.outgoing {
             Outgoing::Rest(batch) => batch.shared_bodies(),
             Outgoing::Nothing | Outgoing::Away { .. } => &[],
         };
         rest.iter()
-            .chain(&self.answers.shared)
+            .chain(&self.responses.shared)
             .map(|(_, body)| body)
     }
 
@@ -513,7 +514,7 @@ impl Connection {
             Outgoing::Rest(batch) => batch.unsent_bytes(),
             Outgoing::Away { bytes } => *bytes,
         };
-        before + self.answers.len()
+        before + self.responses.len()
     }
 
     /// Number of requests that wait for the writer, a job, their turn or another server.
@@ -557,7 +558,7 @@ impl Connection {
         self.job.is_none()
             && !self.is_ending()
             && !self.session.must_wait(limits)
-            && self.answers.len() < limits.turn_bytes
+            && self.responses.len() < limits.turn_bytes
             && self.unsent_bytes() <= limits.unsent_bytes
     }
 }

@@ -16,7 +16,7 @@ pub enum EndReason {
     Malformed(CloseReason),
     /// The PROXY header or TLS failed, or the settings do not allow this kind of connection.
     Transport(transport::Failure),
-    /// No complete request was received and no answer was sent for too long.
+    /// No complete request was received and no response was sent for too long.
     Idle,
     /// A large frame stopped arriving while other connections waited for memory.
     StalledFrame,

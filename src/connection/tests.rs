@@ -84,7 +84,7 @@ fn requests_are_received_after_the_machine_stood_still() {
 
 /// Many slow readers could exhaust the memory with buffers that no limit counts.
 #[test]
-fn a_small_answer_keeps_no_large_buffer() {
+fn a_small_response_keeps_no_large_buffer() {
     const LARGE: usize = 1 << 20;
     let mut connection = Connection::new(0, 1, 0, IDLE_MS);
     let buffer = || Output {
@@ -100,5 +100,5 @@ fn a_small_answer_keeps_no_large_buffer() {
     assert!(kept > 0);
     assert!(connection.reclaim().buf.capacity() >= LARGE);
     assert_eq!(connection.kept_bytes(), kept);
-    assert!(connection.answers.buf.capacity() < LARGE);
+    assert!(connection.responses.buf.capacity() < LARGE);
 }

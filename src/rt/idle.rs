@@ -69,7 +69,7 @@ impl<J: Send + 'static> IdleThread<J> {
         self.slots.waiting.store(Some(job));
         let cpu = sched_getcpu().to_ne_bytes();
         self.socket.borrow().try_send(&[IoSlice::new(&cpu)])?;
-        // The answer is one byte. A larger buffer shows that the socket is empty afterwards.
+        // The thread sends one byte. Ask for two: a short read proves that the socket is drained.
         match poll_fn(|cx| self.socket.borrow_mut().poll_recv(cx, &mut [0; 2])).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(self.slots.done.take()),

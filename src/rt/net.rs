@@ -220,7 +220,7 @@ impl Listener {
 /// Connects to `addr`, from the address `source` if given, with TCP_NODELAY.
 ///
 /// # Errors
-/// Refused, unreachable, or no port left. Without an answer the kernel gives up after about two
+/// Refused, unreachable, or no port left. If the peer stays silent, the kernel gives up after about two
 /// minutes: see [`connect_within`].
 ///
 /// # Panics

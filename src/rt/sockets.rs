@@ -96,7 +96,7 @@ impl Sockets {
 pub(super) struct State {
     pub(super) fd: RawFd,
     /// Its key in the slab of the engine.
-    pub(super) place: usize,
+    pub(super) slot: usize,
     /// An event came since the socket was last found empty.
     is_readable: Cell<bool>,
     has_ended: Cell<bool>,
@@ -113,10 +113,10 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(fd: BorrowedFd<'_>, place: usize) -> Rc<Self> {
+    pub(super) fn new(fd: BorrowedFd<'_>, slot: usize) -> Rc<Self> {
         Rc::new(Self {
             fd: fd.as_raw_fd(),
-            place,
+            slot,
             is_readable: Cell::new(false),
             has_ended: Cell::new(false),
             refused: Cell::new(None),

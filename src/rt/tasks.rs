@@ -78,8 +78,8 @@ pub(super) struct Core {
     /// Becomes readable when another thread wakes a task while the core sleeps.
     event: Rc<State>,
     pub(super) polls: Cell<u64>,
-    last_look: Cell<Instant>,
-    waiting_for_look: RefCell<Vec<Waker>>,
+    last_poll: Cell<Instant>,
+    waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
     /// Whether the running task has continued without waiting for anything.
     has_continued: Cell<bool>,
@@ -114,8 +114,8 @@ impl Core {
             sockets: RefCell::new(sockets),
             timers: RefCell::default(),
             polls: Cell::new(0),
-            last_look: Cell::new(Instant::now()),
-            waiting_for_look: RefCell::default(),
+            last_poll: Cell::new(Instant::now()),
+            waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
             has_continued: Cell::new(false),
             has_ended: Cell::new(false),
@@ -244,7 +244,7 @@ impl Core {
 
     fn after_step(&self) {
         let mut is_over = self.steps.get() >= STEPS_PER_QUEUE;
-        if (is_over || self.has_continued.get()) && self.is_look_due() {
+        if (is_over || self.has_continued.get()) && self.is_poll_due() {
             self.poll_events();
             is_over = true;
         }
@@ -261,22 +261,22 @@ impl Core {
             return false;
         }
         self.steps.set(self.steps.get() + 1);
-        self.steps.get() >= STEPS_PER_QUEUE || self.is_look_due()
+        self.steps.get() >= STEPS_PER_QUEUE || self.is_poll_due()
     }
 
-    fn is_look_due(&self) -> bool {
-        self.last_look.get().elapsed() >= POLL_PERIOD
+    fn is_poll_due(&self) -> bool {
+        self.last_poll.get().elapsed() >= POLL_PERIOD
     }
 
     pub(super) fn wait_for_poll(&self, waker: &Waker) {
-        self.waiting_for_look.borrow_mut().push(waker.clone());
+        self.waiting_for_poll.borrow_mut().push(waker.clone());
     }
 
     /// Makes tasks runnable whose sockets or timers are ready, or that other threads have woken.
     /// While there is nothing to run, it sleeps.
     pub(super) fn poll_events(&self) {
         let is_busy = self.runnable.get() > 0
-            || !self.waiting_for_look.borrow().is_empty()
+            || !self.waiting_for_poll.borrow().is_empty()
             || self.has_ended();
         let sleep = if is_busy || !self.remote.may_sleep() {
             Some(Duration::ZERO)
@@ -294,9 +294,9 @@ impl Core {
         }
         let now = Instant::now();
         self.timers.borrow_mut().wake_due(now);
-        self.last_look.set(now);
+        self.last_poll.set(now);
         self.polls.set(self.polls.get() + 1);
-        self.waiting_for_look
+        self.waiting_for_poll
             .borrow_mut()
             .drain(..)
             .for_each(Waker::wake);

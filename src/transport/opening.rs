@@ -15,7 +15,7 @@ pub enum Protocol {
     Tls,
 }
 
-/// Finds out what a connection begins with.
+/// Detects a PROXY header, TLS or plain frames in the first bytes of a connection.
 #[derive(Debug, Default)]
 pub struct Opening {
     /// The start of a PROXY header.

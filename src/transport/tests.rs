@@ -39,8 +39,8 @@ struct Pair {
     server: Tls,
     /// Requests that the server has decrypted.
     received: Vec<u8>,
-    /// Answers that the client has decrypted.
-    answered: Vec<u8>,
+    /// Responses that the client has decrypted.
+    decrypted: Vec<u8>,
     limits: Limits,
 }
 
@@ -52,7 +52,7 @@ impl Pair {
             client: ClientConnection::new(client, name).unwrap(),
             server: Tls::new(server).unwrap(),
             received: Vec::new(),
-            answered: Vec::new(),
+            decrypted: Vec::new(),
             limits: Limits::default(),
         }
     }
@@ -63,11 +63,11 @@ impl Pair {
         while !piece.is_empty() {
             self.client.read_tls(&mut piece).unwrap();
             let state = self.client.process_new_packets().unwrap();
-            let start = self.answered.len();
+            let start = self.decrypted.len();
             let end = start + state.plaintext_bytes_to_read();
-            self.answered.resize(end, 0);
+            self.decrypted.resize(end, 0);
             let mut reader = self.client.reader();
-            reader.read_exact(&mut self.answered[start..]).unwrap();
+            reader.read_exact(&mut self.decrypted[start..]).unwrap();
         }
     }
 
@@ -100,7 +100,7 @@ proptest! {
     fn tls_carries_the_same_bytes_however_they_are_cut(
         cut in 1..40_000_usize,
         request in 1..100_000_usize,
-        answers in prop::collection::vec(0..150_000_usize, 1..4),
+        responses in prop::collection::vec(0..150_000_usize, 1..4),
     ) {
         let mut pair = Pair::new();
         pair.carry(cut);
@@ -113,12 +113,12 @@ proptest! {
         }
         prop_assert!(pair.received == request);
 
-        let answers: Vec<Vec<u8>> = answers.iter().map(|size| vec![*size as u8; *size]).collect();
-        let answer = answers.concat();
+        let responses: Vec<Vec<u8>> = responses.iter().map(|size| vec![*size as u8; *size]).collect();
+        let response = responses.concat();
         let mut sent = 0;
-        while sent < answer.len() {
+        while sent < response.len() {
             // The connection offers unsent bytes again, in the same order.
-            let (first, second) = answer[sent..].split_at((answer.len() - sent) / 3);
+            let (first, second) = response[sent..].split_at((response.len() - sent) / 3);
             let slices = [IoSlice::new(first), IoSlice::new(second)];
             pair.server.encrypt(&slices, &pair.limits).unwrap();
             let ahead = pair.server.unsent().len();
@@ -127,7 +127,7 @@ proptest! {
             pair.carry(cut);
             sent += pair.server.take_sent();
         }
-        prop_assert!(pair.answered == answer);
+        prop_assert!(pair.decrypted == response);
         prop_assert_eq!(pair.server.kept_bytes(), 0);
 
         pair.server.finish();
@@ -138,21 +138,21 @@ proptest! {
 }
 
 #[test]
-fn answers_that_are_partly_sent_are_encrypted_once() {
+fn responses_that_are_partly_sent_are_encrypted_once() {
     let mut pair = Pair::new();
     pair.carry(usize::MAX);
-    let answer = vec![7; 200_000];
+    let response = vec![7; 200_000];
     let mut sent = 0;
-    while sent < answer.len() {
+    while sent < response.len() {
         // A socket that takes a little each time.
         pair.server
-            .encrypt(&[IoSlice::new(&answer[sent..])], &pair.limits)
+            .encrypt(&[IoSlice::new(&response[sent..])], &pair.limits)
             .unwrap();
         let piece = pair.server.unsent()[..pair.server.unsent().len().min(10_000)].to_vec();
         pair.send(&piece);
         sent += pair.server.take_sent();
     }
-    assert!(pair.answered == answer);
+    assert!(pair.decrypted == response);
 }
 
 #[test]

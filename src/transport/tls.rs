@@ -17,7 +17,7 @@ const RECORD_OVERHEAD_BYTES: usize = 64;
 
 type State<'c, 'i> = ConnectionState<'c, 'i, ServerConnectionData>;
 
-/// Keeps encrypted bytes until they are sent. The connection keeps the same answers unencrypted
+/// Keeps encrypted bytes until they are sent. The connection keeps the same responses unencrypted
 /// until [`Tls::take_sent`] reports that all of these bytes were sent.
 pub struct Tls {
     connection: UnbufferedServerConnection,
@@ -27,7 +27,7 @@ pub struct Tls {
     outgoing: Vec<u8>,
     /// How much of `outgoing` was sent.
     sent: usize,
-    /// How many bytes of answers are in `outgoing`.
+    /// How many bytes of responses are in `outgoing`.
     encrypted: usize,
     is_shaking_hands: bool,
     has_peer_finished: bool,
@@ -128,16 +128,16 @@ impl Tls {
         }
     }
 
-    /// Encrypts answers until enough bytes wait to be sent. Skips the bytes of `answers` that are
+    /// Encrypts responses until enough bytes wait to be sent. Skips the bytes of `responses` that are
     /// already encrypted.
-    pub fn encrypt(&mut self, answers: &[IoSlice<'_>], limits: &Limits) -> Result<(), Failure> {
+    pub fn encrypt(&mut self, responses: &[IoSlice<'_>], limits: &Limits) -> Result<(), Failure> {
         let mut encrypted = self.encrypted;
         let mut before = self.encrypted;
         self.write(|traffic, outgoing| {
-            for answer in answers {
-                let skipped = before.min(answer.len());
+            for response in responses {
+                let skipped = before.min(response.len());
                 before -= skipped;
-                for part in answer[skipped..].chunks(RECORD_BYTES) {
+                for part in response[skipped..].chunks(RECORD_BYTES) {
                     let room = part.len() + RECORD_OVERHEAD_BYTES;
                     if outgoing.len() + room > limits.encrypted_bytes {
                         return Ok(());
@@ -205,7 +205,7 @@ impl Tls {
         }
     }
 
-    /// The number of answer bytes that were sent, once all encrypted bytes were. 0 before that.
+    /// The number of response bytes that were sent, once all encrypted bytes were. 0 before that.
     pub fn take_sent(&mut self) -> usize {
         if self.outgoing.is_empty() {
             std::mem::take(&mut self.encrypted)

@@ -24,7 +24,7 @@ const WATCHED: EventFlags = EventFlags::IN
 
 pub(in crate::rt) struct Epoll {
     fd: OwnedFd,
-    places: Slab<Rc<State>>,
+    slots: Slab<Rc<State>>,
     events: Vec<Event>,
 }
 
@@ -32,31 +32,31 @@ impl Epoll {
     pub(in crate::rt) fn open() -> std::io::Result<Self> {
         Ok(Self {
             fd: epoll::create(CreateFlags::CLOEXEC)?,
-            places: Slab::new(),
+            slots: Slab::new(),
             events: Vec::with_capacity(EVENTS),
         })
     }
 
     pub(super) fn add(&mut self, fd: BorrowedFd<'_>) -> Rc<State> {
-        let place = self.places.vacant_entry();
-        let state = State::new(fd, place.key());
+        let slot = self.slots.vacant_entry();
+        let state = State::new(fd, slot.key());
         state.is_read_asked.set(true);
-        let data = EventData::new_u64(place.key() as u64);
+        let data = EventData::new_u64(slot.key() as u64);
         if let Err(error) = epoll::add(&self.fd, fd, data, WATCHED) {
             state.refuse(error.raw_os_error());
         }
-        place.insert(Rc::clone(&state));
+        slot.insert(Rc::clone(&state));
         state
     }
 
     /// Forgets a socket. The kernel stops watching it when it is closed.
     pub(super) fn remove(&mut self, state: &State) {
-        self.places.remove(state.place);
+        self.slots.remove(state.slot);
     }
 
     #[cfg(test)]
-    pub(in crate::rt) fn places(&self) -> usize {
-        self.places.len()
+    pub(in crate::rt) fn slots(&self) -> usize {
+        self.slots.len()
     }
 
     pub(super) fn poll_events(&mut self, timeout: Option<Duration>) {
@@ -65,7 +65,7 @@ impl Epoll {
         // Only a signal makes this fail, and then the caller polls again.
         let _ = epoll::wait(&self.fd, spare_capacity(&mut self.events), timeout.as_ref());
         for event in self.events.drain(..) {
-            let Some(state) = self.places.get(event.data.u64() as usize) else {
+            let Some(state) = self.slots.get(event.data.u64() as usize) else {
                 continue;
             };
             let events = event.flags;

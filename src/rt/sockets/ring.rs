@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - The kernel gets no buffers, so a request may outlive its socket without harm.
-//! - A place is used again only after the kernel has ended all of its requests.
+//! - A slot is used again only after the kernel has ended all of its requests.
 
 use std::collections::VecDeque;
 use std::io;
@@ -59,7 +59,7 @@ pub(in crate::rt) struct Ring {
     mode: Mode,
     /// Requests that are not submitted yet, oldest first.
     waiting: VecDeque<squeue::Entry>,
-    places: Slab<Rc<State>>,
+    slots: Slab<Rc<State>>,
 }
 
 impl Ring {
@@ -109,14 +109,14 @@ impl Ring {
             uring,
             mode,
             waiting: VecDeque::new(),
-            places: Slab::new(),
+            slots: Slab::new(),
         })
     }
 
     pub(super) fn add(&mut self, fd: BorrowedFd<'_>) -> Rc<State> {
-        let place = self.places.vacant_entry();
-        let state = State::new(fd, place.key());
-        place.insert(Rc::clone(&state));
+        let slot = self.slots.vacant_entry();
+        let state = State::new(fd, slot.key());
+        slot.insert(Rc::clone(&state));
         self.ask_for_read(&state);
         state
     }
@@ -134,13 +134,13 @@ impl Ring {
 
     fn ask(&mut self, state: &State, poll: PollAdd, kind: u64) {
         state.requests.set(state.requests.get() + 1);
-        let entry = poll.build().user_data(user_data(state.place, kind));
+        let entry = poll.build().user_data(user_data(state.slot, kind));
         self.waiting.push_back(entry);
     }
 
     pub(super) fn remove(&mut self, state: &State) {
         if state.requests.get() == 0 {
-            self.places.remove(state.place);
+            self.slots.remove(state.slot);
             return;
         }
         let mut kinds = vec![KIND_READ];
@@ -148,7 +148,7 @@ impl Ring {
             kinds.push(KIND_WRITE);
         }
         for kind in kinds {
-            let cancel = AsyncCancel::new(user_data(state.place, kind)).build();
+            let cancel = AsyncCancel::new(user_data(state.slot, kind)).build();
             self.waiting.push_back(cancel.user_data(KIND_CANCEL));
         }
     }
@@ -158,8 +158,8 @@ impl Ring {
     }
 
     #[cfg(test)]
-    pub(in crate::rt) fn places(&self) -> usize {
-        self.places.len()
+    pub(in crate::rt) fn slots(&self) -> usize {
+        self.slots.len()
     }
 
     /// Submits the waiting requests. Those that the kernel has no room for stay here until the next
@@ -258,11 +258,11 @@ impl Ring {
 
     fn record(&mut self, event: &cqueue::Entry) {
         let kind = event.user_data() & ((1 << KIND_BITS) - 1);
-        let place = (event.user_data() >> KIND_BITS) as usize;
+        let slot = (event.user_data() >> KIND_BITS) as usize;
         if kind == KIND_CANCEL {
             return;
         }
-        let Some(state) = self.places.get(place) else {
+        let Some(state) = self.slots.get(slot) else {
             return;
         };
         let has_more = cqueue::more(event.flags());
@@ -271,7 +271,7 @@ impl Ring {
         }
         if state.is_closed.get() {
             if state.requests.get() == 0 {
-                self.places.remove(place);
+                self.slots.remove(slot);
             }
             return;
         }
@@ -288,6 +288,6 @@ impl Ring {
     }
 }
 
-fn user_data(place: usize, kind: u64) -> u64 {
-    (place as u64) << KIND_BITS | kind
+fn user_data(slot: usize, kind: u64) -> u64 {
+    (slot as u64) << KIND_BITS | kind
 }

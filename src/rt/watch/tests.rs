@@ -218,17 +218,17 @@ fn a_full_socket_hears_of_room_once() {
 }
 
 #[test]
-fn the_places_of_closed_sockets_are_freed() {
+fn the_slots_of_closed_sockets_are_freed() {
     with_each(|| {
-        let places = || {
+        let slots = || {
             Core::with(|core| match &*core.sockets.borrow() {
-                Sockets::IoUring(ring) => ring.places(),
-                Sockets::Epoll(epoll) => epoll.places(),
+                Sockets::IoUring(ring) => ring.slots(),
+                Sockets::Epoll(epoll) => epoll.slots(),
             })
         };
-        let before = places();
+        let before = slots();
         let sockets = pairs();
-        assert_eq!(places(), before + SOCKETS);
+        assert_eq!(slots(), before + SOCKETS);
         for (watch, near, _) in &sockets[..10] {
             while (&*near).write(&[0; 65536]).is_ok() {}
             watch.wait_for_room(&Context::from_waker(Waker::noop()));
@@ -237,7 +237,7 @@ fn the_places_of_closed_sockets_are_freed() {
         for _ in 0..2 * SOCKETS {
             poll_events();
         }
-        assert_eq!(places(), before);
+        assert_eq!(slots(), before);
     });
 }
 

@@ -79,7 +79,7 @@ impl Drop for Task {
         if self.transport.is_tls() {
             core.shared.tls_connections.give(1);
         }
-        core.forget_kept(&self.link);
+        core.release_buffered_bytes(&self.link);
         core.shared
             .backlog
             .update(self.link.bytes_under_way.get(), 0, 0);
@@ -106,18 +106,18 @@ impl Task {
         };
         self.core.spare.set(self.connection.reclaim());
         self.account();
-        self.count_answers(began_us);
+        self.count_responses(began_us);
         turn
     }
 
-    /// Counts the requests that were answered in this turn, which began at `began_us`.
-    fn count_answers(&mut self, began_us: u64) {
+    /// Counts the responses of this turn, which began at `began_us`.
+    fn count_responses(&mut self, began_us: u64) {
         let (tally, numbers) = (&self.core.tally, &self.core.own_shared().numbers);
         let waiting = &mut self.waiting_since_us;
-        let answered = tally.take_answered();
-        if !answered.is_empty() {
+        let responses = tally.take_answered();
+        if !responses.is_empty() {
             let now_us = self.core.shared.clock.mono_us();
-            for (kind, count) in answered {
+            for (kind, count) in responses {
                 if kind.response == Some(response::SYSTEM_BUSY)
                     && kind.request == request::GET_BROKER_CLUSTER_INFO
                 {
@@ -133,13 +133,13 @@ impl Task {
                     numbers.add_answered(kind, 1, now_us - since_us);
                 }
             }
-            self.take_notes();
+            self.record_tally();
         }
         let waiting_requests = self.connection.waiting_requests();
         self.waiting_since_us.resize(waiting_requests, began_us);
     }
 
-    fn take_notes(&self) {
+    fn record_tally(&self) {
         let (tally, numbers) = (&self.core.tally, &self.core.own_shared().numbers);
         for (count, more) in numbers.registrations.iter().zip(tally.take_registrations()) {
             if more > 0 {
@@ -163,7 +163,7 @@ impl Task {
 
     fn work(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<EndReason>>> {
         for mail in self.link.take_mail() {
-            self.open(mail);
+            self.handle_mail(mail);
         }
         if self.is_broken {
             // The task goes on until the outcomes of its requests have come, so that the log can
@@ -270,7 +270,7 @@ impl Task {
         }
     }
 
-    fn open(&mut self, mail: Mail) {
+    fn handle_mail(&mut self, mail: Mail) {
         match mail {
             Mail::CommandDone((origin, outcome)) => {
                 self.call(|connection, env| connection.command_done(origin, outcome, env));
@@ -282,7 +282,7 @@ impl Task {
                 let action = self.call(|connection, env| connection.job_done(done, env));
                 self.perform(action);
             }
-            Mail::PollTurn => self.answer_poll(),
+            Mail::PollTurn => self.respond_to_poll(),
             Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
             Mail::Granted(bytes) => self.connection.grant(bytes),
             Mail::BrokerExpired => self.connection.broker_expired(),
@@ -292,7 +292,7 @@ impl Task {
     }
 
     /// Other lists may have caused a backlog since the poll got its turn. It then waits for another.
-    fn answer_poll(&mut self) {
+    fn respond_to_poll(&mut self) {
         let (backlog, now_ms) = (&self.core.shared.backlog, self.now.mono_ms);
         if let Some(received_ms) = self.connection.poll_received_ms()
             && !backlog.delays(received_ms, now_ms)
@@ -340,7 +340,7 @@ impl Task {
         })
     }
 
-    /// Sends answers until there are no more or the socket is full.
+    /// Sends responses until there are no more or the socket is full.
     fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let mut total = 0;
         self.send_encrypted(cx)?;
@@ -383,7 +383,7 @@ impl Task {
         let granted = connection.granted_bytes();
         core.keep_frame_memory(link.id, granted, connection.is_receiving_frame());
         let wrapped_bytes = self.transport.kept_bytes();
-        core.keep(link, connection, wrapped_bytes, self.now.mono_ms);
+        core.count_buffered_bytes(link, connection, wrapped_bytes, self.now.mono_ms);
     }
 
     fn report(&self, reason: EndReason) {
@@ -400,7 +400,7 @@ impl Task {
             EndReason::Stopping => "stopping",
         };
         self.core.shared.counters.closed.add(word);
-        // Strangers must not push all other lines out of the log.
+        // Peers must not push all other lines out of the log.
         let is_limited = matches!(
             reason,
             EndReason::Malformed(_)

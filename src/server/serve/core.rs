@@ -40,7 +40,7 @@ pub(crate) const IDLE_SWEEP_MS: u64 = 2000;
 
 type Handle = Cache<Arc<arc_swap::ArcSwap<Snapshot>>, Arc<Snapshot>>;
 
-/// Lines that strangers can cause. One kind must not push the other out of the log.
+/// Log lines that any peer can cause. One kind must not push the other out of the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LimitedLine {
     /// A request was refused.
@@ -65,7 +65,7 @@ pub(crate) struct Core {
     /// Queue to the thread that queries the production environment; `None` without `clusterTest`.
     pub(crate) upstream: Option<QuerySender>,
     /// Commands of this core without an outcome yet (limit: `defaultThreadPoolQueueCapacity`).
-    pub(crate) unanswered: Cell<usize>,
+    pub(crate) commands_in_flight: Cell<usize>,
     snapshot: RefCell<Handle>,
     pub(crate) links: RefCell<HashMap<u64, Rc<Link>, RandomState>>,
     pub(crate) deadlines: Deadlines,
@@ -111,7 +111,7 @@ impl Core {
             bodies: UnsentBodies::new(shared.hasher.clone()),
             tally: Tally::with_counter(counter),
             upstream,
-            unanswered: Cell::default(),
+            commands_in_flight: Cell::default(),
             snapshot,
             links: RefCell::new(HashMap::with_hasher(shared.hasher.clone())),
             deadlines: Deadlines::default(),
@@ -121,7 +121,7 @@ impl Core {
     }
 
     /// Calls `call` with the newest snapshot. Load it again after every receive and every wait, so
-    /// that no answer is older than one that the peer already has.
+    /// that no response is older than one that the peer already has.
     pub(crate) fn with_snapshot<T>(&self, call: impl FnOnce(&Arc<Snapshot>) -> T) -> T {
         call(self.snapshot.borrow_mut().load())
     }
@@ -136,7 +136,7 @@ impl Core {
         lines < self.shared.limits.logged_refusals_per_second
     }
 
-    /// Gives a connection one of the places for handshakes. If all are taken, the oldest connection
+    /// Gives a connection one of the slots for handshakes. If all are taken, the oldest connection
     /// with one on this core ends. Otherwise strangers that connect and fall silent could keep
     /// everyone out.
     pub(crate) fn begin_handshake(&self, conn: u64) -> Result<(), Failure> {
@@ -153,7 +153,7 @@ impl Core {
         Ok(())
     }
 
-    /// Frees the place of a connection, if it has one.
+    /// Frees the handshake slot of a connection, if it has one.
     pub(crate) fn end_handshake(&self, conn: u64) {
         if self.handshakes.borrow_mut().remove(&conn) {
             self.shared.handshakes.give(1);
@@ -182,14 +182,14 @@ impl Core {
 
     /// Sends a command to the writer, after the waiting ends of connections.
     pub(crate) fn submit(&self, envelope: Envelope) -> Result<(), Envelope> {
-        let has_room = self.unanswered.get() < self.shared.mailbox.queue.capacity();
+        let has_room = self.commands_in_flight.get() < self.shared.mailbox.queue.capacity();
         let parsed = envelope.command.size_bytes();
         if !self.flush_gone() || !has_room || !self.shared.parsed.take(parsed) {
             return Err(envelope);
         }
         self.send_to_writer(envelope)
             .inspect_err(|_| self.shared.parsed.give(parsed))?;
-        self.unanswered.update(|commands| commands + 1);
+        self.commands_in_flight.update(|commands| commands + 1);
         Ok(())
     }
 
@@ -262,7 +262,7 @@ impl Core {
             self.shared.backlog.fade();
         }
         self.close_stalled_frames();
-        self.close_for_memory();
+        self.evict_over_budget();
         let wake = || {
             self.deadlines
                 .wake_overdue(&self.links.borrow(), now.mono_ms)

@@ -78,8 +78,8 @@ mod tests {
         (link, links)
     }
 
-    /// A broker reads a large answer every five seconds. Each time its deadline is short until the
-    /// answer has left.
+    /// A broker reads a large response every five seconds. Each time its deadline is short until the
+    /// response has left.
     #[test]
     fn deadlines_that_come_and_go_leave_nothing_behind() {
         let deadlines = Deadlines::default();

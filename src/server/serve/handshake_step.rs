@@ -1,4 +1,4 @@
-//! Received messages of a TLS handshake, with all that another thread needs to answer them.
+//! Received messages of a TLS handshake, with all that another thread needs to respond to them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;

@@ -15,7 +15,7 @@ use crate::session::jobs::{BodyJob, Job};
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
-    /// Waiting polls (106), each with the time of its arrival in milliseconds.
+    /// Waiting polls of the broker list (106), each with the time of its arrival in milliseconds.
     pub(crate) polls: Waiting<u64>,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,
@@ -124,7 +124,7 @@ impl<J> Waiting<J> {
 }
 
 impl Waiting<BodyJob> {
-    /// Removes and returns all jobs with a ticket before `end` that need the same answer as
+    /// Removes and returns all jobs with a ticket before `end` that need the same response as
     /// `wanted`.
     pub(crate) fn take_same(&self, wanted: &BodyJob, end: Ticket) -> Vec<(Rc<Link>, BodyJob)> {
         let mut jobs = self.jobs.borrow_mut();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_for_those_who_asked_before_it_was_begun() {
+    fn a_body_goes_to_the_requests_that_came_before_it_was_begun() {
         let jobs = Jobs::default();
         let info = || BodyKind::ClusterInfo(JsonFormat::Standard);
         let first = queue(&jobs, 1, info());

@@ -1,5 +1,5 @@
 //! Runs the jobs of a core's connections in slices. Two tasks do this: one parses registrations,
-//! the other makes large answers.
+//! the other makes large responses.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ impl Core {
         }
     }
 
-    /// Makes large answers, one after the other. Each is sent to all connections that asked for it
-    /// before it was begun. So a request waits for at most two answers of its kind, however many
+    /// Makes large responses, one after the other. Each is sent to all connections that asked for it
+    /// before it was begun. So a request waits for at most two responses of its kind, however many
     /// connections ask while the tables change.
     pub(crate) async fn body_jobs(self: Rc<Self>) {
         let pace = Pace::default();

@@ -21,10 +21,10 @@ pub(crate) enum Mail {
     /// The production environment has replied.
     UpstreamReplied(UpstreamReply),
     JobDone(Done),
-    /// The waiting poll may be answered.
+    /// The waiting poll may get its response.
     PollTurn,
     HandshakeStepDone(Box<HandshakeStep>),
-    /// So many more bytes of memory may be used for the connection's large frame.
+    /// The connection's large frame may use this many more bytes of memory.
     Granted(usize),
     BrokerExpired,
     Stop,
@@ -46,13 +46,13 @@ pub(crate) struct Link {
     pub(crate) next_check_ms: Cell<u64>,
     /// Unsent bytes of this connection, as counted in the backlog.
     pub(crate) bytes_under_way: Cell<usize>,
-    /// Time since which the connection has kept bytes between turns, and their number.
+    /// Since when the connection has buffered bytes between turns, and how many.
     pub(crate) kept: Cell<Option<(u64, usize)>>,
     /// The peer's address, if it is known.
     pub(crate) address: Cell<Option<IpAddr>>,
     /// See [`Connection::evictable_since_ms`](crate::connection::Connection::evictable_since_ms).
     pub(crate) evictable_since_ms: Cell<Option<u64>>,
-    /// Shared answer bodies that are not completely sent.
+    /// Shared response bodies that are not completely sent.
     pub(crate) bodies: HeldBodies,
 }
 

@@ -54,7 +54,7 @@ impl Core {
         let core = Rc::clone(&self);
         rt::spawn(
             Queue::Urgent,
-            core.answer_polls(),
+            core.give_polls_turns(),
             die("the task that gives polls their turns"),
         );
         let core = Rc::clone(&self);
@@ -67,7 +67,7 @@ impl Core {
         rt::spawn(
             Queue::Background,
             core.body_jobs(),
-            die("the task that makes large answers"),
+            die("the task that makes large responses"),
         );
         let core = Rc::clone(&self);
         rt::spawn(
@@ -273,7 +273,7 @@ impl Core {
             acceptors.chain(self.sweeper.take()).for_each(Waker::wake);
         }
         while let Some((origin, outcome)) = self.own_shared().outcomes.pop() {
-            self.unanswered.update(|commands| commands - 1);
+            self.commands_in_flight.update(|commands| commands - 1);
             self.send(origin.conn, Mail::CommandDone((origin, outcome)));
         }
         Poll::Pending

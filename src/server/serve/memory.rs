@@ -69,8 +69,9 @@ impl Core {
         waiters.store(waiting, Ordering::Relaxed);
     }
 
-    /// Notes what a connection keeps until its next turn, `wrapped_bytes` of it around its frames.
-    pub(crate) fn keep(
+    /// Counts the bytes that a connection buffers until its next turn. Its transport buffers
+    /// `wrapped_bytes` more.
+    pub(crate) fn count_buffered_bytes(
         &self,
         link: &Link,
         connection: &Connection,
@@ -94,7 +95,7 @@ impl Core {
     }
 
     /// Stops counting the bytes of a connection that has ended or is being closed.
-    pub(crate) fn forget_kept(&self, link: &Link) {
+    pub(crate) fn release_buffered_bytes(&self, link: &Link) {
         let total = &self.own_shared().kept_bytes;
         self.bodies.release(total, &link.bodies);
         let kept = link.kept.take().map_or(0, |(_, bytes)| bytes);
@@ -105,7 +106,7 @@ impl Core {
     /// Each core does this for its own connections, and only while it has more than its share. So
     /// at least one core can act, and cores with little to free are spared. A closed connection
     /// stops counting at once, so the cores together close no more than necessary.
-    pub(crate) fn close_for_memory(&self) {
+    pub(crate) fn evict_over_budget(&self) {
         let shared = &self.shared;
         let limit = shared.limits.kept_total_bytes;
         let part = limit / shared.cores.len();
@@ -127,7 +128,7 @@ impl Core {
             if !is_too_much() {
                 break;
             }
-            self.forget_kept(&link);
+            self.release_buffered_bytes(&link);
             link.send(Mail::Close(EndReason::Memory));
         }
     }

@@ -1,4 +1,4 @@
-//! Lets the polls (106) of a core's connections take turns.
+//! Lets the polls of a core's connections, which ask for the broker list (106), take turns.
 //!
 //! Sending a long broker list takes as long as many route reads. So the core checks its sockets
 //! between two lists, and route reads overtake a burst of them. While the network has a
@@ -20,7 +20,7 @@ const LISTS_PER_TURN: u64 = 4;
 const BACKLOG_CHECK: Duration = Duration::from_millis(1);
 
 impl Core {
-    pub(crate) async fn answer_polls(self: Rc<Self>) {
+    pub(crate) async fn give_polls_turns(self: Rc<Self>) {
         let (polls, shared) = (&self.jobs.polls, &self.shared);
         let mut turn_us = 0;
         loop {

@@ -46,7 +46,7 @@ impl Task {
         }
     }
 
-    /// Finds out what the connection begins with.
+    /// Detects a PROXY header, TLS or plain frames in the first bytes.
     fn find_protocol(&mut self, mut received: &[u8]) -> Result<(), Failure> {
         let Transport::Opening(opening) = &mut self.transport else {
             return Ok(());
@@ -132,12 +132,12 @@ impl Task {
         self.fail_after(result);
     }
 
-    /// Encrypts and sends answers. Returns how many of their bytes the kernel has taken.
+    /// Encrypts and sends responses. Returns how many of their bytes the kernel has taken.
     pub(super) fn send_by_tls(&mut self, batch: &Batch, cx: &mut Context<'_>) -> io::Result<usize> {
         if let Transport::Tls(tls) = &mut self.transport
             && let Err(failure) = tls.encrypt(&batch.slices(), &self.core.shared.limits)
         {
-            // The answers of this connection can no longer be sent.
+            // The responses of this connection can no longer be sent.
             self.connection.close(EndReason::Transport(failure));
             return Ok(0);
         }

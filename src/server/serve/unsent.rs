@@ -1,4 +1,4 @@
-//! Counts the memory of shared answer bodies that are not completely sent.
+//! Counts the memory of shared response bodies that are not completely sent.
 //!
 //! Thousands of connections may send the same body, which is in memory once. So each core counts it
 //! once, until its last connection has sent it; two cores count it twice. Without this limit, a
@@ -94,13 +94,13 @@ fn end_address(body: &Bytes) -> usize {
 mod tests {
     use super::*;
 
-    fn answer(bytes: usize) -> Bytes {
+    fn response(bytes: usize) -> Bytes {
         Bytes::from(vec![b'x'; bytes])
     }
 
-    /// What is left of an answer after some of it was sent.
-    fn rest(answer: &Bytes, sent: usize) -> Bytes {
-        answer.slice(sent..)
+    /// The unsent part of a response.
+    fn rest(response: &Bytes, sent: usize) -> Bytes {
+        response.slice(sent..)
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
             AtomicUsize::new(7),
         );
         let (first, second) = (HeldBodies::default(), HeldBodies::default());
-        let shared = answer(1000);
+        let shared = response(1000);
         core.hold(&total, &first, [rest(&shared, 10)].iter());
         core.hold(&total, &second, [rest(&shared, 400)].iter());
         assert_eq!(total.load(Ordering::Relaxed), 7 + 990);
@@ -128,10 +128,10 @@ mod tests {
             AtomicUsize::new(0),
         );
         let held = HeldBodies::default();
-        let mut bodies = vec![answer(100)];
+        let mut bodies = vec![response(100)];
         core.hold(&total, &held, bodies.iter());
         core.hold(&total, &held, bodies.iter());
-        bodies.push(answer(20));
+        bodies.push(response(20));
         core.hold(&total, &held, bodies.iter());
         assert_eq!(total.load(Ordering::Relaxed), 120);
         core.release(&total, &held);
