@@ -15,7 +15,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(3);
 pub(crate) fn not_ready(shared: &Shared) -> Option<&'static str> {
     let (snapshot, now_ms) = (shared.published.load(), shared.clock.mono_ms());
     let is_recent = |since_ms: u64| now_ms < since_ms + REGISTRATION_PERIOD_MS;
-    if shared.is_leaving() {
+    if shared.lifecycle.is_leaving() {
         Some("the server is shutting down")
     } else if snapshot.is_ready(now_ms) {
         None

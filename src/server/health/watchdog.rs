@@ -31,7 +31,7 @@ pub(crate) fn start(shared: &SharedRef) -> io::Result<()> {
     let mut writer = StuckDetector::default();
     let mut summary = Summary::new();
     let watch = move || {
-        while !shared.is_stopping() {
+        while !shared.lifecycle.is_stopping() {
             for (index, core) in cores.iter_mut().enumerate() {
                 if core.is_over(shared.cores[index].beat.count()) {
                     exit_stuck(&format!("core {index}"));

@@ -9,7 +9,6 @@ use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily};
 use prometheus::{Encoder, TextEncoder};
 
-use crate::connection::memory::Budget;
 use crate::route::command::RemovalReason;
 use crate::route::liveness::Source;
 use crate::route::read::overview::ClusterSize;
@@ -18,6 +17,7 @@ use crate::server::health::recorder::Present;
 use crate::server::health::{readiness, usage};
 use crate::server::log::removal_word;
 use crate::server::process::log_queue::LOG_QUEUE;
+use crate::server::shared::budgets::BudgetUse;
 use crate::server::shared::counters::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::tally::RegistrationResult;
@@ -185,11 +185,11 @@ impl Page {
     }
 
     fn queues(&mut self, shared: &Shared) {
-        let budget = |budget: &Budget| (budget.used() as f64, budget.total() as f64);
+        let budget = |bytes: BudgetUse| (bytes.used as f64, bytes.total as f64);
         let kept = shared.kept_bytes() as f64;
         let budgets = [
-            ("large_frames", budget(&shared.frame_memory)),
-            ("changes", budget(&shared.parsed)),
+            ("large_frames", budget(shared.budgets.large_frame_bytes())),
+            ("changes", budget(shared.budgets.command_bytes())),
             ("kept", (kept, shared.limits.kept_total_bytes as f64)),
         ];
         let tables = usage::memory(shared).map(|of| ("tables", (of.used as f64, of.limit as f64)));
@@ -208,11 +208,11 @@ impl Page {
         );
         self.gauge(
             &families::WRITER_QUEUE_LENGTH,
-            single(shared.mailbox.queue.len() as f64),
+            single(shared.writer_inbox.waiting_commands() as f64),
         );
         self.gauge(
             &families::WRITER_QUEUE_LIMIT,
-            single(shared.mailbox.queue.capacity() as f64),
+            single(shared.writer_inbox.command_capacity() as f64),
         );
     }
 

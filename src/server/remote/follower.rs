@@ -36,7 +36,7 @@ impl Follower {
             if should_pause {
                 thread::sleep(PERIOD);
             }
-            if shared.is_stopping()
+            if shared.lifecycle.is_stopping()
                 || !shared
                     .published
                     .load()
@@ -95,7 +95,9 @@ impl Follower {
             &shared.published.load_full(),
             shared.clock.mono_ms(),
         );
-        let sent = shared.corrections.push(corrections);
-        sent.map_err(|_| io::Error::other("the writer is too busy"))
+        let is_sent = shared.writer_inbox.try_send_corrections(corrections);
+        is_sent
+            .then_some(())
+            .ok_or_else(|| io::Error::other("the writer is too busy"))
     }
 }

@@ -6,7 +6,6 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use super::core::{Core, LimitedLine};
@@ -77,7 +76,7 @@ impl Drop for Task {
         core.jobs.forget(&self.link);
         core.end_handshake(self.link.id);
         if self.transport.is_tls() {
-            core.shared.tls_connections.give(1);
+            core.shared.budgets.release_tls_connection();
         }
         core.release_buffered_bytes(&self.link);
         core.shared
@@ -330,7 +329,7 @@ impl Task {
                 limits: &shared.limits,
                 keys: &shared.keys,
                 now: self.now,
-                leaving: shared.leaving.load(Ordering::Relaxed),
+                leaving: shared.lifecycle.has_announced_stop(),
                 refuses_polls: shared.backlog.is_long(),
                 cluster_test: self.core.upstream.is_some(),
                 skips_unchanged: true,

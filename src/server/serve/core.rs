@@ -141,7 +141,7 @@ impl Core {
     /// everyone out.
     pub(crate) fn begin_handshake(&self, conn: u64) -> Result<(), Failure> {
         let mut handshakes = self.handshakes.borrow_mut();
-        if !self.shared.handshakes.take(1) {
+        if !self.shared.budgets.try_reserve_handshake() {
             self.shared.counters.refused.add("handshake");
             let oldest = handshakes.pop_first().ok_or(Failure::TooManyHandshakes)?;
             if let Some(link) = self.links.borrow().get(&oldest) {
@@ -156,7 +156,7 @@ impl Core {
     /// Frees the handshake slot of a connection, if it has one.
     pub(crate) fn end_handshake(&self, conn: u64) {
         if self.handshakes.borrow_mut().remove(&conn) {
-            self.shared.handshakes.give(1);
+            self.shared.budgets.release_handshake();
         }
     }
 
@@ -182,21 +182,20 @@ impl Core {
 
     /// Sends a command to the writer, after the waiting ends of connections.
     pub(crate) fn submit(&self, envelope: Envelope) -> Result<(), Envelope> {
-        let has_room = self.commands_in_flight.get() < self.shared.mailbox.queue.capacity();
+        let has_room = self.commands_in_flight.get() < self.shared.writer_inbox.command_capacity();
         let parsed = envelope.command.size_bytes();
-        if !self.flush_gone() || !has_room || !self.shared.parsed.take(parsed) {
+        if !self.flush_gone() || !has_room || !self.shared.budgets.try_reserve_command(parsed) {
             return Err(envelope);
         }
         self.send_to_writer(envelope)
-            .inspect_err(|_| self.shared.parsed.give(parsed))?;
+            .inspect_err(|_| self.shared.budgets.release_command(parsed))?;
         self.commands_in_flight.update(|commands| commands + 1);
         Ok(())
     }
 
     fn send_to_writer(&self, envelope: Envelope) -> Result<(), Envelope> {
-        let submitted = (self.shared.clock.mono_us(), envelope);
-        let sent = self.shared.mailbox.push(submitted);
-        sent.map_err(|(_, envelope)| envelope)
+        let now_us = self.shared.clock.mono_us();
+        self.shared.writer_inbox.submit(now_us, envelope)
     }
 
     /// Removes a connection that has ended. `end_command` tells the writer about it.
@@ -222,9 +221,7 @@ impl Core {
             .mono_ms()
             .saturating_sub(self.sweeper_due_ms.get());
         if late_ms >= CLOSING_STALL_MS {
-            self.shared
-                .core_stall_ms
-                .fetch_max(late_ms, Ordering::Relaxed);
+            self.shared.writer_inbox.report_core_stall(late_ms);
         }
     }
 

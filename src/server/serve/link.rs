@@ -7,7 +7,7 @@ use std::task::Waker;
 use super::handshake_step::HandshakeStep;
 use super::unsent::HeldBodies;
 use crate::connection::EndReason;
-use crate::server::shared::Answer;
+use crate::server::shared::AddressedOutcome;
 use crate::session::jobs::Done;
 use crate::session::upstream::UpstreamReply;
 
@@ -17,7 +17,7 @@ pub(crate) type Ticket = u64;
 /// A message to the task of a connection.
 pub(crate) enum Mail {
     /// The writer has applied a command of this connection.
-    CommandDone(Answer),
+    CommandDone(AddressedOutcome),
     /// The production environment has replied.
     UpstreamReplied(UpstreamReply),
     JobDone(Done),

@@ -123,7 +123,7 @@ impl Core {
         loop {
             let mut accept = pin!(listener.accept());
             let accepted = poll_fn(|cx| {
-                if self.shared.is_stopping() || !self.shared.is_accepting.load(Ordering::SeqCst) {
+                if !self.shared.lifecycle.is_accepting() {
                     return Poll::Ready(None);
                 }
                 self.acceptors
@@ -154,7 +154,7 @@ impl Core {
             0 => self.shared.connections.load(Ordering::Relaxed),
             _ => 0,
         };
-        self.links.borrow().is_empty() && others == 0 && !self.shared.is_stopping()
+        self.links.borrow().is_empty() && others == 0 && !self.shared.lifecycle.is_stopping()
     }
 
     /// Sleeps until the next sweep of an idle core, or until the core is no longer idle.
@@ -184,7 +184,7 @@ impl Core {
         let mean = total as f64 / cores.len() as f64;
         let crowded = own as f64 > mean * BALANCE_RATIO + BALANCE_SLACK;
         // While the process stops, another core may end at any moment: see `Shared::is_over`.
-        if crowded && !self.shared.is_stopping() {
+        if crowded && !self.shared.lifecycle.is_stopping() {
             let load = |line: &&CoreShared| line.connections.load(Ordering::Relaxed);
             if let Some(other) = cores.iter().min_by_key(load) {
                 match other.incoming.push(fd) {
@@ -230,7 +230,7 @@ impl Core {
         let now_ms = self.shared.clock.mono_ms();
         let mut connection = Connection::new(self.index, conn, now_ms, u64::from(idle) * 1000);
         connection.queue_polls();
-        if self.shared.is_stopping() {
+        if self.shared.lifecycle.is_stopping() {
             // The message to stop has already gone to all other connections, so this one must get
             // it here.
             connection.stop();
@@ -267,7 +267,7 @@ impl Core {
             self.start(fd);
         }
         self.grant_frame_memory(None);
-        if self.shared.is_stopping() {
+        if self.shared.lifecycle.is_stopping() {
             self.each_link(|link| link.send(Mail::Stop));
             let acceptors = self.acceptors.take().into_values();
             acceptors.chain(self.sweeper.take()).for_each(Waker::wake);

@@ -13,14 +13,14 @@ impl Core {
     /// Asks for memory for a large frame. Returns the bytes that are available at once. If that is
     /// 0, they are granted later by [`Mail::Granted`].
     pub(crate) fn ask_frame_memory(&self, id: u64, bytes: usize) -> usize {
-        let budget = &self.shared.frame_memory;
+        let budget = self.shared.budgets.large_frames();
         self.frame_memory.borrow_mut().ask(id, bytes, budget);
         self.grant_frame_memory(Some(id))
     }
 
     /// Reduces the memory that a connection has for large frames to `bytes`.
     pub(crate) fn keep_frame_memory(&self, id: u64, bytes: usize, is_receiving: bool) {
-        let budget = &self.shared.frame_memory;
+        let budget = self.shared.budgets.large_frames();
         let mut memory = self.frame_memory.borrow_mut();
         if memory.keep(id, bytes, is_receiving, budget) {
             self.note_waiting(memory.waiting());
@@ -31,7 +31,7 @@ impl Core {
     /// Grants free memory to the waiting connections. The connection `asking` gets its part as the
     /// return value, the others get a message.
     pub(crate) fn grant_frame_memory(&self, asking: Option<u64>) -> usize {
-        let budget = &self.shared.frame_memory;
+        let budget = self.shared.budgets.large_frames();
         let now_ms = self.now().mono_ms;
         let mut memory = self.frame_memory.borrow_mut();
         let mut granted = 0;
@@ -52,7 +52,7 @@ impl Core {
         if !self.shared.is_frame_memory_short() {
             return;
         }
-        let (budget, limits) = (&self.shared.frame_memory, &self.shared.limits);
+        let (budget, limits) = (self.shared.budgets.large_frames(), &self.shared.limits);
         let now_ms = self.now().mono_ms;
         let stalled = self
             .frame_memory

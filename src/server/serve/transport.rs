@@ -91,7 +91,7 @@ impl Task {
             (Protocol::Tls, None) => Err(Failure::TlsDisabled),
             (Protocol::Tls, Some(config)) => {
                 let tls = Tls::new(config.load_full()).map_err(|_| Failure::Tls)?;
-                if !shared.tls_connections.take(1) {
+                if !shared.budgets.try_reserve_tls_connection() {
                     shared.counters.refused.add("tls_connection");
                     return Err(Failure::TooManyTls);
                 }

@@ -2,13 +2,16 @@
 //! memory budgets, counters.
 
 pub(super) mod backlog;
+pub(super) mod budgets;
 pub(super) mod counters;
+pub(super) mod lifecycle;
 pub mod mailbox;
-pub(super) mod reload_gate;
+mod reload_gate;
 pub(super) mod save_status;
+pub(super) mod writer_inbox;
 
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
@@ -20,25 +23,21 @@ use rustls::ServerConfig;
 
 use super::process::clock::Clock;
 use super::process::progress::ProgressCounter;
-use crate::connection::memory::Budget;
-use crate::route::command::{Envelope, Event, Origin, Outcome};
-use crate::route::recovery::compare::Corrections;
+use crate::route::command::{Event, Origin, Outcome};
 use crate::route::snapshot::Snapshot;
 use crate::session::census::{Census, Report};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::limits::Limits;
 use backlog::Backlog;
+use budgets::Budgets;
 use counters::{CoreNumbers, Latencies, NamedCounters};
-use mailbox::Mailbox;
-use reload_gate::Reloads;
+use lifecycle::Lifecycle;
 use save_status::Saving;
+use writer_inbox::WriterInbox;
 
 /// The outcome of a command, with the connection that gets it.
-pub(super) type Answer = (Origin, Outcome);
-
-/// A command for the writer, and when it was sent (monotonic clock, microseconds).
-pub(super) type Submitted = (u64, Envelope);
+pub(super) type AddressedOutcome = (Origin, Outcome);
 
 pub(super) struct Shared {
     pub(super) clock: Clock,
@@ -48,8 +47,7 @@ pub(super) struct Shared {
     pub(super) hasher: RandomState,
     /// The newest snapshot. Only the writer stores it; each core loads it after each receive.
     pub(super) published: Arc<ArcSwap<Snapshot>>,
-    /// Commands for the writer.
-    pub(super) mailbox: Mailbox<Submitted>,
+    pub(super) writer_inbox: WriterInbox,
     /// Shows the watchdog that the writer still runs.
     pub(super) writer_beat: ProgressCounter,
     pub(super) cores: Vec<CoreShared>,
@@ -57,30 +55,13 @@ pub(super) struct Shared {
     pub(super) max_connections: usize,
     pub(super) connections: AtomicUsize,
     pub(super) started_connections: AtomicU64,
-    /// The longest stall of a core that the writer does not know of yet.
-    pub(super) core_stall_ms: AtomicU64,
-    /// What the writer must change because of another NameServer.
-    pub(super) corrections: Mailbox<Corrections>,
     pub(super) saving: Saving,
     /// The configuration of new TLS connections; `None` when TLS is disabled.
     pub(super) tls: Option<ArcSwap<ServerConfig>>,
-    /// Connections with TLS.
-    pub(super) tls_connections: Budget,
-    /// TLS handshakes under way.
-    pub(super) handshakes: Budget,
-    /// Memory for large frames.
-    pub(super) frame_memory: Budget,
+    pub(super) budgets: Budgets,
     pub(super) backlog: Backlog,
-    /// Memory of the commands that wait for the writer.
-    pub(super) parsed: Budget,
-    /// The process will stop soon, so it is not ready. It still serves.
-    pub(super) leaving: AtomicBool,
-    /// False once new connections are left in the listeners' queues for the next process.
-    pub(super) is_accepting: AtomicBool,
-    /// The process stops: no connection is accepted, and requests that were received are finished.
-    pub(super) stopping: AtomicBool,
+    pub(super) lifecycle: Lifecycle,
     pub(super) counters: Counters,
-    pub(super) reloads: Reloads,
     /// Brokers that joined and left, with the time, for the status page.
     pub(super) membership: SegQueue<(i64, Event)>,
 }
@@ -89,11 +70,12 @@ pub(super) struct Shared {
 pub(super) struct CoreShared {
     /// Outcomes of commands. Needs no limit of its own: the core limits its commands without an
     /// outcome.
-    pub(super) outcomes: SegQueue<Answer>,
+    pub(super) outcomes: SegQueue<AddressedOutcome>,
     /// Connections to check because their last broker has expired. Needs no limit of its own: there
     /// is at most one entry for each accepted registration.
     pub(super) closing: SegQueue<u64>,
-    /// Replies to queries to the production environment. There are never more than may wait there.
+    /// Replies to queries to the production environment. Bounded by
+    /// `Limits::upstream_queries`.
     pub(super) upstream_replies: SegQueue<UpstreamReply>,
     /// Sockets that another core has accepted and passed to this one.
     pub(super) incoming: ArrayQueue<OwnedFd>,
@@ -113,7 +95,7 @@ pub(super) struct CoreShared {
 }
 
 /// Sockets that may wait for another core. Further ones stay on the core that accepted them.
-const INCOMING_PLACES: usize = 256;
+const INCOMING_CAPACITY: usize = 256;
 
 impl Default for CoreShared {
     fn default() -> Self {
@@ -121,7 +103,7 @@ impl Default for CoreShared {
             outcomes: SegQueue::new(),
             closing: SegQueue::new(),
             upstream_replies: SegQueue::new(),
-            incoming: ArrayQueue::new(INCOMING_PLACES),
+            incoming: ArrayQueue::new(INCOMING_CAPACITY),
             waker: AtomicWaker::new(),
             connections: CachePadded::default(),
             kept_bytes: CachePadded::default(),
@@ -136,19 +118,10 @@ impl Default for CoreShared {
 impl Shared {
     /// Tells every core that the process is to stop.
     pub(super) fn stop(&self) {
-        self.stopping.store(true, Ordering::SeqCst);
+        self.lifecycle.stop();
         for core in &self.cores {
             core.waker.wake();
         }
-    }
-
-    /// Whether the process stops, or will do so soon.
-    pub(super) fn is_leaving(&self) -> bool {
-        self.leaving.load(Ordering::Relaxed) || self.is_stopping()
-    }
-
-    pub(super) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::SeqCst)
     }
 
     /// Whether the process is stopping, and no connection is open or on its way to another core.
@@ -157,7 +130,7 @@ impl Shared {
     /// stopping before it passes the connection on. All these steps are sequentially consistent. So
     /// a core that sees no connection here will not be given one later.
     pub(super) fn is_over(&self) -> bool {
-        self.is_stopping() && self.connections.load(Ordering::SeqCst) == 0
+        self.lifecycle.is_stopping() && self.connections.load(Ordering::SeqCst) == 0
     }
 
     /// The counters of each core.

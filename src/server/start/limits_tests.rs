@@ -92,8 +92,8 @@ impl Running {
             shared.connections.load(Ordering::Relaxed) == 0
         });
         assert_eq!(shared.kept_bytes(), 0);
-        assert_eq!(shared.parsed.used(), 0);
-        assert_eq!(shared.frame_memory.used(), 0);
+        assert_eq!(shared.budgets.command_bytes().used, 0);
+        assert_eq!(shared.budgets.large_frame_bytes().used, 0);
     }
 }
 
@@ -264,7 +264,7 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     }
     // Now other commands have used up the budget.
     let others = 64 * KIB - 10;
-    assert!(server.shared.parsed.take(others));
+    assert!(server.shared.budgets.try_reserve_command(others));
     peer.send(&many);
     assert_eq!(peer.answer(), busy);
     let queues = format!(
@@ -301,8 +301,8 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     wait_until("the one-way is dropped and counted", || {
         server.refused("change") == refused + 1
     });
-    assert_eq!(server.shared.parsed.used(), others);
-    server.shared.parsed.give(others);
+    assert_eq!(server.shared.budgets.command_bytes().used, others);
+    server.shared.budgets.release_command(others);
     peer.send(&commands[0]);
     assert_eq!(peer.answer().0, response::SUCCESS);
     drop(peer);

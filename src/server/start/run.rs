@@ -18,7 +18,6 @@ use signal_hook::iterator::Signals;
 use super::checks::{Checked, Plan, STOP_LIMIT, check_with};
 use super::port::Inherited;
 use super::restore::fill;
-use crate::connection::memory::Budget;
 use crate::route::table::Table;
 use crate::route::writer::Writer;
 use crate::rt::{self, CoreHandle, Engine, Queue};
@@ -35,9 +34,10 @@ use crate::server::remote::client::Identity;
 use crate::server::remote::upstream;
 use crate::server::serve::core::Core;
 use crate::server::shared::backlog::Backlog;
-use crate::server::shared::mailbox::Mailbox;
-use crate::server::shared::reload_gate::Reloads;
+use crate::server::shared::budgets::Budgets;
+use crate::server::shared::lifecycle::Lifecycle;
 use crate::server::shared::save_status::Saving;
+use crate::server::shared::writer_inbox::WriterInbox;
 use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
 use crate::server::writer::notify::Notifier;
 use crate::server::writer::task::WriterTask;
@@ -55,8 +55,6 @@ const HANDOVER_LINGER: Duration = Duration::from_millis(500);
 const HANDOVER_LIMIT: Duration = Duration::from_millis(1500);
 /// Changes are saved as they happen, so only a disk that hangs needs longer at a stop.
 const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
-/// Results of following another server that may wait for the writer. One comes every few seconds.
-const WAITING_CORRECTIONS: usize = 4;
 
 /// Runs the server until it receives a signal to stop. Returns the exit status. `read_settings`
 /// reads the settings again after SIGHUP.
@@ -140,8 +138,8 @@ fn reload_until_stop(
                 .any(|signal| signal != SIGHUP)
         };
         if !shared
-            .reloads
-            .run(|| read_again(shared, &read_settings), should_stop)
+            .writer_inbox
+            .reload(|| read_again(shared, &read_settings), should_stop)
         {
             return;
         }
@@ -217,7 +215,7 @@ fn leave(shared: &Shared, signals: &mut Signals) {
     if !settings.enable_shutdown_gracefully {
         return;
     }
-    shared.leaving.store(true, Ordering::Relaxed);
+    shared.lifecycle.announce_stop();
     let wait = Duration::from_secs(settings.shutdown_wait_time_seconds.into());
     tracing::info!(
         seconds = wait.as_secs(),
@@ -231,8 +229,7 @@ fn leave(shared: &Shared, signals: &mut Signals) {
 
 /// Accepts no more connections, and gives the newest clients time to finish their start.
 fn hand_over(shared: &Shared, signals: &mut Signals) {
-    shared.leaving.store(true, Ordering::Relaxed);
-    shared.is_accepting.store(false, Ordering::SeqCst);
+    shared.lifecycle.hand_over();
     tracing::info!("new connections wait for the next server");
     let end = Instant::now() + HANDOVER_LINGER;
     let has_clients = || shared.connections.load(Ordering::SeqCst) > 0;
@@ -292,31 +289,22 @@ pub(crate) fn start<T>(
     table.begin_service(clock.now());
     journal_queue::open(&mut table);
     let cores = checked.cpus.serving.len();
-    let tls_connections = limits.tls_connections.min(checked.max_connections);
-    let mailbox_places = settings.default_thread_pool_queue_capacity as usize;
+    let command_capacity = settings.default_thread_pool_queue_capacity as usize;
     let shared = Arc::new(Shared {
         clock,
         published: Arc::new(ArcSwap::from_pointee(table.snapshot())),
-        mailbox: Mailbox::new(mailbox_places.max(1)),
+        writer_inbox: WriterInbox::new(command_capacity),
         writer_beat: ProgressCounter::default(),
         cores: iter::repeat_with(CoreShared::default).take(cores).collect(),
         max_connections: checked.max_connections,
         connections: AtomicUsize::new(0),
         started_connections: AtomicU64::new(0),
-        core_stall_ms: AtomicU64::new(0),
-        corrections: Mailbox::new(WAITING_CORRECTIONS),
         saving: Saving::default(),
         tls: checked.tls.server.clone().map(ArcSwap::new),
-        tls_connections: Budget::new(tls_connections),
-        handshakes: Budget::new(limits.handshakes.min(tls_connections / 2)),
+        budgets: Budgets::new(limits, checked.max_connections),
         backlog: Backlog::default(),
-        frame_memory: Budget::new(limits.large_frames_total_bytes),
-        parsed: Budget::new(limits.commands_total_bytes),
-        leaving: AtomicBool::new(false),
-        is_accepting: AtomicBool::new(true),
-        stopping: AtomicBool::new(false),
+        lifecycle: Lifecycle::default(),
         counters: Counters::default(),
-        reloads: Reloads::new(),
         membership: SegQueue::new(),
         keys: DigestKeys::new(random_words()?),
         hasher,

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use super::notify::Notifier;
 use crate::route::command::{Command, Effects, Outcome};
-use crate::route::recovery::compare::Corrections;
 use crate::route::snapshot::Snapshot;
-use crate::route::writer::{Action, Phase, Reload, Writer};
+use crate::route::writer::{Action, Phase, Writer};
 use crate::rt;
 use crate::server::files::config::{Files, Written};
 use crate::server::log::{events, journal_queue, table_changed};
 use crate::server::process::progress::BEAT;
 use crate::server::process::slices::in_slices;
-use crate::server::shared::{Answer, SharedRef, Submitted};
+use crate::server::shared::writer_inbox::{Message, Submitted};
+use crate::server::shared::{AddressedOutcome, SharedRef};
 use crate::wire::codes::response;
 use crate::wire::pace::Pace;
 
@@ -56,19 +56,19 @@ impl WriterTask {
                 self.act().await;
             }
             match woken {
-                Woken::Corrections(corrections) => {
+                Woken::Message(Message::Corrections(corrections)) => {
                     let (now, pace) = (self.shared.clock.now(), Pace::default());
                     in_slices(self.writer.correct(corrections, now, self.phase(), &pace)).await;
                     self.act().await;
                 }
-                Woken::Command(first) => self.batch(first).await,
+                Woken::Message(Message::Command(first)) => self.batch(first).await,
                 Woken::Written((file, result)) => {
                     let result = result.as_ref().copied().map_err(String::as_str);
                     let changes = self.writer.written(file, result);
                     self.act().await;
                     events::settings_changed(&changes);
                 }
-                Woken::Reload(step) => {
+                Woken::Message(Message::Reload(step)) => {
                     let changes = self.writer.reload(step);
                     self.act().await;
                     events::settings_changed(&changes);
@@ -82,19 +82,13 @@ impl WriterTask {
     async fn wait(&self, next_tick: u64) -> Woken {
         let left = next_tick.saturating_sub(self.shared.clock.mono_ms());
         let mut timer = pin!(rt::sleep(Duration::from_millis(left).min(BEAT)));
-        let (mailbox, written) = (&self.shared.mailbox, &self.files.written);
+        let (inbox, written) = (&self.shared.writer_inbox, &self.files.written);
         poll_fn(|cx| {
             if let Poll::Ready(written) = written.poll_pop(cx) {
                 return Poll::Ready(Woken::Written(written));
             }
-            if let Poll::Ready(step) = self.shared.reloads.poll_step(cx) {
-                return Poll::Ready(Woken::Reload(step));
-            }
-            if let Poll::Ready(corrections) = self.shared.corrections.poll_pop(cx) {
-                return Poll::Ready(Woken::Corrections(corrections));
-            }
-            if let Poll::Ready(envelope) = mailbox.poll_pop(cx) {
-                return Poll::Ready(Woken::Command(envelope));
+            if let Poll::Ready(message) = inbox.poll_message(cx) {
+                return Poll::Ready(Woken::Message(message));
             }
             timer.as_mut().poll(cx).map(|()| Woken::Time)
         })
@@ -117,9 +111,9 @@ impl WriterTask {
                     .apply(envelope, clock.now(), self.phase(), &pace),
             )
             .await;
-            self.shared.parsed.give(size_bytes);
+            self.shared.budgets.release_command(size_bytes);
             if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
-                next = self.shared.mailbox.queue.pop();
+                next = self.shared.writer_inbox.pop_command();
             }
         }
         self.act().await;
@@ -133,17 +127,15 @@ impl WriterTask {
 
     /// Returns whether a core has reported a stall.
     fn note_core_stall(&mut self) -> bool {
-        let stall_ms = &self.shared.core_stall_ms;
-        let has_stalled = stall_ms.load(Ordering::Relaxed) > 0;
-        if has_stalled {
-            let late_ms = stall_ms.swap(0, Ordering::Relaxed);
+        let stall = self.shared.writer_inbox.take_core_stall();
+        if let Some(late_ms) = stall {
             self.writer.core_stalled(self.shared.clock.now(), late_ms);
         }
-        has_stalled
+        stall.is_some()
     }
 
     fn phase(&self) -> Phase {
-        if self.shared.is_stopping() {
+        if self.shared.lifecycle.is_stopping() {
             Phase::Stopping
         } else {
             Phase::Serving
@@ -169,7 +161,7 @@ impl WriterTask {
                 }
                 Action::Perform(effects) => self.perform(effects),
                 Action::Write(write) => self.files.write(write),
-                Action::ReadSettings => self.shared.reloads.permit_read(),
+                Action::ReadSettings => self.shared.writer_inbox.permit_settings_read(),
             }
         }
         self.time_publication();
@@ -184,7 +176,7 @@ impl WriterTask {
     }
 
     /// Sends the outcomes to their cores.
-    fn answer(&self, answers: Vec<Answer>) {
+    fn answer(&self, answers: Vec<AddressedOutcome>) {
         for (origin, outcome) in answers {
             match &outcome {
                 Outcome::Failed(response::SYSTEM_BUSY, _) => {
@@ -226,10 +218,8 @@ impl WriterTask {
 }
 
 enum Woken {
-    Command(Submitted),
-    Corrections(Corrections),
+    Message(Message),
     Written(Written),
-    Reload(Reload),
     /// Time for the tick, or for a beat.
     Time,
 }

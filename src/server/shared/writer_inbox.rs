@@ -1,0 +1,104 @@
+//! Everything that other threads send to the writer.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+use super::mailbox::Mailbox;
+use super::reload_gate::Reloads;
+use crate::route::command::Envelope;
+use crate::route::recovery::compare::Corrections;
+use crate::route::writer::Reload;
+use crate::settings::Settings;
+
+/// Results of following another server that may wait for the writer. One comes every few seconds.
+const WAITING_CORRECTIONS: usize = 4;
+
+/// A command for the writer, and when it was sent (monotonic clock, microseconds).
+pub(crate) type Submitted = (u64, Envelope);
+
+pub(crate) enum Message {
+    Reload(Reload),
+    /// What the writer must change because of another NameServer.
+    Corrections(Corrections),
+    Command(Submitted),
+}
+
+pub(crate) struct WriterInbox {
+    commands: Mailbox<Submitted>,
+    corrections: Mailbox<Corrections>,
+    reloads: Reloads,
+    /// The longest stall of a core that the writer does not know of yet.
+    core_stall_ms: AtomicU64,
+}
+
+impl WriterInbox {
+    pub(crate) fn new(command_capacity: usize) -> Self {
+        Self {
+            commands: Mailbox::new(command_capacity.max(1)),
+            corrections: Mailbox::new(WAITING_CORRECTIONS),
+            reloads: Reloads::new(),
+            core_stall_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the command if the queue is full.
+    pub(crate) fn submit(&self, now_us: u64, envelope: Envelope) -> Result<(), Envelope> {
+        let sent = self.commands.push((now_us, envelope));
+        sent.map_err(|(_, envelope)| envelope)
+    }
+
+    /// Returns false, and drops the corrections, if too many wait already.
+    pub(crate) fn try_send_corrections(&self, corrections: Corrections) -> bool {
+        self.corrections.push(corrections).is_ok()
+    }
+
+    /// See [`Reloads::run`].
+    pub(crate) fn reload(
+        &self,
+        read: impl FnOnce() -> Option<Settings>,
+        should_stop: impl FnMut() -> bool,
+    ) -> bool {
+        self.reloads.run(read, should_stop)
+    }
+
+    pub(crate) fn report_core_stall(&self, late_ms: u64) {
+        self.core_stall_ms.fetch_max(late_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn waiting_commands(&self) -> usize {
+        self.commands.queue.len()
+    }
+
+    pub(crate) fn command_capacity(&self) -> usize {
+        self.commands.queue.capacity()
+    }
+}
+
+/// The writer's side.
+impl WriterInbox {
+    /// Takes the next message. Commands come last, so a flood of them delays nothing else.
+    pub(crate) fn poll_message(&self, cx: &mut Context<'_>) -> Poll<Message> {
+        if let Poll::Ready(step) = self.reloads.poll_step(cx) {
+            return Poll::Ready(Message::Reload(step));
+        }
+        if let Poll::Ready(corrections) = self.corrections.poll_pop(cx) {
+            return Poll::Ready(Message::Corrections(corrections));
+        }
+        self.commands.poll_pop(cx).map(Message::Command)
+    }
+
+    pub(crate) fn pop_command(&self) -> Option<Submitted> {
+        self.commands.queue.pop()
+    }
+
+    /// The longest stall that cores have reported since the last call, in milliseconds.
+    pub(crate) fn take_core_stall(&self) -> Option<u64> {
+        let has_stalled = self.core_stall_ms.load(Ordering::Relaxed) > 0;
+        has_stalled.then(|| self.core_stall_ms.swap(0, Ordering::Relaxed))
+    }
+
+    /// Lets the thread that waits in [`Self::reload`] read the settings.
+    pub(crate) fn permit_settings_read(&self) {
+        self.reloads.permit_read();
+    }
+}
