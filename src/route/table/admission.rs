@@ -34,7 +34,7 @@ impl Table {
     /// Limits the memory of the tables. Without this, only their numbers are limited.
     pub(crate) fn limit_memory(&mut self, memory: TableMemory) {
         self.next.size.limit_bytes = Some(memory.serving_bytes);
-        self.restoring_bytes = Some(memory.restoring_bytes);
+        self.recovery.limit_memory(memory.restoring_bytes);
         self.settle();
     }
 
@@ -64,7 +64,7 @@ impl Table {
             + self.overlay.bytes()
             + entries * memory::ENTRY_BYTES
             + mapping_entries * memory::MAPPING_ENTRY_BYTES
-            + self.shape_uses.len() * memory::SHAPE_BYTES
+            + self.queues.shape_count() * memory::SHAPE_BYTES
             + kv.encoded_bytes() * memory::KV_BYTES_PER_ENCODED_BYTE
     }
 
@@ -255,9 +255,7 @@ impl Table {
             // The tables may have the same queues without their write permission.
             let perm = queues.perm & !PERM_WRITE;
             let forms = [queues, QueueShape { perm, ..queues }];
-            if !forms.iter().any(|form| self.shape_uses.contains_key(form))
-                && new_shapes.insert(queues)
-            {
+            if !forms.iter().any(|form| self.queues.has_shape(*form)) && new_shapes.insert(queues) {
                 growth.bytes += memory::SHAPE_BYTES;
             }
             pace.step(2 * STEP_UNITS).await;

@@ -1,8 +1,6 @@
 //! Applies what [`follow`](crate::route::recovery::compare) has learned from another NameServer. Requests may have
 //! changed the tables since, and they win.
 
-use std::collections::HashSet;
-
 use super::{CHANGE_UNITS, Table};
 use crate::route::Now;
 use crate::route::command::{Effects, Event, RemovalReason};
@@ -18,22 +16,20 @@ use crate::wire::pace::Pace;
 impl Table {
     /// Prepares the tables for [`Self::correct`].
     pub fn begin_following(&mut self) {
-        self.known_directly = Some(HashSet::with_hasher(self.next.hasher.clone()));
+        self.recovery
+            .begin_following(self.next.hasher.clone(), self.limits.brokers);
     }
 
     /// From now on, another server can only remove unconfirmed brokers of this group.
     pub(super) fn stop_following_group(&mut self, group: u32) {
-        if let Some(known) = &mut self.known_directly
-            && known.len() < self.limits.brokers
-            && let Some(group) = self.next.group(group)
-        {
-            known.insert(group.name.clone());
+        if let Some(group) = self.next.group(group) {
+            self.recovery.stop_following(&group.name);
         }
     }
 
-    fn follows(&self, name: &str) -> bool {
-        let known = self.known_directly.as_ref();
-        known.is_some_and(|known| known.len() < self.limits.brokers && !known.contains(name))
+    #[cfg(test)]
+    pub(in crate::route) fn directly_known_names(&self) -> Option<usize> {
+        self.recovery.exceptions()
     }
 
     pub async fn correct(
@@ -49,7 +45,7 @@ impl Table {
                 self.remove_imported(key, now, effects, pace).await;
             }
             if let Some(content) = &group.content {
-                is_complete &= self.follows(&group.name)
+                is_complete &= self.recovery.is_following(&group.name)
                     && self.adopt(&group.name, content, effects, pace).await;
             }
             pace.step(CHANGE_UNITS).await;

@@ -1,5 +1,5 @@
 //! Queue entries: which queues a topic has at a broker name. They change a [`Row`] at a time.
-//! Entries with equal queues share one [`Shape`].
+//! Entries with equal queues share one shape.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use super::row::Row;
 use super::{CHANGE_UNITS, STEP_UNITS, Table};
 use crate::route::snapshot::group::Group;
 use crate::route::snapshot::memory;
-use crate::route::topics::entry::Shape;
+
 use crate::route::topics::page::EMPTY_PAGE;
-use crate::route::topics::records::{Mask, PAGE_TOPICS, Record, bit_of, ids_of, page_of};
+use crate::route::topics::records::{Mask, Record, bit_of, ids_of, page_of};
 use crate::wire::model::QueueShape;
 use crate::wire::pace::Pace;
 
@@ -146,7 +146,7 @@ impl Table {
 
     pub(super) fn has_queues(&self, group: u32, topic: u32) -> bool {
         let page = self.next.topics.page(page_of(topic));
-        let found = page.find(group, |group| self.order.rank(group));
+        let found = page.find(group, |group| self.queues.rank(group));
         found.records().any(|r| r.topics & bit_of(topic) != 0)
     }
 
@@ -164,7 +164,7 @@ impl Table {
         edit: impl FnOnce(&Self, &mut Row),
     ) -> usize {
         let stored = self.next.topics.page(page);
-        let found = stored.find(group, |group| self.order.rank(group));
+        let found = stored.find(group, |group| self.queues.rank(group));
         let mut old = Row::default();
         for record in found.records() {
             if let Some(shape) = self.next.shapes.get(record.shape) {
@@ -182,14 +182,20 @@ impl Table {
         let record = |&(queues, topics): &(QueueShape, Mask)| Record {
             topics,
             group,
-            shape: self.acquire_shape(queues, topics.count_ones()),
+            shape: self
+                .queues
+                .acquire_shape(&mut self.next.shapes, queues, topics.count_ones()),
         };
         let records: SmallVec<[Record; 4]> = new.0.iter().map(record).collect();
         for record in found.records() {
-            self.release_shape(record.shape, record.topics.count_ones());
+            self.queues.release_shape(
+                &mut self.next.shapes,
+                record.shape,
+                record.topics.count_ones(),
+            );
         }
         self.journal
-            .note_row(group, page, &old, &new, &self.next, &self.widths);
+            .note_row(group, page, &old, &new, &self.next, self.queues.widths());
         let (old, new) = (old.topics(), new.topics());
         if new != old {
             self.count_entries(group, page, old, new);
@@ -198,8 +204,8 @@ impl Table {
         let pages = &mut self.next.topics.pages;
         let edited = pages.get_or_insert(page, || EMPTY_PAGE.clone());
         let replaced = edited.replace(&found, &records);
-        let widths = &self.widths[(page * PAGE_TOPICS) as usize..];
-        edited.rebalance(old ^ new, widths, |group| self.order.rank(group));
+        let widths = self.queues.widths_of_page(page);
+        edited.rebalance(old ^ new, widths, |group| self.queues.rank(group));
         if edited.lists().next().is_none() {
             pages.remove(page);
         }
@@ -210,8 +216,7 @@ impl Table {
 
     /// Notes that a group had the topics `old` of a page, and now has `new`.
     pub(super) fn count_entries(&mut self, group: u32, page: u32, old: Mask, new: Mask) {
-        ids_of(page, new & !old).for_each(|id| self.widths[id as usize] += 1);
-        ids_of(page, old & !new).for_each(|id| self.widths[id as usize] -= 1);
+        self.queues.count_entries(page, old, new);
         self.next.size.entries += new.count_ones() as usize;
         self.next.size.entries -= old.count_ones() as usize;
         let Some(membership) = self.memberships.get_mut(&group) else {
@@ -230,7 +235,7 @@ impl Table {
         self.mark_registered(group, page, topics);
         let mut units = 0;
         for id in ids_of(page, topics) {
-            let is_last = self.widths[id as usize] == 0;
+            let is_last = self.queues.widths()[id as usize] == 0;
             if !self.next.mappings.is_empty()
                 && let Some(topic) = self.next.topics.names.name(id)
                 && let Some(topic) = self.next.mappings(topic).map(|m| m.topic.clone())
@@ -251,10 +256,7 @@ impl Table {
 
     /// Returns the id of the new topic. It must get an entry before the command ends.
     pub(super) fn insert_topic(&mut self, hash: u64, name: &str) -> u32 {
-        let id = self.topic_ids.take();
-        if self.widths.len() <= id as usize {
-            self.widths.resize(id as usize + 1, 0);
-        }
+        let id = self.queues.add_topic();
         self.next.topics.names.insert(hash, id, name);
         self.next.size.topic_bytes += memory::of_topic(name);
         self.topic_list_changed();
@@ -269,7 +271,7 @@ impl Table {
         self.next.size.topic_bytes -= memory::of_topic(name);
         self.next.size.discarded_bytes += name.len() as u64;
         self.next.topics.names.remove(hash, id);
-        self.topic_ids.give(id);
+        self.queues.remove_topic(id);
         self.topic_list_changed();
     }
 
@@ -280,32 +282,5 @@ impl Table {
             self.next.topic_list = Arc::default();
         }
         self.changed();
-    }
-
-    /// The id of a shape, which this many more entries use.
-    pub(super) fn acquire_shape(&mut self, queues: QueueShape, entries: u32) -> u32 {
-        if let Some((id, uses)) = self.shape_uses.get_mut(&queues) {
-            *uses += entries as usize;
-            return *id;
-        }
-        let id = self.shape_ids.take();
-        self.shape_uses.insert(queues, (id, entries as usize));
-        self.next.shapes.set(id, Arc::new(Shape::new(queues)));
-        id
-    }
-
-    fn release_shape(&mut self, id: u32, entries: u32) {
-        let Some(queues) = self.next.shapes.get(id).map(|shape| shape.queues) else {
-            return;
-        };
-        let Some((_, uses)) = self.shape_uses.get_mut(&queues) else {
-            return;
-        };
-        *uses -= entries as usize;
-        if *uses == 0 {
-            self.shape_uses.remove(&queues);
-            self.next.shapes.clear(id);
-            self.shape_ids.give(id);
-        }
     }
 }

@@ -176,7 +176,7 @@ impl Table {
             Some(entry) if entry.conn == Some(owner) && entry.live.touch(now.mono_ms) => {
                 Arc::clone(&entry.live)
             }
-            _ => self.new_live(now),
+            _ => self.brokers.new_clock(now.mono_ms),
         };
         let ha_server_addr = r.ha_server_addr.as_deref().map(Name::from);
         let timeout_ms = r.heartbeat_timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
@@ -337,7 +337,7 @@ impl Table {
         if id != MASTER_ID && !prime_slave {
             return;
         }
-        let is_wiped = self.wiped_without_version.remove(&group);
+        let is_wiped = self.recovery.take_wipe(group);
         let read_only = is_wiped || id != MASTER_ID && current.enable_acting_master;
         drop(current);
         self.stop_following_group(group);

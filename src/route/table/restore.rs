@@ -115,7 +115,7 @@ impl Table {
 
     /// The memory that restoring may use.
     pub(crate) fn restoring_bytes(&self) -> usize {
-        self.restoring_bytes.unwrap_or(usize::MAX)
+        self.recovery.limit_bytes()
     }
 
     fn has_room_for(&self, saved: &Saved<'_>) -> bool {
@@ -163,7 +163,9 @@ impl Table {
             .and_then(|entry| entry.ha_server_addr.clone());
         let live = match before {
             Some(entry) => Arc::clone(&entry.live),
-            None => self.new_unheard_live(source, report.timeout_since_ms),
+            None => self
+                .brokers
+                .new_imported_clock(source, report.timeout_since_ms),
         };
         live.set_source(source);
         live.learn(report.heard_ms, report.timeout_since_ms);
@@ -192,7 +194,11 @@ impl Table {
             }
             for entry in pairs {
                 let (group, topics) = (groups[entry.group as usize], bit_of(id));
-                let shape = self.acquire_shape(saved.shapes[entry.shape as usize], 1);
+                let shape = self.queues.acquire_shape(
+                    &mut self.next.shapes,
+                    saved.shapes[entry.shape as usize],
+                    1,
+                );
                 self.count_entries(group, page, 0, topics);
                 topics_of[entry.group as usize].push(id);
                 records.push(Record {
@@ -219,8 +225,8 @@ impl Table {
         }
         let earlier = self.next.topics.page(page).lists();
         records.extend(earlier.flat_map(|list| list.iter()));
-        let widths = &self.widths[(page * PAGE_TOPICS) as usize..];
-        let restored = Page::new(records, widths, |group| self.order.rank(group));
+        let widths = self.queues.widths_of_page(page);
+        let restored = Page::new(records, widths, |group| self.queues.rank(group));
         self.next.topics.pages.set(page, restored);
     }
 
@@ -260,9 +266,9 @@ impl Table {
         let has_no_version =
             lowest.is_some_and(|entry| entry.is_imported() && entry.data_version.is_none());
         if has_no_version && !is_writable {
-            self.wiped_without_version.insert(group);
+            self.recovery.note_wipe(group);
         } else {
-            self.wiped_without_version.remove(&group);
+            self.recovery.take_wipe(group);
         }
     }
 
@@ -272,22 +278,19 @@ impl Table {
         if let Some(group) = self.next.group(group)
             && !group.remembered_topics.is_empty()
         {
-            let until = now.mono_ms + REPEAT_MS;
-            self.forget_at.entry(group.name.clone()).or_insert(until);
+            self.recovery
+                .schedule_cleanup(&group.name, now.mono_ms + REPEAT_MS);
         }
     }
 
     /// Removes topics, mappings and clusters that no registration has repeated in time.
     pub(super) async fn forget_unrepeated(&mut self, now: Now, pace: &Pace) {
         self.remove_expired_topics(now, pace).await;
-        let due = self
-            .forget_at
-            .extract_if(.., |_, until| *until < now.mono_ms);
-        for (name, _) in due.collect::<Vec<_>>() {
+        for name in self.recovery.take_due_cleanups(now.mono_ms) {
             let Some(id) = self.next.group_id(&name) else {
                 continue;
             };
-            for topic in self.mapped_topics_of(&name) {
+            for topic in self.mappings.topics_of(&name) {
                 let goes = |mapping: &Mapping| mapping.is_remembered && mapping.owner == name;
                 self.remove_mappings(&topic, |_, mapping| goes(mapping));
                 pace.step(STEP_UNITS).await;

@@ -17,7 +17,7 @@ impl Table {
         for entry in self.next.live.iter() {
             entry.live.add_grace(late_ms, now.mono_ms);
         }
-        self.forget_at.values_mut().for_each(|at| *at += late_ms);
+        self.recovery.postpone_cleanups(late_ms);
         self.extend_grace_periods(late_ms);
         self.note_stall(now, late_ms);
     }

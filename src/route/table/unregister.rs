@@ -56,7 +56,7 @@ impl Table {
         pace: &Pace,
     ) -> Outcome {
         let is_excused = now.mono_ms < self.closes_excused_until_ms;
-        for (cluster, addr) in self.brokers_of(conn).cloned().collect::<Vec<_>>() {
+        for (cluster, addr) in self.brokers.owned_by(conn).cloned().collect::<Vec<_>>() {
             let Some(entry) = self.next.live(&cluster, &addr).cloned() else {
                 continue;
             };
@@ -147,7 +147,7 @@ impl Table {
         self.edit_rows(group, |_, _, row| row.remove(Mask::MAX), pace)
             .await;
         if let Some(name) = self.next.group(group).map(|g| g.name.clone()) {
-            for topic in self.mapped_topics_of(&name) {
+            for topic in self.mappings.topics_of(&name) {
                 self.remove_mappings(&topic, |bname, m| *bname == name || m.owner == name);
                 pace.step(CHANGE_UNITS).await;
             }

@@ -146,7 +146,7 @@ impl NamedCounters {
     }
 
     #[cfg(test)]
-    pub(super) fn get(&self, word: &str) -> u64 {
+    pub(crate) fn get(&self, word: &str) -> u64 {
         self.all()
             .find(|(known, _)| *known == word)
             .map_or(0, |(_, count)| count)

@@ -283,10 +283,7 @@ fn following_adds_nothing_beyond_the_limits() {
         apply(&mut own, broker, Command::Gone, at(60_000));
     }
     follow(&mut own, &mut Peer::default(), &theirs, at(60_000));
-    assert_eq!(
-        own.known_directly.as_ref().map(|known| known.len()),
-        Some(2)
-    );
+    assert_eq!(own.directly_known_names(), Some(2));
     assert_eq!(own.snapshot().counts(), (0, 0, 0));
 }
 

@@ -1,0 +1,123 @@
+//! The mappings of static topics, which come with registrations.
+
+use std::sync::Arc;
+
+use rpds::RedBlackTreeMapSync;
+
+use super::Table;
+use crate::route::Name;
+use crate::route::topics::entry::{Mapping, Mappings, mapping_entries};
+use crate::wire::register::TopicQueueMappingInfo;
+
+impl Table {
+    /// Stores a static mapping if `overwrite` is set, because the registration has a new version,
+    /// or if the mapping is missing, for example because its topic was deleted.
+    pub(super) fn put_mapping(
+        &mut self,
+        owner: u32,
+        topic: &str,
+        info: &TopicQueueMappingInfo,
+        overwrite: bool,
+    ) {
+        let Some(owner) = self.next.group(owner).map(|g| g.name.clone()) else {
+            return;
+        };
+        let Some(bname) = info.bname.as_deref() else {
+            return;
+        };
+        let old = self.next.mappings(topic);
+        let old = old.and_then(|mappings| mappings.by_broker.get(bname));
+        let registered = old.filter(|old| !old.is_remembered);
+        let same = |old: &Mapping| *old.info == *info && old.owner == owner;
+        if !registered.is_some_and(|old| !overwrite || same(old)) {
+            self.insert_mapping(topic, &bname.into(), Mapping::new(owner, info.clone()));
+        }
+    }
+
+    /// Stores a mapping. It replaces the one with the same `bname`.
+    pub(super) fn insert_mapping(&mut self, topic: &str, bname: &Name, mapping: Mapping) {
+        let owner = mapping.owner.clone();
+        let mut mappings = match self.next.mappings(topic) {
+            Some(found) => Mappings::clone(found),
+            None => Mappings {
+                topic: Name::from(topic),
+                by_broker: RedBlackTreeMapSync::default(),
+                entries: 0,
+            },
+        };
+        let name = mappings.topic.clone();
+        let old = mappings.by_broker.get(bname).cloned();
+        let added = mapping_entries(&mapping.info);
+        let removed = old.as_ref().map_or(0, |old| mapping_entries(&old.info));
+        mappings.entries = mappings.entries + added - removed;
+        let all = &mut self.next.size.mapping_entries;
+        *all = *all + added - removed;
+        mappings.by_broker.insert_mut(bname.clone(), mapping);
+        let hash = self.next.hash(topic);
+        self.next
+            .mappings
+            .insert(hash, |m| *m.topic == *topic, Arc::new(mappings));
+        self.changed();
+        self.mappings.insert([bname, &owner], &name);
+        match old {
+            None => {
+                self.renew_epoch_of(bname);
+                self.renew_epoch_of(&owner);
+            }
+            Some(old) => {
+                self.mappings.remove([bname, &old.owner], &name);
+                if old.owner != owner {
+                    // The mapping no longer belongs to the old owner. Its next registration could
+                    // take it back, so it must go to the writer even if it is unchanged.
+                    self.renew_epoch_of(&old.owner);
+                }
+            }
+        }
+    }
+
+    /// Removes the mappings of a topic for which `should_remove` returns true.
+    pub(super) fn remove_mappings(
+        &mut self,
+        topic: &str,
+        should_remove: impl Fn(&Name, &Mapping) -> bool,
+    ) {
+        let Some(found) = self.next.mappings(topic) else {
+            return;
+        };
+        let mut left = Mappings::clone(found);
+        let mut gone: Vec<[Name; 2]> = Vec::new();
+        let removed = found
+            .by_broker
+            .iter()
+            .filter(|(name, m)| should_remove(name, m));
+        for (bname, mapping) in removed {
+            left.entries -= mapping_entries(&mapping.info);
+            left.by_broker.remove_mut(bname);
+            gone.push([bname.clone(), mapping.owner.clone()]);
+        }
+        if gone.is_empty() {
+            return;
+        }
+        self.next.size.mapping_entries -= found.entries - left.entries;
+        let (hash, name) = (self.next.hash(topic), left.topic.clone());
+        if left.by_broker.is_empty() {
+            self.next.mappings.remove(hash, |m| *m.topic == *topic);
+        } else {
+            self.next
+                .mappings
+                .insert(hash, |m| *m.topic == *topic, Arc::new(left));
+        }
+        self.changed();
+        for [bname, owner] in gone {
+            self.mappings.remove([&bname, &owner], &name);
+            self.renew_epoch_of(&bname);
+            self.renew_epoch_of(&owner);
+        }
+    }
+
+    fn renew_epoch_of(&mut self, broker: &str) {
+        if let Some(group) = self.next.group_id(broker) {
+            self.renew_epoch(group);
+        }
+    }
+}
