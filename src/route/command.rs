@@ -1,7 +1,7 @@
 //! The commands that change the tables, and their outcomes.
 //!
 //! Commands and outcomes contain values, never encoded bytes. The outcome of a command goes back to
-//! the connection that sent it, whose session turns it into an answer. If the connection has ended,
+//! the connection that sent it, whose session turns it into a response. If the connection has ended,
 //! the outcome is dropped.
 
 use std::borrow::Cow;
@@ -24,9 +24,9 @@ pub struct Origin {
     pub conn: u64,
     /// Code of the request.
     pub code: i32,
-    /// `opaque` of the request, for the answer.
+    /// `opaque` of the request, for the response.
     pub opaque: i32,
-    /// Whether the request wants no answer.
+    /// Whether the request wants no response.
     pub oneway: bool,
 }
 
@@ -61,10 +61,11 @@ pub enum Command {
     /// WIPE_WRITE_PERM_OF_BROKER (205) and ADD_WRITE_PERM_OF_BROKER (327)
     SetWritePerm {
         broker_name: String,
-        /// 327 sets read and write permission, 205 removes the write permission.
+        /// True grants read and write permission. False removes the write permission.
         add: bool,
     },
-    /// 100, 102 and 318: these take effect only after a file has been written.
+    /// A change of the key-value tables or the settings. It takes effect only after a file has been
+    /// written.
     Persist(Change),
 }
 
@@ -171,7 +172,7 @@ pub enum BodyFormat {
     V5,
 }
 
-/// The fields of a 104. A missing field matches no broker. `brokerId` is ignored.
+/// The fields of an unregistration (104). A missing field matches no broker. `brokerId` is ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unregistration {
     /// `clusterName`
@@ -186,17 +187,18 @@ pub struct Unregistration {
 #[derive(Debug)]
 pub enum Outcome {
     Done,
-    /// Applied. The answer has this remark.
+    /// Applied. The response has this remark.
     DoneWithRemark(String),
     Registered(Registered),
-    /// Another broker has the same id and a higher state version. The registration is answered with
-    /// success, but without a master.
+    /// Another broker has the same id and a higher state version. The registration succeeds, but
+    /// its response names no master.
     Conflict(Identity),
     /// The registration was refused, and nothing has changed.
     Refused(Identity, Refusal),
-    /// Number of topics that 205 or 327 has handled, with the name of its field in the answer.
+    /// Number of topics whose write permission was set or removed, with the name of its field in
+    /// the response.
     Count(&'static str, usize),
-    /// Nothing has changed. Code and remark of the answer.
+    /// Nothing has changed. Code and remark of the response.
     Failed(i32, Cow<'static, str>),
 }
 
@@ -219,7 +221,7 @@ pub struct Registered {
     pub accepted: Accepted,
 }
 
-/// The master in the answer to a slave.
+/// The master in the response to a slave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Master {
     /// `masterAddr`

@@ -11,7 +11,7 @@
 //!   an existing group; a cluster has at least one broker name;
 //! - the cost of a command is that of what it changes, never that of the tables.
 //!
-//! Deliberately absent: stored route answers (each read joins fragments, so no answer can be out of
+//! Deliberately absent: stored route responses (each read joins fragments, so no response can be out of
 //! date) and the times of heartbeats (see [`liveness`]).
 
 pub mod collections;
@@ -40,7 +40,7 @@ pub type Name = Arc<str>;
 pub struct Now {
     /// Milliseconds on a clock that never jumps. Timeouts use it.
     pub mono_ms: u64,
-    /// Milliseconds since 1970, for timestamps in answers.
+    /// Milliseconds since 1970, for timestamps in responses.
     pub wall_ms: i64,
 }
 
@@ -51,7 +51,7 @@ impl Now {
     }
 }
 
-/// The two JSON formats of answers. Clients before 4.9.4 parse `brokerAddrs` by splitting its text,
+/// The two JSON formats of responses. Clients before 4.9.4 parse `brokerAddrs` by splitting its text,
 /// and need integer keys without quotes. Standard JSON parsers need quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JsonFormat {
@@ -118,7 +118,7 @@ impl<T> PerFormat<T> {
     }
 }
 
-/// A large answer body. It is made when the first request needs it, and then shared. When its
+/// A large response body. It is made when the first request needs it, and then shared. When its
 /// content changes, the writer replaces it by an empty one.
 #[derive(Debug, Default)]
 pub struct SharedBody(OnceLock<Bytes>);

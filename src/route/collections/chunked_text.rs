@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::route::{JsonFormat, PerFormat};
 
-/// A larger chunk is split. Each change copies one chunk, and each answer refers to all of them.
+/// A larger chunk is split. Each change copies one chunk, and each response refers to all of them.
 const CHUNK_BYTES: usize = 24 * 1024;
 
 const FORMATS: [JsonFormat; 2] = [JsonFormat::Legacy, JsonFormat::Standard];

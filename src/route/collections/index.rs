@@ -6,8 +6,8 @@
 //! still uses them. So a batch of changes copies each node at most once. Only iteration takes time
 //! in proportion to the size.
 //!
-//! Deliberately absent: an order of the values (answers sort what they print) and hashing. Callers
-//! pass the hash and a comparison, so that a look-up needs no owned key.
+//! Deliberately absent: an order of the values (responses are sorted when they are written) and
+//! hashing. Callers pass the hash and a comparison, so that a look-up needs no owned key.
 
 use std::hint::black_box;
 use std::sync::Arc;

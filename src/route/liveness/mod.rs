@@ -126,7 +126,7 @@ impl Live {
         self.heard_here_ms.get().is_some()
     }
 
-    /// Takes over what another process knows. Neither time goes back.
+    /// Takes over the times that another process has recorded. Neither time goes back.
     pub(super) fn learn(&self, heard_ms: Option<u64>, timeout_since_ms: u64) {
         if let Some(heard_ms) = heard_ms {
             self.heard_elsewhere_ms.raise(heard_ms);

@@ -1,4 +1,5 @@
-//! Whether the tables are current: they have every broker that has been registering for a period.
+//! Whether the tables are ready for clients: they have every broker that has been registering for a
+//! period.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,13 +12,13 @@ pub(in crate::route) const MAX_DOWNTIME_MS: u64 = 10_000;
 pub(in crate::route) struct Readiness {
     /// This process has received every registration that was sent after this time.
     listening_since_ms: u64,
-    /// Set if the tables came from a current file or server. No registration before this time was
+    /// Set if the tables came from a ready file or server. No registration before this time was
     /// missed.
     imported_ms: Option<u64>,
 }
 
 impl Readiness {
-    /// The time up to which no registration was missed; `None` unless the tables are current.
+    /// The time up to which no registration was missed; `None` unless the tables are ready.
     pub(in crate::route) fn complete_at_ms(self, now_ms: u64) -> Option<u64> {
         let has_listened = now_ms >= self.listening_since_ms + REGISTRATION_PERIOD_MS;
         has_listened.then_some(now_ms).or(self.imported_ms)
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_tables_are_current_after_one_period() {
+    fn empty_tables_are_ready_after_one_period() {
         let mut readiness = Readiness::default();
         readiness.listen_from(1000);
         assert_eq!(readiness.complete_at_ms(30_999), None);
@@ -58,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn restarts_that_span_a_period_are_not_current() {
+    fn restarts_that_span_a_period_are_not_ready() {
         let mut readiness = Readiness::default();
         readiness.import(Some(100_000));
         readiness.listen_from(102_000);

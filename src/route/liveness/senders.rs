@@ -1,4 +1,4 @@
-//! Who sends the requests of a broker. A Java broker that has reconnected sends heartbeats over the
+//! The sender of a broker's requests. A Java broker that has reconnected sends heartbeats over the
 //! new connection at once, but registers there only at its next period. Until then, the close of the
 //! old connection must not remove it.
 

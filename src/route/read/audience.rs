@@ -13,7 +13,7 @@ use crate::settings::views::View;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Audience<'a> {
     pub(super) groups: &'a Slots<Group>,
-    /// The view's part of the answer to 106.
+    /// The view's part of the broker list (106).
     listed: Option<&'a Chunks>,
     /// By group id; empty if no drain applies.
     pub(super) drains: &'a [Option<Drain>],
@@ -64,8 +64,8 @@ impl<'a> Audience<'a> {
         self.hides && self.drain(group) == Some(Drain::Hidden)
     }
 
-    /// The parts of the answer to 106, if a view changes it. Drains do not: admin tools must still find
-    /// a hidden broker.
+    /// The parts of the broker list (106), if a view changes it. Drains do not: admin tools must
+    /// still find a hidden broker.
     pub(crate) fn mapped_broker_list(
         &self,
         snapshot: &'a Snapshot,

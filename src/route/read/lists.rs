@@ -1,6 +1,6 @@
-//! Writes the answers to all other read requests from a snapshot. Java writes them only in the
-//! legacy format. Here 106 and 901 are standard JSON if the request has
-//! `acceptStandardJsonOnly=true`.
+//! Writes the responses to all other read requests from a snapshot. Java writes them only in the
+//! legacy format. Here the broker list (106) and the members of a group (901) are standard JSON if
+//! the request has `acceptStandardJsonOnly=true`.
 
 use std::collections::BTreeSet;
 
@@ -141,7 +141,7 @@ pub async fn system_topic_list(snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
     list.finish()
 }
 
-/// `BrokerMemberGroup` (901). The answer repeats the cluster of the request without checking it.
+/// `BrokerMemberGroup` (901). The response repeats the cluster of the request without checking it.
 pub fn member_group(
     snapshot: &Snapshot,
     cluster: Option<&str>,

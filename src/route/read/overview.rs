@@ -121,7 +121,8 @@ impl Snapshot {
         live.filter_map(|entry| entry.live.silent_since_ms()).min()
     }
 
-    /// The numbers of unconfirmed brokers, in the order of [`Source::ALL`](crate::route::liveness::Source::ALL).
+    /// The numbers of unconfirmed brokers, in the order of
+    /// [`Source::ALL`](crate::route::liveness::Source::ALL).
     pub(crate) fn unconfirmed_by_source(&self) -> [usize; 3] {
         let mut counts = [0; 3];
         let entries = self.live.iter().filter(|entry| entry.is_unconfirmed());

@@ -1,6 +1,6 @@
-//! Writes the body of a route answer (`TopicRouteData`) from prepared fragments.
+//! Writes the body of a route response (`TopicRouteData`) from prepared fragments.
 //!
-//! No answers are stored, so none can be out of date. Order topics, acting
+//! No responses are stored, so none can be out of date. Order topics, acting
 //! masters and zones are handled here (`RouteInfoManager.pickupTopicRouteData`,
 //! `ClientRequestProcessor`, `ZoneRouteRPCHook`). Arrays and maps are sorted by name.
 

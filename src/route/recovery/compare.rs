@@ -1,5 +1,5 @@
 //! Compares this server's unconfirmed entries with the tables of another NameServer. The result is
-//! small, and the writer applies it ([`correct`](crate::route::table::follow)).
+//! small, and the writer applies it ([`follow`](crate::route::table::follow)).
 //!
 //! Newer and more direct knowledge wins. So the other server's word counts only for brokers that
 //! have registered with it, unless these tables began as a copy of its own.
@@ -74,7 +74,7 @@ impl Peer {
         }
     }
 
-    /// Returns what must change in `local`, and renews the clocks of the brokers that the other
+    /// Returns the corrections for `local`, and renews the clocks of the brokers that the other
     /// server has heard.
     pub fn compare(
         &mut self,
@@ -221,7 +221,7 @@ impl Snapshot {
     }
 }
 
-/// Returns the hashes of all brokers in `theirs`.
+/// Takes over the heartbeats that the other server has received. Returns the hashes of all its brokers.
 fn refresh_heartbeats_from_peer(theirs: &ImportedTables<'_>, local: &Snapshot) -> HashSet<u64> {
     let mut listed = HashSet::new();
     for (group, reports) in theirs.tables.groups.iter().zip(&theirs.ages.brokers) {

@@ -28,7 +28,7 @@ pub(in crate::route) struct Ages {
     /// For each group and member of the tables.
     pub(in crate::route) brokers: Vec<Vec<Report>>,
     pub(in crate::route) grace_periods: Vec<ImportedGracePeriod>,
-    /// Set if the tables are current: see [`Readiness`].
+    /// Set if the tables are ready: see [`Readiness`].
     pub(in crate::route) complete_at_ms: Option<u64>,
     /// Whether the end of the file is missing or damaged.
     pub(super) is_cut: bool,
@@ -36,7 +36,7 @@ pub(in crate::route) struct Ages {
     pub(super) are_unknown: bool,
 }
 
-/// What the other process knew of a broker.
+/// The state of a broker in the other process.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::route) struct Report {
     pub(in crate::route) data_version: Option<DataVersion>,
@@ -48,7 +48,8 @@ pub(in crate::route) struct Report {
     pub(super) is_registered: bool,
 }
 
-/// A [`GracePeriod`](crate::route::snapshot::group::GracePeriod), with positions in the lists of [`Saved`].
+/// A [`GracePeriod`](crate::route::snapshot::group::GracePeriod), with positions in the lists of
+/// [`Saved`].
 #[derive(Debug)]
 pub(in crate::route) struct ImportedGracePeriod {
     pub(in crate::route) group: u32,
@@ -56,7 +57,7 @@ pub(in crate::route) struct ImportedGracePeriod {
     pub(in crate::route) topics: Vec<u32>,
 }
 
-/// One broker of a [`ImportedTables`], ready for the tables.
+/// One broker of [`ImportedTables`], ready for the tables.
 #[derive(Clone, Debug)]
 pub(in crate::route) struct ImportedBroker {
     pub(in crate::route) member: Member,

@@ -1,5 +1,4 @@
-//! The content of the tables as plain lists, and format 1 of the file, which is their encoding.
-//! The server reads that format, and writes the one in [`tables_file`](super::file).
+//! The content of the tables as plain lists, which is how files and copies are decoded.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

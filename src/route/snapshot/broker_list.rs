@@ -1,5 +1,5 @@
-//! The answer to 106 (`ClusterInfo`). Every broker polls it, also while thousands of brokers come and
-//! go. So the writer keeps its text up to date, and an answer only refers to the parts.
+//! The broker list (106, `ClusterInfo`). Every broker polls it, also while thousands of brokers come and
+//! go. So the writer keeps its text up to date, and a response only refers to the parts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,7 +13,8 @@ use crate::route::{JsonFormat, Name};
 /// Ends the list of one cluster and begins the next one.
 const BETWEEN_CLUSTERS: &[u8] = b"],";
 
-/// Joining the parts costs about what sending them apart costs this many answers more.
+/// The parts are joined after this many responses, because sending them apart has then cost as much
+/// as joining them.
 const REQUESTS_BEFORE_JOIN: u32 = 32;
 
 /// The writer's side of the text.
@@ -109,7 +110,7 @@ impl BrokerList {
         earlier % REQUESTS_BEFORE_JOIN == REQUESTS_BEFORE_JOIN - 1
     }
 
-    /// The body of the answer, in parts.
+    /// The body of the response, in parts.
     pub(crate) fn parts(&self, format: JsonFormat) -> impl Iterator<Item = Bytes> {
         self.parts_with(&self.groups, format)
     }

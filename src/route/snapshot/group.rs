@@ -1,4 +1,4 @@
-//! A broker name with its members (`BrokerData`), and fragments of JSON for answers.
+//! A broker name with its members (`BrokerData`), and fragments of JSON for responses.
 //!
 //! Fragments are rendered when members, zone or acting-master flag change, so reading a route only
 //! copies them. The epoch shows whether anything has changed that matters to a repeated

@@ -22,11 +22,11 @@ const BROKER_BYTES: usize = 4096;
 /// The text of a broker is in its fragments and in the broker list, each in two formats.
 const COPIES_OF_BROKER_TEXT: usize = 16;
 
-/// What the tables contain, and what they may contain.
+/// The size of the tables, and its limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Size {
     pub(in crate::route) entries: usize,
-    /// What all static mappings count towards the limit of queue entries.
+    /// All static mappings, measured in queue entries.
     pub(in crate::route) mapping_entries: usize,
     pub(in crate::route) topic_bytes: usize,
     pub(in crate::route) broker_bytes: usize,
@@ -38,7 +38,7 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    /// What counts towards the limit of queue entries.
+    /// The number that the limit of queue entries applies to.
     pub(crate) fn all_entries(&self) -> usize {
         self.entries + self.mapping_entries
     }
@@ -48,7 +48,7 @@ pub(in crate::route) fn of_topic(name: &str) -> usize {
     100 + 3 * name.len() + 2 * escaped_bytes(name)
 }
 
-/// One more place at which the tables have a broker name, cluster name, zone or address.
+/// Estimated bytes for one occurrence of a broker name, cluster name, zone or address.
 pub(in crate::route) fn of_broker_text(text: &str) -> usize {
     COPIES_OF_BROKER_TEXT * escaped_bytes(text)
 }
@@ -57,7 +57,7 @@ pub(in crate::route) fn of_member(addr: &str, filter_bytes: usize) -> usize {
     BROKER_BYTES + of_broker_text(addr) + 3 * filter_bytes
 }
 
-/// A broker name in the list of a cluster.
+/// Estimated bytes for listing one broker name in a cluster.
 pub(in crate::route) fn of_cluster_entry(cluster: &str) -> usize {
     512 + of_broker_text(cluster)
 }
@@ -72,7 +72,7 @@ pub(in crate::route) fn of_group(group: &Group) -> usize {
     of_broker_text(&group.name) + of_broker_text(zone) + members.sum::<usize>()
 }
 
-/// The copy of a group in one view.
+/// Estimated bytes for the copy of a group in one view.
 pub(super) fn of_mapped_group(group: &Group) -> usize {
     let addrs = group.members.iter().map(|m| 512 + of_broker_text(&m.addr));
     let zone = group.zone_name.as_deref().unwrap_or_default();
@@ -80,7 +80,8 @@ pub(super) fn of_mapped_group(group: &Group) -> usize {
     2048 + addrs.chain(texts).sum::<usize>()
 }
 
-/// What an edit leaves to old snapshots: a list of this many records, and a node of the tree.
+/// Bytes that only old snapshots keep after an edit: a list of this many records, and a node of the
+/// tree.
 pub(in crate::route) fn discarded_by_edit(records: usize) -> u64 {
     (10 * records + 512 * records.min(1)) as u64
 }

@@ -44,15 +44,14 @@ pub struct Snapshot {
     /// Changes with the settings. No value is used twice.
     pub settings_epoch: u64,
     pub kv: Arc<Kv>,
-    /// Body of the answer to 106 in one piece; until it is made, answers use the parts of
+    /// The broker list (106) in one piece; until it is made, responses use the parts of
     /// `broker_list`. Replaced when members, clusters, acting-master flags or zones change.
     pub cluster_info: PerFormat<Arc<SharedBody>>,
-    /// Body of the answer to 206. Replaced when a topic appears or disappears.
+    /// The list of all topics (206). Replaced when a topic appears or disappears.
     pub topic_list: Arc<SharedBody>,
-    /// Body of the answer to 304. Replaced together with `cluster_info`.
+    /// The list of system topics (304). Replaced together with `cluster_info`.
     pub system_topic_list: Arc<SharedBody>,
-    /// When these tables began to be filled by registrations alone; `None` if they were restored or
-    /// copied.
+    /// When these tables started empty. `None` if they were restored or copied.
     pub waiting_since_ms: Option<u64>,
     pub(super) readiness: Readiness,
     /// Number of brokers without a connection.
@@ -226,7 +225,8 @@ impl Snapshot {
     }
 
     /// Whether the broker and all topics of its group have been registered since the tables were
-    /// restored. If not, 322 must ask for a registration even if the version is equal.
+    /// restored. If not, the response to a version query (322) must ask for a registration even if
+    /// the version is equal.
     pub fn is_confirmed(&self, entry: &LiveEntry) -> bool {
         let group = self.group(entry.group);
         !entry.is_unconfirmed() && group.is_none_or(|g| g.remembered_topics.is_empty())
@@ -251,7 +251,7 @@ impl Snapshot {
         members.filter_map(|member| self.live(&member.cluster, &member.addr))
     }
 
-    /// The master that a slave's registration is answered with: it must be registered under
+    /// The master that the response to a slave's registration names. It must be registered under
     /// `group` and alive in the *request's* cluster (`RouteInfoManager.registerBroker`).
     pub fn master_for(&self, group: &Group, broker_id: i64, cluster: &str) -> Option<Master> {
         if broker_id == MASTER_ID {

@@ -1,5 +1,5 @@
-//! What views and drains change in answers. It lies beside the tables, which keep what brokers have
-//! registered.
+//! The effect of views and drains on responses. It lies beside the tables, which keep the
+//! registered values.
 //!
 //! A view has its own copy of each group, with the advertised addresses in its JSON. So a route in a
 //! view is joined like any other, at the same cost.
@@ -34,7 +34,7 @@ pub(crate) struct Overlay {
 pub(in crate::route) struct MappedGroups {
     /// By the ids of the tables.
     pub(in crate::route) groups: Slots<Group>,
-    /// Their part of the answer to 106.
+    /// Their part of the broker list (106).
     pub(in crate::route) listed: Chunks,
 }
 
@@ -140,7 +140,7 @@ impl OverlayWriter {
     }
 }
 
-/// A copy of what answers need of a group, with the addresses of a view.
+/// A copy of the parts of a group that responses use, with the addresses of a view.
 fn advertised(group: &Group, view: &View) -> Group {
     let map = |member: &Member| {
         let mut member = member.clone();

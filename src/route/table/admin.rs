@@ -10,7 +10,7 @@ use crate::wire::model::{PERM_READ, PERM_WRITE, QueueShape};
 use crate::wire::pace::Pace;
 
 impl Table {
-    /// 216: deletes a topic, or only its queues at the brokers of `cluster`. An unknown topic or
+    /// Deletes a topic (216), or only its queues at the brokers of `cluster`. An unknown topic or
     /// cluster is no error.
     pub(super) async fn delete_topic(
         &mut self,
@@ -48,9 +48,9 @@ impl Table {
         Outcome::Done
     }
 
-    /// 217 (`RouteInfoManager.registerTopic`): a new topic is only added if all its brokers are
-    /// known. An existing topic gets the entries before the first unknown broker. Unknown brokers
-    /// are no error.
+    /// Registers one topic (217, `RouteInfoManager.registerTopic`). A new topic is only added if
+    /// all its brokers are known. An existing topic gets the entries before the first unknown
+    /// broker. Unknown brokers are no error.
     pub(super) async fn register_topic(
         &mut self,
         topic: &str,
@@ -76,9 +76,9 @@ impl Table {
         Outcome::Done
     }
 
-    /// 205 removes the write permission from all topics of a broker name; 327 gives them read and
-    /// write permission. The next registration with another data version overwrites it. The answer
-    /// has the number of topics, changed or not.
+    /// Removes the write permission from all topics of a broker name (205), or gives them read and
+    /// write permission (327). The next registration with another data version overwrites it. The
+    /// response has the number of topics, changed or not.
     pub(super) async fn set_write_perm(&mut self, name: &str, add: bool, pace: &Pace) -> Outcome {
         let key = if add {
             "addTopicCount"

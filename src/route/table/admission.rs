@@ -21,11 +21,11 @@ use crate::wire::pace::Pace;
 const OUT_OF_MEMORY: &str =
     "the NameServer's tables are full; raise its memory limit, or delete topics";
 
-/// What a request adds to the tables.
+/// The growth of the tables that a request causes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Growth {
     topics: usize,
-    /// Those of static mappings included.
+    /// Queue entries, and static mappings measured in queue entries.
     entries: usize,
     bytes: usize,
 }
@@ -156,7 +156,7 @@ impl Table {
         self.exceeded_by_entries(growth, entries, pace).await
     }
 
-    /// What a registration adds apart from its topics, or the limit that it exceeds.
+    /// The growth that a registration causes apart from its topics, or the limit that it exceeds.
     async fn growth_of_broker(
         &self,
         r: &Registration,

@@ -1,5 +1,6 @@
-//! Applies what [`follow`](crate::route::recovery::compare) has learned from another NameServer. Requests may have
-//! changed the tables since, and they win.
+//! Makes unconfirmed entries follow another NameServer, with the corrections of
+//! [`compare`](crate::route::recovery::compare). Requests may have changed the tables since that
+//! comparison, and they win.
 
 use super::{CHANGE_UNITS, Table};
 use crate::route::Now;

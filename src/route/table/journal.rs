@@ -20,9 +20,9 @@ const NOTE_BYTES: usize = 128;
 pub(crate) enum Note {
     /// The last queues of a topic were removed.
     Vanished(Name, Cause),
-    /// A request (216) named this topic, which did not exist.
+    /// A deletion (216) named this topic, which did not exist.
     AbsentDeleted(Name),
-    /// A request (104) named this broker, whether or not it was in the tables.
+    /// An unregistration (104) named this broker, whether or not it was in the tables.
     Unregistered {
         broker_name: Name,
         addr: Name,

@@ -230,7 +230,8 @@ impl Table {
         }
     }
 
-    /// Removes what belonged to these entries, and returns the work.
+    /// Removes the static mappings of these removed entries, and the topics that have no entry
+    /// left. Returns the work.
     fn entries_removed(&mut self, group: u32, page: u32, topics: Mask) -> usize {
         self.mark_registered(group, page, topics);
         let mut units = 0;

@@ -1,8 +1,8 @@
 //! How a registration changes the tables (`RouteInfoManager.registerBroker`).
 //!
-//! Two things differ from Java on purpose. A registration that is answered with
-//! [`Outcome::Refused`] changes nothing. A member and its live entry are always removed together;
-//! Java can leave one without the other when a broker changes its address, id, name or cluster.
+//! Two things differ from Java on purpose. A registration that ends in [`Outcome::Refused`] changes
+//! nothing. A member and its live entry are always removed together; Java can leave one without the
+//! other when a broker changes its address, id, name or cluster.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Table {
             return Outcome::Refused(r.identity, Refusal::Limit(limit));
         }
         if let Some(event) = self.conflict(now, &r) {
-            self.remove_rejected(&r, effects, pace).await;
+            self.reject_conflict(&r, effects, pace).await;
             effects.events.push(event);
             return Outcome::Conflict(r.identity);
         }
@@ -107,7 +107,7 @@ impl Table {
     /// Applies what Java keeps of a registration that lost a conflict: the broker name joins the
     /// cluster, and the zone and the acting-master flag are stored. The losing broker itself is
     /// removed from the tables, whatever name it was registered under.
-    async fn remove_rejected(&mut self, r: &Registration, effects: &mut Effects, pace: &Pace) {
+    async fn reject_conflict(&mut self, r: &Registration, effects: &mut Effects, pace: &Pace) {
         let id = &r.identity;
         let cluster = self.cluster_name(&id.cluster);
         let Some(group) = self.next.group_id(&id.broker_name) else {
@@ -125,7 +125,7 @@ impl Table {
         });
         if let Some(member) = own {
             self.take_live(&member.cluster, &member.addr, None);
-            self.left(group, &member, RemovalReason::Conflict, effects);
+            self.report_departure(group, &member, RemovalReason::Conflict, effects);
         }
         if let Some(entry) = self.next.live(&id.cluster, &id.broker_addr).cloned() {
             self.remove_live(&entry, RemovalReason::Conflict, effects, pace)
@@ -297,7 +297,7 @@ impl Table {
                 self.take_live(&old.cluster, &old.addr, None);
             }
             if old.addr != member.addr || old.id != member.id {
-                self.left(group, old, RemovalReason::Replaced, effects);
+                self.report_departure(group, old, RemovalReason::Replaced, effects);
             }
         }
         if let Some(entry) = before.filter(|entry| entry.group != group) {

@@ -2,8 +2,9 @@
 //!
 //! After a restart, brokers need up to a minute to register again. Until then clients get the
 //! routes that were saved or copied. Such a broker, topic or static mapping is *unconfirmed*, or
-//! unconfirmed, until a registration repeats it. Unconfirmed entries count like all others, but they
-//! leave the tables after one grace period: [`Report`] has that of a broker, [`GracePeriod`] that of a topic.
+//! unconfirmed, until a registration repeats it. Unconfirmed entries count like all others, but
+//! they leave the tables after one grace period: [`Report`] has that of a broker, [`GracePeriod`]
+//! that of a topic.
 //!
 //! The marks are [`LiveEntry::conn`], [`Group::remembered_topics`] and [`Mapping::is_remembered`].
 //!

@@ -1,11 +1,11 @@
-//! What the tables do after the server has stood still. Its own trouble must remove no living broker.
+//! Protects the brokers after the server has stood still. Its own trouble must remove no living broker.
 
 use super::Table;
 use crate::route::Now;
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::liveness::readiness::Readiness;
 
-/// A Java broker closes its connection when a request has had no answer for 3 s. A stall may look a
+/// A Java broker closes its connection when a request has had no response for 3 s. A stall may look a
 /// second shorter than it was.
 pub(crate) const CLOSING_STALL_MS: u64 = 2000;
 /// Time after a stall in which the closes arrive that it has caused.

@@ -14,8 +14,9 @@ use crate::wire::model::{MASTER_ID, PERM_WRITE};
 use crate::wire::pace::Pace;
 
 impl Table {
-    /// 104: removes the live entry with this cluster and address, and the member of the named group
-    /// with this address. Each is removed together with its counterpart. The broker id is ignored.
+    /// Unregisters a broker (104): removes the live entry with this cluster and address, and the
+    /// member of the named group with this address. Each is removed together with its counterpart.
+    /// The broker id is ignored.
     pub(super) async fn unregister(
         &mut self,
         u: &Unregistration,
@@ -108,7 +109,7 @@ impl Table {
         let was_min = current.min_id() == Some(member.id);
         let alone = current.members.len() == 1;
         drop(current);
-        self.left(group, &member, why, effects);
+        self.report_departure(group, &member, why, effects);
         if alone {
             self.journal.last_broker_left(group, why);
             self.remove_group_and_topics(group, pace).await;
@@ -184,7 +185,7 @@ impl Table {
         })
     }
 
-    pub(super) fn left(
+    pub(super) fn report_departure(
         &self,
         group: u32,
         member: &Member,

@@ -77,7 +77,7 @@ pub struct Mapping {
     pub owner: Name,
     /// The registered values, to detect changes.
     pub info: Arc<TopicQueueMappingInfo>,
-    /// JSON for route answers.
+    /// JSON for route responses.
     pub json: Arc<PerFormat<Box<[u8]>>>,
     /// Restored, and not registered since.
     pub is_remembered: bool,

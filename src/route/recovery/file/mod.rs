@@ -30,7 +30,7 @@ pub use item::RENEW_MS;
 use item::{CLOCKS_PERIOD_MS, MAGIC};
 pub use read::{read_copy, read_file};
 
-/// A file whose modification time is this old is not current.
+/// A server that restores a file of this age is not ready at once.
 pub const OUTDATED_MS: u64 = MAX_DOWNTIME_MS + RENEW_MS;
 /// A shorter file is never compacted.
 const MIN_COMPACTED_BYTES: usize = 1 << 20;
@@ -44,7 +44,7 @@ pub struct FileTracker {
     saved: Option<Arc<Snapshot>>,
     all_clocks_at_ms: u64,
     unconfirmed_at_ms: u64,
-    /// What the file says of unconfirmed brokers, by the serial of their clock, in steps.
+    /// The saved start of each unconfirmed broker's timeout, in steps, by the serial of its clock.
     graces: HashMap<u64, Option<u64>>,
     first_frame_bytes: usize,
     file_bytes: usize,
