@@ -1,11 +1,11 @@
 //! How much memory it takes to restore saved tables. This is known before they are decoded, so
 //! that a file that is too large cannot end the process.
 
-use super::saved::{Saved, SavedError, SavedGroup, checked_content};
+use super::saved::{Saved, SavedGroup};
 use crate::route::snapshot::group::names_bytes;
 use crate::route::snapshot::memory;
 use crate::route::topics::entry::{QueueEntry, mapping_entries};
-use crate::wire::model::QueueShape;
+
 use crate::wire::register::TopicQueueMappingInfo;
 
 pub(crate) const TOO_LARGE: &str = "the tables are too large for this server's memory limit";
@@ -49,36 +49,6 @@ impl Footprint {
     pub(super) fn add_mapping(&mut self, info: &TopicQueueMappingInfo) {
         self.0 += mapping_entries(info) * memory::MAPPING_ENTRY_BYTES;
     }
-
-    /// The footprint of a file in format 1. Only one item at a time is decoded.
-    pub(crate) fn of_file(bytes: &[u8]) -> Result<Self, SavedError> {
-        let (mut rest, mut sum) = (checked_content(bytes)?, Self::default());
-        each(&mut rest, |group| sum.add_group(&group))?;
-        each(&mut rest, |_: (&str, Vec<&str>)| ())?;
-        each(&mut rest, |_: QueueShape| sum.add_shapes(1))?;
-        each(&mut rest, |(name, pairs): (&str, Vec<QueueEntry>)| {
-            sum.add_topic(name, pairs.len());
-        })?;
-        each(&mut rest, |(_, _, info): (&str, &str, _)| {
-            sum.add_mapping(&info);
-        })?;
-        Ok(sum)
-    }
-}
-
-/// Decodes the list at the start of `rest`, item by item.
-fn each<'a, T: serde::Deserialize<'a>>(
-    rest: &mut &'a [u8],
-    mut visit: impl FnMut(T),
-) -> Result<(), SavedError> {
-    let count: usize;
-    (count, *rest) = postcard::take_from_bytes(rest).map_err(|_| SavedError::Damaged)?;
-    for _ in 0..count {
-        let item;
-        (item, *rest) = postcard::take_from_bytes(rest).map_err(|_| SavedError::Damaged)?;
-        visit(item);
-    }
-    Ok(())
 }
 
 impl Saved<'_> {

@@ -3,9 +3,9 @@
 
 use thiserror::Error;
 
-use super::footprint::{Footprint, TOO_LARGE};
-use super::saved::{self, Saved, SavedError, SavedMember};
-use crate::route::liveness::readiness::Readiness;
+use super::footprint::TOO_LARGE;
+use super::saved::{Saved, SavedError, SavedMember};
+
 use crate::route::snapshot::group::{Member, names_bytes};
 use crate::route::{Name, Now};
 
@@ -13,8 +13,6 @@ use crate::wire::model::DataVersion;
 
 /// An older file is ignored, because the cluster has probably changed.
 pub(crate) const MAX_AGE_MS: u64 = 600_000;
-/// Format 1 was up to date for this long after the time of its file.
-const FORMAT_1_PERIOD_MS: u64 = 3000;
 
 #[derive(Debug, Default)]
 pub struct ImportedTables<'a> {
@@ -28,7 +26,7 @@ pub(in crate::route) struct Ages {
     /// For each group and member of the tables.
     pub(in crate::route) brokers: Vec<Vec<Report>>,
     pub(in crate::route) grace_periods: Vec<ImportedGracePeriod>,
-    /// Set if the tables are ready: see [`Readiness`].
+    /// Set if the tables are ready: see `liveness::readiness`.
     pub(in crate::route) complete_at_ms: Option<u64>,
     /// Whether the end of the file is missing or damaged.
     pub(super) is_cut: bool,
@@ -78,21 +76,6 @@ pub enum Unusable {
 }
 
 impl<'a> ImportedTables<'a> {
-    /// Reads a file in format 1 that was last changed `age_ms` ago.
-    pub(super) fn of_format_1(
-        bytes: &'a [u8],
-        age_ms: u64,
-        room_bytes: usize,
-        now: Now,
-    ) -> Result<Self, Unusable> {
-        if Footprint::of_file(bytes)?.bytes() > room_bytes {
-            return Err(Unusable::TooLarge);
-        }
-        let tables = Saved::decode(bytes)?;
-        let ages = Ages::of_format_1(&tables, now, age_ms);
-        Ok(Self { tables, ages })
-    }
-
     /// The tables of a server that tells neither ages nor whether it is ready, such as Java's. Java
     /// lists only brokers that have registered with it.
     pub fn without_ages(tables: Saved<'a>, now: Now) -> Self {
@@ -138,39 +121,6 @@ impl<'a> ImportedTables<'a> {
     }
 }
 
-impl Ages {
-    /// Format 1 has no versions, and heartbeats only of unconfirmed brokers. The others count as
-    /// heard at the time of the file.
-    pub(in crate::route) fn of_format_1(tables: &Saved<'_>, now: Now, age_ms: u64) -> Self {
-        let ago = |ms: u64| now.mono_ms.saturating_sub(ms);
-        let downtime_ms = age_ms.saturating_sub(FORMAT_1_PERIOD_MS);
-        let report = |member: &SavedMember<'_>| {
-            let since = member.unconfirmed_since_ms;
-            let silent_ms = since.map(|ms| now.wall_ms.saturating_sub(ms).max(0).unsigned_abs());
-            Report {
-                data_version: None,
-                heard_ms: Some(ago(silent_ms.unwrap_or(0).max(age_ms))),
-                timeout_since_ms: ago(silent_ms.unwrap_or(0).saturating_sub(downtime_ms)),
-                is_registered: since.is_none(),
-            }
-        };
-        let groups = tables.groups.iter();
-        let mut readiness = Readiness::default();
-        readiness.import(Some(ago(age_ms)));
-        Self {
-            brokers: groups
-                .map(|group| group.members.iter().map(report).collect())
-                .collect(),
-            grace_periods: Vec::new(),
-            is_cut: false,
-            are_unknown: false,
-            complete_at_ms: readiness
-                .after_downtime(ago(age_ms), age_ms)
-                .filter(|_| !tables.groups.is_empty()),
-        }
-    }
-}
-
 impl Report {
     /// For a server that is running, and so has had its own chance to hear the broker. Two servers
     /// that follow each other would otherwise renew each other's dead brokers.
@@ -199,9 +149,4 @@ impl ImportedBroker {
             report,
         }
     }
-}
-
-/// Whether a file begins like one of 34c2380.
-pub(crate) fn is_format_1(bytes: &[u8]) -> bool {
-    bytes.starts_with(saved::MAGIC)
 }

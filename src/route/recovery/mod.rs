@@ -4,5 +4,6 @@
 pub mod compare;
 pub mod file;
 pub(crate) mod footprint;
+pub(crate) mod format1;
 pub mod import;
 pub mod saved;

@@ -10,10 +10,6 @@ use crate::route::topics::entry::{Mapping, QueueEntry};
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
 
-/// The first bytes of a file in format 1, which is released: the encoding of [`Saved`] must not change.
-pub(super) const MAGIC: &[u8] = b"namesrv tables 1\n";
-const CHECKSUM_BYTES: usize = size_of::<u32>();
-
 /// The tables, without the parts that are computed from others.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Saved<'a> {
@@ -96,37 +92,6 @@ impl<'a> Saved<'a> {
         }
         saved
     }
-
-    /// The file's content.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = [MAGIC, &[0; CHECKSUM_BYTES]].concat();
-        let start = bytes.len();
-        bytes = postcard::to_extend(self, bytes).expect("memory takes every byte");
-        let checksum = crc32fast::hash(&bytes[start..]);
-        bytes[MAGIC.len()..start].copy_from_slice(&checksum.to_le_bytes());
-        bytes
-    }
-
-    /// Reads a file's content.
-    pub fn decode(bytes: &'a [u8]) -> Result<Self, SavedError> {
-        let content = checked_content(bytes)?;
-        let saved: Self = postcard::from_bytes(content).map_err(|_| SavedError::Damaged)?;
-        let (groups, shapes) = (saved.groups.len(), saved.shapes.len());
-        let is_known = |p: &QueueEntry| (p.group as usize) < groups && (p.shape as usize) < shapes;
-        let mut pairs = saved.topics.iter().flat_map(|(_, pairs)| pairs);
-        pairs
-            .all(is_known)
-            .then_some(saved)
-            .ok_or(SavedError::Damaged)
-    }
-}
-
-/// The encoded [`Saved`] in a file's content.
-pub(super) fn checked_content(bytes: &[u8]) -> Result<&[u8], SavedError> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(SavedError::Version)?;
-    let (checksum, content) = rest.split_first_chunk().ok_or(SavedError::Damaged)?;
-    let is_intact = crc32fast::hash(content) == u32::from_le_bytes(*checksum);
-    is_intact.then_some(content).ok_or(SavedError::Damaged)
 }
 
 /// [`Saved::topics`] of a snapshot.
@@ -180,74 +145,5 @@ pub(super) fn saved_group<'a>(
         enable_acting_master: group.enable_acting_master,
         zone_name: group.zone_name.as_deref(),
         members: group.members.iter().map(member).collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::*;
-
-    fn small() -> Saved<'static> {
-        Saved {
-            groups: vec![SavedGroup {
-                name: "b",
-                cluster: "c",
-                enable_acting_master: true,
-                zone_name: Some("z"),
-                members: vec![SavedMember {
-                    id: 1,
-                    addr: "a:1",
-                    cluster: "c",
-                    filter_servers: vec!["f"],
-                    ha_server_addr: Some("h"),
-                    timeout_ms: 5,
-                    unconfirmed_since_ms: Some(6),
-                }],
-            }],
-            clusters: vec![("c", vec!["b"])],
-            shapes: vec![QueueShape {
-                read_queues: 8,
-                write_queues: 4,
-                perm: 6,
-                topic_sys_flag: 1,
-            }],
-            topics: vec![("t", vec![QueueEntry { group: 0, shape: 0 }])],
-            mappings: vec![(
-                "t",
-                "b",
-                TopicQueueMappingInfo {
-                    topic: None,
-                    scope: None,
-                    total_queues: 2,
-                    bname: Some("b".into()),
-                    epoch: 1,
-                    dirty: false,
-                    curr_id_map: Some(vec![(0, 1)]),
-                },
-            )],
-        }
-    }
-
-    /// If this fails, released files can no longer be read.
-    #[test]
-    fn other_bytes_need_another_number() {
-        let expected = b"namesrv tables 1\nYC\xd1>\
-            \x01\x01b\x01c\x01\x01\x01z\x01\x02\x03a:1\x01c\x01\x01f\x01\x01h\n\x01\x0c\
-            \x01\x01c\x01\x01b\x01\x10\x08\x0c\x02\x01\x01t\x01\x00\x00\
-            \x01\x01t\x01b\x00\x00\x04\x01\x01b\x02\x00\x01\x01\x00\x02";
-        assert_eq!(small().encode(), expected);
-    }
-
-    #[test]
-    fn every_damage_is_found() {
-        let bytes = small().encode();
-        assert_eq!(Saved::decode(&bytes), Ok(small()));
-        for at in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            assert!(Saved::decode(&damaged).is_err(), "byte {at}");
-            assert!(Saved::decode(&bytes[..at]).is_err(), "{at} bytes");
-        }
     }
 }

@@ -9,7 +9,8 @@ use super::atomic::{check_writable, if_found, with_suffix};
 use crate::route::Now;
 use crate::route::recovery::file::read_file;
 use crate::route::recovery::footprint::Footprint;
-use crate::route::recovery::import::{ImportedTables, Unusable, is_format_1};
+use crate::route::recovery::format1::is_format_1;
+use crate::route::recovery::import::{ImportedTables, Unusable};
 use crate::settings::Settings;
 
 const DEFAULT_KV_FILE: &str = "kvConfig.json";

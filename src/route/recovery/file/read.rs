@@ -3,7 +3,8 @@
 use super::item::{CLOCKS_PERIOD_MS, RENEW_MS};
 use super::replay::{Replay, Shift};
 use crate::route::Now;
-use crate::route::recovery::import::{ImportedTables, MAX_AGE_MS, Unusable, is_format_1};
+use crate::route::recovery::format1::is_format_1;
+use crate::route::recovery::import::{ImportedTables, MAX_AGE_MS, Unusable};
 
 /// A file that is kept up to date gets a frame at least this often. A later modification time comes
 /// from something else, such as `cp`.
