@@ -53,6 +53,20 @@ pub fn write_i32(out: &mut Vec<u8>, value: i32) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
+/// Appends the members of an array or an object, with commas between them.
+pub(crate) fn write_joined<T>(
+    out: &mut Vec<u8>,
+    items: impl IntoIterator<Item = T>,
+    mut write: impl FnMut(&mut Vec<u8>, T),
+) {
+    for (index, item) in items.into_iter().enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        write(out, item);
+    }
+}
+
 /// Copies runs of harmless characters at once, and calls `escaped` for each of the others.
 #[inline]
 fn write_with(out: &mut Vec<u8>, text: &str, escaped: impl Fn(char) -> bool) {

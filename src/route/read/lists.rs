@@ -150,13 +150,10 @@ pub fn member_group(
 ) -> Vec<u8> {
     let mut out = b"{\"brokerMemberGroup\":{\"brokerAddrs\":{".to_vec();
     if let Some(group) = broker.and_then(|name| snapshot.group_named(name)) {
-        for (i, member) in group.members.iter().enumerate() {
-            if i > 0 {
-                out.push(b',');
-            }
-            format.write_key(&mut out, member.id);
-            format.write_string(&mut out, &member.addr);
-        }
+        fastjson::write_joined(&mut out, group.members.iter(), |out, member| {
+            format.write_key(out, member.id);
+            format.write_string(out, &member.addr);
+        });
     }
     out.push(b'}');
     for (key, value) in [

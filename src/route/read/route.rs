@@ -179,20 +179,14 @@ impl<'a> RouteWriter<'a> {
             let groups = groups.filter(|group| group.fragments.has_filter_servers);
             let lists = groups.flat_map(Group::filter_servers);
             let by_addr: BTreeMap<&Name, _> = lists.collect();
-            for (i, (addr, list)) in by_addr.into_iter().enumerate() {
-                if i > 0 {
-                    out.push(b',');
-                }
+            fastjson::write_joined(out, by_addr, |out, (addr, list)| {
                 self.query.format.write_string(out, addr);
                 out.extend_from_slice(b":[");
-                for (j, server) in list.iter().enumerate() {
-                    if j > 0 {
-                        out.push(b',');
-                    }
+                fastjson::write_joined(out, list.iter(), |out, server| {
                     self.query.format.write_string(out, server);
-                }
+                });
                 out.push(b']');
-            }
+            });
         }
         out.push(b'}');
     }
@@ -233,13 +227,10 @@ fn write_static_mappings(snapshot: &Snapshot, topic: &str, format: JsonFormat, o
         return;
     };
     out.extend_from_slice(b",\"topicQueueMappingByBroker\":{");
-    for (i, (broker, mapping)) in mappings.by_broker.iter().enumerate() {
-        if i > 0 {
-            out.push(b',');
-        }
+    fastjson::write_joined(out, mappings.by_broker.iter(), |out, (broker, mapping)| {
         format.write_string(out, broker);
         out.push(b':');
         out.extend_from_slice(mapping.json.get(format));
-    }
+    });
     out.push(b'}');
 }

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 use crate::route::command::BrokerRef;
 use crate::route::topics::records::{Mask, ids_of};
 use crate::route::{JsonFormat, Name, PerFormat};
+use crate::wire::fastjson;
 use crate::wire::model::MASTER_ID;
 use crate::wire::register::FilterServers;
 
@@ -168,13 +169,10 @@ impl Group {
 
     fn broker_data(&self, format: JsonFormat, addrs: &[(i64, &str)]) -> Arc<[u8]> {
         let mut out = b",{\"brokerAddrs\":{".to_vec();
-        for (i, (id, addr)) in addrs.iter().enumerate() {
-            if i > 0 {
-                out.push(b',');
-            }
-            format.write_key(&mut out, *id);
-            format.write_string(&mut out, addr);
-        }
+        fastjson::write_joined(&mut out, addrs.iter(), |out, (id, addr)| {
+            format.write_key(out, *id);
+            format.write_string(out, addr);
+        });
         out.extend_from_slice(b"},\"brokerName\":");
         format.write_string(&mut out, &self.name);
         out.extend_from_slice(b",\"cluster\":");

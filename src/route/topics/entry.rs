@@ -118,13 +118,10 @@ fn mapping_json(format: JsonFormat, info: &TopicQueueMappingInfo) -> Box<[u8]> {
     text(&mut out, "\"bname\":", &info.bname);
     if let Some(map) = &info.curr_id_map {
         out.extend_from_slice(b"\"currIdMap\":{");
-        for (i, (logical, physical)) in map.iter().enumerate() {
-            if i > 0 {
-                out.push(b',');
-            }
-            format.write_key(&mut out, i64::from(*logical));
-            fastjson::write_i32(&mut out, *physical);
-        }
+        fastjson::write_joined(&mut out, map.iter(), |out, (logical, physical)| {
+            format.write_key(out, i64::from(*logical));
+            fastjson::write_i32(out, *physical);
+        });
         out.extend_from_slice(b"},");
     }
     out.extend_from_slice(if info.dirty {
