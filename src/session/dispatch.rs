@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::access::needed_role;
 use super::admin::{get_config, get_kv, kv_list};
 use super::audience::wants_raw_tables;
-use super::inventory::{list_namespaces, list_unconfirmed};
+use super::inventory::{list_namespaces, list_times, list_unconfirmed, wants_times};
 use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job};
 use super::reply::Reply;
 use super::upstream::no_route;
@@ -102,6 +102,9 @@ impl Session {
                 if header.ext.boolean("listNamespaces") == Some(true) =>
             {
                 return Some(list_namespaces(env, reply, out));
+            }
+            request::GET_KVLIST_BY_NAMESPACE if wants_times(header, env) => {
+                list_times(env, reply, out)
             }
             request::GET_KVLIST_BY_NAMESPACE => kv_list(header, env, reply, out),
             request::UPDATE_NAMESRV_CONFIG => {

@@ -1,8 +1,10 @@
-//! Two lists that Java's protocol lacks, for `namesrv diff` and `namesrv.warmFrom`: the key-value
-//! namespaces, and the brokers that have not registered here.
+//! Lists that Java's protocol lacks, for `namesrv diff` and `namesrv.warmFrom`: the key-value
+//! namespaces, the times of their changes, and the brokers that have not registered here.
 //!
 //! Ext fields of existing requests select them. Java ignores unknown fields, but its 4.9 never
 //! responds to an unknown request code.
+
+use bytes::Bytes;
 
 use super::reply::Reply;
 use super::{Env, Next};
@@ -11,6 +13,9 @@ use crate::wire::codes::response;
 use crate::wire::fastjson::write_string_standard;
 use crate::wire::header::Header;
 use crate::wire::reply::{Output, ReplyExt};
+
+/// Ext field of a request for a KV list (219) that asks for the times of all changes instead.
+pub(crate) const LIST_TIMES: &str = "listTimes";
 
 /// Keys that one request may walk over in search of namespaces. The walk has no pause.
 const MAX_KEYS: usize = 100_000;
@@ -28,6 +33,20 @@ pub(super) fn list_namespaces(env: &Env<'_>, reply: Reply<'_>, out: &mut Output)
     });
     // Other connections run before the next walk.
     Next::Send
+}
+
+/// Whether a request for a KV list (219) gets [`list_times`]. The times name the namespaces, so a
+/// server that hides those ignores the field.
+pub(super) fn wants_times(header: &Header<'_>, env: &Env<'_>) -> bool {
+    header.ext.boolean(LIST_TIMES) == Some(true) && env.snapshot.settings.enable_all_topic_list
+}
+
+/// `{"nowMs":…,"times":{…}}`. With `nowMs`, the receiver converts the times to its own clock.
+pub(super) fn list_times(env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
+    let head = format!("{{\"nowMs\":{},\"times\":", env.now.wall_ms);
+    let times = env.snapshot.kv.times().text();
+    let parts = [head.into(), times, Bytes::from_static(b"}")];
+    reply.shared(out, ReplyExt::None, parts);
 }
 
 /// Writes the names of the namespaces that have keys. Returns false if a limit has cut them off.

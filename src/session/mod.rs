@@ -26,7 +26,7 @@ mod dispatch;
 pub mod fields;
 mod heartbeat;
 mod in_flight;
-mod inventory;
+pub(crate) mod inventory;
 pub mod jobs;
 pub mod notice;
 mod peer;

@@ -315,7 +315,8 @@ fn refuses_a_large_put(shell: &str) {
     assert_eq!(peer.ask(&put_kv("n", "small", "2")), Answer::success());
     assert_eq!(peer.ask(&get_kv("n", "small")), value("2"));
     let files = files_of(&server, &server.home.path("kv"));
-    assert_eq!(files, ["kvConfig.json", "kvConfig.json.bak"]);
+    let expected = ["kvConfig.json", "kvConfig.json.bak", "kvConfig.json.times"];
+    assert_eq!(files, expected);
 }
 
 /// The names in a directory as the server sees it.

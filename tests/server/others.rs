@@ -1,5 +1,6 @@
 //! Several NameServers: a new one is filled from another, and `namesrv diff` tells where they differ.
 
+mod kv_copy;
 mod switch;
 
 use std::collections::HashSet;

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use memchr::{memchr, memchr_iter, memchr2, memmem};
 
+use super::copy::DatedChange;
+use super::times::Times;
 use super::{Kv, KvFileError};
 use crate::route::command::KvChange;
 use crate::settings::limits::Limits;
@@ -15,7 +17,22 @@ use crate::wire::pace::{Pace, run_to_end};
 pub struct KvWrite {
     before: Arc<Kv>,
     after: Arc<Kv>,
-    changes: Vec<KvChange>,
+    changes: Vec<DatedChange>,
+    /// Whether `after` has other values than `before`, and not only other times.
+    has_new_values: bool,
+    /// Set if the changes come from another server.
+    pub(crate) copied: Option<Copied>,
+}
+
+/// Describes a copy for the log.
+#[cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, reason = "only the server logs")
+)]
+pub(crate) struct Copied {
+    pub(crate) server: String,
+    /// Changes that exceed a limit here, with the reason.
+    pub(crate) refused: Vec<(KvChange, &'static str)>,
 }
 
 impl KvWrite {
@@ -24,6 +41,8 @@ impl KvWrite {
             before: Arc::clone(current),
             after: Arc::clone(current),
             changes: Vec::new(),
+            has_new_values: false,
+            copied: None,
         }
     }
 
@@ -33,34 +52,77 @@ impl KvWrite {
     }
 
     /// Adds a change with its result from [`Kv::changed`]. A change without an effect on this server
-    /// is kept too, because the file may hold another server's value.
-    pub(crate) fn push(&mut self, change: KvChange, changed: Option<Kv>) {
-        self.changes.push(change);
-        if let Some(changed) = changed {
-            self.after = Arc::new(changed);
+    /// is kept too, because the file or another server may hold another value.
+    pub(crate) fn push(&mut self, dated: DatedChange, changed: Option<Kv>) {
+        self.has_new_values |= changed.is_some();
+        let mut after = changed.unwrap_or_else(|| Kv::clone(&self.after));
+        dated.record_in(&mut after.times);
+        self.after = Arc::new(after);
+        self.changes.push(dated);
+    }
+
+    /// The changes that have an effect on this server, each with the value that it replaces.
+    #[cfg(feature = "server")]
+    pub(crate) fn effects(&self) -> impl Iterator<Item = (&KvChange, Option<&str>)> {
+        self.changes
+            .iter()
+            .filter_map(|DatedChange { change, .. }| {
+                let old = self.before.get(&change.namespace, &change.key);
+                let old = old.map(|old| &**old);
+                (old != change.value.as_deref()).then_some((change, old))
+            })
+    }
+
+    /// Makes the bodies of responses, which must exist before the tables are published.
+    pub(crate) fn make_bodies(&self) {
+        self.after.times.text();
+        for namespace in self.after.namespaces.values() {
+            namespace.body();
         }
     }
 
     /// Applies the changes to the file's content. `None` if it has them already.
     pub(crate) fn edit(&self, old: &[u8], limits: &Limits) -> Result<Option<Vec<u8>>, String> {
+        Ok(self.edit_with_times(old, |_| Times::default(), limits)?.0)
+    }
+
+    /// Like [`Self::edit`], and also returns the times of the new content. `stored_times` gets the
+    /// tables of the old content, and returns their times.
+    pub(crate) fn edit_with_times(
+        &self,
+        old: &[u8],
+        stored_times: impl FnOnce(&Kv) -> Times,
+        limits: &Limits,
+    ) -> Result<(Option<Vec<u8>>, Times), String> {
         let text_of = |kv: &Kv| run_to_end(kv.file_text(&Pace::default()));
-        let is_own = old == text_of(&self.before);
-        // This also makes the response bodies, which must exist before the tables are published.
-        let own_text = text_of(&self.after);
-        if is_own || is_blank(old) {
-            let is_lost = !is_own && !self.before.is_empty();
-            return Ok((is_lost || !Arc::ptr_eq(&self.before, &self.after)).then_some(own_text));
+        self.make_bodies();
+        if is_blank(old) && !self.before.is_empty() {
+            return Ok((Some(text_of(&self.after)), self.after.times.clone()));
         }
-        drop(own_text);
+        if is_blank(old) || old == text_of(&self.before) {
+            let mut times = stored_times(&self.before);
+            self.changes.iter().for_each(|c| c.record_in(&mut times));
+            return Ok((self.has_new_values.then(|| text_of(&self.after)), times));
+        }
         let stored = parse(old, limits).map_err(|cause| {
             format!("{cause}; repair it, or remove it to store this server's tables")
         })?;
-        let mut merged = None;
-        for change in &self.changes {
+        let old_times = stored_times(&stored);
+        let (mut merged, mut times) = (None, old_times.clone());
+        for dated in &self.changes {
+            let KvChange { namespace, key, .. } = &dated.change;
+            // A copy must not undo what an editor, or a server that shares the file, has written.
+            if self.copied.is_some()
+                && stored.get(namespace, key) != self.before.get(namespace, key)
+                && !dated.time.is_after(old_times.of(namespace, key))
+            {
+                continue;
+            }
             let base = merged.as_ref().unwrap_or(&stored);
-            merged = base.changed(change, limits)?.or(merged);
+            merged = base.changed(&dated.change, limits)?.or(merged);
+            dated.record_in(&mut times);
         }
-        Ok(merged.as_ref().map(text_of))
+        Ok((merged.as_ref().map(text_of), times))
     }
 }
 
@@ -174,6 +236,31 @@ mod tests {
                 "{file:?}"
             );
         }
+    }
+
+    #[test]
+    fn copy_does_not_undo_a_later_change_in_a_shared_file() {
+        use crate::route::kv::times::ChangeTime;
+        let limits = Limits::default();
+        let mut write = KvWrite::new(&Arc::default());
+        write.copied = Some(Copied {
+            server: String::new(),
+            refused: Vec::new(),
+        });
+        for (key, at_ms) in [("a", 1), ("b", 3)] {
+            let change = KvChange {
+                namespace: "n".to_owned(),
+                key: key.to_owned(),
+                value: Some("copied".to_owned()),
+            };
+            let changed = write.tables().changed(&change, &limits).unwrap();
+            let time = ChangeTime::at(at_ms);
+            write.push(DatedChange { change, time }, changed);
+        }
+        let old = br#"{"configTable":{"n":{"a":"stored","b":"stored"}}}"#;
+        let edited = write.edit_with_times(old, |_| Times::undated(2), &limits);
+        let expected = br#"{"configTable":{"n":{"a":"stored","b":"copied"}}}"#;
+        assert_eq!(edited.unwrap().0.unwrap(), expected);
     }
 
     #[test]

@@ -1,7 +1,17 @@
 //! The key-value tables (`KVConfigManager`): small, rarely changed, and kept in a file.
 
+#[cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, reason = "only the server copies")
+)]
+pub(crate) mod copy;
 pub(crate) mod drain;
 pub(crate) mod file;
+#[cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, reason = "only the server stores and compares times")
+)]
+pub(crate) mod times;
 
 use std::sync::Arc;
 
@@ -15,6 +25,7 @@ use crate::settings::limits::Limits;
 use crate::wire::fastjson;
 use crate::wire::json::{self, Value};
 use crate::wire::pace::{Pace, run_to_end};
+use times::Times;
 
 /// The namespace with the order configuration of topics
 /// (`NamesrvUtil.NAMESPACE_ORDER_TOPIC_CONFIG`).
@@ -39,6 +50,7 @@ const COPY_BYTES_PER_UNIT: usize = 16;
 pub struct Kv {
     namespaces: RedBlackTreeMapSync<Name, Namespace>,
     encoded_bytes: usize,
+    times: Times,
 }
 
 #[derive(Clone, Debug)]
@@ -80,6 +92,23 @@ impl Kv {
             let entries = namespace.table.iter();
             entries.map(move |(key, value)| (&**name, &**key, &**value))
         })
+    }
+
+    pub(crate) fn times(&self) -> &Times {
+        &self.times
+    }
+
+    /// The same tables with the times that were stored beside their file.
+    #[cfg(feature = "server")]
+    pub(crate) fn with_times(self, times: Times) -> Self {
+        times.text();
+        Self { times, ..self }
+    }
+
+    /// The names of all namespaces, also of the empty ones.
+    #[cfg(feature = "server")]
+    pub(crate) fn namespace_names(&self) -> impl Iterator<Item = &str> {
+        self.namespaces.keys().map(|name| &**name)
     }
 
     /// About the size of the file.

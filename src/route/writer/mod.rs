@@ -106,7 +106,10 @@ impl Writer {
             .commands += 1;
         let origin = envelope.origin;
         let outcome = match envelope.command {
-            Command::Persist(change) => self.persist.push(origin, change, &self.table.limits),
+            Command::Persist(change) => {
+                self.persist
+                    .push(origin, change, now.wall_ms, &self.table.limits)
+            }
             Command::Gone if phase == Phase::Stopping => None,
             _ => {
                 let is_request = !matches!(envelope.command, Command::Gone);
@@ -138,6 +141,13 @@ impl Writer {
             let effects = self.effects.get_or_insert_default();
             self.table.correct(corrections, now, effects, pace).await;
         }
+    }
+
+    /// Queues key-value changes from another NameServer. The writer drops `copy` when it has applied
+    /// them.
+    #[cfg(feature = "server")]
+    pub(crate) fn copy_kv(&mut self, copy: Arc<super::kv::copy::KvCopy>) {
+        self.persist.push_copy(copy);
     }
 
     /// Applies the changes of a write, or refuses them with the reason why it failed. Returns the

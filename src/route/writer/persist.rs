@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::staging::{NewSettings, stage_kv, stage_settings_for};
-use crate::route::command::{Change, KvChange, Origin, Outcome};
+use super::staging::{NewSettings, stage_kv, stage_kv_copy, stage_settings_for};
+use crate::route::command::{Change, Origin, Outcome};
 use crate::route::kv::Kv;
+use crate::route::kv::copy::{DatedChange, KvCopy};
 use crate::route::kv::file::KvWrite;
+use crate::route::kv::times::ChangeTime;
 use crate::route::table::Table;
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
@@ -73,7 +75,9 @@ enum ReloadState {
 
 pub(super) struct Persist {
     launch: Launch,
-    kv: FileQueue<KvChange, Arc<Kv>>,
+    /// The new tables, with the copy that has led to them, if any.
+    kv: FileQueue<DatedChange, (Arc<Kv>, Option<Arc<KvCopy>>)>,
+    waiting_copy: Option<Arc<KvCopy>>,
     settings: FileQueue<Bytes, NewSettings>,
     reload: ReloadState,
 }
@@ -123,6 +127,7 @@ impl Persist {
         Self {
             launch,
             kv: FileQueue::EMPTY,
+            waiting_copy: None,
             settings: FileQueue::EMPTY,
             reload: ReloadState::Idle,
         }
@@ -133,6 +138,7 @@ impl Persist {
         &mut self,
         origin: Origin,
         change: Change,
+        wall_ms: i64,
         limits: &Limits,
     ) -> Option<Outcome> {
         let bytes = change.size_bytes();
@@ -144,10 +150,18 @@ impl Persist {
             ));
         }
         match change {
-            Change::Kv(change) => self.kv.push(origin, change, bytes),
+            Change::Kv(change) => {
+                let time = ChangeTime::at(wall_ms);
+                self.kv.push(origin, DatedChange { change, time }, bytes);
+            }
             Change::Settings(body) => self.settings.push(origin, body, bytes),
         }
         None
+    }
+
+    #[cfg(feature = "server")]
+    pub(super) fn push_copy(&mut self, copy: Arc<KvCopy>) {
+        self.waiting_copy = Some(copy);
     }
 
     pub(super) async fn begin_write(
@@ -170,17 +184,26 @@ impl Persist {
         responses: &mut Responses,
         pace: &Pace,
     ) -> Option<FileWrite> {
+        // A copy has a write of its own, because it takes effect even if that write fails.
+        if self.kv.current_write.is_none()
+            && let Some(copy) = self.waiting_copy.take()
+        {
+            let write = stage_kv_copy(table, &copy, pace).await;
+            let tables = Arc::clone(write.tables());
+            self.kv.current_write = Some(((tables, Some(copy)), Vec::new()));
+            return Some(FileWrite::Kv(write));
+        }
         let waiting = self.kv.take_waiting()?;
         let (mut write, limits) = (KvWrite::new(table.kv()), table.kv_limits());
         let mut accepted = Vec::new();
-        for (origin, change) in waiting {
-            let single = [(origin, change.clone())];
+        for (origin, dated) in waiting {
+            let single = [(origin, dated.change.clone())];
             let mut staged = stage_kv(write.tables(), single, &limits, pace).await;
             for (_, outcome) in &mut staged.refused {
                 table.explain_kv_refusal(&limits, outcome);
             }
             if staged.refused.is_empty() {
-                write.push(change, staged.value);
+                write.push(dated, staged.value);
             }
             responses.extend(staged.refused);
             accepted.extend(staged.waiting);
@@ -188,7 +211,7 @@ impl Persist {
         if accepted.is_empty() {
             return None;
         }
-        self.kv.current_write = Some((Arc::clone(write.tables()), accepted));
+        self.kv.current_write = Some(((Arc::clone(write.tables()), None), accepted));
         Some(FileWrite::Kv(write))
     }
 
@@ -219,7 +242,7 @@ impl Persist {
     ) -> Vec<(String, String)> {
         match file {
             StoredFile::Kv => {
-                if let Some(kv) = self.kv.finish(result, responses) {
+                if let Some((kv, _copy)) = self.kv.finish(result, responses) {
                     table.set_kv(kv);
                 }
             }

@@ -4,6 +4,9 @@
 
 use crate::route::command::{KvChange, Origin, Outcome};
 use crate::route::kv::Kv;
+use crate::route::kv::copy::KvCopy;
+use crate::route::kv::file::{Copied, KvWrite};
+use crate::route::table::Table;
 use crate::settings::Settings;
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
@@ -53,6 +56,27 @@ pub async fn stage_kv(
         }
     }
     staged
+}
+
+/// Checks the changes of another server, and leaves out those that a request has overtaken.
+pub(crate) async fn stage_kv_copy(table: &Table, copy: &KvCopy, pace: &Pace) -> KvWrite {
+    let (mut write, limits) = (KvWrite::new(table.kv()), table.kv_limits());
+    let mut refused = Vec::new();
+    for (dated, compared) in &copy.changes {
+        pace.step(CHANGE_UNITS).await;
+        let change = &dated.change;
+        let current = table.kv().times().of(&change.namespace, &change.key);
+        if current != *compared && !current.is_undated() {
+            continue;
+        }
+        match write.tables().changed(change, &limits) {
+            Ok(changed) => write.push(dated.clone(), changed),
+            Err(reason) => refused.push((change.clone(), reason)),
+        }
+    }
+    let server = copy.server.clone();
+    write.copied = Some(Copied { server, refused });
+    write
 }
 
 /// The new settings, and the keys and values to write into the properties file.
@@ -107,9 +131,42 @@ pub(crate) async fn stage_settings_for(
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::sync::Arc;
     use std::task::{Context, Waker};
 
     use super::*;
+    use crate::route::kv::copy::DatedChange;
+    use crate::route::kv::times::ChangeTime;
+    use crate::wire::pace::run_to_end;
+
+    #[test]
+    fn copy_leaves_out_what_a_request_has_overtaken_or_a_limit_refuses() {
+        let limits = Limits {
+            kv_value_bytes: 6,
+            ..Limits::default()
+        };
+        let dated = |key: &str, value: Option<&str>| DatedChange {
+            change: KvChange {
+                namespace: "n".to_owned(),
+                key: key.to_owned(),
+                value: value.map(str::to_owned),
+            },
+            time: ChangeTime::at(1),
+        };
+        let compared = Kv::default().times().of("n", "a");
+        let changes = [("a", "copied"), ("b", "too long"), ("c", "copied")];
+        let copy = KvCopy {
+            server: String::new(),
+            changes: changes.map(|(k, v)| (dated(k, Some(v)), compared)).into(),
+        };
+        let mut request = KvWrite::new(&Arc::default());
+        request.push(dated("a", None), None);
+        let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
+        let table = Table::new(hasher, Arc::default(), request.tables().clone(), &limits);
+        let write = run_to_end(stage_kv_copy(&table, &copy, &Pace::default()));
+        assert!(write.tables().entries().eq([("n", "c", "copied")]));
+        assert_eq!(write.copied.map(|copied| copied.refused.len()), Some(1));
+    }
 
     /// A slow disk lets thousands of changes wait, and the writer must not stand still for them.
     #[test]

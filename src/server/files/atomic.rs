@@ -31,6 +31,15 @@ pub(crate) fn update(
     path: &Path,
     edit: impl Fn(&[u8]) -> Result<Option<Vec<u8>>, String>,
 ) -> io::Result<bool> {
+    update_then(path, edit, || {})
+}
+
+/// Like [`update`]. After a success it calls `then`, while the other servers still wait.
+pub(super) fn update_then(
+    path: &Path,
+    edit: impl Fn(&[u8]) -> Result<Option<Vec<u8>>, String>,
+    then: impl FnOnce(),
+) -> io::Result<bool> {
     let edit = |old: &[u8]| edit(old).map_err(io::Error::other);
     let path = &follow_links(path)?;
     if !folder_of(path).exists() && edit(&[])?.is_none() {
@@ -49,13 +58,16 @@ pub(crate) fn update(
     )?;
     let old = if_found(fs::read(path))?.unwrap_or_default();
     let Some(new) = edit(&old)? else {
+        then();
         return Ok(false);
     };
     // Beside an empty file, the backup is the only copy.
     if !is_blank(&old) {
         replace(&with_suffix(path, ".bak"), &old, path)?;
     }
-    replace(path, &new, path).map(|()| true)
+    replace(path, &new, path)?;
+    then();
+    Ok(true)
 }
 
 /// Replaces a file that only this server writes, without a backup.
@@ -136,7 +148,7 @@ fn lock(path: &Path, timeout: Duration) -> io::Result<File> {
 }
 
 /// Owner and mode are those of `like`, if it exists: the settings contain passwords.
-fn replace(path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
+pub(super) fn replace(path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
     let temporary = with_suffix(path, ".tmp");
     // The leftover of a crash may have any owner and mode.
     if_found(fs::remove_file(&temporary))?;

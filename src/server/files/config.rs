@@ -7,9 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
+use tracing::{info, warn};
+
 use super::atomic::{self, if_found, with_suffix};
+use super::kv_times;
 use crate::route::kv::Kv;
-use crate::route::kv::file::{is_blank, parse};
+use crate::route::kv::file::{Copied, KvWrite, is_blank, parse};
 use crate::route::writer::{FileWrite, StoredFile};
 use crate::server::log::events;
 use crate::server::process::threads;
@@ -29,6 +32,10 @@ pub(crate) struct Files {
 
 /// Each file has at most one write in progress.
 const WRITES: usize = 2;
+/// Keys of each kind that the log names for one copy. It counts the others.
+pub(crate) const LOGGED_KEYS: usize = 100;
+/// Bytes of another server's name or value that a line of the log shows.
+const EXCERPT_BYTES: usize = 256;
 
 impl Files {
     /// Starts the thread. `vet` sees the old and the new properties file, and may refuse the write.
@@ -60,18 +67,29 @@ fn perform(
     vet: impl Fn(&[u8], &[u8]) -> Result<(), String>,
 ) -> Result<(), String> {
     let settings = Arc::clone(&shared.published.load().settings);
-    let (label, path) = match write.file() {
-        StoredFile::Kv => ("kv", &settings.kv_config_path),
-        StoredFile::Settings => ("settings", &settings.config_store_path),
-    };
-    let edit = |old: &[u8]| {
-        let new = write.edit(old, &shared.limits)?;
-        if let (StoredFile::Settings, Some(new)) = (write.file(), &new) {
-            vet(old, new)?;
+    let (label, path, result) = match write {
+        FileWrite::Kv(write) if write.copied.is_some() => {
+            if store_copy(&settings.kv_config_path, write, &shared.limits) {
+                shared.counters.file_writes.add("kv");
+            }
+            return Ok(());
         }
-        Ok(new)
+        FileWrite::Kv(write) => {
+            let path = &settings.kv_config_path;
+            let result = kv_times::update_both(Path::new(path), write, &shared.limits);
+            ("kv", path, result)
+        }
+        FileWrite::Settings(_) => {
+            let edit = |old: &[u8]| {
+                let new = write.edit(old, &shared.limits)?;
+                new.iter().try_for_each(|new| vet(old, new))?;
+                Ok(new)
+            };
+            let path = &settings.config_store_path;
+            ("settings", path, atomic::update(Path::new(path), edit))
+        }
     };
-    match atomic::update(Path::new(path), edit) {
+    match result {
         Ok(true) => shared.counters.file_writes.add(label),
         Ok(false) => {}
         Err(error) => {
@@ -82,6 +100,47 @@ fn perform(
         }
     }
     Ok(())
+}
+
+/// Stores and logs the changes from another server. Returns whether the tables were written. The
+/// caller applies the changes in any case, because clients need them more than the next start does.
+pub(crate) fn store_copy(path: &str, write: &KvWrite, limits: &Limits) -> bool {
+    let Some(Copied { server, refused }) = &write.copied else {
+        return false;
+    };
+    write.make_bodies();
+    let stored = kv_times::update_both(Path::new(path), write, limits);
+    for (change, old) in write.effects().take(LOGGED_KEYS) {
+        let (namespace, key) = (excerpt(&change.namespace), excerpt(&change.key));
+        let (value, old) = (change.value.as_deref().map(excerpt), old.map(excerpt));
+        let what = value.map_or("deletion", |_| "change");
+        info!(
+            server,
+            namespace, key, value, old, "copied a key-value {what}"
+        );
+    }
+    for (change, reason) in refused.iter().take(LOGGED_KEYS) {
+        let (namespace, key) = (excerpt(&change.namespace), excerpt(&change.key));
+        warn!(server, namespace, key, "a key cannot be copied: {reason}");
+    }
+    let (keys, refused) = (write.effects().count(), refused.len());
+    if keys + refused > 0 {
+        info!(keys, refused, "copied the key-value tables of {server}");
+    }
+    stored.unwrap_or_else(|error| {
+        if keys > 0 {
+            warn!(
+                "the key-value tables of {server} cannot be stored, so they are served only until \
+                 the next start: {path} cannot be written: {error}"
+            );
+        }
+        false
+    })
+}
+
+/// The start of a text, for the log.
+pub(crate) fn excerpt(text: &str) -> &str {
+    &text[..text.floor_char_boundary(EXCERPT_BYTES)]
 }
 
 /// Returns a warning for each file that cannot be written.
@@ -100,7 +159,7 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
     files.into_iter().filter_map(problem).collect()
 }
 
-/// Reads the key-value tables, and returns them with a warning, if there is one.
+/// Reads the key-value tables and their times, and returns them with a warning, if there is one.
 ///
 /// No server writes an empty file on purpose, so its backup is used. A missing file means empty
 /// tables, because removing it is the way to clear them.
@@ -110,13 +169,14 @@ pub(crate) fn load_kv(
 ) -> Result<(Kv, Option<String>), String> {
     let path = Path::new(&settings.kv_config_path);
     let describe = |what: String| format!("kvConfigPath {path:?} {what}");
+    let times = kv_times::read(path);
     let file =
         if_found(fs::read(path)).map_err(|error| describe(format!("cannot be read: {error}")))?;
-    let (kv, warning) = match (file, newest_backup(path)) {
-        (Some(file), _) if !is_blank(&file) => {
+    let (kv, warning) = match (file.as_deref(), newest_backup(path)) {
+        (Some(file), _) if !is_blank(file) => {
             let unusable = |cause| format!("cannot be used: {cause}; repair it, or take its .bak");
             (
-                parse(&file, limits).map_err(unusable).map_err(describe)?,
+                parse(file, limits).map_err(unusable).map_err(describe)?,
                 None,
             )
         }
@@ -141,7 +201,16 @@ pub(crate) fn load_kv(
             )
         }
     };
-    Ok((kv, warning.map(describe)))
+    let warning = warning
+        .map(describe)
+        .or_else(|| times.as_ref().err().cloned());
+    let times = kv_times::times_of(
+        &kv,
+        path,
+        &file.unwrap_or_default(),
+        times.unwrap_or_default(),
+    );
+    Ok((kv.with_times(times), warning))
 }
 
 /// This server keeps the backup beside the target of a link, Java beside the link.

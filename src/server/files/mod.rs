@@ -2,5 +2,6 @@
 
 pub(super) mod atomic;
 pub(super) mod config;
+mod kv_times;
 pub(super) mod tables_load;
 pub(super) mod tables_save;

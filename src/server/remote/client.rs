@@ -20,6 +20,9 @@ use crate::wire::frame::{self, Frame, FrameError, FrameLimits, SerializeType};
 use crate::wire::header::{Header, HeaderFields, encode_request};
 use crate::wire::json;
 
+/// Time limit for the tables of one of our servers, for the lists of another, and for key-value
+/// tables.
+pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// Requests that are sent at once. They must fit into the buffers of the socket. Otherwise both
 /// sides could wait for each other to read.
 const BATCH: usize = 64;
@@ -110,6 +113,17 @@ impl Identity {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("it is this server")]
+struct OwnAddress;
+
+/// Whether [`Client::connect`] has failed because the address is this server's.
+pub(super) fn is_own_address(error: &io::Error) -> bool {
+    error
+        .get_ref()
+        .is_some_and(|cause| cause.is::<OwnAddress>())
+}
+
 pub(crate) struct Client {
     stream: Outgoing,
     account: Option<(String, Account)>,
@@ -127,7 +141,7 @@ impl Client {
     pub(crate) fn connect(addr: &str, until: Instant, identity: &Identity) -> io::Result<Self> {
         let mut addrs = resolve(addr, left(until)?)?;
         if addrs.extract_if(.., |addr| identity.is_own(*addr)).count() > 0 && addrs.is_empty() {
-            return Err(io::Error::other("it is this server"));
+            return Err(io::Error::other(OwnAddress));
         }
         let limit = left(until)?.min(CONNECT_LIMIT);
         Ok(Self {

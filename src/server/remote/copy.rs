@@ -5,8 +5,8 @@ use std::io;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use super::client::{Client, Identity, Request};
-use super::kv;
+use super::client::{Client, Identity, RESPONSE_LIMIT, Request};
+use super::kv_copy::KvCopier;
 use super::routes::Routes;
 use crate::route::Now;
 use crate::route::recovery::file::read_copy;
@@ -15,13 +15,12 @@ use crate::route::table::Table;
 use crate::server::outgoing::late;
 use crate::server::process::clock::Clock;
 use crate::server::process::threads;
+use crate::server::shared::Shared;
 use crate::session::jobs::COPY_TABLES;
 use crate::settings::limits::Limits;
 use crate::wire::answers;
 use crate::wire::codes::{remark, request};
 
-/// Time limit for the tables of one of our servers, for the lists of another, and for key-value tables.
-pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// Once a server that is not ready has responded, the others get this much more time.
 const OTHERS_LIMIT: Duration = Duration::from_secs(1);
 /// Memory that a list of topics needs while it is parsed, for each byte of its text.
@@ -160,10 +159,21 @@ impl Remote {
         }
     }
 
-    /// Copies the key-value namespaces that `table` lacks. Returns whether the server has any.
-    pub(crate) fn copy_kv(&mut self, table: &mut Table, limits: &Limits) -> io::Result<bool> {
+    /// Copies the key-value changes that `table` has missed, before the writer runs.
+    pub(crate) fn fill_kv(
+        &mut self,
+        kv: &KvCopier,
+        table: &mut Table,
+        limits: &Limits,
+    ) -> io::Result<()> {
         self.client.until = Instant::now() + RESPONSE_LIMIT;
-        kv::copy(&self.server, &mut self.client, table, limits)
+        kv.fill(&self.server, &mut self.client, table, limits)
+    }
+
+    /// Copies the key-value changes that the running server has missed.
+    pub(super) fn correct_kv(&mut self, kv: &KvCopier, shared: &Shared) -> io::Result<()> {
+        self.client.until = Instant::now() + RESPONSE_LIMIT;
+        kv.correct(&self.server, &mut self.client, shared)
     }
 }
 

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
-use super::copy::{Download, RESPONSE_LIMIT, Remote, Sources};
+use super::client::RESPONSE_LIMIT;
+use super::copy::{Download, Remote, Sources};
+use super::kv_copy::KvCopier;
 use crate::route::recovery::compare::Peer;
 use crate::server::process::threads;
 use crate::server::shared::{Shared, SharedRef};
@@ -20,12 +22,14 @@ const POLL_LIMIT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Follower {
     pub(crate) sources: Sources,
+    pub(crate) kv: Arc<KvCopier>,
     /// The server that the start has used.
     pub(crate) connected: Option<(Remote, Peer)>,
 }
 
 impl Follower {
     pub(crate) fn start(self, shared: &SharedRef) -> io::Result<()> {
+        self.kv.start(shared)?;
         let shared = Arc::clone(shared);
         threads::spawn("namesrv-follow", move || self.run(&shared)).map(drop)
     }
@@ -85,6 +89,8 @@ impl Follower {
         mut download: Download,
         shared: &Shared,
     ) -> io::Result<()> {
+        // First, because the corrections of the routes can make this server ready.
+        remote.correct_kv(&self.kv, shared)?;
         let used_bytes = shared.published.load().size.bytes;
         let theirs = remote.finish(
             &mut download,

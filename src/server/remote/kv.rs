@@ -1,25 +1,19 @@
-//! Reads the key-value tables of another NameServer, and adds them to this server's.
+//! Reads the key-value tables of another NameServer, and the times of their changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
 
 use serde::Deserialize;
-use tracing::{info, warn};
 
 use super::client::{Client, Request};
-use crate::route::command::KvChange;
-use crate::route::kv::ORDER_TOPIC_CONFIG;
-use crate::route::kv::file::KvWrite;
-use crate::route::table::Table;
-use crate::server::files::atomic;
+use crate::route::kv::copy::{SourceKv, Tables, value_in};
+use crate::route::kv::times::{StoredTimes, Times};
+use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
+use crate::server::process::clock::Clock;
+use crate::session::inventory::LIST_TIMES;
 use crate::settings::limits::Limits;
 use crate::wire::answers;
 use crate::wire::codes::{request, response};
-
-/// The values by key, of each namespace that has any.
-type Tables = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The namespaces to request from a server.
 #[derive(Default, Deserialize)]
@@ -77,49 +71,84 @@ pub(crate) fn read(client: &mut Client, namespaces: &BTreeSet<String>) -> io::Re
     Ok(tables)
 }
 
-/// Copies the namespaces that this server does not have. Returns whether the other server has any.
-pub(super) fn copy(
-    server: &str,
-    client: &mut Client,
-    table: &mut Table,
-    limits: &Limits,
-) -> io::Result<bool> {
-    let listing = list(client)?;
-    if !listing.is_complete {
-        warn!(
-            "{server} does not list all its key-value namespaces, so only {ORDER_TOPIC_CONFIG} and \
-             the listed ones are copied; if it has others, copy its kvConfig.json"
-        );
-    }
-    let mut tables = read(client, &listing.namespaces)?;
-    let has_any = !tables.is_empty();
-    tables.retain(|namespace, _| table.kv().namespace(namespace).is_none());
-    let namespaces = tables.len();
-    if namespaces > 0 {
-        match store(tables, table, limits) {
-            Ok(()) => info!(namespaces, "copied the key-value tables of {server}"),
-            Err(error) => warn!("the key-value tables of {server} cannot be stored: {error}"),
-        }
-    }
-    Ok(has_any)
+pub(super) struct Download {
+    pub(super) source: SourceKv,
+    /// Whether the server has no other namespaces.
+    pub(super) is_complete: bool,
 }
 
-/// Also writes the key-value file, because the next start may copy nothing.
-fn store(tables: Tables, table: &mut Table, limits: &Limits) -> io::Result<()> {
-    let mut write = KvWrite::new(table.kv());
-    for (namespace, entries) in tables {
-        for (key, value) in entries {
-            let change = KvChange {
-                namespace: namespace.clone(),
-                key,
-                value: Some(value),
-            };
-            let changed = write.tables().changed(&change, limits);
-            write.push(change, changed.map_err(io::Error::other)?);
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ListedTimes {
+    now_ms: i64,
+    times: StoredTimes,
+}
+
+/// Reads the namespaces that the server lists, and those of `own`, with their times.
+pub(super) fn download(client: &mut Client, own: &Kv, clock: Clock) -> io::Result<Download> {
+    let mut listing = list(client)?;
+    let asked_ms = clock.now().wall_ms;
+    let listed = match listing.has_inventory {
+        true => read_times(client)?,
+        false => None,
+    };
+    let received_ms = clock.now().wall_ms;
+    let (mut times, sent_ms) = match listed {
+        Some(listed) => (listed.times.into(), listed.now_ms),
+        None => (Times::undated(received_ms), received_ms),
+    };
+    let offset_ms = offset_ms(asked_ms, sent_ms, received_ms);
+    let names = times.keys().map(|(namespace, _)| namespace);
+    let names = names.chain(own.namespace_names());
+    listing.namespaces.extend(names.map(str::to_owned));
+    let tables = read(client, &listing.namespaces)?;
+    // A key may have changed between the two requests.
+    let now_ms = clock.now().wall_ms.saturating_sub(offset_ms).max(sent_ms);
+    times.reconcile_records(|namespace, key| value_in(&tables, namespace, key), now_ms);
+    let source = SourceKv {
+        tables,
+        times,
+        now_ms,
+        offset_ms,
+    };
+    Ok(Download {
+        source,
+        is_complete: listing.is_complete,
+    })
+}
+
+/// `None` if the server does not know the request, or hides its namespaces.
+fn read_times(client: &mut Client) -> io::Result<Option<ListedTimes>> {
+    let code = request::GET_KVLIST_BY_NAMESPACE;
+    let ext = &[("namespace", ""), (LIST_TIMES, "true")];
+    let mut listed = None;
+    client.ask_all(&[Request { code, ext }], |_, response| {
+        if response.code != response::QUERY_NOT_FOUND {
+            listed = serde_json::from_str(response.success()?).ok();
         }
+        Ok(())
+    })?;
+    Ok(listed)
+}
+
+/// How far this server's clock is at least ahead of another one, which showed `sent_ms` between
+/// this server's request and the response. It is 0 for clocks that agree.
+fn offset_ms(asked_ms: i64, sent_ms: i64, received_ms: i64) -> i64 {
+    /// A core derives the wall time from its monotonic clock, and rounds both.
+    const ROUNDING_MS: i64 = 3;
+    let own_ms = sent_ms
+        .max(asked_ms - ROUNDING_MS)
+        .min(received_ms + ROUNDING_MS);
+    own_ms.saturating_sub(sent_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn round_trip_is_not_taken_for_a_difference_of_the_clocks() {
+        let offsets = [37, 99, 105, 111, 173].map(|sent_ms| offset_ms(100, sent_ms, 110));
+        assert_eq!(offsets, [60, 0, 0, 0, -60]);
     }
-    let path = Path::new(&table.settings().kv_config_path);
-    atomic::update(path, |old| write.edit(old, limits))?;
-    table.set_kv(Arc::clone(write.tables()));
-    Ok(())
 }

@@ -7,5 +7,6 @@ pub(crate) mod client;
 pub(crate) mod copy;
 pub(crate) mod follower;
 pub(crate) mod kv;
+pub(crate) mod kv_copy;
 pub(crate) mod routes;
 pub(crate) mod upstream;

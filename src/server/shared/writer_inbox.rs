@@ -1,11 +1,13 @@
 //! Everything that other threads send to the writer.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use super::mailbox::Mailbox;
 use super::reload_gate::Reloads;
 use crate::route::command::Envelope;
+use crate::route::kv::copy::KvCopy;
 use crate::route::recovery::compare::Corrections;
 use crate::route::writer::Reload;
 use crate::settings::Settings;
@@ -20,12 +22,15 @@ pub(crate) enum Message {
     Reload(Reload),
     /// What the writer must change because of another NameServer.
     Corrections(Corrections),
+    /// Key-value changes that this server has missed.
+    KvCopy(Arc<KvCopy>),
     Command(Submitted),
 }
 
 pub(crate) struct WriterInbox {
     commands: Mailbox<Submitted>,
     corrections: Mailbox<Corrections>,
+    kv_copies: Mailbox<Arc<KvCopy>>,
     reloads: Reloads,
     /// The longest stall of a core that the writer does not know of yet.
     core_stall_ms: AtomicU64,
@@ -36,6 +41,7 @@ impl WriterInbox {
         Self {
             commands: Mailbox::new(command_capacity.max(1)),
             corrections: Mailbox::new(WAITING_CORRECTIONS),
+            kv_copies: Mailbox::new(1),
             reloads: Reloads::new(),
             core_stall_ms: AtomicU64::new(0),
         }
@@ -50,6 +56,11 @@ impl WriterInbox {
     /// Returns false, and drops the corrections, if too many wait already.
     pub(crate) fn try_send_corrections(&self, corrections: Corrections) -> bool {
         self.corrections.push(corrections).is_ok()
+    }
+
+    /// Returns false, and drops the copy, if another one waits already.
+    pub(crate) fn try_send_kv_copy(&self, copy: Arc<KvCopy>) -> bool {
+        self.kv_copies.push(copy).is_ok()
     }
 
     /// See [`Reloads::run`].
@@ -83,6 +94,9 @@ impl WriterInbox {
         }
         if let Poll::Ready(corrections) = self.corrections.poll_pop(cx) {
             return Poll::Ready(Message::Corrections(corrections));
+        }
+        if let Poll::Ready(copy) = self.kv_copies.poll_pop(cx) {
+            return Poll::Ready(Message::KvCopy(copy));
         }
         self.commands.poll_pop(cx).map(Message::Command)
     }

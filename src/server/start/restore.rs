@@ -12,15 +12,18 @@ use crate::route::recovery::import::ImportedTables;
 use crate::route::table::Table;
 use crate::server::files::tables_load;
 use crate::server::process::clock::Clock;
-use crate::server::remote::client::Identity;
-use crate::server::remote::copy::{RESPONSE_LIMIT, Remote, Sources};
+use crate::server::remote::client::{Identity, RESPONSE_LIMIT};
+use crate::server::remote::copy::{Remote, Sources};
 use crate::server::remote::follower::Follower;
+use crate::server::remote::kv_copy::KvCopier;
 use crate::settings::Settings;
 use crate::settings::limits::Limits;
 
 /// How long a server with an outdated file waits for other servers. Clients that wait for the port
 /// give up after 3 s.
 const LIMIT_WITH_FILE: Duration = Duration::from_secs(2);
+/// How long a server with a current file waits for the key-value tables of other servers.
+const KV_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns the follower that must run while the server serves, if there are servers to follow.
 pub(super) fn fill(
@@ -34,6 +37,7 @@ pub(super) fn fill(
         restore(settings, table, clock, |_| true);
         return None;
     }
+    let kv = KvCopier::new(settings.warm_from.0.clone(), identity.clone(), clock);
     let sources = Sources {
         servers: settings.warm_from.0.clone(),
         identity,
@@ -43,8 +47,11 @@ pub(super) fn fill(
     let mut connected = None;
     let has_brokers = |table: &Table| table.snapshot().has_unconfirmed_brokers();
     let has_file = restore(settings, table, clock, |saved| saved.is_ready());
-    if !has_brokers(table) {
-        connected = copy(&sources, has_file, table, limits);
+    if has_brokers(table) {
+        // Brokers repeat their registrations, but no administrator repeats a drain.
+        kv.fill_from_all(KV_LIMIT, table, limits);
+    } else {
+        connected = copy(&sources, &kv, has_file, table, limits);
     }
     if has_file && !has_brokers(table) {
         restore(settings, table, clock, |_| true);
@@ -53,7 +60,11 @@ pub(super) fn fill(
         warn!("starting with empty tables: no server in namesrv.warmFrom could be copied");
     }
     table.begin_following();
-    Some(Follower { sources, connected })
+    Some(Follower {
+        sources,
+        kv,
+        connected,
+    })
 }
 
 /// Restores the saved tables if `is_wanted` says so. Returns whether a usable file has brokers.
@@ -100,6 +111,7 @@ fn restore(
 /// Copies the key-value tables and the routes of the best server. Returns it, if its routes are used.
 fn copy(
     sources: &Sources,
+    kv: &KvCopier,
     has_file: bool,
     table: &mut Table,
     limits: &Limits,
@@ -110,12 +122,11 @@ fn copy(
     } else {
         RESPONSE_LIMIT
     };
-    let mut has_kv = false;
     for (mut remote, mut download) in sources.survey(limit, complain) {
         let server = remote.server.clone();
         info!("copying the tables of {server}");
         let mut try_copy = || {
-            has_kv = has_kv || remote.copy_kv(table, limits)?;
+            remote.fill_kv(kv, table, limits)?;
             let theirs = remote.finish(&mut download, sources.room_bytes)?;
             if theirs.brokers() == 0 {
                 return Err(io::Error::other("the server has no brokers"));

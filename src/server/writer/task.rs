@@ -56,6 +56,10 @@ impl WriterTask {
                 self.act().await;
             }
             match woken {
+                Woken::Message(Message::KvCopy(copy)) => {
+                    self.writer.copy_kv(copy);
+                    self.act().await;
+                }
                 Woken::Message(Message::Corrections(corrections)) => {
                     let (now, pace) = (self.shared.clock.now(), Pace::default());
                     in_slices(self.writer.correct(corrections, now, self.phase(), &pace)).await;

@@ -76,7 +76,7 @@ fn failing(server: &Server, code: i32, remark: &'static str) -> String {
 }
 
 /// Ignores our own ext fields, as Java does.
-fn like_java(server: &Server) -> String {
+pub(super) fn like_java(server: &Server) -> String {
     proxy(server, |request| {
         assert_ne!(request["code"], 901, "Java 4.9 would never answer");
         let fields = request.get_mut("extFields").and_then(Value::as_object_mut);
