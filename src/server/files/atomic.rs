@@ -71,7 +71,7 @@ pub(super) fn update_then(
 }
 
 /// Replaces a file that only this server writes, without a backup.
-pub(super) fn store(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn store(path: &Path, content: &[u8]) -> io::Result<()> {
     let path = &follow_links(path)?;
     fs::create_dir_all(folder_of(path))?;
     replace(path, content, path)
@@ -147,37 +147,12 @@ fn lock(path: &Path, timeout: Duration) -> io::Result<File> {
     Ok(file)
 }
 
-/// Owner and mode are those of `like`, if it exists: the settings contain passwords.
+/// Owner and mode are those of `like`, if it exists.
 pub(super) fn replace(path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
-    let temporary = with_suffix(path, ".tmp");
-    // The leftover of a crash may have any owner and mode.
-    if_found(fs::remove_file(&temporary))?;
-    let result = replace_through(&temporary, path, content, like);
-    let _ = fs::remove_file(&temporary);
-    result
-}
-
-/// Creates a file with the owner and mode of `like`, if that exists. Also returns whether the owner
-/// could be kept.
-pub(super) fn create_like(temporary: &Path, like: &Path) -> io::Result<(File, bool)> {
-    let original = if_found(fs::metadata(like))?;
-    let mode = if original.is_some() { 0o600 } else { 0o666 };
-    let mut options = File::options();
-    let file = options
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(temporary)?;
-    let is_owner_kept = original.map_or(Ok(true), |original| copy_access(&original, &file))?;
-    Ok((file, is_owner_kept))
-}
-
-fn replace_through(temporary: &Path, path: &Path, content: &[u8], like: &Path) -> io::Result<()> {
-    let (mut file, is_owner_kept) = create_like(temporary, like)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    drop(file);
-    if !is_owner_kept && path == like {
+    let mut new = NewFile::create_like(path, ".tmp", like)?;
+    new.append(content)?;
+    new.sync()?;
+    if !new.is_owner_kept && path == like {
         if access(path, Access::WRITE_OK).is_ok() {
             return overwrite(path, content);
         }
@@ -186,14 +161,85 @@ fn replace_through(temporary: &Path, path: &Path, content: &[u8], like: &Path) -
             "the file gets a new owner, because the server may replace it but not write it"
         );
     }
-    match fs::rename(temporary, path) {
-        Err(error) if error.kind() == ErrorKind::ResourceBusy => return overwrite(path, content),
-        renamed => renamed?,
+    if new.install()?.is_none() {
+        return overwrite(path, content);
     }
     match File::open(folder_of(path))?.sync_all() {
         // Some network volumes cannot do this for folders.
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
         synced => synced,
+    }
+}
+
+/// A file under a temporary name, which is removed unless it has replaced its target.
+pub(super) struct NewFile {
+    file: File,
+    temporary: PathBuf,
+    target: PathBuf,
+    is_owner_kept: bool,
+}
+
+impl NewFile {
+    /// Writes the replacement for the file that `path` leads to, without syncing it.
+    pub(super) fn write(path: &Path, suffix: &str, content: &[u8]) -> io::Result<Self> {
+        let target = &follow_links(path)?;
+        fs::create_dir_all(folder_of(target))?;
+        let mut new = Self::create_like(target, suffix, target)?;
+        new.append(content)?;
+        Ok(new)
+    }
+
+    /// Creates `target` + `suffix`. Owner and mode are those of `like`, if it exists: the settings
+    /// contain passwords.
+    fn create_like(target: &Path, suffix: &str, like: &Path) -> io::Result<Self> {
+        let temporary = with_suffix(target, suffix);
+        // The leftover of a crash may have any owner and mode.
+        if_found(fs::remove_file(&temporary))?;
+        let original = if_found(fs::metadata(like))?;
+        let mode = if original.is_some() { 0o600 } else { 0o666 };
+        let mut options = File::options();
+        let mut new = Self {
+            file: options
+                .write(true)
+                .create_new(true)
+                .mode(mode)
+                .open(&temporary)?,
+            temporary,
+            target: target.to_owned(),
+            is_owner_kept: true,
+        };
+        if let Some(original) = original {
+            new.is_owner_kept = copy_access(&original, &new.file)?;
+        }
+        Ok(new)
+    }
+
+    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+
+    pub(super) fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    /// Replaces the target, and returns the file, open at its end. Returns `None` if the target is
+    /// mounted by itself, and so cannot be replaced.
+    pub(super) fn install(self) -> io::Result<Option<File>> {
+        let file = self.file.try_clone()?;
+        match fs::rename(&self.temporary, &self.target) {
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => Ok(None),
+            renamed => renamed.map(|()| Some(file)),
+        }
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.temporary);
     }
 }
 

@@ -4,7 +4,7 @@
 //! away for so long that the file counts as outdated anyway.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use tracing::{info, warn};
 
-use super::atomic::{create_like, folder_of, follow_links, if_found, store, with_suffix};
+use super::atomic::{NewFile, follow_links, if_found, store};
 use super::tables_load;
 use crate::route::Now;
 use crate::route::recovery::file::{self, FileTracker, OUTDATED_MS, RENEW_MS, Save};
@@ -94,13 +94,6 @@ struct Compaction {
     written: Receiver<io::Result<NewFile>>,
     /// The frames that the new file lacks. `None` after a failed write, which makes that file useless.
     appended: Option<Vec<u8>>,
-}
-
-/// A file under a temporary name, which is removed unless it has replaced its target.
-struct NewFile {
-    file: File,
-    temporary: PathBuf,
-    target: PathBuf,
 }
 
 impl SavedFile {
@@ -181,11 +174,11 @@ impl SavedFile {
             return Ok(());
         };
         let mut new = written?;
-        let first_frame_bytes = new.file.metadata()?.len() as usize;
-        new.file.write_all(&appended)?;
-        match new.install() {
-            Err(error) if error.kind() == ErrorKind::ResourceBusy => self.restart(),
-            installed => self.open = Some(installed?),
+        let first_frame_bytes = new.len()? as usize;
+        new.append(&appended)?;
+        match new.install()? {
+            Some(file) => self.open = Some(file),
+            None => self.restart(),
         }
         self.tracker.compacted(first_frame_bytes, appended.len());
         Ok(())
@@ -227,7 +220,7 @@ impl Compaction {
             let bytes = run_to_end(file::encode(&snapshot, now, &Pace::default()));
             drop(snapshot);
             let new = NewFile::write(&path, ".new", &bytes);
-            let _ = sender.send(new.and_then(|new| new.file.sync_all().map(|()| new)));
+            let _ = sender.send(new.and_then(|new| new.sync().map(|()| new)));
             saver.unpark();
         })?;
         let appended = Some(Vec::new());
@@ -235,44 +228,14 @@ impl Compaction {
     }
 }
 
-impl NewFile {
-    fn write(path: &Path, suffix: &str, bytes: &[u8]) -> io::Result<Self> {
-        let target = follow_links(path)?;
-        fs::create_dir_all(folder_of(&target))?;
-        let temporary = with_suffix(&target, suffix);
-        if_found(fs::remove_file(&temporary))?;
-        let (file, _) = create_like(&temporary, &target)?;
-        let mut new = Self {
-            file,
-            temporary,
-            target,
-        };
-        new.file.write_all(bytes)?;
-        Ok(new)
-    }
-
-    fn install(self) -> io::Result<File> {
-        fs::rename(&self.temporary, &self.target)?;
-        self.file.try_clone()
-    }
-}
-
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.temporary);
-    }
-}
-
 /// Returns the new file, open at its end.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    match NewFile::write(path, ".tmp", bytes)?.install() {
-        // The file is mounted by itself.
-        Err(error) if error.kind() == ErrorKind::ResourceBusy => {
-            store(path, bytes)?;
-            File::options().append(true).open(path)
-        }
-        installed => installed,
+    if let Some(file) = NewFile::write(path, ".tmp", bytes)?.install()? {
+        return Ok(file);
     }
+    // The file is mounted by itself.
+    store(path, bytes)?;
+    File::options().append(true).open(path)
 }
 
 fn renew(file: &File) -> io::Result<()> {
