@@ -1,24 +1,29 @@
 //! Describes requests for the log, if they change something or are refused.
 
 use super::access::ACCESS_KEY;
-use super::tally::AuditRecord;
+use super::tally::{AdminAction, AuditRecord, Audited};
+use crate::route::Name;
+use crate::route::kv::drain;
 use crate::settings::properties;
+use crate::wire::codes::request;
 use crate::wire::header::ExtFields;
 
 /// Most bytes of one value in a line of the log. Names of topics have up to 127.
 const LOGGED_BYTES: usize = 128;
 /// Most bytes of a list of names.
 const LOGGED_LIST_BYTES: usize = 400;
+/// The tables have no longer name (`Limits::name_bytes`), so nobody looks up an action on one.
+const NAME_BYTES: usize = 1024;
 
 /// Describes a request for the log.
 pub(super) trait Subject {
-    /// `request` is its code.
-    fn record(&self, request: i32) -> AuditRecord;
+    /// `request` is the request code.
+    fn record(&self, request: i32) -> Audited;
 }
 
 impl Subject for ExtFields<'_> {
     /// The keys and names that the request has, and the account that it names.
-    fn record(&self, request: i32) -> AuditRecord {
+    fn record(&self, request: i32) -> Audited {
         const FIELDS: [&str; 7] = [
             "namespace",
             "key",
@@ -37,12 +42,31 @@ impl Subject for ExtFields<'_> {
             Some(format!("{name}={}", shorten(&value, LOGGED_BYTES)))
         };
         let fields: Vec<_> = FIELDS.iter().filter_map(field).collect();
-        AuditRecord {
+        let record = AuditRecord {
             request,
             account: account_of(self),
             subject: fields.join(" "),
             refusal: None,
+        };
+        let action = action_of(self, request);
+        Audited { record, action }
+    }
+}
+
+fn action_of(ext: &ExtFields<'_>, request: i32) -> Option<AdminAction> {
+    let name = |field| {
+        ext.get(field)
+            .filter(|name| name.len() <= NAME_BYTES)
+            .map(Name::from)
+    };
+    match request {
+        request::DELETE_TOPIC_IN_NAMESRV => name("topic").map(AdminAction::DeleteTopic),
+        request::WIPE_WRITE_PERM_OF_BROKER => name("brokerName").map(AdminAction::WipeWritePerm),
+        request::ADD_WRITE_PERM_OF_BROKER => name("brokerName").map(AdminAction::AddWritePerm),
+        request::PUT_KV_CONFIG if ext.get("namespace") == Some(drain::NAMESPACE) => {
+            name("key").map(AdminAction::Drain)
         }
+        _ => None,
     }
 }
 
@@ -61,4 +85,14 @@ pub(super) fn setting_names(body: &[u8]) -> String {
 
 fn shorten(text: &str, max_bytes: usize) -> &str {
     &text[..text.floor_char_boundary(max_bytes)]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::limits::Limits;
+
+    #[test]
+    fn actions_keep_every_name_that_the_tables_accept() {
+        assert_eq!(super::NAME_BYTES, Limits::default().name_bytes);
+    }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 
-use super::tally::AuditRecord;
+use super::tally::Audited;
 use crate::route::JsonFormat;
 use crate::settings::limits::Limits;
 
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
     /// One log record for each command whose outcome has not come back, in their order.
-    commands: VecDeque<AuditRecord>,
+    commands: VecDeque<Audited>,
     /// Queries to the production environment without a reply yet.
     upstream_queries: usize,
     /// Whether the newest command must be written to a file. Later requests wait for it.
@@ -45,19 +45,19 @@ impl InFlight {
         !self.commands.is_empty()
     }
 
-    pub(super) fn begin_command(&mut self, record: AuditRecord, writes_file: bool) {
+    pub(super) fn begin_command(&mut self, record: Audited, writes_file: bool) {
         self.commands.push_back(record);
         self.is_writing_file |= writes_file;
     }
 
     /// Removes the newest command, which has not reached the writer.
-    pub(super) fn cancel_command(&mut self) -> Option<AuditRecord> {
+    pub(super) fn cancel_command(&mut self) -> Option<Audited> {
         self.is_writing_file = false;
         self.commands.pop_back()
     }
 
     /// Removes the oldest command, whose outcome has come back.
-    pub(super) fn finish_command(&mut self) -> Option<AuditRecord> {
+    pub(super) fn finish_command(&mut self) -> Option<Audited> {
         let record = self.commands.pop_front();
         // No command follows one that must be written to a file, so its outcome is the last one.
         self.is_writing_file &= self.has_commands();

@@ -9,7 +9,7 @@ use twox_hash::xxhash3_128::Hasher;
 
 use super::access::{SIGNATURE, VerifyJob};
 use super::reply::Reply;
-use super::tally::AuditRecord;
+use super::tally::Audited;
 use super::{Env, Next, Session};
 use crate::route::command::{BodyFormat, Registration, RegistrationDigest};
 use crate::route::read::lists::{self, Selection};
@@ -65,7 +65,7 @@ pub enum Done {
 pub struct RegisterJob {
     pub(super) opaque: i32,
     pub(super) oneway: bool,
-    pub(super) record: AuditRecord,
+    pub(super) record: Audited,
     pub(super) version: i32,
     pub(super) format: BodyFormat,
     /// The registration, without its body until that is parsed.

@@ -59,7 +59,7 @@ use in_flight::InFlight;
 use jobs::{DigestKeys, Job};
 use peer::Peer;
 use reply::Reply;
-use tally::{AuditRecord, RegistrationResult, Tally};
+use tally::{Audited, RegistrationResult, Tally};
 use upstream::UpstreamQuery;
 
 /// Everything that a session can read while it handles a request.
@@ -94,11 +94,11 @@ impl Env<'_> {
     }
 
     /// Records the result of a request for the log.
-    fn audit(&self, mut record: AuditRecord, refusal: Option<&str>) {
+    fn audit(&self, mut audited: Audited, refusal: Option<&str>) {
         let Some(tally) = self.tally else {
             return;
         };
-        let settings = &self.snapshot.settings;
+        let (settings, record) = (&self.snapshot.settings, &mut audited.record);
         if !settings
             .require_signature
             .include(needed_role(record.request))
@@ -107,7 +107,7 @@ impl Env<'_> {
             record.account = None;
         }
         record.refusal = refusal.map(str::to_owned);
-        tally.add_audit(record);
+        tally.add_audit(audited);
     }
 }
 
@@ -295,7 +295,9 @@ impl Session {
     /// The writer has published the result of a command of this connection.
     pub fn outcome(&mut self, origin: Origin, outcome: Outcome, env: &Env<'_>, out: &mut Output) {
         let record = self.in_flight.finish_command();
-        let account = record.as_ref().and_then(|record| record.account.clone());
+        let account = record
+            .as_ref()
+            .and_then(|audited| audited.record.account.clone());
         if let Some(record) = record
             && !matches!(&outcome, Outcome::Registered(registered) if !registered.is_change)
         {
@@ -385,29 +387,23 @@ impl Session {
     }
 
     fn submit(&mut self, header: &Header<'_>, command: Command) -> Option<Next> {
-        let mut record = header.ext.record(header.code);
+        let mut audited = header.ext.record(header.code);
         if let Command::Persist(Change::Settings(body)) = &command {
-            record.subject = setting_names(body);
+            audited.record.subject = setting_names(body);
         }
-        Some(self.submit_as(record, header.opaque, header.is_oneway(), command))
+        Some(self.submit_as(audited, header.opaque, header.is_oneway(), command))
     }
 
-    fn submit_as(
-        &mut self,
-        record: AuditRecord,
-        opaque: i32,
-        oneway: bool,
-        command: Command,
-    ) -> Next {
+    fn submit_as(&mut self, audited: Audited, opaque: i32, oneway: bool, command: Command) -> Next {
         let origin = Origin {
             core: self.core,
             conn: self.conn,
-            code: record.request,
+            code: audited.record.request,
             opaque,
             oneway,
         };
         let writes_file = matches!(command, Command::Persist(_));
-        self.in_flight.begin_command(record, writes_file);
+        self.in_flight.begin_command(audited, writes_file);
         Next::Submit(Envelope { origin, command })
     }
 

@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use smallvec::SmallVec;
 
 use super::census::Counter;
+use crate::route::Name;
 
 /// Records of the connections of one core.
 #[derive(Debug, Default)]
@@ -16,7 +17,7 @@ pub struct Tally {
     earlier: RefCell<SmallVec<[(Answered, u64); 4]>>,
     registrations: [Cell<u64>; RegistrationResult::ALL.len()],
     too_large: Cell<u64>,
-    audit: RefCell<Vec<AuditRecord>>,
+    audit: RefCell<Vec<Audited>>,
     pub(super) counter: Counter,
     /// A buffer for the remark of "no route", so that this response needs no allocation.
     pub(super) spare_remark: RefCell<String>,
@@ -73,6 +74,27 @@ pub struct AuditRecord {
     pub refusal: Option<String>,
 }
 
+/// An [`AuditRecord`], and the action that its request asks for.
+#[derive(Debug)]
+pub(crate) struct Audited {
+    pub(crate) record: AuditRecord,
+    #[cfg_attr(
+        not(feature = "server"),
+        allow(dead_code, reason = "only the server reads it")
+    )]
+    pub(crate) action: Option<AdminAction>,
+}
+
+/// A change whose sender `/why` names. Unlike [`AuditRecord::subject`], it has the whole name of the
+/// topic or broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AdminAction {
+    DeleteTopic(Name),
+    WipeWritePerm(Name),
+    AddWritePerm(Name),
+    Drain(Name),
+}
+
 impl Tally {
     #[cfg(feature = "server")]
     pub(crate) fn with_counter(counter: Counter) -> Self {
@@ -104,8 +126,8 @@ impl Tally {
         self.too_large.set(self.too_large.get() + 1);
     }
 
-    pub(super) fn add_audit(&self, record: AuditRecord) {
-        self.audit.borrow_mut().push(record);
+    pub(super) fn add_audit(&self, audited: Audited) {
+        self.audit.borrow_mut().push(audited);
     }
 
     /// The requests that got a response since the last call, in their order.
@@ -128,6 +150,12 @@ impl Tally {
 
     /// The records for the log since the last call, oldest first.
     pub fn take_audit(&self) -> Vec<AuditRecord> {
+        let audited = self.take_audited().into_iter();
+        audited.map(|audited| audited.record).collect()
+    }
+
+    /// Like [`Self::take_audit`], with the action of each record.
+    pub(crate) fn take_audited(&self) -> Vec<Audited> {
         self.audit.take()
     }
 }

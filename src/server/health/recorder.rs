@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use super::absent::{Absent, file};
+use super::absent::Absent;
+use super::absent::file::{self, RecordFile};
 use super::writable::is_private_to;
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::{Cause, Note, SomeTopics, TopicChange};
@@ -20,8 +21,11 @@ use crate::server::log::{phrases, recent};
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
 
-/// How often the record is compared with the file. A crash loses the changes since then.
+/// How often the changes of the record are saved. A crash loses the changes since then.
 const PERIOD: Duration = Duration::from_secs(1);
+/// Entries that the saving thread prunes per [`PERIOD`], on average. So it prunes a large record
+/// rarely. The file can lag in that, because a start prunes it too.
+const PRUNED_PER_PERIOD: usize = 1000;
 
 /// Asks the thread to save at once. It drops the sender when it has done so.
 static FLUSH: OnceLock<SyncSender<SyncSender<()>>> = OnceLock::new();
@@ -37,14 +41,15 @@ struct State {
     searched: Weak<Snapshot>,
 }
 
-/// The tables, and what is absent from them.
+/// The tables, and the brokers and topics that are absent from them.
 pub(crate) struct Present {
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) absent: Absent,
     pub(crate) now: Now,
 }
 
-/// Begins to save the record, before the process ends. The result says whether that is done.
+/// Begins to save the record, before the process ends. The returned function tells whether the save
+/// has finished.
 pub(crate) fn flush() -> impl Fn() -> bool {
     let (waiter, done) = sync_channel(0);
     if let Some(flush) = FLUSH.get() {
@@ -69,9 +74,8 @@ impl Recorder {
         threads::spawn("namesrv-missing", move || {
             // Without a sender, waiting for a flush would end at once.
             let _sender = flush;
-            let empty = own.lock().absent.clone();
             own.load(&path);
-            own.keep_saved(&path, empty, &flushes);
+            own.keep_saved(&path, &flushes);
         })?;
         Ok(recorder)
     }
@@ -79,14 +83,8 @@ impl Recorder {
     /// Includes every change whose request has been answered.
     pub(crate) fn present(&self) -> Present {
         let (mut state, now) = (self.lock(), self.shared.clock.now());
-        let has_news = self.collect(&mut state.absent, now.wall_ms);
-        // Loaded after the notes, so that it is at least as new as they are.
-        let snapshot = self.shared.published.load_full();
-        if has_news || state.searched.as_ptr() != Arc::as_ptr(&snapshot) {
-            state.absent.forget_returned_topics(&snapshot);
-            state.searched = Arc::downgrade(&snapshot);
-        }
-        state.absent.expire(now.wall_ms);
+        self.collect(&mut state, now.wall_ms);
+        let snapshot = self.prune(&mut state, now.wall_ms);
         Present {
             snapshot,
             absent: state.absent.clone(),
@@ -98,8 +96,22 @@ impl Recorder {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Empties the queues. Returns whether they had notes.
-    fn collect(&self, absent: &mut Absent, now_ms: i64) -> bool {
+    /// Removes the topics that have returned, and old entries. This may read the whole record. Returns
+    /// the snapshot that it has searched.
+    fn prune(&self, state: &mut State, now_ms: i64) -> Arc<Snapshot> {
+        // Loaded after the notes, so that it is at least as new as they are.
+        let snapshot = self.shared.published.load_full();
+        if state.searched.as_ptr() != Arc::as_ptr(&snapshot) {
+            state.absent.forget_returned_topics(&snapshot);
+            state.searched = Arc::downgrade(&snapshot);
+        }
+        state.absent.expire(now_ms);
+        snapshot
+    }
+
+    /// Empties the queues into the record.
+    fn collect(&self, state: &mut State, now_ms: i64) {
+        let absent = &mut state.absent;
         // Taken first, so that the removal of a broker is known before its unregistration.
         let items: Vec<_> = journal_queue::take().collect();
         let membership = &self.shared.membership;
@@ -109,25 +121,31 @@ impl Recorder {
         if journal_queue::take_loss() {
             absent.notes_were_dropped(now_ms);
         }
-        let has_news = !items.is_empty();
+        if !items.is_empty() {
+            state.searched = Weak::new();
+        }
         for (time, item) in items {
             match item {
                 Item::Notes(notes) => follow(absent, time, notes),
-                Item::Deleter { subject, sender } => absent.sign_deletion(&subject, &sender),
+                Item::Deleter { topic, sender } => absent.sign_deletion(&topic, &sender),
             }
         }
         absent.excuse_topics();
-        has_news
     }
 
     fn load(&self, path: &Path) {
-        // An entry takes less room in the file than it counts for in its list.
-        match file::read(path, 2 * journal_queue::limit_bytes()) {
+        match file::read(path, file_limit_bytes()) {
             Ok(None) => {}
-            Ok(Some(content)) => {
+            Ok(Some(decoded)) => {
+                if decoded.is_cut {
+                    let file = path.display();
+                    warn!(
+                        "the end of {file} is incomplete or damaged, so its last changes are lost"
+                    );
+                }
                 let mut state = self.lock();
                 let snapshot = self.shared.published.load_full();
-                state.absent.add_content(content, &snapshot);
+                state.absent.add_content(decoded.content, &snapshot);
             }
             Err(reason) => warn!(
                 "{} is not used, so the status page lacks what was missing before the start: {reason}",
@@ -136,28 +154,37 @@ impl Recorder {
         }
     }
 
-    /// Runs for ever. `saved` is the record that needs no write.
-    fn keep_saved(&self, path: &Path, mut saved: Absent, flushes: &Receiver<SyncSender<()>>) {
-        // Entries of the file may have returned while no server ran.
-        let mut is_stale = path.is_file();
-        let mut has_failed = false;
+    /// Runs for ever.
+    fn keep_saved(&self, path: &Path, flushes: &Receiver<SyncSender<()>>) {
+        let mut file = RecordFile::new(path.to_owned(), file_limit_bytes());
+        let (mut has_failed, mut periods_since_prune) = (false, 0);
         loop {
             let waiter = flushes.recv_timeout(PERIOD);
-            let absent = self.present().absent;
-            if is_stale || !absent.is_same(&saved) {
-                let result = file::write(path, &absent.to_content());
-                if !has_failed && let Err(error) = &result {
-                    let file = path.display();
-                    warn!(
-                        "{file} cannot be written, so a restart will forget what is missing: {error}"
-                    );
-                }
-                has_failed = result.is_err();
-                (is_stale, saved) = (has_failed, absent);
+            let (mut state, now_ms) = (self.lock(), self.shared.clock.now().wall_ms);
+            self.collect(&mut state, now_ms);
+            periods_since_prune += 1;
+            if waiter.is_ok() || periods_since_prune * PRUNED_PER_PERIOD >= state.absent.len() {
+                self.prune(&mut state, now_ms);
+                periods_since_prune = 0;
             }
+            let (changes, absent) = (state.absent.take_changes(), state.absent.clone());
+            drop(state);
+            let result = file.save(&absent, changes.as_ref());
+            if !has_failed && let Err(error) = &result {
+                let file = path.display();
+                warn!(
+                    "{file} cannot be written, so a restart will forget what is missing: {error}"
+                );
+            }
+            has_failed = result.is_err();
             drop(waiter);
         }
     }
+}
+
+/// An entry takes less room in the file than it counts for in its list, and there are two lists.
+fn file_limit_bytes() -> usize {
+    2 * journal_queue::limit_bytes()
 }
 
 /// Applies the notes of one batch of commands, and adds its events to the status page.

@@ -16,15 +16,15 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use super::journal_queue;
-use super::recent::{KeepRecent, LOG_ONLY};
+use super::recent::{self, KeepRecent, LOG_ONLY, SentAction};
+use super::{journal_queue, phrases};
 use crate::connection::EndReason;
 use crate::route::command::{BrokerRef, Event, RemovalReason};
 use crate::route::kv::Kv;
 use crate::rt::Panicked;
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::process::threads;
-use crate::session::tally::AuditRecord;
+use crate::session::tally::{AdminAction, AuditRecord, Audited};
 use crate::settings::Settings;
 use crate::settings::accounts::SignedRequests;
 use crate::settings::keys::{self, Effect};
@@ -33,10 +33,12 @@ use crate::wire::codes::request;
 
 /// Size at which the file is rotated, and number of old files, as in Java.
 const ROTATE_BYTES: u64 = 100 * 1024 * 1024;
-const KEEP_FILES: u32 = 5;
+const KEPT_FILES: u32 = 5;
 /// Pause after each batch of lines. Waking the thread for each line would cost more than the change
 /// that the line reports.
 const GATHER_TIME: Duration = Duration::from_millis(20);
+
+const CHANGE_MADE: &str = "change made";
 
 /// Flushes the log when it is dropped.
 pub(crate) struct FlushGuard;
@@ -131,7 +133,7 @@ impl LogFile {
             return;
         }
         let old = |number: u32| format!("{}.{number}", self.path.display());
-        for number in (1..KEEP_FILES).rev() {
+        for number in (1..KEPT_FILES).rev() {
             let _ = fs::rename(old(number), old(number + 1));
         }
         let _ = fs::rename(&self.path, old(1));
@@ -264,29 +266,43 @@ fn shown(peer: Option<SocketAddr>) -> String {
     peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string())
 }
 
-/// A peer has changed something, or was refused.
-pub(crate) fn audited(peer: Option<SocketAddr>, record: AuditRecord) {
+/// Logs a request that has changed something, or was refused.
+pub(crate) fn audited(peer: Option<SocketAddr>, audited: Audited) {
     let AuditRecord {
         request: code,
         account,
         subject,
         refusal,
-    } = record;
+    } = audited.record;
     let mut names = request::ALL.iter();
     let name = names.find(|(known, _)| *known == code);
     let request = name.map_or("unknown", |(_, name)| *name);
     let peer = shown(peer);
-    if code == request::DELETE_TOPIC_IN_NAMESRV && refusal.is_none() {
-        journal_queue::add_deleter(&subject, &peer, account.as_deref());
-    }
     // The status page has these as "broker registered", "topics changed" and "broker removed".
     let has_own_event = matches!(code, request::REGISTER_BROKER | request::UNREGISTER_BROKER);
-    match refusal {
-        None if has_own_event => {
-            info!(target: LOG_ONLY, peer, account, request, subject, "change made");
+    match (refusal, audited.action) {
+        (Some(reason), _) => warn!(peer, account, request, subject, reason, "request refused"),
+        (None, None) if has_own_event => {
+            info!(target: LOG_ONLY, peer, account, request, subject, "{CHANGE_MADE}");
         }
-        None => info!(peer, account, request, subject, "change made"),
-        Some(reason) => warn!(peer, account, request, subject, reason, "request refused"),
+        (None, None) => info!(peer, account, request, subject, "{CHANGE_MADE}"),
+        (None, Some(action)) => {
+            let sender = phrases::sender(&peer, account.as_deref());
+            if let AdminAction::DeleteTopic(topic) = &action {
+                journal_queue::add_deleter(topic.clone(), sender.clone());
+            }
+            // A log line cannot carry the typed action, so the status page gets its event directly.
+            info!(target: LOG_ONLY, peer, account, request, subject, "{CHANGE_MADE}");
+            let fields = [
+                ("peer", peer),
+                ("request", request.to_owned()),
+                ("subject", subject),
+            ];
+            let fields = fields
+                .into_iter()
+                .chain(account.map(|account| ("account", account)));
+            recent::add_action(CHANGE_MADE, fields, SentAction { action, sender });
+        }
     }
 }
 

@@ -39,31 +39,3 @@ pub(crate) fn sender(peer: &str, account: Option<&str>) -> String {
         None => peer.to_owned(),
     }
 }
-
-/// Whether the subject of an audit line has this field. The line quotes values with blanks, and
-/// shortens long ones.
-pub(crate) fn has_field(subject: &str, field: &str, value: &str) -> bool {
-    /// An audit line keeps more than this of each value.
-    const COMPARED_BYTES: usize = 120;
-    let logged = match value.contains(char::is_whitespace) {
-        true => format!("{value:?}"),
-        false => value.to_owned(),
-    };
-    let start = &logged[..logged.floor_char_boundary(COMPARED_BYTES)];
-    let end = if start == logged { " " } else { "" };
-    format!(" {subject} ").contains(&format!(" {field}={start}{end}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_field_matches_only_its_whole_value() {
-        let subject = "topic=orders-eu clusterName=c";
-        assert!(has_field(subject, "topic", "orders-eu"));
-        assert!(has_field(subject, "clusterName", "c"));
-        assert!(!has_field(subject, "topic", "orders"));
-        assert!(!has_field(subject, "Name", "c"));
-    }
-}

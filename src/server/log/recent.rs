@@ -12,6 +12,8 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
+use crate::session::tally::AdminAction;
+
 /// Target of log lines that the status page does not show: they list existing entries, or repeat
 /// another event.
 pub(super) const LOG_ONLY: &str = "log_only";
@@ -29,12 +31,16 @@ pub(crate) struct LogEvent {
     pub(crate) is_warning: bool,
     message: String,
     fields: BTreeMap<&'static str, String>,
+    #[serde(skip)]
+    pub(crate) sent_action: Option<SentAction>,
 }
 
-impl LogEvent {
-    pub(crate) fn field(&self, name: &str) -> Option<&str> {
-        self.fields.get(name).map(String::as_str)
-    }
+/// An administrator's action that has succeeded.
+#[derive(Clone, Debug)]
+pub(crate) struct SentAction {
+    pub(crate) action: AdminAction,
+    /// Address and account, as [`sender`](super::phrases::sender) writes them.
+    pub(crate) sender: String,
 }
 
 /// The events since the last call, oldest first.
@@ -53,6 +59,22 @@ pub(crate) fn add(
         is_warning: false,
         message: message.to_owned(),
         fields: fields.into_iter().collect(),
+        sent_action: None,
+    });
+}
+
+/// Adds the event of an action whose log line has the target [`LOG_ONLY`].
+pub(super) fn add_action(
+    message: &str,
+    fields: impl IntoIterator<Item = (&'static str, String)>,
+    sent_action: SentAction,
+) {
+    LOGGED.force_push(LogEvent {
+        time: Utc::now().timestamp_millis(),
+        is_warning: false,
+        message: message.to_owned(),
+        fields: fields.into_iter().collect(),
+        sent_action: Some(sent_action),
     });
 }
 

@@ -150,10 +150,11 @@ impl Task {
             let refused = &self.core.shared.counters.refused;
             refused.add_many("too_large_answer", too_large);
         }
-        for record in tally.take_audit() {
-            if record.refusal.is_none() || self.core.may_log(LimitedLine::Refusal, self.now.mono_ms)
+        for audited in tally.take_audited() {
+            if audited.record.refusal.is_none()
+                || self.core.may_log(LimitedLine::Refusal, self.now.mono_ms)
             {
-                events::audited(self.peer(), record);
+                events::audited(self.peer(), audited);
             } else {
                 self.core.shared.counters.refused.add("log_line");
             }

@@ -312,3 +312,44 @@ fn restored_broker_is_unconfirmed_until_it_registers() {
     let _broker = send(&site, [BROKER.register(1, &["t", "u"])]);
     assert_eq!(shown(), [false; 3]);
 }
+
+/// The bytes that the recorder's thread has written.
+fn recorded_bytes(site: &Site) -> u64 {
+    let thread = site.server.thread("namesrv-missing").unwrap();
+    let counters = fs::read_to_string(thread.join("io")).unwrap();
+    let written = counters
+        .lines()
+        .find_map(|line| line.strip_prefix("wchar: "));
+    written.unwrap().parse().unwrap()
+}
+
+#[test]
+#[ignore = "waits: the record is saved once a second"]
+fn one_more_absent_topic_does_not_rewrite_the_record() {
+    let site = Site::start();
+    let path = site.server.home.path(FILE);
+    let wait_for_file = |text: &str| {
+        wait_until(text, PATIENCE, || {
+            String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).contains(text)
+        });
+    };
+    let names: Vec<_> = (0..3000).map(|number| format!("topic-{number}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let _up = master(&site, "up", &["first-deleted", "second-deleted"]);
+    drop(master(&site, "gone", &names));
+    wait_for_missing(&site, 1);
+    send(&site, [deletion("first-deleted")]);
+    wait_for_file("first-deleted");
+    let before = recorded_bytes(&site);
+    send(&site, [deletion("second-deleted")]);
+    wait_for_file("second-deleted");
+    let written = recorded_bytes(&site) - before;
+    assert!(written < 500, "{written} bytes");
+
+    let _back = master(&site, "back", &["topic-7"]);
+    let site = site.restart();
+    site.json_when("/why?topic=second-deleted", |why| {
+        why["deletedBy"].is_string()
+    });
+    assert_eq!(site.json("/status")["lostTopics"], 2999);
+}

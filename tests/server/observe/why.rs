@@ -284,3 +284,21 @@ fn command_says_which_address_it_needs() {
         assert!(ended.stderr.contains(hint), "{ended:?}");
     }
 }
+
+#[test]
+fn sender_of_a_wipe_is_found_by_the_whole_broker_name() {
+    let site = Site::start();
+    let names = ["first", "second"].map(|end| format!("{:x<130} {end}", "broker"));
+    let mut senders = Vec::new();
+    for (name, topic) in names.iter().zip(["t", "u"]) {
+        let wipe = Request::new(205).with("brokerName", name);
+        senders.push(send(&site, [registration(name, 0, 1, &[topic]), wipe]));
+    }
+    for (sender, topic) in senders.iter().zip(["t", "u"]).rev() {
+        let address = sender.stream.local_addr().unwrap();
+        let wipe = format!("{address} sent wipeWritePerm");
+        site.json_when(&format!("/why?topic={topic}"), |why| {
+            why.to_string().contains(&wipe)
+        });
+    }
+}

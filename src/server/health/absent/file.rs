@@ -1,27 +1,18 @@
-//! The file `missing-PORT`, which carries the absent brokers and topics over a restart: a line with
-//! the format number, a CRC-32, and the [`Content`] in postcard's encoding.
+//! The file `missing-PORT`, which carries the absent brokers and topics over a restart. Changes are
+//! appended, and the file is written whole only when they have outgrown the rest.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
-use serde::{Deserialize, Serialize};
 
-use super::brokers::AbsentBroker;
-use super::topics::AbsentTopic;
+use super::Absent;
+use super::format::{Changes, Decoded, decode, encode_file, encode_frame};
+use crate::server::files::atomic;
 
-const HEADER: &str = "namesrv missing brokers and topics, format 1\n";
-
-/// Times are milliseconds since 1970.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Content {
-    pub(super) began_time: i64,
-    pub(super) brokers_dropped_time: Option<i64>,
-    pub(super) topics_dropped_time: Option<i64>,
-    pub(crate) brokers: Vec<AbsentBroker>,
-    pub(crate) topics: Vec<AbsentTopic>,
-}
+/// A shorter file is never compacted.
+const MIN_COMPACTED_BYTES: usize = 64 * 1024;
 
 /// Beside the saved tables, and named like them.
 pub(crate) fn path(tables: &Path) -> PathBuf {
@@ -31,7 +22,7 @@ pub(crate) fn path(tables: &Path) -> PathBuf {
 
 /// `None` if there is no file. A file that is damaged or larger than `limit_bytes` is renamed, so that
 /// it is not overwritten.
-pub(crate) fn read(path: &Path, limit_bytes: usize) -> Result<Option<Content>, String> {
+pub(crate) fn read(path: &Path, limit_bytes: usize) -> Result<Option<Decoded>, String> {
     // Without NONBLOCK, opening a named pipe would wait for a writer.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = match rustix::fs::open(path, flags, Mode::empty()).map_err(io::Error::from) {
@@ -54,88 +45,122 @@ pub(crate) fn read(path: &Path, limit_bytes: usize) -> Result<Option<Content>, S
     })
 }
 
-/// Replaces the file atomically.
-pub(crate) fn write(path: &Path, content: &Content) -> io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let temporary = path.with_added_extension("tmp");
-    // The leftover of a crash may have another owner.
-    let _ = fs::remove_file(&temporary);
-    let result = File::create_new(&temporary).and_then(|mut file| {
-        file.write_all(&encode(content)?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    });
-    result.inspect_err(|_| drop(fs::remove_file(&temporary)))
+/// Keeps the file up to date.
+pub(crate) struct RecordFile {
+    path: PathBuf,
+    /// The limit that the next start will pass to [`read`].
+    limit_bytes: usize,
+    state: FileState,
+    saved_dropped_times: [Option<i64>; 2],
 }
 
-fn encode(content: &Content) -> io::Result<Vec<u8>> {
-    let body = postcard::to_stdvec(content).map_err(io::Error::other)?;
-    let checksum = crc32fast::hash(&body).to_be_bytes();
-    Ok([HEADER.as_bytes(), &checksum, &body].concat())
+enum FileState {
+    /// There is no file, and the record has always been empty.
+    Unneeded,
+    /// An earlier process has written the file, or a write has failed.
+    Outdated,
+    Current {
+        bytes: usize,
+        compact_above_bytes: usize,
+    },
 }
 
-fn decode(bytes: &[u8]) -> Result<Content, &'static str> {
-    const DAMAGED: &str = "it is damaged";
-    let rest = bytes.strip_prefix(HEADER.as_bytes());
-    let rest = rest.ok_or("it is damaged, or has the format of another release")?;
-    let (checksum, body) = rest.split_first_chunk().ok_or(DAMAGED)?;
-    if u32::from_be_bytes(*checksum) != crc32fast::hash(body) {
-        return Err(DAMAGED);
+impl RecordFile {
+    pub(crate) fn new(path: PathBuf, limit_bytes: usize) -> Self {
+        Self {
+            state: if path.is_file() {
+                FileState::Outdated
+            } else {
+                FileState::Unneeded
+            },
+            path,
+            limit_bytes,
+            saved_dropped_times: [None; 2],
+        }
     }
-    postcard::from_bytes(body).map_err(|_| DAMAGED)
+
+    /// `changes` lead from the record of the last call to `absent`; `None` if they are not known.
+    pub(crate) fn save(&mut self, absent: &Absent, changes: Option<&Changes>) -> io::Result<()> {
+        let is_unchanged = changes.is_some_and(|changes| {
+            !changes.has_entries() && changes.dropped_times() == self.saved_dropped_times
+        });
+        if is_unchanged && !matches!(self.state, FileState::Outdated) {
+            return Ok(());
+        }
+        if changes.and_then(|changes| self.append(changes)).is_some() {
+            return Ok(());
+        }
+        self.state = FileState::Outdated;
+        let content = absent.to_content();
+        self.saved_dropped_times = content.dropped_times();
+        let bytes = encode_file(content)?;
+        atomic::store(&self.path, &bytes)?;
+        self.state = FileState::Current {
+            bytes: bytes.len(),
+            compact_above_bytes: MIN_COMPACTED_BYTES
+                .max(2 * bytes.len())
+                .min(self.limit_bytes),
+        };
+        Ok(())
+    }
+
+    /// Returns `None` if the file must be written whole. An append is not synced, because it survives
+    /// the end of the process anyway.
+    fn append(&mut self, changes: &Changes) -> Option<()> {
+        let FileState::Current {
+            bytes,
+            compact_above_bytes,
+        } = &mut self.state
+        else {
+            return None;
+        };
+        let frame = encode_frame(changes).ok()?;
+        // Someone may have removed or replaced the file.
+        let is_own = fs::metadata(&self.path).ok()?.len() == *bytes as u64;
+        if !is_own || *bytes + frame.len() > *compact_above_bytes {
+            return None;
+        }
+        let mut file = File::options().append(true).open(&self.path).ok()?;
+        file.write_all(&frame).ok()?;
+        *bytes += frame.len();
+        self.saved_dropped_times = changes.dropped_times();
+        Some(())
+    }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::super::brokers::Departure;
     use super::super::topics::Fate;
     use super::*;
 
-    fn content() -> Content {
-        let topic = |fate| AbsentTopic {
-            name: "t".into(),
-            time: 3,
-            fate,
+    #[test]
+    fn file_equals_the_record_through_appends_compactions_and_its_removal() {
+        const LIMIT_BYTES: usize = 32 * 1024;
+        let path = std::env::temp_dir().join(format!("namesrv-missing-{}", std::process::id()));
+        let mut file = RecordFile::new(path.clone(), 2 * LIMIT_BYTES);
+        let mut absent = Absent::new(LIMIT_BYTES, 0);
+        let mut save = |absent: &mut Absent| {
+            let changes = absent.take_changes();
+            file.save(absent, changes.as_ref()).unwrap();
         };
-        Content {
-            began_time: 1,
-            brokers_dropped_time: None,
-            topics_dropped_time: Some(1),
-            brokers: vec![AbsentBroker {
-                cluster: "c".into(),
-                name: "b".into(),
-                id: 1,
-                addr: "a".into(),
-                time: 2,
-                departure: Departure::Unregistered,
-            }],
-            topics: vec![
-                topic(Fate::BrokerLeft("b".into(), Departure::Expired)),
-                topic(Fate::Deleted(Some("p".into()))),
-                topic(Fate::NotRepeated("b".into())),
-            ],
+        save(&mut absent);
+        assert!(!path.exists());
+        // The names fill the ledger, which then drops entries, and the file more than once.
+        for time in 0..150 {
+            let name = format!("{time:01000}");
+            absent.vanished(time, name.as_str().into(), Fate::Deleted(None));
+            if time == 20 {
+                fs::remove_file(&path).unwrap();
+            }
+            save(&mut absent);
+            let saved = read(&path, 2 * LIMIT_BYTES).unwrap().unwrap();
+            assert!(
+                !saved.is_cut && saved.content == absent.to_content(),
+                "{time}"
+            );
         }
-    }
-
-    /// If this fails, the format needs a new number.
-    #[test]
-    fn format_1_keeps_its_bytes() {
-        let body = b"\x02\0\x01\x02\x01\x01c\x01b\x02\x01a\x04\x03\x03\
-            \x01t\x06\0\x01b\x01\x01t\x06\x01\x01\x01p\x01t\x06\x03\x01b";
-        let bytes = encode(&content()).unwrap();
-        assert_eq!(&bytes[HEADER.len() + 4..], body);
-        assert_eq!(decode(&bytes), Ok(content()));
-    }
-
-    #[test]
-    fn every_cut_and_every_changed_byte_is_noticed() {
-        let bytes = encode(&content()).unwrap();
-        for index in 0..bytes.len() {
-            assert!(decode(&bytes[..index]).is_err());
-            let mut changed = bytes.clone();
-            changed[index] ^= 1;
-            assert!(decode(&changed).is_err(), "byte {index}");
-        }
+        assert!(absent.lacks_topics());
+        fs::remove_file(path).unwrap();
     }
 }

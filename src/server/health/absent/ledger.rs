@@ -2,10 +2,12 @@
 
 use std::borrow::Borrow;
 
-use rpds::RedBlackTreeMapSync;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 /// Memory that an entry takes beside its texts.
 const ENTRY_BYTES: usize = 256;
+/// Changes are remembered key by key until they reach this fraction of the limit.
+const CHANGED_SHARE: usize = 4;
 
 pub(crate) trait Entry: Clone {
     type Key: Ord + Clone;
@@ -27,6 +29,16 @@ pub(crate) struct Ledger<E: Entry> {
     oldest_time: i64,
     /// The time of the newest entry that was dropped for lack of room.
     pub(super) dropped_time: Option<i64>,
+    /// The keys that were inserted or removed since [`Self::take_changes`]. `None` if they are so
+    /// many that saving the whole ledger is about as cheap.
+    changed: Option<RedBlackTreeSetSync<E::Key>>,
+    changed_bytes: usize,
+}
+
+/// The difference between two states of a ledger.
+pub(super) struct LedgerChanges<E: Entry> {
+    pub(super) inserted: Vec<E>,
+    pub(super) removed: Vec<E::Key>,
 }
 
 impl<E: Entry> Ledger<E> {
@@ -37,6 +49,8 @@ impl<E: Entry> Ledger<E> {
             limit_bytes,
             oldest_time: i64::MAX,
             dropped_time: None,
+            changed: Some(RedBlackTreeSetSync::new_sync()),
+            changed_bytes: 0,
         }
     }
 
@@ -63,6 +77,7 @@ impl<E: Entry> Ledger<E> {
         self.remove(&key);
         self.bytes += ENTRY_BYTES + entry.text_bytes();
         self.oldest_time = self.oldest_time.min(entry.time());
+        self.note_change(&entry);
         self.entries.insert_mut(key, entry);
         if self.bytes > self.limit_bytes {
             self.make_room();
@@ -73,7 +88,41 @@ impl<E: Entry> Ledger<E> {
         let entry = self.entries.get(key)?.clone();
         self.entries.remove_mut(key);
         self.bytes -= ENTRY_BYTES + entry.text_bytes();
+        self.note_change(&entry);
         Some(entry)
+    }
+
+    fn note_change(&mut self, entry: &E) {
+        let key = entry.key();
+        if let Some(changed) = self
+            .changed
+            .as_mut()
+            .filter(|changed| !changed.contains(&key))
+        {
+            changed.insert_mut(key);
+            self.changed_bytes += ENTRY_BYTES + entry.text_bytes();
+            self.changed
+                .take_if(|_| self.changed_bytes > self.limit_bytes / CHANGED_SHARE);
+        }
+    }
+
+    /// The changes since the last call, or `None` if there were too many to remember.
+    pub(super) fn take_changes(&mut self) -> Option<LedgerChanges<E>> {
+        self.changed_bytes = 0;
+        let keys = self.changed.replace(RedBlackTreeSetSync::new_sync())?;
+        let removed = keys.iter().filter(|key| self.get(*key).is_none());
+        Some(LedgerChanges {
+            inserted: keys
+                .iter()
+                .filter_map(|key| self.get(key))
+                .cloned()
+                .collect(),
+            removed: removed.cloned().collect(),
+        })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.size()
     }
 
     pub(super) fn remove_if(&mut self, should_go: impl Fn(&E) -> bool) {
@@ -89,11 +138,6 @@ impl<E: Entry> Ledger<E> {
             self.remove_if(|entry| entry.time() < time);
             self.oldest_time = self.iter().map(E::time).min().unwrap_or(i64::MAX);
         }
-    }
-
-    /// Whether nothing has changed since `earlier` was cloned from this ledger.
-    pub(super) fn is_same(&self, earlier: &Self) -> bool {
-        self.entries.ptr_eq(&earlier.entries) && self.dropped_time == earlier.dropped_time
     }
 
     /// Frees an eighth at once, because finding the oldest entries reads all of them.
@@ -156,11 +200,25 @@ mod tests {
     fn entries_expire() {
         let mut ledger = Ledger::new(usize::MAX);
         (1..4).for_each(|time| ledger.insert(time));
-        let earlier = ledger.clone();
+        assert_eq!(changes(&mut ledger), Some((vec![1, 2, 3], vec![])));
         ledger.expire_before(1);
-        assert!(ledger.is_same(&earlier));
+        assert_eq!(changes(&mut ledger), Some((vec![], vec![])));
         ledger.expire_before(3);
-        assert!(!ledger.is_same(&earlier));
+        assert_eq!(changes(&mut ledger), Some((vec![], vec![1, 2])));
         assert_eq!(times(&ledger), [3]);
+    }
+
+    fn changes(ledger: &mut Ledger<i64>) -> Option<(Vec<i64>, Vec<i64>)> {
+        let changes = ledger.take_changes()?;
+        Some((changes.inserted, changes.removed))
+    }
+
+    #[test]
+    fn changes_that_nobody_takes_are_limited() {
+        let mut ledger = Ledger::new(8 * ENTRY_BYTES);
+        (0..3).for_each(|time| ledger.insert(time));
+        assert_eq!(changes(&mut ledger), None);
+        (0..5).for_each(|_| ledger.insert(1));
+        assert_eq!(changes(&mut ledger), Some((vec![1], vec![])));
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod brokers;
 pub(super) mod file;
+mod format;
 mod ledger;
 pub(crate) mod topics;
 
@@ -10,9 +11,8 @@ use std::mem::take;
 
 use crate::route::Name;
 use crate::route::snapshot::Snapshot;
-use crate::server::log::phrases::has_field;
 use brokers::{AbsentBroker, AbsentBrokers, Departure};
-use file::Content;
+use format::{Changes, Content};
 use ledger::{Entry, Ledger};
 use topics::{AbsentTopic, Fate};
 
@@ -82,10 +82,10 @@ impl Absent {
         }
     }
 
-    /// Adds the sender to the deletion that an audit record with this subject describes.
-    pub(super) fn sign_deletion(&mut self, subject: &str, sender: &str) {
+    /// Adds the sender to the oldest deletion of `topic` that has none.
+    pub(super) fn sign_deletion(&mut self, topic: &str, sender: &str) {
         let mut names = self.unsigned.iter();
-        let index = names.position(|name| has_field(subject, "topic", name));
+        let index = names.position(|name| **name == *topic);
         if let Some(name) = index.and_then(|index| self.unsigned.remove(index))
             && let Some(mut topic) = self.topics.get(&name).cloned()
             && topic.fate == Fate::Deleted(None)
@@ -133,18 +133,36 @@ impl Absent {
         self.topics.expire_before(now - KEPT_MS);
     }
 
-    /// Whether the file would be the same as for `earlier`, a clone of this.
-    pub(super) fn is_same(&self, earlier: &Self) -> bool {
-        self.brokers.ledger.is_same(&earlier.brokers.ledger) && self.topics.is_same(&earlier.topics)
+    pub(super) fn len(&self) -> usize {
+        self.brokers.ledger.len() + self.topics.len()
+    }
+
+    /// The changes since the last call, or `None` if the whole record must be saved.
+    pub(super) fn take_changes(&mut self) -> Option<Changes> {
+        let (brokers, topics) = self
+            .brokers
+            .ledger
+            .take_changes()
+            .zip(self.topics.take_changes())?;
+        Some(Changes {
+            inserted: self.content_with(brokers.inserted, topics.inserted),
+            removed_brokers: brokers.removed,
+            removed_topics: topics.removed,
+        })
     }
 
     pub(super) fn to_content(&self) -> Content {
+        let brokers = self.brokers.ledger.iter().cloned().collect();
+        self.content_with(brokers, self.topics.iter().cloned().collect())
+    }
+
+    fn content_with(&self, brokers: Vec<AbsentBroker>, topics: Vec<AbsentTopic>) -> Content {
         Content {
             began_time: self.began_time,
             brokers_dropped_time: self.brokers.ledger.dropped_time,
             topics_dropped_time: self.topics.dropped_time,
-            brokers: self.brokers.ledger.iter().cloned().collect(),
-            topics: self.topics.iter().cloned().collect(),
+            brokers,
+            topics,
         }
     }
 

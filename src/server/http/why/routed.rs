@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Explanation, Query, Queues, Verdict};
-use crate::route::kv::drain;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::{Obstacle, is_internal, obstacle, order_conf};
 use crate::server::http::json;
-use crate::server::log::phrases::{count, few, has_field, sender, time};
-use crate::server::log::recent::LogEvent;
+use crate::server::log::phrases::{count, few, time};
+use crate::server::log::recent::{LogEvent, SentAction};
+use crate::session::tally::AdminAction;
 use crate::wire::answers::RouteData;
 use crate::wire::model::{MASTER_ID, PERM_READ};
 
-/// Broker names of each obstacle whose history is told.
+/// For each obstacle, the explanation gives the history of this many broker names.
 const DETAILS: usize = 2;
 
 pub(super) fn explain<'a>(
@@ -162,39 +162,29 @@ fn absent_master(present: &Present, name: &str) -> Option<String> {
 
 /// The last wipeWritePerm among the recent events, unless addWritePerm has followed it.
 fn last_wipe(events: &[LogEvent], name: &str) -> Option<String> {
-    const WIPE: &str = "WIPE_WRITE_PERM_OF_BROKER";
-    let requests = [WIPE, "ADD_WRITE_PERM_OF_BROKER"];
-    let event = last_change(events, &requests, &[("brokerName", name)])?;
-    let (sender, at) = (sender_of(event)?, time(event.time));
-    (event.field("request") == Some(WIPE))
-        .then(|| format!("{sender} sent wipeWritePerm for {name} at {at}."))
+    let (wipe, undo) = (
+        AdminAction::WipeWritePerm(name.into()),
+        AdminAction::AddWritePerm(name.into()),
+    );
+    let (sent, at) = last_action(events, |action| *action == wipe || *action == undo)?;
+    (sent.action == wipe).then(|| format!("{} sent wipeWritePerm for {name} at {at}.", sent.sender))
 }
 
 fn last_drain(events: &[LogEvent], name: &str) -> Option<String> {
-    let fields = [("namespace", drain::NAMESPACE), ("key", name)];
-    let event = last_change(events, &["PUT_KV_CONFIG"], &fields)?;
-    let (sender, at) = (sender_of(event)?, time(event.time));
-    Some(format!("{sender} drained {name} at {at}."))
+    let drain = AdminAction::Drain(name.into());
+    let (sent, at) = last_action(events, |action| *action == drain)?;
+    Some(format!("{} drained {name} at {at}.", sent.sender))
 }
 
-/// The newest audit record of one of these requests that succeeded and has all `fields`.
-fn last_change<'e>(
-    events: &'e [LogEvent],
-    requests: &[&str],
-    fields: &[(&str, &str)],
-) -> Option<&'e LogEvent> {
-    events.iter().find(|event| {
-        let [request, subject] = ["request", "subject"].map(|n| event.field(n).unwrap_or_default());
-        !event.is_warning
-            && requests.contains(&request)
-            && fields
-                .iter()
-                .all(|(field, value)| has_field(subject, field, value))
+/// The newest action that `is_wanted` accepts, with its formatted time.
+fn last_action(
+    events: &[LogEvent],
+    is_wanted: impl Fn(&AdminAction) -> bool,
+) -> Option<(&SentAction, String)> {
+    events.iter().find_map(|event| {
+        let sent = event.sent_action.as_ref()?;
+        is_wanted(&sent.action).then(|| (sent, time(event.time)))
     })
-}
-
-fn sender_of(event: &LogEvent) -> Option<String> {
-    Some(sender(event.field("peer")?, event.field("account")))
 }
 
 /// Names the broker names whose queues may be out of date.

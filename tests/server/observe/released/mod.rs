@@ -1,5 +1,6 @@
 //! What users of the release 34c2380 rely on still works. The files in this folder were written by
 //! that release or recorded from it. A later release may add lines to them, but never remove one.
+//! `missing-1` is from 431775d; `src/server/health/absent/format.rs` reads it.
 
 use std::collections::BTreeSet;
 use std::fs;
