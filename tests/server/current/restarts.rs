@@ -10,6 +10,12 @@ fn perm(site: &Site, topic: &str) -> i32 {
     route_data(site, topic).queues[BROKER.name].perm
 }
 
+fn stop(mut site: Site) -> Home {
+    site.server.signal("TERM");
+    site.server.wait_for_end(PATIENCE);
+    site.server.kill()
+}
+
 fn wipe(site: &Site) -> testkit::answer::Answer {
     let wipe = Request::new(205).with("brokerName", BROKER.name);
     site.server.connect().ask(&wipe)
@@ -160,11 +166,6 @@ fn servers_with_other_kv_files_do_not_share_their_tables() {
             ("kvConfigPath", &path),
         ]);
     };
-    let stop = |mut site: Site| {
-        site.server.signal("TERM");
-        site.server.wait_for_end(PATIENCE);
-        site.server.kill()
-    };
     // The first one has a file of 34c2380, which had the other name.
     write_ready_home(&home, &[]);
     use_kv_file(&home, "kv/one.json");
@@ -187,4 +188,46 @@ fn servers_with_other_kv_files_do_not_share_their_tables() {
     write_ready_home(&home, &[]);
     use_kv_file(&home, "kv/one.json");
     assert!(!has_route(&start(home), "v"));
+}
+
+#[test]
+fn servers_with_one_folder_and_port_but_other_addresses_keep_their_own_files() {
+    // Earlier releases have left this file without an owner.
+    let first = ready_site(&[]);
+    let kv_file = first.server.home.path("kv/kvConfig.json");
+    let home = Home::new();
+    home.write_settings(&[
+        ("namesrv.adminAddress", "127.0.0.1:0"),
+        ("bindAddress", "127.0.0.2"),
+        ("kvConfigPath", kv_file.to_str().unwrap()),
+    ]);
+    let second = start(home);
+    assert!(has_route(&first, "t") && !has_route(&second, "t"));
+    let _broker = register(&second, &SECOND_BROKER.register(1, &["v", "w"]));
+    send_deletion(&first, "u");
+    send_deletion(&second, "w");
+
+    // The other server starts first this time.
+    let (first, second) = (stop(first), stop(second));
+    let (second, first) = (start(second), start(first));
+    for (site, own, deleted, foreign) in [
+        (&first, "t", "u", ["v", "w"]),
+        (&second, "v", "w", ["t", "u"]),
+    ] {
+        assert!(has_route(site, own));
+        site.json_when(&format!("/why?topic={deleted}"), |why| {
+            why["verdict"] == "deleted"
+        });
+        for topic in foreign {
+            assert_eq!(
+                site.json(&format!("/why?topic={topic}"))["verdict"],
+                "never_seen"
+            );
+        }
+    }
+}
+
+fn send_deletion(site: &Site, topic: &str) {
+    let deletion = Request::new(216).with("topic", topic);
+    assert_eq!(site.server.connect().ask(&deletion).code, 0);
 }
