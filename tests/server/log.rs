@@ -1,8 +1,12 @@
 //! The log: a line for each change of state, in its file or on standard error.
 
 use std::fs;
+use std::io::Write;
+use std::net::TcpListener;
+use std::thread;
 
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
+use testkit::peer::Peer;
 use testkit::requests::{BROKER, accepted, no_route, route};
 
 #[test]
@@ -121,6 +125,34 @@ fn last_lines_are_in_the_file_after_a_stop() {
     let log = server.log();
     assert!(
         log.trim_end().ends_with("received a signal, shutting down"),
+        "{log}"
+    );
+}
+
+#[test]
+fn remark_of_another_server_stays_text_on_one_line() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let source = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        let mut peer = Peer::from_stream(listener.accept().unwrap().0);
+        while let Ok(frame) = peer.read_frame() {
+            let text = String::from_utf8_lossy(&frame);
+            let (_, rest) = text.split_once("\"opaque\":").unwrap();
+            let opaque = rest.split([',', '}']).next().unwrap();
+            let remark = r"no\nforged\r\u202e\u2028end";
+            let header = format!(r#"{{"code":1,"flag":1,"opaque":{opaque},"remark":"{remark}"}}"#);
+            let lengths =
+                [header.len() + 4, header.len()].map(|bytes| (bytes as u32).to_be_bytes());
+            let _ = peer
+                .stream
+                .write_all(&[lengths.as_flattened(), header.as_bytes()].concat());
+        }
+    });
+    let server = Server::with(&[("namesrv.warmFrom", &source)]);
+    server.wait_for_log(&["starting with empty tables"]);
+    let log = server.log();
+    assert!(
+        log.contains(r"no\u{a}forged\u{d}\u{202e}\u{2028}end"),
         "{log}"
     );
 }

@@ -16,6 +16,7 @@ use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::{readiness, usage};
 use crate::server::log::removal_word;
+use crate::server::process::escape::escape_label;
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::budgets::BudgetUse;
 use crate::server::shared::counters::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
@@ -308,7 +309,7 @@ fn labelled(labels: Labels<'_>) -> Metric {
     let pair = |(name, value): &(&str, &str)| {
         let mut pair = LabelPair::default();
         pair.set_name((*name).to_owned());
-        pair.set_value((*value).to_owned());
+        pair.set_value(escape_label(value));
         pair
     };
     Metric::from_label(labels.iter().map(pair).collect())

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use chrono::{SecondsFormat, Utc};
 use crossbeam::channel::{Receiver, Sender, bounded};
 
+use super::escape::escape_controls;
+
 /// Lines that may wait for the disk or for the reader of standard error.
 const WAITING_LINES: usize = 16 * 1024;
 /// How long the end of the process waits for the log.
@@ -113,10 +115,13 @@ impl LogQueue {
     }
 }
 
-/// Each call of `write` takes one whole line.
+/// Each call of `write` takes one whole line. Any part of it may come from a peer, so control
+/// characters are escaped here.
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.sender.try_send(Entry::Line(line.to_vec())).is_err() {
+        let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
+        let escaped = [escape_controls(&text).as_bytes(), b"\n"].concat();
+        if self.sender.try_send(Entry::Line(escaped)).is_err() {
             self.count_drop();
         }
         Ok(line.len())

@@ -1,6 +1,7 @@
 //! Threads, time and the service manager.
 
 pub(super) mod clock;
+pub(super) mod escape;
 pub(super) mod log_queue;
 pub(super) mod progress;
 pub(super) mod slices;

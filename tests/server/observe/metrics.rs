@@ -364,3 +364,26 @@ fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
     assert_eq!(written + dropped, LINES);
     site.reaches(metric, &[], dropped as f64);
 }
+
+#[test]
+fn cluster_names_stay_text_and_stay_apart() {
+    let site = Site::start();
+    let mut peer = site.server.connect();
+    let clusters = [
+        (
+            "a\x1b[2J\r\u{9b}\u{202e}",
+            r"a\\u{1b}[2J\\u{d}\\u{9b}\\u{202e}",
+        ),
+        ("b\n", r"b\\u{a}"),
+        (r"b\u{a}", r"b\\u{5c}u{a}"),
+        ("é中\\\"", r#"é中\\\""#),
+    ];
+    for (index, (cluster, label)) in clusters.into_iter().enumerate() {
+        let name = &format!("broker-{index}");
+        let mut request = Broker { name, addr: name }.register(1, &["t", "u"]);
+        request.ext.retain(|(key, _)| key != "clusterName");
+        assert_eq!(peer.ask(&request.with("clusterName", cluster)).code, 0);
+        let brokers = site.metric("rocketmq_nameserver_brokers", &[("cluster", label)]);
+        assert_eq!(brokers as u64, 1, "{label}");
+    }
+}
