@@ -14,6 +14,8 @@ mod tls;
 mod tests;
 
 pub use opening::{Opening, Protocol};
+#[cfg(feature = "server")]
+pub(crate) use tls::ServerConfigs;
 pub use tls::Tls;
 
 /// Returns `buffer` without its first `used` bytes. `drain` would keep a large buffer for a small rest.

@@ -3,9 +3,9 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use rustls::ServerConfig;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus};
+use rustls::{PeerIncompatible, ServerConfig};
 
 use super::{Failure, rest_after};
 use crate::settings::limits::Limits;
@@ -14,6 +14,8 @@ use crate::settings::limits::Limits;
 const RECORD_BYTES: usize = 16 * 1024;
 /// Largest difference between the size of a record and that of its content.
 const RECORD_OVERHEAD_BYTES: usize = 64;
+/// A client with a larger hello gets no [`Fallback`]. Real ones have up to 2 KiB.
+const HELLO_BYTES: usize = 4096;
 
 type State<'c, 'i> = ConnectionState<'c, 'i, ServerConnectionData>;
 
@@ -32,6 +34,24 @@ pub struct Tls {
     is_shaking_hands: bool,
     has_peer_finished: bool,
     error: Option<rustls::Error>,
+    /// `None` once the server has sent anything.
+    fallback: Option<Box<Fallback>>,
+}
+
+/// rustls always prefers P-384, which takes ten times the CPU time of the other key exchanges. So
+/// only the second configuration has it.
+#[cfg(feature = "server")]
+pub(crate) struct ServerConfigs {
+    pub(crate) preferred: Arc<ServerConfig>,
+    /// For clients that offer no key exchange of `preferred`.
+    pub(crate) fallback: Arc<ServerConfig>,
+}
+
+/// What is needed to begin the handshake again with another configuration.
+struct Fallback {
+    config: Arc<ServerConfig>,
+    /// All bytes from the client so far. rustls edits the ones that it reads.
+    hello: Vec<u8>,
 }
 
 impl Tls {
@@ -47,6 +67,19 @@ impl Tls {
             is_shaking_hands: true,
             has_peer_finished: false,
             error: None,
+            fallback: None,
+        })
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn with_fallback(configs: &ServerConfigs) -> Result<Self, rustls::Error> {
+        let fallback = Fallback {
+            config: Arc::clone(&configs.fallback),
+            hello: Vec::new(),
+        };
+        Ok(Self {
+            fallback: Some(Box::new(fallback)),
+            ..Self::new(Arc::clone(&configs.preferred))?
         })
     }
 
@@ -66,12 +99,40 @@ impl Tls {
 
     /// Keeps received bytes for the next [`Tls::receive`].
     pub fn keep(&mut self, received: &[u8]) {
+        self.copy_hello(received);
         self.incoming.extend_from_slice(received);
+    }
+
+    fn copy_hello(&mut self, received: &[u8]) {
+        self.fallback
+            .take_if(|fallback| fallback.hello.len() + received.len() > HELLO_BYTES);
+        if let Some(fallback) = &mut self.fallback {
+            fallback.hello.extend_from_slice(received);
+        }
     }
 
     /// Decrypts received bytes and appends them to `plain`. Send [`Tls::unsent`] afterwards, even
     /// after an error: it may have a message of the handshake, or an alert.
     pub fn receive(
+        &mut self,
+        received: &mut [u8],
+        plain: &mut Vec<u8>,
+        limits: &Limits,
+    ) -> Result<(), Failure> {
+        self.copy_hello(received);
+        let result = self.decrypt(received, plain, limits);
+        let has_responded = !self.outgoing.is_empty();
+        let no_common_group = PeerIncompatible::NoKxGroupsInCommon.into();
+        match self.fallback.take_if(|_| has_responded || result.is_err()) {
+            Some(mut fallback) if self.error == Some(no_common_group) => {
+                *self = Self::new(fallback.config).map_err(|_| Failure::Tls)?;
+                self.decrypt(&mut fallback.hello, plain, limits)
+            }
+            _ => result,
+        }
+    }
+
+    fn decrypt(
         &mut self,
         received: &mut [u8],
         plain: &mut Vec<u8>,
@@ -216,7 +277,11 @@ impl Tls {
 
     /// Bytes kept between two events.
     pub fn kept_bytes(&self) -> usize {
-        self.incoming.len() + self.outgoing.len()
+        let hello_bytes = self
+            .fallback
+            .as_ref()
+            .map_or(0, |fallback| fallback.hello.len());
+        self.incoming.len() + self.outgoing.len() + hello_bytes
     }
 }
 

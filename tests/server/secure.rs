@@ -147,6 +147,10 @@ impl SecurePeer {
         self.0.try_ask(request)
     }
 
+    pub(crate) fn key_exchange_group(&self) -> Option<rustls::NamedGroup> {
+        Some(self.0.stream.conn.negotiated_key_exchange_group()?.name())
+    }
+
     /// Sends requests and an invalid record in one piece.
     pub(crate) fn send_with_garbage(&mut self, requests: &[Request]) {
         let client = &mut self.0.stream.conn;

@@ -90,7 +90,7 @@ impl Task {
             }
             (Protocol::Tls, None) => Err(Failure::TlsDisabled),
             (Protocol::Tls, Some(config)) => {
-                let tls = Tls::new(config.load_full()).map_err(|_| Failure::Tls)?;
+                let tls = Tls::with_fallback(&config.load()).map_err(|_| Failure::Tls)?;
                 if !shared.budgets.try_reserve_tls_connection() {
                     shared.counters.refused.add("tls_connection");
                     return Err(Failure::TooManyTls);

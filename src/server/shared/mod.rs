@@ -19,7 +19,6 @@ use arc_swap::ArcSwap;
 use atomic_waker::AtomicWaker;
 use crossbeam::queue::{ArrayQueue, SegQueue};
 use crossbeam::utils::CachePadded;
-use rustls::ServerConfig;
 
 use super::process::clock::Clock;
 use super::process::progress::ProgressCounter;
@@ -29,6 +28,7 @@ use crate::session::census::{Census, Report};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::limits::Limits;
+use crate::transport::ServerConfigs;
 use backlog::Backlog;
 use budgets::Budgets;
 use counters::{CoreNumbers, Latencies, NamedCounters};
@@ -57,7 +57,7 @@ pub(super) struct Shared {
     pub(super) started_connections: AtomicU64,
     pub(super) saving: Saving,
     /// The configuration of new TLS connections; `None` when TLS is disabled.
-    pub(super) tls: Option<ArcSwap<ServerConfig>>,
+    pub(super) tls: Option<ArcSwap<ServerConfigs>>,
     pub(super) budgets: Budgets,
     pub(super) backlog: Backlog,
     pub(super) lifecycle: Lifecycle,

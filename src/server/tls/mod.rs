@@ -1,6 +1,7 @@
 //! Certificates and keys: from files to what TLS connections use, at the start and whenever the
 //! files change.
 
+mod ec_key;
 mod encrypted;
 mod peers;
 mod pem;
@@ -24,6 +25,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::server::outgoing::ClientTls;
 use crate::settings::values::{ClientAuth, TlsMode};
 use crate::settings::{self, Settings};
+use crate::transport::ServerConfigs;
 use peers::{Trust, Verifier};
 use pem::{PemFile, both};
 use suites::Suites;
@@ -33,7 +35,7 @@ pub(super) struct Tls {
     files: Files,
     suites: Suites,
     /// For connections of clients; `None` when TLS is disabled.
-    pub(super) server: Option<Arc<ServerConfig>>,
+    pub(super) server: Option<Arc<ServerConfigs>>,
     /// For connections that this server opens itself; `None` when they are plain.
     pub(super) client: Option<ClientTls>,
     pub(super) warnings: Vec<String>,
@@ -129,7 +131,7 @@ fn server_config(
     settings: &settings::Tls,
     files: &PemFiles,
     suites: &Suites,
-) -> Result<Option<Arc<ServerConfig>>, Vec<String>> {
+) -> Result<Option<Arc<ServerConfigs>>, Vec<String>> {
     if settings.mode == TlsMode::Disabled {
         return Ok(None);
     }
@@ -146,23 +148,33 @@ fn server_config(
             "tls.ciphers allows no suite for the {kind:?} key of tls.server.keyPath"
         )]);
     }
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&suites.provider))
-        .with_protocol_versions(&suites.versions())
-        .map_err(|error| vec![error.to_string()])?;
-    let builder = match trust {
-        None => builder.with_no_client_auth(),
-        Some(trust) => builder.with_client_cert_verifier(Arc::new(Verifier {
+    let verifier = trust.map(|trust| {
+        Arc::new(Verifier {
             trust,
             is_optional: settings.need_client_auth == ClientAuth::Optional,
             algorithms: suites.provider.signature_verification_algorithms,
-        })),
+        })
+    });
+    let key = Arc::new(SingleCertAndKey::from(key));
+    let build = |provider| {
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&suites.versions())?;
+        let builder = match verifier.clone() {
+            None => builder.with_no_client_auth(),
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
+        };
+        let mut config = builder.with_cert_resolver(Arc::<SingleCertAndKey>::clone(&key));
+        // Clients keep their sessions in tickets. A store here would make cores wait for each other.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.ticketer = ring::Ticketer::new()?;
+        config.send_tls13_tickets = 1;
+        Ok(Arc::new(config))
     };
-    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-    // Clients keep their sessions in tickets. A store here would make cores wait for each other.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = ring::Ticketer::new().map_err(|error| vec![error.to_string()])?;
-    config.send_tls13_tickets = 1;
-    Ok(Some(Arc::new(config)))
+    let problem = |error: rustls::Error| vec![error.to_string()];
+    Ok(Some(Arc::new(ServerConfigs {
+        preferred: build(suites.provider_without_p384()).map_err(problem)?,
+        fallback: build(Arc::clone(&suites.provider)).map_err(problem)?,
+    })))
 }
 
 /// `None` if clients are not asked for a certificate.

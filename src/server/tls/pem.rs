@@ -1,12 +1,14 @@
 //! PEM files. Each error names the setting, the file, and what to do.
 
 use std::fs;
+use std::sync::Arc;
 
 use memchr::memmem;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 
+use super::ec_key::PrivateScalar;
 use super::encrypted;
 use super::peers::Authorities;
 use super::sections::{self, Section};
@@ -39,7 +41,7 @@ impl PemFile {
         }
     }
 
-    /// Calls with the sections, and puts the name before an error.
+    /// Passes the sections to `parse`, and puts the file's name before an error.
     fn parse<T>(
         &self,
         parse: impl FnOnce(&[Section]) -> Result<T, String>,
@@ -71,24 +73,41 @@ pub(super) fn certified_key(
     password: Option<&str>,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, Vec<String>> {
-    let signing = key.parse(|sections| {
+    let load = |private| provider.key_provider.load_private_key(private);
+    let loaded = key.parse(|sections| {
         let private = private_key(sections, password)?;
-        let loaded = provider.key_provider.load_private_key(private);
-        loaded.map_err(|_| UNSUPPORTED_KEY.to_owned())
+        match PrivateScalar::of(&private) {
+            Some(scalar) => Ok(LoadedKey::WithoutPublicPart(scalar)),
+            None => load(private)
+                .map(LoadedKey::Whole)
+                .map_err(|_| UNSUPPORTED_KEY.to_owned()),
+        }
     });
-    let (certificates, signing) = both(chain.parse(certificates), signing)?;
+    let (certificates, loaded) = both(chain.parse(certificates), loaded)?;
+    let signing = match loaded {
+        LoadedKey::Whole(signing) => Some(signing),
+        LoadedKey::WithoutPublicPart(scalar) => scalar
+            .complete(&certificates[0])
+            .and_then(|whole| load(whole).ok()),
+    };
     // Not `CertifiedKey::keys_match`: that refuses certificates of version 1, which OpenSSL
     // makes unless it is given extensions.
-    let belongs = signing
-        .public_key()
-        .is_none_or(|public| memmem::find(&certificates[0], &public).is_some());
-    match belongs {
-        true => Ok(CertifiedKey::new(certificates, signing)),
-        false => Err(vec![format!(
+    let belongs = |signing: &Arc<dyn SigningKey>| {
+        let public = signing.public_key();
+        public.is_none_or(|public| memmem::find(&certificates[0], &public).is_some())
+    };
+    match signing.filter(belongs) {
+        Some(signing) => Ok(CertifiedKey::new(certificates, signing)),
+        None => Err(vec![format!(
             "{}: this key does not belong to the first certificate of {}",
             key.name, chain.name
         )]),
     }
+}
+
+enum LoadedKey {
+    Whole(Arc<dyn SigningKey>),
+    WithoutPublicPart(PrivateScalar),
 }
 
 /// The authorities that sign certificates of others.

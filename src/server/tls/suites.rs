@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::kx_group::{SECP256R1, X25519};
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ProtocolVersion, SignatureAlgorithm, SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -21,9 +21,8 @@ impl Suites {
         )]
         let default = ring::default_provider();
         let provider = Arc::new(CryptoProvider {
-            // rustls prefers P-384 wherever it is allowed. That takes ten times the CPU time, and
-            // most clients have to begin again, because they offer one of these two first.
-            kx_groups: vec![X25519, SECP256R1],
+            // As a client, rustls sends a key share only for the first one.
+            kx_groups: vec![X25519, SECP256R1, SECP384R1],
             ..default
         });
         Self { provider }
@@ -62,6 +61,15 @@ impl Suites {
         Ok(Self {
             provider: Arc::new(provider),
         })
+    }
+
+    /// See [`ServerConfigs`](crate::transport::ServerConfigs).
+    pub(super) fn provider_without_p384(&self) -> Arc<CryptoProvider> {
+        let mut provider = CryptoProvider::clone(&self.provider);
+        provider
+            .kx_groups
+            .retain(|group| group.name() != SECP384R1.name());
+        Arc::new(provider)
     }
 
     /// A version without a suite must not be negotiated, because the handshake would then fail.

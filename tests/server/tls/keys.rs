@@ -1,6 +1,7 @@
 //! Key and certificate files as OpenSSL and editors leave them.
 
 use std::fs;
+use std::process::Command;
 
 use super::ask_by_openssl;
 use crate::secure::{Authority, SecurePeer};
@@ -243,5 +244,49 @@ fn damaged_pem_files_are_all_named_with_line_and_cause() {
         "\"server.key\": line 1: the PRIVATE KEY that begins here is damaged",
     ] {
         refusal(&home, "server.key", "", problem);
+    }
+}
+
+#[test]
+#[ignore = "tools: needs keytool and openssl"]
+fn keys_of_keytool_are_served_although_they_lack_the_public_part() {
+    let mut home = Home::new();
+    for kind in [
+        "EC -groupname secp256r1",
+        "EC -groupname secp384r1",
+        "Ed25519",
+    ] {
+        let _ = fs::remove_file(home.path("store.p12"));
+        let store = format!("-keystore store.p12 -storetype PKCS12 -storepass {PASSWORD}");
+        let arguments = format!("-genkeypair -alias n -dname CN=self {store} -keyalg {kind}");
+        let mut keytool = Command::new("keytool");
+        let made = keytool
+            .args(arguments.split(' '))
+            .current_dir(home.path(""))
+            .output();
+        assert!(made.as_ref().unwrap().status.success(), "{made:?}");
+        let export = format!("pkcs12 -in store.p12 -passin pass:{PASSWORD}");
+        openssl(
+            &home,
+            &format!("{export} -nocerts -nodes -out exported.key"),
+        );
+        openssl(
+            &home,
+            &format!("{export} -nocerts -passout pass:other -out locked.key"),
+        );
+        openssl(&home, &format!("{export} -nokeys -out server.pem"));
+        home = serves(home, "exported.key", "");
+        home = serves(home, "locked.key", "other");
+        if kind.starts_with("EC") {
+            openssl(&home, "ec -in exported.key -no_public -out traditional.key");
+            home = serves(home, "traditional.key", "");
+        }
+        self_sign(&home, "ec -pkeyopt ec_paramgen_curve:P-256");
+        refusal(
+            &home,
+            "exported.key",
+            "",
+            "does not belong to the first certificate",
+        );
     }
 }

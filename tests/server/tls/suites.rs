@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use rustls::CipherSuite::{self, *};
-use rustls::ClientConfig;
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::{ClientConfig, NamedGroup};
 
 use super::ask_by_openssl;
 use crate::secure::{Authority, SecurePeer};
@@ -104,5 +105,35 @@ fn temporary_certificate_fits_the_listed_ciphers() {
             is_served,
             "{options:?}"
         );
+    }
+}
+
+/// P-384 takes ten times the CPU time of the others.
+#[test]
+fn p384_is_used_only_with_clients_that_offer_nothing_else() {
+    let authority = Authority::new();
+    let server = authority.sign().serve(Home::new(), &[]);
+    for (kx_groups, expected) in [
+        (vec![SECP384R1], NamedGroup::secp384r1),
+        (vec![X25519, SECP384R1], NamedGroup::X25519),
+        (vec![SECP384R1, SECP256R1], NamedGroup::secp256r1),
+    ] {
+        for version in rustls::ALL_VERSIONS {
+            let provider = CryptoProvider {
+                kx_groups: kx_groups.clone(),
+                ..CryptoProvider::clone(authority.client(None).crypto_provider())
+            };
+            let client = ClientConfig::builder_with_provider(provider.into())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .with_root_certificates(authority.roots())
+                .with_no_client_auth();
+            let mut peer = SecurePeer::connect(&server, &Arc::new(client));
+            assert!(
+                peer.try_ask(&route("t")).is_ok(),
+                "{version:?} {expected:?}"
+            );
+            assert_eq!(peer.key_exchange_group(), Some(expected), "{version:?}");
+        }
     }
 }
