@@ -54,23 +54,19 @@ pub fn memory_limit_bytes() -> Option<u64> {
 fn lowest_memory_limit(groups: &str, mount: &Path) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mount.to_owned(), "memory.max"),
-            "memory" => (mount.join("memory"), "memory.limit_in_bytes"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // Above `memory.high`, the kernel slows the process until it is useless.
+            "" => (mount.to_owned(), &["memory.max", "memory.high"]),
+            "memory" => (mount.join("memory"), &["memory.limit_in_bytes"]),
             _ => return None,
         };
         let lowest = root.join(group.trim_start_matches('/'));
         let folders = lowest
             .ancestors()
             .take_while(|path| path.starts_with(&root));
-        let limit = |folder: &Path| {
-            fs::read_to_string(folder.join(file))
-                .ok()?
-                .trim()
-                .parse()
-                .ok()
-        };
-        folders.filter_map(limit).min()
+        let paths = folders.flat_map(|folder| files.iter().map(|file| folder.join(file)));
+        let limit = |path| fs::read_to_string(path).ok()?.trim().parse().ok();
+        paths.filter_map(limit).min()
     });
     limits.min()
 }
@@ -132,10 +128,14 @@ mod tests {
         };
         write("pod/memory.max", "1000\n");
         write("pod/server/memory.max", "max\n");
+        write("pod/server/memory.high", "max\n");
+        write("pod/throttled/memory.max", "900\n");
+        write("pod/throttled/memory.high", "800\n");
         write("memory/old/memory.limit_in_bytes", "3000\n");
         write("memory/memory.limit_in_bytes", "9223372036854771712\n");
         let limit = |groups| lowest_memory_limit(groups, &mount);
         assert_eq!(limit("0::/pod/server\n"), Some(1000));
+        assert_eq!(limit("0::/pod/throttled/server\n"), Some(800));
         assert_eq!(limit("0::/elsewhere\n"), None);
         assert_eq!(limit("9:cpu:/pod\n4:memory:/old/er\n0::/\n"), Some(3000));
         fs::remove_dir_all(&mount).unwrap();

@@ -1,9 +1,11 @@
 //! Tables that reach the memory limit of a container refuse growth, and the server goes on.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 use testkit::answer::Remark;
-use testkit::harness::{Home, PATIENCE, Server};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::peer::Peer;
 use testkit::registration::registration;
 use testkit::request::{RegisterForm, Request, topic};
@@ -110,4 +112,51 @@ fn file_of_long_names_does_not_end_the_next_start() {
     // These tables would fit, but not together with their next save.
     let groups = Groups::new(72 << 20).expect("no control group can be made");
     restart_in(server, &groups).wait_for_log(&[".too-large", "rename it back"]);
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn unread_pages_are_dropped_so_that_brokers_can_restart() {
+    const BROKERS: usize = 40;
+    let groups = Groups::new(64 << 20).expect("no control group can be made");
+    let site = Site::of(groups.serve(home()));
+    // Short names, so that the page is larger than the buffers of its socket.
+    let register = |number: usize| {
+        let (name, mut peer) = (format!("broker-{number}"), site.server.connect());
+        let topics = (0..TOPICS_OF_BROKER).map(|n| topic(&format!("topic-{number}-{n}")));
+        let request = registration(&name, &name, RegisterForm::V5, topics.collect(), 1);
+        (peer.ask(&request).code == 0).then_some(peer)
+    };
+    let mut brokers: Vec<_> = (0..BROKERS).map(register).collect();
+    let mut readers = Vec::new();
+    for round in 0..4 {
+        let mut reader = TcpStream::connect(site.url.trim_start_matches("http://")).unwrap();
+        let request = "GET /topics?limit=1000000 HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        reader.write_all(request.as_bytes()).unwrap();
+        reader.set_read_timeout(Some(PATIENCE)).unwrap();
+        reader.read_exact(&mut [0; 1000]).unwrap();
+        readers.push(reader);
+        for (number, broker) in brokers.iter_mut().enumerate() {
+            *broker = None;
+            let (mut client, lookup) = (site.server.connect(), route(&format!("topic-{number}-0")));
+            wait_until("the broker has left", PATIENCE, || {
+                client.ask(&lookup).code != 0
+            });
+            *broker = register(number);
+            assert!(
+                broker.is_some(),
+                "broker {number} is refused in round {round}"
+            );
+        }
+    }
+    site.server
+        .wait_for_log(&["WARN", "dropped an HTTP response"]);
+    // Without the last chunk, the client knows that the page is incomplete.
+    let mut page = Vec::new();
+    let _ = readers[0].read_to_end(&mut page);
+    assert!(!page.is_empty() && !page.ends_with(b"\r\n0\r\n\r\n"));
+    assert_eq!(
+        site.json("/topics?limit=1")["total"],
+        BROKERS * TOPICS_OF_BROKER
+    );
 }

@@ -1,8 +1,8 @@
 //! The tables as JSON, one row in each line. Large tables are sent while they are written, so no
 //! page is in memory as a whole.
 
-use std::convert::Infallible;
 use std::sync::Arc;
+use std::task::{Poll, ready};
 
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+use super::evict::evictable;
 use crate::route::JsonFormat;
 use crate::route::read::overview::Broker;
 use crate::route::read::route::{RouteQuery, write_entries};
@@ -24,7 +25,7 @@ use crate::wire::pace::Pace;
 const PIECE_BYTES: usize = 32 * 1024;
 /// Pages that are written at the same time, because each has a sorted list of all rows. The others
 /// wait.
-static PLACES: Semaphore = Semaphore::const_new(8);
+static SLOTS: Semaphore = Semaphore::const_new(8);
 /// Number of rows if the request does not set `limit`.
 pub(super) const ROWS: usize = 100;
 
@@ -223,19 +224,22 @@ pub(super) fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'st
         sender,
     };
     let mut task = JoinSet::new();
-    task.spawn_local(async move {
-        let _place = PLACES.acquire().await;
+    task.spawn_local(evictable(async move {
+        let _slot = SLOTS.acquire().await;
         // `None` means that the reader has closed the connection.
-        if write(&mut pieces).await.is_some() {
-            pieces.send().await;
-        }
-    });
+        write(&mut pieces).await?;
+        pieces.send().await
+    }));
+    // The stream owns the task, so both end together with the connection.
     let stream = futures_util::stream::poll_fn(move |cx| {
-        // The task ends together with the connection.
-        let _ = &task;
-        receiver
-            .poll_recv(cx)
-            .map(|piece| piece.map(Ok::<_, Infallible>))
+        if let Some(piece) = ready!(receiver.poll_recv(cx)) {
+            return Poll::Ready(Some(Ok(piece)));
+        }
+        Poll::Ready(match ready!(task.poll_join_next(cx)) {
+            Some(Ok(Some(Some(())))) | None => None,
+            // The connection closes without the last chunk, so the client notices the cut.
+            Some(_) => Some(Err("the page is incomplete")),
+        })
     });
     let body = Body::from_stream(stream);
     ([(CONTENT_TYPE, "application/json")], body).into_response()

@@ -2,6 +2,7 @@
 
 mod brokers;
 mod clients;
+mod evict;
 mod history;
 mod json;
 mod metrics;

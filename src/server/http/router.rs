@@ -14,6 +14,7 @@ use axum::{Extension, Router};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 
+use super::evict::evictable;
 use super::history::{History, lock};
 use super::json::{self, Window};
 use super::{brokers, clients, metrics, status, topics, why};
@@ -23,7 +24,7 @@ use crate::server::health::recorder::Recorder;
 use crate::server::shared::SharedRef;
 
 type Server = State<SharedRef>;
-type Remembered = Extension<Arc<Mutex<History>>>;
+type SharedHistory = Extension<Arc<Mutex<History>>>;
 type Recorded = Extension<Arc<Recorder>>;
 
 /// Names on the page come from peers. Even if one became markup, it could run and load nothing.
@@ -126,13 +127,17 @@ async fn show_metrics(State(shared): Server, Extension(recorder): Recorded) -> R
 /// Runs a future that must stay on this thread, because it reads the tables in slices. If the client
 /// closes the connection first, the future is dropped.
 fn local(
-    answer: impl Future<Output = Response> + 'static,
+    response: impl Future<Output = Response> + 'static,
 ) -> impl Future<Output = Response> + Send {
     let mut tasks = JoinSet::new();
-    tasks.spawn_local(answer);
+    tasks.spawn_local(evictable(response));
     async move {
         match tasks.join_next().await {
-            Some(Ok(response)) => response,
+            Some(Ok(Some(response))) => response,
+            Some(Ok(None)) => {
+                let remark = "the server is short of memory; try again\n";
+                (StatusCode::SERVICE_UNAVAILABLE, remark).into_response()
+            }
             _ => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         }
     }
@@ -140,7 +145,7 @@ fn local(
 
 async fn show_status(
     State(shared): Server,
-    Extension(history): Remembered,
+    Extension(history): SharedHistory,
     Extension(recorder): Recorded,
 ) -> Response {
     let present = recorder.present();
@@ -169,7 +174,7 @@ async fn list_topics(
 
 async fn explain(
     State(shared): Server,
-    Extension(history): Remembered,
+    Extension(history): SharedHistory,
     Extension(recorder): Recorded,
     Query(query): Query<why::Query>,
 ) -> Response {

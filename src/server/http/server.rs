@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::{Router, middleware};
+use futures_util::future::join;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -20,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::history::{History, SAMPLE_INTERVAL, lock};
-use super::router;
+use super::{evict, router};
 use crate::rt;
 use crate::server::health::recorder::Recorder;
 use crate::server::process::threads;
@@ -73,12 +74,15 @@ pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Option
     let sites: Vec<_> = admin.into_iter().chain(metrics).collect();
     let shared = Arc::clone(shared);
     threads::spawn("namesrv-http", move || {
-        run(sites, remember(shared, history));
+        let evictions = evict::on_request(Arc::clone(&shared));
+        run(sites, async move {
+            join(sample_history(shared, history), evictions).await;
+        });
     })?;
     Ok(page)
 }
 
-fn run(sites: Vec<Site>, remember: impl Future<Output = ()> + 'static) {
+fn run(sites: Vec<Site>, background: impl Future<Output = ()> + 'static) {
     rt::lower_priority();
     let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -88,7 +92,7 @@ fn run(sites: Vec<Site>, remember: impl Future<Output = ()> + 'static) {
     };
     LocalSet::new().block_on(&runtime, async {
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(remember);
+        tasks.spawn_local(background);
         for site in sites {
             tasks.spawn_local(site.serve());
         }
@@ -101,7 +105,7 @@ fn run(sites: Vec<Site>, remember: impl Future<Output = ()> + 'static) {
     });
 }
 
-async fn remember(shared: SharedRef, history: Arc<Mutex<History>>) {
+async fn sample_history(shared: SharedRef, history: Arc<Mutex<History>>) {
     loop {
         lock(&history).update(&shared);
         sleep(SAMPLE_INTERVAL).await;

@@ -33,6 +33,7 @@ use backlog::Backlog;
 use budgets::Budgets;
 use counters::{CoreNumbers, Latencies, NamedCounters};
 use lifecycle::Lifecycle;
+use mailbox::Mailbox;
 use save_status::Saving;
 use writer_inbox::WriterInbox;
 
@@ -48,6 +49,8 @@ pub(super) struct Shared {
     /// The newest snapshot. Only the writer stores it; each core loads it after each receive.
     pub(super) published: Arc<ArcSwap<Snapshot>>,
     pub(super) writer_inbox: WriterInbox,
+    /// The writer asks the HTTP thread to drop the responses that keep old snapshots in memory.
+    pub(super) release_snapshots: Mailbox<()>,
     /// Shows the watchdog that the writer still runs.
     pub(super) writer_beat: ProgressCounter,
     pub(super) cores: Vec<CoreShared>,

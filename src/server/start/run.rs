@@ -36,10 +36,12 @@ use crate::server::serve::core::Core;
 use crate::server::shared::backlog::Backlog;
 use crate::server::shared::budgets::Budgets;
 use crate::server::shared::lifecycle::Lifecycle;
+use crate::server::shared::mailbox::Mailbox;
 use crate::server::shared::save_status::Saving;
 use crate::server::shared::writer_inbox::WriterInbox;
 use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
 use crate::server::writer::notify::Notifier;
+use crate::server::writer::retired::RetiredSnapshots;
 use crate::server::writer::task::WriterTask;
 use crate::server::{complain, say};
 use crate::session::jobs::DigestKeys;
@@ -294,6 +296,7 @@ pub(crate) fn start<T>(
         clock,
         published: Arc::new(ArcSwap::from_pointee(table.snapshot())),
         writer_inbox: WriterInbox::new(command_capacity),
+        release_snapshots: Mailbox::new(1),
         writer_beat: ProgressCounter::default(),
         cores: iter::repeat_with(CoreShared::default).take(cores).collect(),
         max_connections: checked.max_connections,
@@ -370,7 +373,7 @@ fn start_cores(
         tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
         files,
         submitted_us: Vec::new(),
-        retired: Vec::new(),
+        retired: RetiredSnapshots::default(),
     });
     let cpus = &checked.cpus;
     if let Some(cpu) = cpus.writer

@@ -4,13 +4,12 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
 use super::notify::Notifier;
+use super::retired::RetiredSnapshots;
 use crate::route::command::{Command, Effects, Outcome};
-use crate::route::snapshot::Snapshot;
 use crate::route::writer::{Action, Phase, Writer};
 use crate::rt;
 use crate::server::files::config::{Files, Written};
@@ -29,8 +28,7 @@ pub(crate) struct WriterTask {
     pub(crate) files: Files,
     /// Time between two checks for expired brokers (`scanNotActiveBrokerInterval`).
     pub(crate) tick_ms: u64,
-    /// Replaced snapshots that may still be in use. They are freed here, not on a serving core.
-    pub(crate) retired: Vec<Arc<Snapshot>>,
+    pub(crate) retired: RetiredSnapshots,
     /// When each command of the unpublished batch was submitted.
     pub(crate) submitted_us: Vec<u64>,
 }
@@ -79,7 +77,7 @@ impl WriterTask {
                 }
                 Woken::Time => {}
             }
-            self.free_retired().await;
+            self.retired.free(&mut self.writer, &self.shared).await;
         }
     }
 
@@ -156,7 +154,7 @@ impl WriterTask {
             }
             match action {
                 Action::Publish(new) => {
-                    self.retired.push(self.shared.published.swap(new));
+                    self.retired.add(self.shared.published.swap(new));
                     self.shared.saving.wake();
                 }
                 Action::Answer(answers) => {
@@ -205,19 +203,6 @@ impl WriterTask {
             line.waker.wake();
         }
         self.notifier.send(effects.notices);
-    }
-
-    async fn free_retired(&mut self) {
-        let pace = Pace::default();
-        let is_unused = |snapshot: &mut Arc<Snapshot>| Arc::strong_count(snapshot) == 1;
-        for snapshot in self.retired.extract_if(.., is_unused) {
-            if let Some(snapshot) = Arc::into_inner(snapshot) {
-                in_slices(snapshot.free(&pace)).await;
-            }
-        }
-        let bytes = self.writer.count_old_snapshots(&self.retired);
-        let counted = &self.shared.counters.old_snapshots_bytes;
-        counted.store(bytes, Ordering::Relaxed);
     }
 }
 
