@@ -44,7 +44,7 @@ fn binaries_run_and_need_only_an_old_c_library() {
 }
 
 /// 17 for a binary that needs glibc 2.17.
-fn needed_glibc_minor(binary: &Path) -> u32 {
+pub(super) fn needed_glibc_minor(binary: &Path) -> u32 {
     let output = Command::new("readelf").arg("-V").arg(binary).output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();
     let versions = text.split("Name: GLIBC_2.").skip(1);

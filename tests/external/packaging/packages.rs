@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::interop::probe::{Probe, STANDARD, SUCCESS};
 use crate::interop::route::ClusterInfo;
+use crate::packaging::binaries::needed_glibc_minor;
 use crate::packaging::podman::{Container, copy_program, debian};
 use crate::packaging::{restarts, target};
 use testkit::ports::free_ports;
@@ -114,6 +115,13 @@ fn release(directory: &Path, version: &str) {
     for script in [VERIFY, UNPACK] {
         succeeds(Command::new("sh").args(["-c", script]).current_dir(&folder));
     }
+    let minor = needed_glibc_minor(Path::new(testkit::harness::binary()));
+    let depends = format!("dpkg-deb --field *.deb Depends | grep -F 'libc6 (>= 2.{minor})'");
+    succeeds(
+        Command::new("sh")
+            .args(["-c", &depends])
+            .current_dir(&folder),
+    );
     let bill = fs::read_to_string(folder.join(format!("namesrv-{version}.cdx.json"))).unwrap();
     assert!(bill.contains("pkg:cargo/rustls@"), "{bill}");
 }

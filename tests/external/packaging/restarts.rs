@@ -27,6 +27,8 @@ const KILL: &str = r#"
 pid=$(systemctl show --value -p MainPID namesrv) && kill -9 "$pid" &&
 timeout 30 sh -c "while kill -0 $pid || ! systemctl is-active namesrv; do sleep 0.05; done"
 "#;
+/// The dynamic loader refuses the program then, with status 1.
+const NEED_NEWER_LIBC: &str = r"sed -i.good 's/GLIBC_2\.17/GLIBC_2.99/' /usr/bin/namesrv";
 
 fn set_cores(machine: &Container, count: usize) {
     machine.shell(&format!(
@@ -66,9 +68,15 @@ pub(super) fn check_port(machine: &Container, address: SocketAddr) {
 
     let spoil_settings = format!("echo orderMessageEnable=perhaps >>{SETTINGS}");
     let repair_settings = format!("sed -i /perhaps/d {SETTINGS}");
+    let spoil_folder = |parent| format!("cd {parent} && mv namesrv good && touch namesrv");
+    let repair_folder = |parent| format!("cd {parent} && rm namesrv && mv good namesrv");
     for (spoil, repair) in [
         (&*spoil_settings, &*repair_settings),
         ("chmod -x /usr/bin/namesrv", "chmod +x /usr/bin/namesrv"),
+        (NEED_NEWER_LIBC, "mv /usr/bin/namesrv.good /usr/bin/namesrv"),
+        // systemd cannot prepare these folders: statuses 238 and 240.
+        (&spoil_folder("/var/lib"), &repair_folder("/var/lib")),
+        (&spoil_folder("/var/log"), &repair_folder("/var/log")),
     ] {
         machine.shell(&format!("{spoil} && ! {RESTART}"));
         wait_for_refusal(address);
