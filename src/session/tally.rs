@@ -85,8 +85,8 @@ pub(crate) struct Audited {
     pub(crate) action: Option<AdminAction>,
 }
 
-/// A change whose sender `/why` names. Unlike [`AuditRecord::subject`], it has the whole name of the
-/// topic or broker.
+/// A change whose sender `/why` names. Unlike [`AuditRecord::subject`], it has the whole name of
+/// the topic or broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum AdminAction {
     DeleteTopic(Name),

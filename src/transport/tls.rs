@@ -47,7 +47,7 @@ pub(crate) struct ServerConfigs {
     pub(crate) fallback: Arc<ServerConfig>,
 }
 
-/// What is needed to begin the handshake again with another configuration.
+/// The state for beginning the handshake again with another configuration.
 struct Fallback {
     config: Arc<ServerConfig>,
     /// All bytes from the client so far. rustls edits the ones that it reads.

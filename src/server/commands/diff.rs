@@ -23,19 +23,19 @@ use crate::wire::json::{self, JsonError};
 const COMPARISONS: usize = 3;
 /// Pause between two comparisons. Changes reach all servers within this time.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Time limit for all answers of one server.
+/// Time limit for all responses of one server.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Differences of each kind that are printed without `--all`.
 const SHOWN: usize = 20;
 
-/// A server's answers.
+/// A server's responses.
 #[derive(Default)]
 struct View {
-    /// Two texts are equal if the answers mean the same.
+    /// Two texts are equal if the responses mean the same.
     texts: BTreeMap<Item, String>,
     /// Items that count as differences whatever the other servers say.
     faults: BTreeSet<Item>,
-    /// What the server does not reveal.
+    /// The items that the server does not list.
     unseen: Vec<Unseen>,
 }
 
@@ -112,7 +112,7 @@ pub(super) fn printable(text: &str) -> String {
 struct Comparison {
     /// Number of compared items.
     items: usize,
-    /// The last answers of each server.
+    /// The last responses of each server.
     views: Vec<View>,
     /// Items that differed in every comparison.
     differences: BTreeSet<Item>,
@@ -240,8 +240,8 @@ fn read_unconfirmed(client: &mut Client, info: &ClusterInfo, view: &mut View) ->
     let ext: Vec<_> = ext.collect();
     let code = request::GET_BROKER_MEMBER_GROUP;
     let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
-    client.ask_all(&requests, |at, answer| {
-        let addrs: Vec<String> = serde_json::from_str(answer.success()?)?;
+    client.ask_all(&requests, |at, response| {
+        let addrs: Vec<String> = serde_json::from_str(response.success()?)?;
         if !addrs.is_empty() {
             let text = format!(
                 "{} has not registered there yet, or not all its topics",
@@ -273,15 +273,18 @@ fn read_keys(
 }
 
 fn read_routes(client: &mut Client, topics: &BTreeSet<String>, view: &mut View) -> io::Result<()> {
-    client.ask_routes(topics, |topic, answer| {
+    client.ask_routes(topics, |topic, response| {
         let item = Item::Topic(topic.to_owned());
-        match answer.code {
+        match response.code {
             response::TOPIC_NOT_EXIST => {}
             response::SUCCESS => {
-                let text = route_text(answer.body).map_err(io::Error::other)?;
+                let text = route_text(response.body).map_err(io::Error::other)?;
                 view.texts.insert(item, text);
             }
-            code => view.add_fault(item, format!("answers with code {code}: {}", answer.remark)),
+            code => view.add_fault(
+                item,
+                format!("answers with code {code}: {}", response.remark),
+            ),
         }
         Ok(())
     })

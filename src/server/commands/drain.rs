@@ -1,7 +1,8 @@
 //! `namesrv drain` and `namesrv undrain`: set or delete a broker's mark on several NameServers.
 //!
 //! All servers are read first, and none is changed if one of them gives a reason to refuse. A server
-//! that does not answer stops nothing: the others are changed, and the status says that one was not.
+//! that does not respond stops nothing: the others are changed, and the status says that one was
+//! not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,8 +19,8 @@ use crate::wire::answers::RouteData;
 use crate::wire::codes::{request, response};
 use crate::wire::model::{MASTER_ID, PERM_WRITE};
 
-/// Time limit for the first answer of a server, and for a change.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// Time limit for the first response of a server, and for a change.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// Time limit for reading all routes of a server.
 const ROUTES_LIMIT: Duration = Duration::from_secs(60);
 /// Names that one message lists.
@@ -38,7 +39,7 @@ const REFUSED: i32 = 1;
 /// Exit status: at least one server was not changed.
 const INCOMPLETE: i32 = 2;
 
-/// What the operator has asked for.
+/// The operator's command line.
 #[derive(Clone, Copy)]
 pub(crate) struct Order<'a> {
     pub(crate) broker: &'a str,
@@ -47,7 +48,7 @@ pub(crate) struct Order<'a> {
     pub(crate) force: bool,
 }
 
-/// A server before the change.
+/// A server's state before the change.
 struct Survey {
     brokers: BTreeSet<String>,
     marks: BTreeMap<String, String>,
@@ -58,12 +59,12 @@ struct Survey {
 /// The topics that a drain concerns.
 #[derive(Default)]
 struct Topics {
-    /// They would lose their last writable queue.
+    /// Topics that would lose their last writable queue.
     stranded: BTreeSet<String>,
     /// Producers choose their queues from `orderTopicConf` or a static mapping, without regard to
     /// permissions.
     undrainable: BTreeSet<String>,
-    /// One that is writable on the broker, so that its route shows whether the drain works.
+    /// A topic that is writable on the broker. Its route shows whether the drain works.
     witness: Option<String>,
 }
 
@@ -108,7 +109,7 @@ pub(crate) fn run(order: Order<'_>, servers: &[String], identity: &Identity) -> 
 }
 
 fn survey(order: Order<'_>, server: &str, identity: &Identity) -> io::Result<Survey> {
-    let mut client = Client::connect(server, Instant::now() + ANSWER_LIMIT, identity)?;
+    let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
     let brokers = read_info(&mut client)?.brokers.into_keys().collect();
     // A mark on Java's server has no effect, but comes with its file to ours. So it can be deleted.
     if order.drain.is_some() && !kv::list(&mut client)?.has_inventory {
@@ -138,12 +139,12 @@ fn concerned_topics(
         return Ok(None);
     };
     let mut topics = Topics::default();
-    client.ask_routes(&names, |topic, answer| {
-        if answer.code == response::TOPIC_NOT_EXIST {
+    client.ask_routes(&names, |topic, response| {
+        if response.code == response::TOPIC_NOT_EXIST {
             return Ok(());
         }
-        let route = RouteData::parse(answer.success()?).map_err(io::Error::other)?;
-        let order = order_in_route(answer.body).map_err(io::Error::other)?;
+        let route = RouteData::parse(response.success()?).map_err(io::Error::other)?;
+        let order = order_in_route(response.body).map_err(io::Error::other)?;
         let mut ordered = order.iter().flat_map(|order| order.split(';'));
         if ordered.any(|entry| entry.split(':').next() == Some(broker))
             || route.mappings.contains_key(broker)
@@ -245,15 +246,15 @@ fn change(
     survey: &Survey,
     identity: &Identity,
 ) -> io::Result<String> {
-    let mut client = Client::connect(server, Instant::now() + ANSWER_LIMIT, identity)?;
+    let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
     let mut ext = vec![("namespace", NAMESPACE), ("key", order.broker)];
     ext.extend(order.drain.map(|drain| ("value", drain.mark())));
     let code = match order.drain {
         Some(_) => request::PUT_KV_CONFIG,
         None => request::DELETE_KV_CONFIG,
     };
-    client.ask_all(&[Request { code, ext: &ext }], |_, answer| {
-        answer.success().map(drop)
+    client.ask_all(&[Request { code, ext: &ext }], |_, response| {
+        response.success().map(drop)
     })?;
     if let Some(topic) = survey.topics.as_ref().and_then(|t| t.witness.as_deref()) {
         check_drained(&mut client, topic, order.broker)?;
@@ -273,8 +274,8 @@ fn change(
 /// A release without drains stores the mark too.
 fn check_drained(client: &mut Client, topic: &str, broker: &str) -> io::Result<()> {
     let (code, ext) = (request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)]);
-    client.ask_all(&[Request { code, ext }], |_, answer| {
-        if RouteData::parse(answer.body).is_ok_and(|route| is_writable(&route, broker)) {
+    client.ask_all(&[Request { code, ext }], |_, response| {
+        if RouteData::parse(response.body).is_ok_and(|route| is_writable(&route, broker)) {
             let reason = "it has stored the mark, but its routes ignore it; upgrade this server";
             return Err(io::Error::other(reason));
         }

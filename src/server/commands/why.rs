@@ -1,5 +1,5 @@
-//! `namesrv why`: prints why a topic has no route. The answer comes from the HTTP interface of each
-//! server, because the protocol of clients has no request for it.
+//! `namesrv why`: prints why a topic has no route. The response comes from the HTTP interface of
+//! each server, because the protocol of clients has no request for it.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use crate::server::process::threads::on_each;
 use crate::server::{complain, say};
 use crate::settings::Settings;
 
-/// Time limit for the answer of one server.
+/// Time limit for the response of one server.
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Exit statuses. With several servers the highest counts.
 const USABLE: i32 = 0;
 const UNUSABLE: i32 = 1;
-const NO_ANSWER: i32 = 2;
+const NO_RESPONSE: i32 = 2;
 
 /// The part of `/why` that is printed.
 #[derive(Deserialize)]
@@ -37,17 +37,17 @@ pub(crate) fn run(topic: &str, zone: Option<&str>, pages: &[String], settings: &
         complain(
             "these settings have no status page (namesrv.adminAddress), so name the address of one",
         );
-        return NO_ANSWER;
+        return NO_RESPONSE;
     }
-    let answers = on_each(pages, |page| ask(page, topic, zone));
+    let responses = on_each(pages, |page| ask(page, topic, zone));
     let mut status = USABLE;
-    for (page, answer) in pages.iter().zip(answers) {
+    for (page, response) in pages.iter().zip(responses) {
         let server = (pages.len() > 1).then_some(page.as_str());
-        status = status.max(match answer {
+        status = status.max(match response {
             Ok(explanation) => print(server, &explanation),
             Err(problem) => {
                 complain(&printable(&format!("{page}: {problem}")));
-                NO_ANSWER
+                NO_RESPONSE
             }
         });
     }

@@ -21,8 +21,9 @@ const MAGIC_BYTES: u64 = 32;
 
 /// The file of this server, beside the key-value file.
 ///
-/// Servers with one folder and port may still differ in their `bindAddress`. The first of them claims
-/// the plain name, and with it any file of an earlier release. The others append their address.
+/// Servers with one folder and port may still differ in their `bindAddress`. The first of them
+/// claims the plain name, and with it any file of an earlier release. The others append their
+/// address.
 pub(crate) fn path(settings: &Settings) -> PathBuf {
     let (plain, address) = (plain_path(settings), address_in_file_name(settings));
     let own = with_suffix(&plain, &format!("@{address}"));

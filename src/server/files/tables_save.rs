@@ -55,7 +55,7 @@ impl Saver {
                 .saving
                 .begin(thread::current(), own_shared.clock.mono_ms());
             let _ = sender.send(file.update(&own_shared) && file.open.is_some());
-            file.keep(&own_shared, &own_flag);
+            file.keep_saved(&own_shared, &own_flag);
         })?;
         match first_save.recv_timeout(FIRST_SAVE_LIMIT) {
             Ok(true) => info!(ms = start.elapsed().as_millis(), "saved the tables"),
@@ -97,7 +97,7 @@ struct Compaction {
 }
 
 impl SavedFile {
-    fn keep(&mut self, shared: &Shared, is_stopping: &AtomicBool) {
+    fn keep_saved(&mut self, shared: &Shared, is_stopping: &AtomicBool) {
         while !is_stopping.load(Ordering::SeqCst) {
             if self.update(shared) {
                 thread::sleep(BATCH);

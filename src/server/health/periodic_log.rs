@@ -34,7 +34,7 @@ impl Summary {
         }
     }
 
-    /// Logs what is due.
+    /// Writes the lines that are due.
     pub(crate) fn log_changes(&mut self, shared: &Shared) {
         let now_ms = shared.clock.mono_ms();
         if now_ms >= self.next_refused_ms {
@@ -77,14 +77,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_has_happened_since_is_told() {
+    fn only_increases_since_the_last_call_are_reported() {
         let mut last = BTreeMap::new();
-        let mut look =
+        let mut poll =
             |counts: &[(&'static str, u64)]| increases(&mut last, counts.iter().copied());
-        assert_eq!(look(&[("change", 3)]), [("change", 3)]);
-        assert_eq!(look(&[("change", 3)]), []);
+        assert_eq!(poll(&[("change", 3)]), [("change", 3)]);
+        assert_eq!(poll(&[("change", 3)]), []);
         assert_eq!(
-            look(&[("change", 5), ("connection", 1)]),
+            poll(&[("change", 5), ("connection", 1)]),
             [("change", 2), ("connection", 1)]
         );
     }

@@ -7,8 +7,8 @@ use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::server::shared::Shared;
 use crate::settings::Settings;
 
-/// How long `namesrv health` waits for an answer.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+/// How long `namesrv health` waits for a response.
+const RESPONSE_TIME: Duration = Duration::from_secs(3);
 
 /// Why the server is not ready for clients, if so. Behind a Kubernetes service, brokers can reach only
 /// ready servers, so waiting longer than one registration period would lock both out.
@@ -26,8 +26,8 @@ pub(crate) fn not_ready(shared: &Shared) -> Option<&'static str> {
     }
 }
 
-/// Asks the running server with these settings whether it is ready. Returns its answer, or the
-/// reason why it is not ready or does not answer.
+/// Asks the running server with these settings whether it is ready. Returns its response, or the
+/// reason why it is not ready or does not respond.
 pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
     let address = settings
         .admin_host_port()
@@ -41,13 +41,13 @@ pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
         let found = (host, settings.listen_port).to_socket_addrs();
         let address = found.ok().and_then(|mut found| found.next());
         let address = address.ok_or_else(|| format!("{host} has no address"))?;
-        return TcpStream::connect_timeout(&address, ANSWER_TIME)
+        return TcpStream::connect_timeout(&address, RESPONSE_TIME)
             .map(|_| "listening\n".to_owned())
             .map_err(|error| format!("{address}: {error}"));
     };
     let address = reachable(address);
     let config = ureq::Agent::config_builder()
-        .timeout_global(Some(ANSWER_TIME))
+        .timeout_global(Some(RESPONSE_TIME))
         .http_status_as_error(false)
         .proxy(None)
         .build();

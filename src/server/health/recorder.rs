@@ -80,7 +80,7 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Includes every change whose request has been answered.
+    /// Includes every change whose request has got its response.
     pub(crate) fn present(&self) -> Present {
         let (mut state, now) = (self.lock(), self.shared.clock.now());
         self.collect(&mut state, now.wall_ms);
@@ -96,8 +96,8 @@ impl Recorder {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes the topics that have returned, and old entries. This may read the whole record. Returns
-    /// the snapshot that it has searched.
+    /// Removes the topics that have returned, and old entries. This may read the whole record.
+    /// Returns the snapshot that it has searched.
     fn prune(&self, state: &mut State, now_ms: i64) -> Arc<Snapshot> {
         // Loaded after the notes, so that it is at least as new as they are.
         let snapshot = self.shared.published.load_full();

@@ -47,7 +47,7 @@ impl Usage {
         self.used as f64 / self.limit.max(1) as f64
     }
 
-    /// What an operator should know, if the limit is near.
+    /// A warning for the operator, if the limit is nearly reached.
     pub(crate) fn warning(&self) -> Option<String> {
         if self.share() < NEARLY_FULL {
             return None;

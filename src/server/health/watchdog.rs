@@ -2,7 +2,7 @@
 //!
 //! A stuck core keeps its sockets, and the kernel goes on giving it connections. Each of their
 //! requests would run into its timeout, while a refused connection makes a client use another
-//! NameServer at once. A stuck writer leaves the answers to reads out of date.
+//! NameServer at once. A stuck writer leaves the responses to reads out of date.
 //!
 //! Time is counted in checks, not by a clock. So a pause of the whole machine or process, which
 //! also stops this thread, counts as a single check. A busy core is not stuck: the watched tasks

@@ -25,7 +25,7 @@ pub(super) struct Query {
     search: String,
     offset: usize,
     limit: Option<usize>,
-    /// Without it, only live brokers are listed, by name. With it, the worst come first.
+    /// If this is set, the worst come first. Otherwise only live brokers are listed, by name.
     health: Option<Health>,
     /// A whole broker name.
     name: Option<String>,
@@ -38,7 +38,7 @@ enum Health {
     All,
     Problem,
     Drained,
-    /// By at least one view.
+    /// At least one view has no rule for the broker.
     Unmapped,
     Missing,
     NoMaster,
@@ -69,7 +69,7 @@ struct Row<'a> {
     #[serde(flatten)]
     absent: Option<AbsentRow<'a>>,
     health: Health,
-    /// Of its last registration, such as `5.3.3`.
+    /// The release in its last registration, such as `5.3.3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     release: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,5 @@
-//! The last minutes, as the status page shows them. Only the HTTP thread uses this.
+//! The load and the events of the last minutes, for the status page. Only the HTTP thread uses
+//! this.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -9,7 +10,7 @@ use serde::Serialize;
 
 use crate::server::log::recent::{self, LogEvent};
 use crate::server::shared::Shared;
-use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, answers};
+use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, request_counts};
 
 /// Time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -67,12 +68,12 @@ impl History {
             buckets: [0; BUCKETS],
             busy: 0,
         };
-        for answer in answers(&shared.numbers()) {
-            for (sum, count) in sample.buckets.iter_mut().zip(answer.latencies.buckets) {
+        for counts in request_counts(&shared.numbers()) {
+            for (sum, count) in sample.buckets.iter_mut().zip(counts.latencies.buckets) {
                 *sum += count;
             }
-            if answer.response == Some("SYSTEM_BUSY") {
-                sample.busy += answer.latencies.count();
+            if counts.response == Some("SYSTEM_BUSY") {
+                sample.busy += counts.latencies.count();
             }
         }
         push(&mut self.samples, sample, SAMPLES);

@@ -23,8 +23,7 @@ use crate::wire::pace::Pace;
 
 /// Size after which a part of the page is sent.
 const PIECE_BYTES: usize = 32 * 1024;
-/// Pages that are written at the same time, because each has a sorted list of all rows. The others
-/// wait.
+/// Limits the pages that are written at once, because each holds a sorted list of all rows.
 static SLOTS: Semaphore = Semaphore::const_new(8);
 /// Number of rows if the request does not set `limit`.
 pub(super) const ROWS: usize = 100;
@@ -84,7 +83,7 @@ pub(super) struct BrokerRow<'a> {
     source: &'static str,
     /// Whether it has registered on a connection that is still open.
     is_confirmed: bool,
-    /// When any server last heard it. Java does not tell that for a copy.
+    /// Since its last heartbeat at any server. `None` for a broker that was copied from Java.
     seconds_since_heartbeat: Option<f64>,
     seconds_until_expiry: f64,
 }
@@ -160,7 +159,7 @@ fn seconds(ms: i64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// The route of a topic, as current clients get it (105).
+/// The body that current clients get for a route request (105).
 pub(super) fn route(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -> Option<Vec<u8>> {
     let query = RouteQuery {
         format: JsonFormat::Standard,
@@ -262,7 +261,7 @@ impl Pieces {
         self.table_of(name, window, rows, |row| row).await
     }
 
-    /// The same for rows that are costly: `to_row` is called only for the selected items.
+    /// Like [`Self::table`], for costly rows: `to_row` is called only for the selected items.
     pub(super) async fn table_of<T, R: Serialize>(
         &mut self,
         name: &str,
@@ -274,7 +273,8 @@ impl Pieces {
         self.rows(name, window, items, to_row).await
     }
 
-    /// The same for counts of the census, with `isEstimate` before the other fields.
+    /// Like [`Self::table_of`], for counts of the census, with `isEstimate` before the other
+    /// fields.
     pub(super) async fn counted_table<'a, T, R: Serialize>(
         &mut self,
         name: &str,

@@ -19,7 +19,9 @@ use crate::server::log::removal_word;
 use crate::server::process::escape::escape_label;
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::budgets::BudgetUse;
-use crate::server::shared::counters::{self, Answers, CoreNumbers, LATENCY_BOUNDS_US, answers};
+use crate::server::shared::counters::{
+    self, CoreNumbers, LATENCY_BOUNDS_US, RequestCounts, request_counts,
+};
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::tally::RegistrationResult;
 use crate::wire::pace::Pace;
@@ -52,15 +54,15 @@ struct Page(Vec<MetricFamily>);
 impl Page {
     fn requests(&mut self, shared: &Shared) {
         let cores = shared.numbers();
-        let answers = answers(&cores);
+        let all_counts = request_counts(&cores);
         let in_unit = |first_bound_us, unit_us| {
-            let metric = move |answers: &Answers| {
-                let values = request_label_values(answers);
+            let metric = move |counts: &RequestCounts| {
+                let values = request_label_values(counts);
                 let names = families::REQUEST_LABELS.iter().copied();
                 let labels: Vec<_> = names.zip(values.iter().map(String::as_str)).collect();
-                histogram(&labels, &answers.latencies, first_bound_us, unit_us)
+                histogram(&labels, &counts.latencies, first_bound_us, unit_us)
             };
-            answers.iter().map(metric).collect::<Vec<_>>()
+            all_counts.iter().map(metric).collect::<Vec<_>>()
         };
         self.add(
             &families::RPC_LATENCY_MILLISECONDS,
@@ -316,17 +318,17 @@ fn labelled(labels: Labels<'_>) -> Metric {
 }
 
 /// The values of [`families::REQUEST_LABELS`].
-fn request_label_values(answers: &Answers) -> [String; 6] {
+fn request_label_values(counts: &RequestCounts) -> [String; 6] {
     let name = |name: Option<&str>| name.map(str::to_lowercase);
-    let result = match answers.response {
+    let result = match counts.response {
         Some(_) => "success",
         None => "oneway",
     };
     [
         "nameserver".to_owned(),
         "remoting".to_owned(),
-        name(answers.request).unwrap_or_else(|| "unknown".to_owned()),
-        name(answers.response).unwrap_or_default(),
+        name(counts.request).unwrap_or_else(|| "unknown".to_owned()),
+        name(counts.response).unwrap_or_default(),
         "false".to_owned(),
         result.to_owned(),
     ]

@@ -33,8 +33,8 @@ const PAGE_POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; f
 /// The paths for Kubernetes and Prometheus.
 pub(super) fn health_and_metrics(shared: SharedRef, recorder: &Arc<Recorder>) -> Router {
     Router::new()
-        // The watchdog ends the process if a core or the writer is stuck, so a process that answers
-        // is alive.
+        // The watchdog ends the process if a core or the writer is stuck, so a process that
+        // responds is alive.
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(show_metrics))

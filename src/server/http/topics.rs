@@ -20,7 +20,8 @@ pub(super) struct Query {
     search: String,
     offset: usize,
     limit: Option<usize>,
-    /// Without it, only topics with a route are listed, by name. With it, the worst come first.
+    /// If this is set, the worst come first. Otherwise only topics with a route are listed, by
+    /// name.
     health: Option<Health>,
     /// A broker name that has queues of the topic, or had its last ones.
     broker: Option<String>,
@@ -35,7 +36,7 @@ enum Health {
     Lost,
     Unwritable,
     Ok,
-    /// On purpose.
+    /// Deleted, or its last broker has unregistered or dropped it.
     Removed,
 }
 

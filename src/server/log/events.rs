@@ -353,7 +353,7 @@ pub(crate) fn notice_failed(target: &str, error: &io::Error) {
     );
 }
 
-/// Logs settings that were changed by a request (318) or read again from their files.
+/// Logs settings that were changed by a settings update (318) or a reload.
 pub(crate) fn settings_changed(changes: &[(String, String)]) {
     for (key, value) in changes {
         match keys::find(key).map(|key| key.effect) {
@@ -368,7 +368,7 @@ pub(crate) fn settings_changed(changes: &[(String, String)]) {
     }
 }
 
-/// Logs the remark in the answer to a change of the settings (318).
+/// Logs the remark in the response to a settings update (318).
 pub(crate) fn settings_remark(remark: &str) {
     warn!(
         remark,

@@ -27,8 +27,8 @@ pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
     escaped.into()
 }
 
-/// Like [`escape_controls`], but different names stay different: Prometheus refuses two samples with
-/// equal labels.
+/// Like [`escape_controls`], but different names stay different: Prometheus refuses two samples
+/// with equal labels.
 pub(crate) fn escape_label(name: &str) -> String {
     escape_controls(&name.replace(r"\u{", r"\u{5c}u{")).into_owned()
 }

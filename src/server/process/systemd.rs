@@ -11,11 +11,11 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 
-/// Accepts connections.
+/// The server accepts connections.
 pub(crate) const READY: &str = "READY=1";
-/// Finishes requests, and then ends.
+/// The server finishes its requests, and then ends.
 pub(crate) const STOPPING: &str = "STOPPING=1";
-/// Still runs. systemd kills a service that does not say so within `WatchdogSec`.
+/// The server still runs. systemd kills a service that does not say so within `WatchdogSec`.
 pub(crate) const ALIVE: &str = "WATCHDOG=1";
 /// Descriptors in one message (`SCM_MAX_FD`).
 const MAX_FDS: usize = 253;

@@ -1,9 +1,9 @@
-//! Recognises that clients ask for more than the network carries.
+//! Detects that clients request more data than the network carries.
 //!
-//! A Java broker polls 106 every five seconds and waits three seconds for the answer. Then it
-//! closes the connection on which it is also registered. So when large answers pile up, a poll
-//! waits briefly for them to leave, and is then refused. That is better than an answer that comes
-//! too late.
+//! A Java broker polls the broker list (106) every five seconds. If the response takes more than
+//! three seconds, the broker closes the connection on which it is also registered. So when large
+//! responses pile up, a poll waits briefly for them to leave, and is then refused. That is better
+//! than a response that comes too late.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -30,7 +30,7 @@ impl Backlog {
     pub(crate) fn update(&self, before: usize, sent: usize, after: usize) {
         self.unsent.fetch_add(after, Relaxed);
         self.unsent.fetch_sub(before, Relaxed);
-        // The first bytes of an answer only fill the socket's buffer and say nothing about the
+        // The first bytes of a response only fill the socket's buffer and say nothing about the
         // network.
         if before > 0 {
             self.sent.fetch_add(sent, Relaxed);
@@ -52,14 +52,14 @@ impl Backlog {
             && now_ms >= self.no_wait_until_ms.load(Relaxed)
     }
 
-    /// Call this before a poll is answered. If it has waited in vain, [`NO_WAIT_MS`] begins.
+    /// Call this before a poll gets its response. If it has waited in vain, [`NO_WAIT_MS`] begins.
     pub(crate) fn end_wait(&self, received_ms: u64, now_ms: u64) {
         if self.is_long() && now_ms >= received_ms + POLL_WAIT_MS {
             self.no_wait_until_ms.store(now_ms + NO_WAIT_MS, Relaxed);
         }
     }
 
-    /// To be called every 250 ms.
+    /// Lets the count of sent bytes decay. Call this every 250 ms.
     pub(crate) fn fade(&self) {
         self.sent
             .fetch_sub(self.sent.load(Relaxed).div_ceil(4), Relaxed);
@@ -70,18 +70,22 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    const ANSWER: usize = 700_000;
+    const RESPONSE_BYTES: usize = 700_000;
 
     #[test]
-    fn answers_that_leave_soon_are_no_backlog() {
+    fn responses_that_leave_soon_are_no_backlog() {
         let backlog = Backlog::default();
-        // Each millisecond begins an answer, which leaves in five parts within 100 ms.
+        // Each millisecond begins a response, which leaves in five parts within 100 ms.
         for ms in 0..3000 {
             for part in 0..5_usize {
                 if ms >= 20 * part {
-                    let after = ANSWER / 5 * (4 - part);
-                    let before = if part == 0 { 0 } else { after + ANSWER / 5 };
-                    backlog.update(before, ANSWER / 5, after);
+                    let after = RESPONSE_BYTES / 5 * (4 - part);
+                    let before = if part == 0 {
+                        0
+                    } else {
+                        after + RESPONSE_BYTES / 5
+                    };
+                    backlog.update(before, RESPONSE_BYTES / 5, after);
                 }
             }
             if ms % 250 == 0 {
@@ -95,7 +99,7 @@ mod tests {
     fn after_a_wait_in_vain_no_poll_waits_for_a_while() {
         let backlog = Backlog::default();
         backlog.end_wait(0, POLL_WAIT_MS);
-        backlog.update(0, 0, 2 * ANSWER);
+        backlog.update(0, 0, 2 * RESPONSE_BYTES);
         assert!(backlog.delays(1000, 1499) && !backlog.delays(1000, 1500));
         backlog.end_wait(1000, 1500);
         assert!(!backlog.delays(1499, 1500));
@@ -107,11 +111,11 @@ mod tests {
     fn more_than_the_network_carries_is_a_backlog_until_it_has_left() {
         let backlog = Backlog::default();
         for _ in 0..20 {
-            backlog.update(0, 50_000, ANSWER);
+            backlog.update(0, 50_000, RESPONSE_BYTES);
         }
         assert!(backlog.is_long());
         for _ in 0..16 {
-            backlog.update(ANSWER, ANSWER, 0);
+            backlog.update(RESPONSE_BYTES, RESPONSE_BYTES, 0);
         }
         assert!(!backlog.is_long());
     }

@@ -26,7 +26,7 @@ pub(crate) struct Count(AtomicU64);
 
 impl Count {
     pub(crate) fn add(&self, more: u64) {
-        // Not one atomic step: there is no other writer to race with.
+        // A load and a store suffice, because no other thread writes.
         self.0.store(self.get() + more, Ordering::Relaxed);
     }
 
@@ -35,7 +35,7 @@ impl Count {
     }
 }
 
-/// Numbers of one serving core.
+/// The counters of one serving core.
 #[derive(Debug)]
 pub(crate) struct CoreNumbers {
     pub(crate) received_bytes: Count,
@@ -54,7 +54,7 @@ pub(crate) struct Latencies {
 }
 
 impl Latencies {
-    /// Counts `count` times `latency_us`.
+    /// Adds `count` samples of `latency_us`.
     pub(crate) fn add(&self, latency_us: u64, count: u64) {
         let bucket = LATENCY_BOUNDS_US.partition_point(|bound| *bound < latency_us);
         self.buckets[bucket].add(count);
@@ -89,7 +89,7 @@ impl Histogram {
 
 /// Requests with the same code and the same result, added up over all cores.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answers {
+pub(crate) struct RequestCounts {
     /// Name of the request's code; `None` when RocketMQ has no such request to a NameServer.
     pub(crate) request: Option<&'static str>,
     /// Name of the response's code; `None` for one-way requests.
@@ -112,8 +112,8 @@ impl Default for CoreNumbers {
 
 impl CoreNumbers {
     /// Counts `count` requests that took `latency_us` each.
-    pub(crate) fn add_answered(&self, answered: Answered, count: u64, latency_us: u64) {
-        self.latencies[index(answered)].add(latency_us, count);
+    pub(crate) fn add_answered(&self, kind: Answered, count: u64, latency_us: u64) {
+        self.latencies[index(kind)].add(latency_us, count);
     }
 }
 
@@ -131,8 +131,8 @@ impl NamedCounters {
 
     pub(crate) fn add_many(&self, word: &'static str, more: u64) {
         let mut places = self.0.iter();
-        let place = places.find(|(known, _)| *known.get_or_init(|| word) == word);
-        if let Some((_, count)) = place {
+        let position = places.find(|(known, _)| *known.get_or_init(|| word) == word);
+        if let Some((_, count)) = position {
             count.fetch_add(more, Ordering::Relaxed);
         }
     }
@@ -153,28 +153,29 @@ impl NamedCounters {
     }
 }
 
-/// Adds up the answers of `cores`. Combinations that never occurred are left out.
-pub(crate) fn answers(cores: &[&CoreNumbers]) -> Vec<Answers> {
+/// Adds up the requests of `cores` by request code and response code. Combinations that never
+/// occurred are left out.
+pub(crate) fn request_counts(cores: &[&CoreNumbers]) -> Vec<RequestCounts> {
     let name = |list: &[(i32, &'static str)], at: usize| list.get(at).map(|(_, name)| *name);
     (0..REQUESTS * RESPONSES)
-        .map(|at| Answers {
+        .map(|at| RequestCounts {
             request: name(request::ALL, at / RESPONSES),
             response: name(response::ALL, at % RESPONSES),
             latencies: Histogram::sum(cores.iter().map(|core| &core.latencies[at])),
         })
-        .filter(|answers| answers.latencies.count() > 0)
+        .filter(|counts| counts.latencies.count() > 0)
         .collect()
 }
 
-fn index(answered: Answered) -> usize {
-    let place = |list: &[(i32, &str)], code: i32| {
+fn index(kind: Answered) -> usize {
+    let position = |list: &[(i32, &str)], code: i32| {
         list.binary_search_by_key(&code, |(code, _)| *code)
             .unwrap_or(list.len())
     };
-    let response = answered
+    let response = kind
         .response
-        .map_or(response::ALL.len(), |code| place(response::ALL, code));
-    place(request::ALL, answered.request) * RESPONSES + response
+        .map_or(response::ALL.len(), |code| position(response::ALL, code));
+    position(request::ALL, kind.request) * RESPONSES + response
 }
 
 #[cfg(test)]
@@ -198,7 +199,7 @@ mod tests {
             waited: false,
         };
         cores[1].add_answered(one_way, 2, 9_000_000);
-        let found = answers(&cores.each_ref());
+        let found = request_counts(&cores.each_ref());
         assert_eq!(found.len(), 2);
         assert_eq!(found[0].request, Some("GET_ROUTEINFO_BY_TOPIC"));
         assert_eq!(found[0].response, Some("SUCCESS"));

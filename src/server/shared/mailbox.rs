@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_that_arrives_between_look_and_sleep_is_found() {
+    fn an_item_that_arrives_between_poll_and_sleep_is_found() {
         let mailbox = Arc::new(Mailbox::new(4));
         let pushes = Waker::from(Arc::new(PushesWhenReplaced(Arc::clone(&mailbox))));
         let first = mailbox.poll_pop(&mut Context::from_waker(&pushes));

@@ -191,7 +191,6 @@ pub(super) struct Counters {
     pub(super) publications: CachePadded<Latencies>,
 }
 
-/// Adds one.
 pub(super) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }

@@ -6,7 +6,7 @@ use std::thread::Thread;
 
 use arc_swap::ArcSwapOption;
 
-/// If the file is older, saving hangs. A healthy thread renews it each second.
+/// A file older than this means that saving hangs. A healthy thread renews the file each second.
 const HANG_MS: u64 = 5000;
 
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ impl Saving {
         let _ = self.thread.set(thread);
     }
 
-    /// There is a new snapshot.
+    /// Tells the saving thread that there is a new snapshot.
     pub(crate) fn wake(&self) {
         self.thread.get().inspect(|thread| thread.unpark());
     }

@@ -1,5 +1,4 @@
-//! Reads command line, files and environment, and then starts the server or prints what was asked
-//! for.
+//! Reads command line, files and environment, and then starts the server or runs a subcommand.
 
 use std::ffi::OsString;
 use std::sync::Arc;
@@ -57,11 +56,11 @@ pub fn main(args: impl Iterator<Item = OsString>) -> i32 {
 }
 
 fn ask_for_health(options: &Cli) -> i32 {
-    let answer = match read_settings(options).and_then(Review::into_settings) {
+    let response = match read_settings(options).and_then(Review::into_settings) {
         Ok(settings) => readiness::ask(&settings),
         Err(problems) => Err(problems.join("\n")),
     };
-    match answer {
+    match response {
         Ok(text) => {
             say(text.trim_end());
             0

@@ -93,7 +93,7 @@ impl Cpus {
     }
 }
 
-/// What keeps the server from starting. Each problem comes with its solution.
+/// The problems that keep the server from starting, each with its solution.
 pub(crate) struct Problems {
     /// Another program uses the port. It may be the server that is to be replaced.
     pub(crate) port_in_use: Option<String>,

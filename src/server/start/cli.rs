@@ -75,7 +75,7 @@ pub enum Command {
     Health,
 
     /// Compare brokers, topics, routes and key-value tables of several NameServers. Exits with 1 if
-    /// they differ or a broker has not registered with each, and with 2 if a server does not answer
+    /// they differ or a broker has not registered with each, and with 2 if a server does not respond
     Diff {
         /// Print every difference, not only the first 20 of each kind
         #[arg(long)]

@@ -1,5 +1,5 @@
 //! Reads the settings and the files that they name. A start, `--check`, a reload and the check of a
-//! request (318) all use [`Inputs::review`], so they agree on what is wrong.
+//! settings update (318) all use [`Inputs::review`], so they agree on what is wrong.
 
 use std::env;
 use std::fs;
@@ -29,7 +29,7 @@ pub(super) struct Review {
     pub(super) settings: Settings,
     pub(super) warnings: Vec<String>,
     pub(super) problems: Vec<String>,
-    /// What is wrong with the file that `tls.config.file` names explicitly.
+    /// The problem with the file that `tls.config.file` names explicitly.
     absent_tls_file: Option<Absent>,
 }
 

@@ -123,13 +123,13 @@ impl Peer {
         self.0.write_all(bytes).unwrap();
     }
 
-    /// Code and remark of the next answer.
-    fn answer(&mut self) -> (i32, String) {
-        self.answer_or_end().unwrap()
+    /// Code and remark of the next response.
+    fn response(&mut self) -> (i32, String) {
+        self.response_or_end().unwrap()
     }
 
-    /// Code and remark of the next answer, or `None` if the connection ends first.
-    fn answer_or_end(&mut self) -> Option<(i32, String)> {
+    /// Code and remark of the next response, or `None` if the connection ends first.
+    fn response_or_end(&mut self) -> Option<(i32, String)> {
         let mut length = [0; 4];
         self.0.read_exact(&mut length).ok()?;
         let mut rest = vec![0; u32::from_be_bytes(length) as usize];
@@ -149,7 +149,7 @@ impl Peer {
             b"",
             false,
         ));
-        assert_eq!(self.answer().0, response::SUCCESS);
+        assert_eq!(self.response().0, response::SUCCESS);
     }
 
     fn is_closed(&mut self) -> bool {
@@ -260,13 +260,13 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     // waiting.
     for request in [&many, &few] {
         peer.send(request);
-        assert_eq!(peer.answer().0, response::SUCCESS);
+        assert_eq!(peer.response().0, response::SUCCESS);
     }
     // Now other commands have used up the budget.
     let others = 64 * KIB - 10;
     assert!(server.shared.budgets.try_reserve_command(others));
     peer.send(&many);
-    assert_eq!(peer.answer(), busy);
+    assert_eq!(peer.response(), busy);
     let queues = format!(
         "{{\"queueDatas\":[{{\"brokerName\":\"{}\"}}]}}",
         "x".repeat(100)
@@ -291,7 +291,7 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     ];
     for command in &commands {
         peer.send(command);
-        assert_eq!(peer.answer(), busy);
+        assert_eq!(peer.response(), busy);
     }
     let refused = server.refused("change");
     assert_eq!(refused, 1 + commands.len() as u64);
@@ -304,7 +304,7 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     assert_eq!(server.shared.budgets.command_bytes().used, others);
     server.shared.budgets.release_command(others);
     peer.send(&commands[0]);
-    assert_eq!(peer.answer().0, response::SUCCESS);
+    assert_eq!(peer.response().0, response::SUCCESS);
     drop(peer);
     server.holds_nothing();
 }
@@ -340,7 +340,7 @@ fn half_frames_beyond_what_all_may_keep_cost_the_oldest() {
         assert!(!peer.is_closed_now());
         let whole = registration("half", &vec![b' '; 60 * KIB]);
         peer.send(&whole[30 * KIB..]);
-        assert_eq!(peer.answer().0, response::SYSTEM_ERROR);
+        assert_eq!(peer.response().0, response::SYSTEM_ERROR);
     }
     assert_eq!(server.closed_for_memory(), 1);
     server.holds_nothing();
@@ -399,10 +399,10 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
     wait_until("all wait", || server.shared.kept_bytes() == kept);
     // One client leaves while its job is waiting.
     drop(peers.remove(0));
-    assert_eq!(peers[0].answer().0, response::SUCCESS);
-    assert_eq!(peers[1].answer().0, response::SYSTEM_ERROR);
+    assert_eq!(peers[0].response().0, response::SUCCESS);
+    assert_eq!(peers[1].response().0, response::SYSTEM_ERROR);
     for long in &mut long {
-        assert_eq!(long.answer().0, response::SUCCESS);
+        assert_eq!(long.response().0, response::SUCCESS);
     }
     wait_until("nothing is kept", || server.shared.kept_bytes() == 0);
     drop((long, peers));
@@ -426,12 +426,12 @@ fn registrations_that_wait_for_the_parser_count_against_the_limit() {
             peer.send(&registration("small", &body(2, 30 * KIB)));
         }
         for long in &mut long {
-            assert_eq!(long.answer().0, response::SUCCESS);
+            assert_eq!(long.response().0, response::SUCCESS);
         }
-        let served = peers.iter_mut().filter_map(Peer::answer_or_end);
-        let answers: Vec<i32> = served.map(|(code, _)| code).collect();
-        assert_eq!(answers.len() as u64, 2 - closed());
-        assert!(answers.iter().all(|code| *code == response::SUCCESS));
+        let served = peers.iter_mut().filter_map(Peer::response_or_end);
+        let responses: Vec<i32> = served.map(|(code, _)| code).collect();
+        assert_eq!(responses.len() as u64, 2 - closed());
+        assert!(responses.iter().all(|code| *code == response::SUCCESS));
         closed() > 0
     });
     server.holds_nothing();
@@ -450,7 +450,7 @@ fn a_stop_waits_for_what_other_cores_have_read() {
         server.shared.kept_bytes() == body.len()
     });
     server.shared.stop();
-    assert_eq!(peer.answer().0, response::SUCCESS);
+    assert_eq!(peer.response().0, response::SUCCESS);
     assert!(peer.is_closed());
     drop(long);
     server.holds_nothing();

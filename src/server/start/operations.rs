@@ -39,7 +39,7 @@ pub(super) enum Operation {
     },
 
     /// Explain why a topic has no route or no writable queue. Exits with 0 if its route is usable,
-    /// with 1 if not, and with 2 if a server does not answer
+    /// with 1 if not, and with 2 if a server does not respond
     Why {
         topic: String,
         /// Explain the route that clients of this zone get
@@ -99,7 +99,8 @@ impl Operation {
                 target.change(Some(drain), *force, options, review)
             }
             Self::Undrain { target } => target.change(None, false, options, review),
-            // Otherwise the answer of this machine's server would seem to be that of the named one.
+            // Otherwise the response of this machine's server would seem to be that of the named
+            // one.
             Self::Why { pages, .. } if pages.is_empty() && options.namesrv_addr.is_some() => {
                 let problem = "why asks status pages, not the servers of -n; name their addresses \
                                after the topic";

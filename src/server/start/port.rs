@@ -85,7 +85,7 @@ pub(super) struct Port {
     pub(super) port: u16,
     /// The ports of the views, at the same address. They are opened and stored with this one.
     pub(super) of_views: Vec<Self>,
-    /// Until the cores take them.
+    /// The previous process's listeners, until the cores take them.
     inherited: Arc<Mutex<Vec<OwnedFd>>>,
     /// Copies of the cores' listeners, until they are stored.
     unstored: Mutex<Vec<OwnedFd>>,

@@ -1,4 +1,5 @@
-//! Reads the settings while the server runs: after SIGHUP, and before a request (318) is stored.
+//! Reads the settings while the server runs: after SIGHUP, and before a settings update (318) is
+//! stored.
 
 use super::checks;
 use super::inputs::{Inputs, is_empty};

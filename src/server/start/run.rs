@@ -98,11 +98,16 @@ pub(crate) fn run(
         tracing::warn!("{warning}");
     }
     threads::exit_on_panic("main", || match start_all(plan, &checked, &is_starting) {
-        Ok((shared, cores, saver, is_port_stored)) => {
+        Ok(Running {
+            shared,
+            cores,
+            saver,
+            is_port_stored,
+        }) => {
             reload_until_stop(&shared, &mut signals, read_settings);
             tracing::info!("received a signal, shutting down");
             systemd::notify(systemd::STOPPING);
-            leave(&shared, &mut signals);
+            announce_stop(&shared, &mut signals);
             let limit = if is_port_stored {
                 hand_over(&shared, &mut signals);
                 HANDOVER_LIMIT
@@ -167,8 +172,13 @@ fn read_again(
     }
 }
 
-/// The last part says whether systemd keeps the port open after this process.
-type Running = (SharedRef, Vec<CoreHandle>, Saver, bool);
+struct Running {
+    shared: SharedRef,
+    cores: Vec<CoreHandle>,
+    saver: Saver,
+    /// Whether systemd keeps the port open after this process.
+    is_port_stored: bool,
+}
 
 fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result<Running, String> {
     let (shared, cores, saver) = start(plan, checked, |shared| {
@@ -195,7 +205,12 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     }
     tracing::info!(cpus = ?checked.cpus, connections = checked.max_connections, "{line}");
     systemd::notify(systemd::READY);
-    Ok((shared, cores, saver, is_port_stored))
+    Ok(Running {
+        shared,
+        cores,
+        saver,
+        is_port_stored,
+    })
 }
 
 /// The start may take a while, because it waits for the port or copies the tables of another server.
@@ -212,7 +227,7 @@ fn handle_signals(is_starting: &Arc<AtomicBool>) -> io::Result<Signals> {
 
 /// `enableShutdownGracefully`: fails `/readyz`, and goes on serving for `shutdownWaitTimeSeconds`, so
 /// that load balancers can turn away first. A second signal ends this at once.
-fn leave(shared: &Shared, signals: &mut Signals) {
+fn announce_stop(shared: &Shared, signals: &mut Signals) {
     let settings = Arc::clone(&shared.published.load().settings);
     if !settings.enable_shutdown_gracefully {
         return;
@@ -224,7 +239,7 @@ fn leave(shared: &Shared, signals: &mut Signals) {
         "no longer ready, but serving before the stop"
     );
     let end = Instant::now() + wait;
-    while Instant::now() < end && !is_told_to_stop(signals) {
+    while Instant::now() < end && !has_stop_signal(signals) {
         thread::sleep(Duration::from_millis(20));
     }
 }
@@ -235,12 +250,12 @@ fn hand_over(shared: &Shared, signals: &mut Signals) {
     tracing::info!("new connections wait for the next server");
     let end = Instant::now() + HANDOVER_LINGER;
     let has_clients = || shared.connections.load(Ordering::SeqCst) > 0;
-    while Instant::now() < end && has_clients() && !is_told_to_stop(signals) {
+    while Instant::now() < end && has_clients() && !has_stop_signal(signals) {
         thread::sleep(Duration::from_millis(5));
     }
 }
 
-fn is_told_to_stop(signals: &mut Signals) -> bool {
+fn has_stop_signal(signals: &mut Signals) -> bool {
     signals.pending().any(|signal| signal != SIGHUP)
 }
 
@@ -250,7 +265,7 @@ fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &
     let start = Instant::now();
     let mut wait = |has_ended: &dyn Fn() -> bool, until: Instant| {
         while Instant::now() < until && !has_ended() {
-            if is_told_to_stop(signals) {
+            if has_stop_signal(signals) {
                 tracing::info!(
                     "received a second signal, stopping at once: unsent answers are lost"
                 );
@@ -333,7 +348,7 @@ pub(crate) fn start<T>(
 }
 
 fn empty_table(plan: &Plan, checked: &Checked, hasher: &RandomState) -> Result<Table, String> {
-    // If the kernel has chosen the port, 319 shows the chosen one, as in Java.
+    // If the kernel has chosen the port, the list of settings (319) shows that port, as in Java.
     let settings = Arc::new(Settings {
         listen_port: checked.port.port,
         ..plan.settings.clone()
@@ -360,8 +375,8 @@ fn start_cores(
     let notifier = Notifier::start(&plan.settings, checked.tls.client.clone(), shared)
         .map_err(|error| format!("cannot start the thread that notifies brokers: {error}"))?;
     let start_upstream = || {
-        let places = shared.limits.upstream_queries;
-        upstream::start(&plan.settings, checked.tls.client.clone(), places)
+        let capacity = shared.limits.upstream_queries;
+        upstream::start(&plan.settings, checked.tls.client.clone(), capacity)
     };
     let upstream = plan.settings.cluster_test.then(start_upstream).transpose();
     let upstream =

@@ -1,5 +1,6 @@
-//! Completes ECDSA keys that lack their public part, as those of Java's `keytool` do. ring needs that
-//! part and cannot derive it. So it is taken from the certificate, and ring checks that it fits.
+//! Completes ECDSA keys that lack their public part, as those of Java's `keytool` do. ring needs
+//! that part and cannot derive it. So it is taken from the certificate, and ring checks that it
+//! fits.
 
 use pkcs8::der::{self, AnyRef, Decode, Encode, Tag, TagNumber, Tagged};
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef, SubjectPublicKeyInfoRef};

@@ -164,7 +164,8 @@ fn server_config(
             Some(verifier) => builder.with_client_cert_verifier(verifier),
         };
         let mut config = builder.with_cert_resolver(Arc::<SingleCertAndKey>::clone(&key));
-        // Clients keep their sessions in tickets. A store here would make cores wait for each other.
+        // Clients keep their sessions in tickets. A store here would make cores wait for each
+        // other.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = ring::Ticketer::new()?;
         config.send_tls13_tickets = 1;

@@ -1,4 +1,4 @@
-//! Takes new certificates without a restart.
+//! Loads new certificates without a restart.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ impl Tls {
         let (client, suites) = (self.client.clone(), self.suites.clone());
         let mut in_use = self.files.clone();
         let mut seen = in_use.clone();
-        let look = move || loop {
+        let poll = move || loop {
             thread::sleep(PERIOD);
             let files = Files::read(&settings);
             if files == seen && files != in_use {
@@ -43,7 +43,7 @@ impl Tls {
                 seen = files;
             }
         };
-        threads::spawn("namesrv-tls", look).map(drop)
+        threads::spawn("namesrv-tls", poll).map(drop)
     }
 }
 

@@ -1,4 +1,4 @@
-//! 905: tells brokers that the lowest id of their group has changed.
+//! Sends the notice (905) that tells brokers that the lowest id of their group has changed.
 //!
 //! Each notice goes over a new connection to the address that the broker registered. Each broker
 //! has a thread of its own, so a dead one delays no other, and host names can be resolved. A lost

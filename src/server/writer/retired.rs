@@ -1,5 +1,5 @@
-//! The snapshots that the writer has replaced. It frees them when their last reader has finished, so
-//! that no serving core has to.
+//! The snapshots that the writer has replaced. It frees them when their last reader has finished,
+//! so that no serving core has to.
 //!
 //! Half of the tables' memory is set aside for them, and any single one fits into that half. If
 //! several need more, the tables would have to refuse brokers. So the writer first has the HTTP

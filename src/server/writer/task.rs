@@ -148,7 +148,7 @@ impl WriterTask {
     async fn act(&mut self) {
         let pace = Pace::default();
         while let Some(action) = in_slices(self.writer.next_action(&pace)).await {
-            // Notes follow the snapshot that they describe, and precede the answers.
+            // Notes follow the snapshot that they describe, and precede the responses.
             if !matches!(action, Action::Publish(_)) {
                 journal_queue::add_notes(self.writer.take_notes());
             }
@@ -157,9 +157,9 @@ impl WriterTask {
                     self.retired.add(self.shared.published.swap(new));
                     self.shared.saving.wake();
                 }
-                Action::Answer(answers) => {
+                Action::Answer(responses) => {
                     self.time_publication();
-                    self.answer(answers);
+                    self.respond(responses);
                 }
                 Action::Perform(effects) => self.perform(effects),
                 Action::Write(write) => self.files.write(write),
@@ -178,8 +178,8 @@ impl WriterTask {
     }
 
     /// Sends the outcomes to their cores.
-    fn answer(&self, answers: Vec<AddressedOutcome>) {
-        for (origin, outcome) in answers {
+    fn respond(&self, responses: Vec<AddressedOutcome>) {
+        for (origin, outcome) in responses {
             match &outcome {
                 Outcome::Failed(response::SYSTEM_BUSY, _) => {
                     self.shared.counters.refused.add("change")
@@ -187,9 +187,9 @@ impl WriterTask {
                 Outcome::DoneWithRemark(remark) => events::settings_remark(remark),
                 _ => {}
             }
-            let line = &self.shared.cores[origin.core];
-            line.outcomes.push((origin, outcome));
-            line.waker.wake();
+            let core = &self.shared.cores[origin.core];
+            core.outcomes.push((origin, outcome));
+            core.waker.wake();
         }
     }
 
@@ -198,9 +198,9 @@ impl WriterTask {
             table_changed(&self.shared, event);
         }
         for conn in effects.close {
-            let line = &self.shared.cores[core_of(conn, self.shared.cores.len())];
-            line.closing.push(conn);
-            line.waker.wake();
+            let core = &self.shared.cores[core_of(conn, self.shared.cores.len())];
+            core.closing.push(conn);
+            core.waker.wake();
         }
         self.notifier.send(effects.notices);
     }

@@ -33,7 +33,8 @@ pub(crate) struct AbsentBroker {
 #[derive(Clone)]
 pub(crate) struct AbsentBrokers {
     pub(crate) ledger: Ledger<AbsentBroker>,
-    /// What a broker that is about to join has replaced: the holder of its id, and its own old id.
+    /// The entries that the next broker to join has replaced: the holder of its id, and itself
+    /// under its old id.
     replaced: Vec<AbsentBroker>,
 }
 
@@ -140,8 +141,8 @@ impl AbsentBrokers {
         }
     }
 
-    /// A slave that takes the place of its master leaves its own to it. So one broker is missing
-    /// until the old master has returned, whatever id it has then.
+    /// When a slave becomes master, the old master is recorded under the slave's id. So one
+    /// broker is missing until the old master has returned, whatever id it has then.
     fn joined(&mut self, broker: &BrokerRef) {
         let (name, cluster) = (&broker.broker_name, &broker.cluster);
         let is_same = |other: &AbsentBroker| (&other.name, &other.cluster) == (name, cluster);

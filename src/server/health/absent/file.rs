@@ -104,8 +104,8 @@ impl RecordFile {
         Ok(())
     }
 
-    /// Returns `None` if the file must be written whole. An append is not synced, because it survives
-    /// the end of the process anyway.
+    /// Returns `None` if the file must be written whole. An append is not synced, because it
+    /// survives the end of the process anyway.
     fn append(&mut self, changes: &Changes) -> Option<()> {
         let FileState::Current {
             bytes,

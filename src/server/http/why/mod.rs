@@ -29,7 +29,7 @@ pub(super) struct Query {
 enum Verdict {
     Ok,
     NeverSeen,
-    /// With a broker that did not unregister.
+    /// Its last broker has left without unregistering.
     Lost,
     Deleted,
     /// Its last broker has unregistered, or no longer registers it.

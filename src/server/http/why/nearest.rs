@@ -2,7 +2,7 @@
 
 use crate::wire::pace::Pace;
 
-/// Names in a result.
+/// Most names in a result.
 const NAMES: usize = 5;
 /// Most typing errors in a name.
 const MAX_DISTANCE: usize = 3;

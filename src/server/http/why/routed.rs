@@ -61,7 +61,7 @@ pub(super) fn explain<'a>(
     explanation
 }
 
-/// The broker names in the answer that a client of this zone gets.
+/// The broker names in the response that a client of this zone gets.
 fn names_in_route(snapshot: &Snapshot, topic: &str, zone: &str) -> BTreeSet<String> {
     let body = json::route(snapshot, topic, Some(zone)).unwrap_or_default();
     let route = RouteData::parse(&String::from_utf8_lossy(&body)).unwrap_or_default();
