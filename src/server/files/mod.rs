@@ -4,4 +4,5 @@ pub(super) mod atomic;
 pub(super) mod config;
 mod kv_times;
 pub(super) mod tables_load;
+pub(super) mod tables_path;
 pub(super) mod tables_save;

@@ -17,7 +17,7 @@ use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use tracing::{info, warn};
 
 use super::atomic::{NewFile, follow_links, if_found, store};
-use super::tables_load;
+use super::tables_path::TablesPath;
 use crate::route::Now;
 use crate::route::recovery::file::{self, FileTracker, OUTDATED_MS, RENEW_MS, Save};
 use crate::route::snapshot::Snapshot;
@@ -41,8 +41,10 @@ pub(crate) struct Saver {
 impl Saver {
     /// Returns after the first save.
     pub(crate) fn start(settings: &Settings, shared: &SharedRef) -> io::Result<Self> {
+        let location = TablesPath::of(settings);
         let mut file = SavedFile {
-            path: tables_load::path(settings),
+            path: location.current(),
+            location,
             tracker: FileTracker::default(),
             open: None,
             compaction: None,
@@ -82,6 +84,7 @@ impl Saver {
 }
 
 struct SavedFile {
+    location: TablesPath,
     path: PathBuf,
     tracker: FileTracker,
     /// The file that this process has written.
@@ -135,6 +138,9 @@ impl SavedFile {
         if brokers == 0 && self.open.is_none() && !self.path.exists() {
             // Tables that have always been empty have no file.
             return Ok(());
+        }
+        if self.open.is_none() {
+            self.path = self.location.claim();
         }
         let identity = |file: fs::Metadata| (file.dev(), file.ino());
         if let Some(file) = &self.open

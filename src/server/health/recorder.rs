@@ -16,6 +16,7 @@ use super::writable::is_private_to;
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::{Cause, Note, SomeTopics, TopicChange};
 use crate::route::{Name, Now};
+use crate::server::files::tables_path::TablesPath;
 use crate::server::log::journal_queue::{self, Item};
 use crate::server::log::{phrases, recent};
 use crate::server::process::threads;
@@ -59,7 +60,7 @@ pub(crate) fn flush() -> impl Fn() -> bool {
 }
 
 impl Recorder {
-    pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Arc<Self>> {
+    pub(crate) fn start(shared: &SharedRef, tables_path: TablesPath) -> io::Result<Arc<Self>> {
         let recorder = Arc::new(Self {
             shared: Arc::clone(shared),
             state: Mutex::new(State {
@@ -67,7 +68,7 @@ impl Recorder {
                 searched: Weak::new(),
             }),
         });
-        let path = file::path(tables_path);
+        let path = file::path(&tables_path.current());
         let (flush, flushes) = sync_channel(1);
         let own = Arc::clone(&recorder);
         let _ = FLUSH.set(flush.clone());
@@ -75,7 +76,7 @@ impl Recorder {
             // Without a sender, waiting for a flush would end at once.
             let _sender = flush;
             own.load(&path);
-            own.keep_saved(&path, &flushes);
+            own.keep_saved(&path, &tables_path, &flushes);
         })?;
         Ok(recorder)
     }
@@ -155,7 +156,12 @@ impl Recorder {
     }
 
     /// Runs for ever.
-    fn keep_saved(&self, path: &Path, flushes: &Receiver<SyncSender<()>>) {
+    fn keep_saved(
+        &self,
+        path: &Path,
+        tables_path: &TablesPath,
+        flushes: &Receiver<SyncSender<()>>,
+    ) {
         let mut file = RecordFile::new(path.to_owned(), file_limit_bytes());
         let (mut has_failed, mut periods_since_prune) = (false, 0);
         loop {
@@ -169,9 +175,11 @@ impl Recorder {
             }
             let (changes, absent) = (state.absent.take_changes(), state.absent.clone());
             drop(state);
-            let result = file.save(&absent, changes.as_ref());
+            let result = file.save(&absent, changes.as_ref(), || {
+                file::path(&tables_path.claim())
+            });
             if !has_failed && let Err(error) = &result {
-                let file = path.display();
+                let file = file.path().display();
                 warn!(
                     "{file} cannot be written, so a restart will forget what is missing: {error}"
                 );

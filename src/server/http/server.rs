@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::panic::resume_unwind;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use tracing::{info, warn};
 use super::history::{History, SAMPLE_INTERVAL, lock};
 use super::{evict, router};
 use crate::rt;
+use crate::server::files::tables_path::TablesPath;
 use crate::server::health::recorder::Recorder;
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
@@ -50,7 +50,7 @@ struct Site {
 
 /// Starts the HTTP server. Returns the address of the status page, if there is one. If a port is in
 /// use, the server starts without it and tries again later.
-pub(crate) fn start(shared: &SharedRef, tables_path: &Path) -> io::Result<Option<SocketAddr>> {
+pub(crate) fn start(shared: &SharedRef, tables_path: TablesPath) -> io::Result<Option<SocketAddr>> {
     let settings = &shared.published.load().settings;
     if !settings.has_http() {
         return Ok(None);

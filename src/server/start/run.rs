@@ -22,7 +22,7 @@ use crate::route::table::Table;
 use crate::route::writer::Writer;
 use crate::rt::{self, CoreHandle, Engine, Queue};
 use crate::server::files::config::{Files, load_kv};
-use crate::server::files::tables_load;
+use crate::server::files::tables_path::TablesPath;
 use crate::server::files::tables_save::Saver;
 use crate::server::health::{recorder, watchdog};
 use crate::server::http::server;
@@ -193,7 +193,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     let line =
         format!("The Name Server boot success. serializeType={serialize}, address {host}:{port}");
     say(&line);
-    match server::start(&shared, &tables_load::path(&plan.settings)) {
+    match server::start(&shared, TablesPath::of(&plan.settings)) {
         Ok(Some(page)) => say(&format!("Status page: http://{page}/")),
         Ok(None) => {}
         Err(error) => {

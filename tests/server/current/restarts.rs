@@ -194,14 +194,7 @@ fn servers_with_other_kv_files_do_not_share_their_tables() {
 fn servers_with_one_folder_and_port_but_other_addresses_keep_their_own_files() {
     // Earlier releases have left this file without an owner.
     let first = ready_site(&[]);
-    let kv_file = first.server.home.path("kv/kvConfig.json");
-    let home = Home::new();
-    home.write_settings(&[
-        ("namesrv.adminAddress", "127.0.0.1:0"),
-        ("bindAddress", "127.0.0.2"),
-        ("kvConfigPath", kv_file.to_str().unwrap()),
-    ]);
-    let second = start(home);
+    let second = start_at_other_address(&first);
     assert!(has_route(&first, "t") && !has_route(&second, "t"));
     let _broker = register(&second, &SECOND_BROKER.register(1, &["v", "w"]));
     send_deletion(&first, "u");
@@ -230,4 +223,33 @@ fn servers_with_one_folder_and_port_but_other_addresses_keep_their_own_files() {
 fn send_deletion(site: &Site, topic: &str) {
     let deletion = Request::new(216).with("topic", topic);
     assert_eq!(site.server.connect().ask(&deletion).code, 0);
+}
+
+#[test]
+fn servers_that_start_empty_in_one_folder_keep_their_own_files() {
+    let first = Site::start();
+    let second = start_at_other_address(&first);
+    let _brokers = [
+        register(&second, &SECOND_BROKER.register(1, &["v", "w"])),
+        register(&first, &BROKER.register(1, &["t", "u"])),
+    ];
+    let (first, second) = (stop(first), stop(second));
+    let routes = |site: &Site| ["t", "v"].map(|topic| has_route(site, topic));
+    let (first, second) = (start(first), start(second));
+    assert_eq!(
+        [routes(&first), routes(&second)],
+        [[true, false], [false, true]]
+    );
+}
+
+/// A server with the folder of `first`. Both have `listenPort=0`, so their files have the same port.
+fn start_at_other_address(first: &Site) -> Site {
+    let kv_file = first.server.home.path("kv/kvConfig.json");
+    let home = Home::new();
+    home.write_settings(&[
+        ("namesrv.adminAddress", "127.0.0.1:0"),
+        ("bindAddress", "127.0.0.2"),
+        ("kvConfigPath", kv_file.to_str().unwrap()),
+    ]);
+    start(home)
 }

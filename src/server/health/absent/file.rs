@@ -79,8 +79,18 @@ impl RecordFile {
         }
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// `changes` lead from the record of the last call to `absent`; `None` if they are not known.
-    pub(crate) fn save(&mut self, absent: &Absent, changes: Option<&Changes>) -> io::Result<()> {
+    /// `claim_path` is called before the file is written whole.
+    pub(crate) fn save(
+        &mut self,
+        absent: &Absent,
+        changes: Option<&Changes>,
+        claim_path: impl FnOnce() -> PathBuf,
+    ) -> io::Result<()> {
         let is_unchanged = changes.is_some_and(|changes| {
             !changes.has_entries() && changes.dropped_times() == self.saved_dropped_times
         });
@@ -91,6 +101,7 @@ impl RecordFile {
             return Ok(());
         }
         self.state = FileState::Outdated;
+        self.path = claim_path();
         let content = absent.to_content();
         self.saved_dropped_times = content.dropped_times();
         let bytes = encode_file(content)?;
@@ -142,7 +153,8 @@ mod tests {
         let mut absent = Absent::new(LIMIT_BYTES, 0);
         let mut save = |absent: &mut Absent| {
             let changes = absent.take_changes();
-            file.save(absent, changes.as_ref()).unwrap();
+            file.save(absent, changes.as_ref(), || path.clone())
+                .unwrap();
         };
         save(&mut absent);
         assert!(!path.exists());
