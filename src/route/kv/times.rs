@@ -21,7 +21,8 @@ const RECORD_BYTES: usize = 128;
 const MAX_RECORD_BYTES: usize = MAX_RECORDS_BYTES / 64;
 
 /// The period in which a change was made, on the wall clock. It is one instant for a change by a
-/// request, and longer for one that was only found in the file.
+/// request. It is longer if the request has waited out a stall, or if the change was only found in
+/// the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChangeTime {
     earliest_ms: i64,
@@ -33,6 +34,14 @@ impl ChangeTime {
         Self {
             earliest_ms: wall_ms,
             latest_ms: wall_ms,
+        }
+    }
+
+    /// Any time from `earliest_ms` to `latest_ms`.
+    pub(crate) fn between(earliest_ms: i64, latest_ms: i64) -> Self {
+        Self {
+            earliest_ms: earliest_ms.min(latest_ms),
+            latest_ms,
         }
     }
 
@@ -122,10 +131,7 @@ impl From<StoredTimes> for Times {
     fn from(stored: StoredTimes) -> Self {
         let mut times = Self::undated(stored.undated_until_ms);
         for record in stored.records {
-            let time = ChangeTime {
-                earliest_ms: record.earliest_ms.min(record.latest_ms),
-                latest_ms: record.latest_ms.max(record.earliest_ms),
-            };
+            let time = ChangeTime::between(record.earliest_ms, record.latest_ms);
             let key = (record.namespace.into(), record.key.into());
             times.insert(key, record.digest, time);
         }

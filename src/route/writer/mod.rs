@@ -106,10 +106,7 @@ impl Writer {
             .commands += 1;
         let origin = envelope.origin;
         let outcome = match envelope.command {
-            Command::Persist(change) => {
-                self.persist
-                    .push(origin, change, now.wall_ms, &self.table.limits)
-            }
+            Command::Persist(change) => self.persist.push(origin, change, now, &self.table.limits),
             Command::Gone if phase == Phase::Stopping => None,
             _ => {
                 let is_request = !matches!(envelope.command, Command::Gone);
@@ -132,6 +129,7 @@ impl Writer {
 
     /// A core has stood still for `late_ms`: see [`Table::note_stall`].
     pub fn core_stalled(&mut self, now: Now, late_ms: u64) {
+        self.persist.note_stall(now, late_ms);
         self.table.note_stall(now, late_ms);
     }
 

@@ -30,11 +30,18 @@ const COARSE_TICK_MS: i64 = 2000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct TimesFile {
+struct Stored {
     format: u32,
+    tables_digest: u64,
+    /// The digest of [`Times::text`]. A wrong time would let an old value win on every server.
+    checksum: u64,
+    times: StoredTimes,
+}
+
+pub(super) struct TimesFile {
     /// Identifies the content of `kvConfig.json` for which the times were written.
     tables_digest: u64,
-    times: StoredTimes,
+    times: Times,
 }
 
 /// Like the backup, the file lies beside the target of a link.
@@ -61,18 +68,26 @@ fn parse(path: &Path) -> io::Result<Option<TimesFile>> {
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
     let json = text::decode(&bytes).map_err(|error| io::Error::other(error.to_string()))?;
-    match serde_json::from_slice(&json)? {
-        file @ TimesFile { format: FORMAT, .. } => Ok(Some(file)),
-        _ => Err(io::Error::other("a later release has written it")),
+    let stored: Stored = serde_json::from_slice(&json)?;
+    if stored.format != FORMAT {
+        return Err(io::Error::other("a later release has written it"));
     }
+    let times = Times::from(stored.times);
+    if digest(&times.text()) != stored.checksum {
+        return Err(io::Error::other("its checksum is wrong"));
+    }
+    Ok(Some(TimesFile {
+        tables_digest: stored.tables_digest,
+        times,
+    }))
 }
 
 /// The times of `kv`, the tables that were just read from `kv_path` as `content`.
 pub(super) fn times_of(kv: &Kv, kv_path: &Path, content: &[u8], file: Option<TimesFile>) -> Times {
     let mut times = match file {
-        Some(file) if file.tables_digest == digest(content) => return file.times.into(),
+        Some(file) if file.tables_digest == digest(content) => return file.times,
         // A lost or emptied file does not mean that somebody has deleted each key.
-        Some(file) if !is_blank(content) => file.times.into(),
+        Some(file) if !is_blank(content) => file.times,
         _ => Times::default(),
     };
     let value_of = |namespace: &str, key: &str| kv.get(namespace, key).map(|value| &**value);
@@ -107,7 +122,10 @@ pub(super) fn update_both(kv_path: &Path, write: &KvWrite, limits: &Limits) -> i
         let Some((tables_digest, times)) = new_times.take() else {
             return;
         };
-        let head = format!("{{\"format\":{FORMAT},\"tablesDigest\":{tables_digest},\"times\":");
+        let checksum = digest(&times.text());
+        let head = format!(
+            r#"{{"format":{FORMAT},"tablesDigest":{tables_digest},"checksum":{checksum},"times":"#
+        );
         let content = [head.as_bytes(), &times.text(), b"}\n"].concat();
         let path = path_beside(kv_path);
         // The change is stored, so it must not be refused. The next start finds it as an edit.

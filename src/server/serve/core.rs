@@ -20,7 +20,7 @@ use super::unsent::UnsentBodies;
 use crate::connection::EndReason;
 use crate::connection::memory::FrameMemory;
 use crate::route::Now;
-use crate::route::command::Envelope;
+use crate::route::command::{Command, Envelope};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::stall::CLOSING_STALL_MS;
 use crate::rt;
@@ -186,6 +186,10 @@ impl Core {
         let parsed = envelope.command.size_bytes();
         if !self.flush_gone() || !has_room || !self.shared.budgets.try_reserve_command(parsed) {
             return Err(envelope);
+        }
+        if matches!(envelope.command, Command::Persist(_)) {
+            // The writer dates key-value changes, and this one may have waited out a stall.
+            self.report_stall();
         }
         self.send_to_writer(envelope)
             .inspect_err(|_| self.shared.budgets.release_command(parsed))?;

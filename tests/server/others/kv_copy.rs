@@ -197,6 +197,46 @@ fn change_during_a_stall_is_copied() {
 }
 
 #[test]
+#[ignore = "waits: the server stands still for five seconds"]
+fn request_that_waited_out_a_stall_does_not_undo_a_later_one_elsewhere() {
+    let source = Server::start();
+    let site = ready_site(&[("namesrv.warmFrom", &source.address.to_string())]);
+    let mut admin = site.server.connect();
+    site.server.signal("STOP");
+    admin.send(&put_kv(MARKS, "ba", "readonly").json_frame());
+    drain(&[&source]);
+    undrain(&[&source]);
+    thread::sleep(Duration::from_secs(5));
+    site.server.signal("CONT");
+    assert_eq!(admin.answer().1, Answer::success());
+    let source = copy_of(&site.server, source.kill());
+    assert!(!is_drained(&source));
+    source.wait_for_log(&["WARN", "key-value conflict", MARKS]);
+}
+
+#[test]
+fn changed_time_is_not_believed() {
+    let (source, other) = (Server::start(), Server::start());
+    put(&[&source], "t", "old");
+    put(&[&other], "t", "new");
+    let home = other.kill();
+    let times = home.read(TIMES);
+    // Written again by an editor.
+    let json: Value = serde_json::from_str(&times).unwrap();
+    fs::write(home.path(TIMES), format!("\u{feff}{json:#}")).unwrap();
+    let check = || home.run(&["--check", "-c", "namesrv.properties"]).stdout;
+    assert!(!check().contains(".times"));
+    fs::write(home.path(TIMES), times.replace("Ms\":1", "Ms\":")).unwrap();
+    assert!(check().contains("its checksum is wrong"));
+    put(&[&source], "u", "theirs");
+    let copy = copy_of(&source, home);
+    assert_eq!(
+        ["t", "u"].map(|key| get(&copy, key).unwrap()),
+        ["new", "theirs"]
+    );
+}
+
+#[test]
 fn source_without_times_adds_missing_keys_and_conflicts_are_reported() {
     let (source, other) = (Server::start(), Server::start());
     put(&[&other], "both", "own");
