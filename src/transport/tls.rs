@@ -14,8 +14,9 @@ use crate::settings::limits::Limits;
 const RECORD_BYTES: usize = 16 * 1024;
 /// Largest difference between the size of a record and that of its content.
 const RECORD_OVERHEAD_BYTES: usize = 64;
-/// A client with a larger hello gets no [`Fallback`]. Real ones have up to 2 KiB.
-const HELLO_BYTES: usize = 4096;
+/// A client with a larger hello gets no [`Fallback`]. A hello takes several KiB if its session ticket
+/// contains the client's certificates.
+const HELLO_BYTES: usize = 16 * 1024;
 
 type State<'c, 'i> = ConnectionState<'c, 'i, ServerConnectionData>;
 

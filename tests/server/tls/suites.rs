@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use rustls::CipherSuite::{self, *};
-use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
-use rustls::{ClientConfig, NamedGroup};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::{ClientConfig, NamedGroup, SupportedProtocolVersion};
 
 use super::ask_by_openssl;
 use crate::secure::{Authority, SecurePeer};
@@ -119,15 +119,7 @@ fn p384_is_used_only_with_clients_that_offer_nothing_else() {
         (vec![SECP384R1, SECP256R1], NamedGroup::secp256r1),
     ] {
         for version in rustls::ALL_VERSIONS {
-            let provider = CryptoProvider {
-                kx_groups: kx_groups.clone(),
-                ..CryptoProvider::clone(authority.client(None).crypto_provider())
-            };
-            let client = ClientConfig::builder_with_provider(provider.into())
-                .with_protocol_versions(&[version])
-                .unwrap()
-                .with_root_certificates(authority.roots())
-                .with_no_client_auth();
+            let client = client_with(&authority, &kx_groups, version);
             let mut peer = SecurePeer::connect(&server, &Arc::new(client));
             assert!(
                 peer.try_ask(&route("t")).is_ok(),
@@ -136,4 +128,33 @@ fn p384_is_used_only_with_clients_that_offer_nothing_else() {
             assert_eq!(peer.key_exchange_group(), Some(expected), "{version:?}");
         }
     }
+}
+
+#[test]
+fn hello_in_many_records_gets_p384_up_to_16_kib() {
+    let authority = Authority::new();
+    let server = authority.sign().serve(Home::new(), &[]);
+    for (padding_kib, is_served) in [(12, true), (17, false)] {
+        let mut client = client_with(&authority, &[SECP384R1], &rustls::version::TLS13);
+        client.alpn_protocols = vec![vec![b'x'; 255]; 4 * padding_kib];
+        client.max_fragment_size = Some(500);
+        let response = SecurePeer::connect(&server, &Arc::new(client)).try_ask(&route("t"));
+        assert_eq!(response.is_ok(), is_served, "{padding_kib} KiB");
+    }
+}
+
+fn client_with(
+    authority: &Authority,
+    kx_groups: &[&'static dyn SupportedKxGroup],
+    version: &'static SupportedProtocolVersion,
+) -> ClientConfig {
+    let provider = CryptoProvider {
+        kx_groups: kx_groups.to_vec(),
+        ..CryptoProvider::clone(authority.client(None).crypto_provider())
+    };
+    ClientConfig::builder_with_provider(provider.into())
+        .with_protocol_versions(&[version])
+        .unwrap()
+        .with_root_certificates(authority.roots())
+        .with_no_client_auth()
 }
