@@ -10,6 +10,7 @@ use std::panic::{self, AssertUnwindSafe, catch_unwind};
 use std::process::exit;
 use std::thread::{self, JoinHandle};
 
+use super::escape::escape_controls;
 use super::log_queue::{FLUSH_TIMEOUT, LOG_QUEUE};
 use crate::rt::{self, CoreHandle, Engine, Panicked};
 use crate::server::complain;
@@ -84,6 +85,7 @@ pub(crate) fn fail(message: &str) -> ! {
     });
     tracing::error!("{message}");
     LOG_QUEUE.wait_until_written();
-    complain(message);
+    // A panic may quote text from a peer.
+    complain(&escape_controls(message));
     exit(1)
 }
