@@ -23,6 +23,24 @@ impl Batch {
         Self { output, sent: 0 }
     }
 
+    #[cfg(feature = "server")]
+    pub(crate) fn empty() -> Self {
+        Self::new(Output::default())
+    }
+
+    /// Drops the responses, but keeps the buffer.
+    #[cfg(feature = "server")]
+    pub(crate) fn clear(&mut self) {
+        self.output.clear();
+        self.sent = 0;
+    }
+
+    /// Memory of the batch after [`Batch::clear`].
+    #[cfg(feature = "server")]
+    pub(crate) fn capacity_bytes(&self) -> usize {
+        self.output.buf.capacity() + self.output.shared.capacity() * size_of::<(usize, Bytes)>()
+    }
+
     /// The unsent bytes, as slices for one call of the kernel, which takes at most 1,024 of them.
     pub fn slices(&self) -> SmallVec<[IoSlice<'_>; 8]> {
         self.output.io_slices(self.sent)

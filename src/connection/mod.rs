@@ -13,6 +13,8 @@
 //! Deliberately absent: sockets, clocks, and coordination between connections ([`memory`] divides
 //! the memory for large frames).
 
+#[cfg(feature = "server")]
+mod ahead;
 mod batch;
 mod frame_buffer;
 pub mod memory;

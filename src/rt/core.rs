@@ -8,21 +8,28 @@ use std::rc::Rc;
 use std::sync::mpsc::sync_channel;
 use std::thread::{self, JoinHandle};
 
-use super::engine::{self, Engine, NoIoUring};
+use super::engine::{self, Engine, IoPath, NoIoUring};
 use super::host;
 use super::tasks::{Core, Panicked, Queue};
 
 #[derive(Debug)]
 pub struct CoreHandle {
     thread: JoinHandle<Result<(), Panicked>>,
-    no_io_uring: Option<NoIoUring>,
+    path: IoPath,
 }
 
 impl CoreHandle {
     /// Why [`Engine::Auto`] took epoll for this core, if it did.
     #[must_use]
     pub fn no_io_uring(&self) -> Option<&NoIoUring> {
-        self.no_io_uring.as_ref()
+        match &self.path {
+            IoPath::Epoll(reason) => reason.as_ref(),
+            IoPath::Completions | IoPath::Readiness(_) => None,
+        }
+    }
+
+    pub(crate) fn io_path(&self) -> &IoPath {
+        &self.path
     }
 
     /// Waits for the end of the core. Blocks, so it must not be called on a core.
@@ -66,12 +73,30 @@ where
     F: Future<Output = ()> + 'static,
     P: FnOnce(&Panicked) + Send + 'static,
 {
+    spawn_core_with(cpu, engine, false, name, main, on_panic)
+}
+
+/// As [`spawn_core`]. With `wants_completions` the ring gets receive buffers where the kernel
+/// allows it, which [`Stream::with_completions`](super::Stream::with_completions) needs.
+pub(crate) fn spawn_core_with<M, F, P>(
+    cpu: Option<usize>,
+    engine: Engine,
+    wants_completions: bool,
+    name: &str,
+    main: M,
+    on_panic: P,
+) -> io::Result<CoreHandle>
+where
+    M: FnOnce() -> F + Send + 'static,
+    F: Future<Output = ()> + 'static,
+    P: FnOnce(&Panicked) + Send + 'static,
+{
     let (ready, started) = sync_channel(1);
     let thread = thread::Builder::new()
         .name(name.to_owned())
         .spawn(move || {
             let pinned = cpu.map_or(Ok(()), host::pin_thread);
-            let opened = pinned.and_then(|()| engine::open(engine));
+            let opened = pinned.and_then(|()| engine::open(engine, wants_completions));
             let is_open = opened.is_ok();
             // The starter waits for exactly one message, so sending cannot fail.
             let _ = ready.send(opened);
@@ -82,10 +107,7 @@ where
             }
         })?;
     match started.recv() {
-        Ok(Ok(no_io_uring)) => Ok(CoreHandle {
-            thread,
-            no_io_uring,
-        }),
+        Ok(Ok(path)) => Ok(CoreHandle { thread, path }),
         Ok(Err(error)) => Err(error),
         Err(_) => Err(io::Error::other("the thread ended before it was ready")),
     }

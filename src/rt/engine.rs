@@ -16,7 +16,7 @@ use super::host::memlock_limit_bytes;
 use super::kernel::has_reliable_polls;
 use super::sockets::Sockets;
 use super::sockets::epoll::Epoll;
-use super::sockets::ring::Ring;
+use super::sockets::ring::{BUFFERS, Ring};
 use super::tasks::Core;
 use super::tasks::schedule::{Glommio, Own, Schedule};
 
@@ -43,6 +43,17 @@ pub enum Engine {
     IoUring,
     /// epoll, which every Linux has.
     Epoll,
+}
+
+/// How a core moves the bytes of its connections.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum IoPath {
+    /// The ring accepts, receives and sends.
+    Completions,
+    /// The ring only reports readiness. Has the reason, if completions were wanted.
+    Readiness(Option<String>),
+    /// Has the reason, if io_uring was allowed.
+    Epoll(Option<NoIoUring>),
 }
 
 /// Why a core cannot use io_uring.
@@ -89,19 +100,24 @@ fn is_disabled() -> bool {
     fs::read_to_string("/proc/sys/kernel/io_uring_disabled").is_ok_and(|value| value.trim() != "0")
 }
 
-/// Makes this thread a core. Returns why it does not run on io_uring although `wanted` allows it.
+/// Makes this thread a core. Returns the best path that is both wanted and available.
 ///
 /// # Errors
 /// The wanted engine is not available.
-pub(super) fn open(wanted: Engine) -> io::Result<Option<NoIoUring>> {
+pub(super) fn open(wanted: Engine, wants_completions: bool) -> io::Result<IoPath> {
     let mut refused = None;
     if wanted == Engine::Auto && !has_reliable_polls() {
         refused = Some(NoIoUring::TooOld);
     } else if wanted != Engine::Epoll {
         match open_io_uring() {
-            Ok((ring, executor)) => {
+            Ok((mut ring, executor)) => {
+                let path = match wants_completions.then(|| ring.provide_buffers(BUFFERS)) {
+                    Some(Ok(())) => IoPath::Completions,
+                    Some(Err(error)) => IoPath::Readiness(Some(error.to_string())),
+                    None => IoPath::Readiness(None),
+                };
                 let schedule = Schedule::Glommio(Glommio::new(executor));
-                return Core::open(schedule, Sockets::IoUring(Box::new(ring))).map(|()| None);
+                return Core::open(schedule, Sockets::IoUring(Box::new(ring))).map(|()| path);
             }
             Err(error) => refused = Some(NoIoUring::from_error(&error)),
         }
@@ -110,7 +126,7 @@ pub(super) fn open(wanted: Engine) -> io::Result<Option<NoIoUring>> {
         Some(refused) if wanted == Engine::IoUring => Err(io::Error::other(refused)),
         refused => {
             let sockets = Sockets::Epoll(Epoll::open()?);
-            Core::open(Schedule::Own(Own::default()), sockets).map(|()| refused)
+            Core::open(Schedule::Own(Own::default()), sockets).map(|()| IoPath::Epoll(refused))
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The runtime: threads that run tasks, and TCP sockets on them. It knows nothing of RocketMQ.
 //!
-//! A core learns from io_uring or from epoll ([`Engine`]) that a socket is ready; code outside of
-//! this directory does not depend on which. Only the files here name glommio, and only they contain
-//! `unsafe`.
+//! A core learns from io_uring or from epoll ([`Engine`]) that a socket is ready. On the server's
+//! cores, io_uring also accepts, receives and sends (`sockets/ring.rs`). Only the files here name
+//! glommio, and only they contain `unsafe`.
 //!
 //! Invariants:
 //! - A [`Stream`] or a [`Listener`] in use belongs to one task of one core. An [`OwnedFd`] is how
@@ -19,6 +19,10 @@
 #![allow(
     unsafe_code,
     reason = "requests to io_uring and the scheduler, which no safe crate covers"
+)]
+#![cfg_attr(
+    not(feature = "server"),
+    expect(dead_code, reason = "only the server lets the ring move its bytes")
 )]
 
 mod core;
@@ -39,6 +43,13 @@ mod wake;
 mod watch;
 
 pub use self::core::{CoreHandle, spawn, spawn_core};
+#[cfg(feature = "server")]
+pub(crate) use self::{
+    core::spawn_core_with,
+    engine::IoPath,
+    net::acceptor::Acceptor,
+    sockets::{ring::ACCEPTED_AHEAD, uring::Payload},
+};
 pub use engine::{Engine, NoIoUring};
 #[cfg(feature = "server")]
 pub(crate) use host::return_free_memory_soon;

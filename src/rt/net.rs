@@ -15,9 +15,12 @@ use rustix::io::Errno;
 use rustix::net::{SocketFlags, accept_with};
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, Type};
 
+use super::sockets::Reading;
 use super::stream::{Stream, canonical};
 use super::turn::sleep;
 use super::watch::Watch;
+
+pub(super) mod acceptor;
 
 /// How a listening socket is made.
 #[derive(Clone, Copy, Debug)]
@@ -168,8 +171,12 @@ impl Listener {
     /// # Panics
     /// When this thread is not a core.
     pub fn from_fd(fd: OwnedFd) -> io::Result<Self> {
+        Self::with_reading(fd, Reading::Poll)
+    }
+
+    fn with_reading(fd: OwnedFd, reading: Reading) -> io::Result<Self> {
         SockRef::from(&fd).set_nonblocking(true)?;
-        let watch = Watch::of_listener(fd.as_fd());
+        let watch = Watch::of_listener(fd.as_fd(), reading);
         Ok(Self { fd, watch })
     }
 
@@ -184,10 +191,20 @@ impl Listener {
     /// one. A connection that ended before it was accepted is no error.
     pub async fn accept(&self) -> io::Result<OwnedFd> {
         loop {
+            match self.try_accept()? {
+                Some(socket) => return Ok(socket),
+                None => self.readable().await?,
+            }
+        }
+    }
+
+    /// Returns `None` if no connection is waiting.
+    fn try_accept(&self) -> io::Result<Option<OwnedFd>> {
+        loop {
             match accept_with(&self.fd, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC) {
-                Err(Errno::AGAIN) => self.readable().await?,
+                Err(Errno::AGAIN) => return Ok(None),
                 Err(Errno::INTR | Errno::CONNABORTED) => {}
-                accepted => return Ok(accepted?),
+                accepted => return Ok(Some(accepted?)),
             }
         }
     }

@@ -3,8 +3,11 @@
 //! Events are edge-triggered. A task that has read a socket until it is empty calls
 //! [`Sockets::emptied`]; the next event marks the socket as readable again. An ended stream stays
 //! readable.
+//!
+//! A ring with buffers also moves the bytes: see [`ring`].
 
 use std::cell::{Cell, RefCell};
+use std::fmt;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::rc::Rc;
@@ -12,12 +15,22 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use rustix::event::epoll::EventFlags;
+use rustix::io::Errno;
 
 use epoll::Epoll;
+use inbox::Inbox;
 use ring::Ring;
 
 pub(super) mod epoll;
+mod inbox;
 pub(super) mod ring;
+pub(super) mod uring;
+
+/// `sendmsg` fails with more slices than this; a shorter send is always legal.
+pub(super) const MAX_SLICES: usize = 1024;
+
+/// A send never waits, and never raises SIGPIPE.
+pub(super) const SEND_FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
 
 /// After one of these events the stream has ended, so a read never waits again. poll(2) and
 /// epoll(7) use the same bits.
@@ -40,10 +53,10 @@ impl Sockets {
         }
     }
 
-    /// Starts to watch a socket for reading.
-    pub(super) fn add(&mut self, fd: BorrowedFd<'_>) -> Rc<State> {
+    /// Starts to watch a socket for reading. Without buffers, that is always [`Reading::Poll`].
+    pub(super) fn add(&mut self, fd: BorrowedFd<'_>, reading: Reading) -> Rc<State> {
         match self {
-            Self::IoUring(ring) => ring.add(fd),
+            Self::IoUring(ring) => ring.add(fd, reading),
             Self::Epoll(epoll) => epoll.add(fd),
         }
     }
@@ -51,6 +64,7 @@ impl Sockets {
     pub(super) fn remove(&mut self, state: &State) {
         state.is_closed.set(true);
         state.waker.take();
+        state.inbox.take();
         match self {
             Self::IoUring(ring) => ring.remove(state),
             Self::Epoll(epoll) => epoll.remove(state),
@@ -65,6 +79,13 @@ impl Sockets {
         }
     }
 
+    /// Submits the queued sends now. Otherwise they wait for the next [`Sockets::poll_events`].
+    pub(super) fn submit_sends(&mut self) {
+        if let Self::IoUring(ring) = self {
+            ring.submit_sends();
+        }
+    }
+
     /// Marks a socket as empty, after a read that returned less than its buffer holds.
     pub(super) fn emptied(&mut self, state: &State) {
         if state.has_ended.get() {
@@ -74,9 +95,9 @@ impl Sockets {
         // Not earlier: while bytes are waiting, each new request would complete at once and fill
         // the ring.
         if let Self::IoUring(ring) = self
-            && !state.is_read_asked.get()
+            && state.reading.get().is_none()
         {
-            ring.ask_for_read(state);
+            ring.start_reading(state);
         }
     }
 
@@ -86,83 +107,135 @@ impl Sockets {
         if !state.waits_for_room.replace(true)
             && let Self::IoUring(ring) = self
         {
-            ring.ask_for_room(state);
+            ring.wait_for_room(state);
         }
     }
 }
 
+/// How the core learns of a socket's input. All but the first need a ring with buffers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// Each event marks the socket as readable.
+    Poll,
+    /// The next event does. The socket can then change to one of the following.
+    PollOnce,
+    /// The ring receives bytes into the [`Inbox`] (multishot).
+    Receive,
+    /// The ring accepts connections into the [`Inbox`] (multishot).
+    Accept,
+}
+
 /// The state of one watched socket.
-#[derive(Debug)]
 pub(super) struct State {
-    pub(super) fd: RawFd,
+    fd: RawFd,
     /// Its key in the slab of the engine.
-    pub(super) slot: usize,
+    slot: u32,
     /// An event came since the socket was last found empty.
     is_readable: Cell<bool>,
     has_ended: Cell<bool>,
-    /// The kernel refused to watch it, with this error number.
-    refused: Cell<Option<i32>>,
-    pub(super) waits_for_room: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
-    /// Whether io_uring has a poll request for reading. The kernel ends that request when its queue
-    /// of completions is full.
-    pub(super) is_read_asked: Cell<bool>,
-    /// Poll requests that the kernel has not ended.
-    pub(super) requests: Cell<u32>,
-    pub(super) is_closed: Cell<bool>,
+    is_closed: Cell<bool>,
+    /// The kernel refused to watch it, with this error.
+    refused: Cell<Option<Errno>>,
+    waits_for_room: Cell<bool>,
+    /// Stays after a wake, because cloning and dropping it are atomic operations.
+    waker: Cell<Option<Waker>>,
+    is_waiting: Cell<bool>,
+    /// The request for reading that the ring has now.
+    pub(super) reading: Cell<Option<Reading>>,
+    /// Whether that request was cancelled.
+    is_cancelled: Cell<bool>,
+    pub(super) next_reading: Cell<Reading>,
+    pub(super) inbox: RefCell<Inbox>,
+    /// Comes after the bytes of the inbox.
+    pub(super) receive_error: Cell<Option<Errno>>,
+    /// The ring has received bytes since the last send: see `Stream::check_for_reset`.
+    pub(super) may_hide_reset: Cell<bool>,
+    pub(super) is_sending: Cell<bool>,
+    pub(super) waits_for_send: Cell<bool>,
+}
+
+impl fmt::Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut state = f.debug_struct("State");
+        state.field("fd", &self.fd).finish_non_exhaustive()
+    }
 }
 
 impl State {
-    pub(super) fn new(fd: BorrowedFd<'_>, slot: usize) -> Rc<Self> {
+    fn new(fd: BorrowedFd<'_>, slot: usize) -> Rc<Self> {
         Rc::new(Self {
             fd: fd.as_raw_fd(),
-            slot,
+            slot: slot as u32,
             is_readable: Cell::new(false),
             has_ended: Cell::new(false),
+            is_closed: Cell::new(false),
             refused: Cell::new(None),
             waits_for_room: Cell::new(false),
-            waker: RefCell::new(None),
-            is_read_asked: Cell::new(false),
-            requests: Cell::new(0),
-            is_closed: Cell::new(false),
+            waker: Cell::new(None),
+            is_waiting: Cell::new(false),
+            reading: Cell::new(None),
+            is_cancelled: Cell::new(false),
+            next_reading: Cell::new(Reading::Poll),
+            inbox: RefCell::default(),
+            receive_error: Cell::new(None),
+            may_hide_reset: Cell::new(false),
+            is_sending: Cell::new(false),
+            waits_for_send: Cell::new(false),
         })
     }
 
+    fn slot(&self) -> usize {
+        self.slot as usize
+    }
+
+    /// Whether the ring has a request of this socket that has not ended.
+    fn has_requests(&self) -> bool {
+        self.reading.get().is_some() || self.waits_for_room.get() || self.is_sending.get()
+    }
+
+    /// Whether the ring can receive, accept and send for this socket.
+    pub(super) fn has_completions(&self) -> bool {
+        self.next_reading.get() != Reading::Poll
+    }
+
     /// Records that there is something to read, or that the stream has ended.
-    pub(super) fn record(&self, events: EventFlags) {
+    fn record(&self, events: EventFlags) {
         self.is_readable.set(true);
         if events.intersects(ENDED) {
             self.has_ended.set(true);
         }
     }
 
-    pub(super) fn refuse(&self, errno: i32) {
+    fn refuse(&self, errno: Errno) {
         self.is_readable.set(true);
         self.refused.set(Some(errno));
     }
 
-    pub(super) fn wake(&self) {
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
+    fn wake(&self) {
+        if self.is_waiting.take() {
+            let waker = self.waker.take();
+            waker.iter().for_each(Waker::wake_by_ref);
+            self.waker.set(waker);
         }
     }
 
-    /// Whether there may be something to read.
+    /// Whether a system call may find something to read.
     pub(super) fn is_readable(&self) -> bool {
         self.is_readable.get()
     }
 
     /// The error, if the kernel refused to watch this socket.
     pub(super) fn refused(&self) -> Option<io::Error> {
-        self.refused.get().map(io::Error::from_raw_os_error)
+        self.refused.get().map(Into::into)
     }
 
     /// Wakes the task with the next event.
     pub(super) fn wait(&self, cx: &Context<'_>) {
-        let mut waker = self.waker.borrow_mut();
-        match &mut *waker {
-            Some(waker) => waker.clone_from(cx.waker()),
-            none => *none = Some(cx.waker().clone()),
-        }
+        let known = self
+            .waker
+            .take()
+            .filter(|known| known.will_wake(cx.waker()));
+        self.waker.set(known.or_else(|| Some(cx.waker().clone())));
+        self.is_waiting.set(true);
     }
 }

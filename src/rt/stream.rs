@@ -9,10 +9,11 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use socket2::{SockAddr, Socket};
 
+use super::sockets::ring::BULK_BYTES;
+use super::sockets::{MAX_SLICES, Reading, SEND_FLAGS};
 use super::watch::Watch;
 
-/// `sendmsg` fails with more slices than this; a shorter send is always legal.
-const MAX_SLICES: usize = 1024;
+mod completions;
 
 /// A connected TCP socket, owned by one task of one core.
 ///
@@ -48,6 +49,13 @@ impl Stream {
             !buf.is_empty(),
             "an empty buffer would look like the end of the stream"
         );
+        let state = self.watch.state();
+        if let read @ 1.. = state.inbox.borrow_mut().read(buf) {
+            return Poll::Ready(Ok(read));
+        }
+        if let Some(errno) = state.receive_error.take() {
+            return Poll::Ready(Err(errno.into()));
+        }
         if self.watch.is_readable() {
             match recv(&self.socket, &mut *buf, RecvFlags::DONTWAIT) {
                 Err(Errno::AGAIN) => {
@@ -59,6 +67,10 @@ impl Stream {
                 Err(error) => return Poll::Ready(Err(error.into())),
                 Ok((received, _)) => {
                     if (1..buf.len()).contains(&received) {
+                        if state.has_completions() && received < BULK_BYTES {
+                            // For bulk data one `recv` is cheaper than many small buffers.
+                            state.next_reading.set(Reading::Receive);
+                        }
                         self.watch.emptied();
                     }
                     return Poll::Ready(Ok(received));
@@ -75,13 +87,16 @@ impl Stream {
     /// # Errors
     /// The connection is broken. SIGPIPE is never raised.
     pub fn try_send(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+        debug_assert!(
+            !self.watch.state().is_sending.get(),
+            "this would overtake the queued send"
+        );
         let sent = match slices {
             [] => Ok(0),
-            [slice] => self.socket.send_with_flags(slice, flags),
+            [slice] => self.socket.send_with_flags(slice, SEND_FLAGS),
             _ => {
                 let some = &slices[..slices.len().min(MAX_SLICES)];
-                self.socket.send_vectored_with_flags(some, flags)
+                self.socket.send_vectored_with_flags(some, SEND_FLAGS)
             }
         };
         match sent {
@@ -155,7 +170,8 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // The poll request in the ring keeps the socket open after `close`, which would delay FIN.
+        self.watch.submit_requests();
+        // A request in the ring keeps the socket open after `close`, which would delay FIN.
         // If the connection is already gone, an error does not matter.
         let _ = self.shutdown_both();
     }

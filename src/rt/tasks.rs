@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use slab::Slab;
 
-use super::sockets::{Sockets, State};
+use super::sockets::{Reading, Sockets, State};
 use super::timers::Timers;
 use super::wake::{Remote, TaskWaker};
 use schedule::Schedule;
@@ -106,7 +106,7 @@ impl Core {
     pub(super) fn open(schedule: Schedule, mut sockets: Sockets) -> std::io::Result<()> {
         let remote = Arc::new(Remote::new()?);
         let core = Self {
-            event: sockets.add(remote.event()),
+            event: sockets.add(remote.event(), Reading::Poll),
             remote,
             tasks: RefCell::default(),
             runnable: Cell::new(0),
@@ -226,7 +226,13 @@ impl Core {
         self.runnable.set(self.runnable.get() - 1);
         self.steps.set(self.steps.get() + 1);
         self.has_continued.set(false);
-        task.body.take()
+        let (queue, body) = (task.queue, task.body.take());
+        drop(tasks);
+        if queue != Queue::Default {
+            // Responses must not wait for a slice of long work.
+            self.sockets.borrow_mut().submit_sends();
+        }
+        body
     }
 
     fn end(&self, id: usize, body: Body, panicked: Option<Box<dyn Any + Send>>) {

@@ -5,7 +5,8 @@ use std::os::fd::BorrowedFd;
 use std::rc::Rc;
 use std::task::Context;
 
-use super::sockets::{Sockets, State};
+use super::sockets::ring::Ring;
+use super::sockets::{Reading, Sockets, State};
 use super::tasks::Core;
 
 #[cfg(test)]
@@ -22,21 +23,48 @@ impl Watch {
     /// # Panics
     /// When this thread is not a core.
     pub(super) fn new(fd: BorrowedFd<'_>) -> Self {
+        Self::with_reading(fd, Reading::Poll)
+    }
+
+    /// Unless `reading` is [`Reading::Poll`], call [`Watch::submit_requests`] before `fd` is closed.
+    pub(super) fn with_reading(fd: BorrowedFd<'_>, reading: Reading) -> Self {
         Self {
-            state: with(|sockets| sockets.add(fd)),
+            state: with(|sockets| sockets.add(fd, reading)),
             is_listener: false,
         }
     }
 
-    /// Like [`Watch::new`], but dropping it releases the socket at once, so that it gets no more
+    /// Like [`Watch::with_reading`], but dropping it releases the socket at once, so that it gets no more
     /// connections.
-    pub(super) fn of_listener(fd: BorrowedFd<'_>) -> Self {
-        let mut watch = Self::new(fd);
+    pub(super) fn of_listener(fd: BorrowedFd<'_>, reading: Reading) -> Self {
+        let mut watch = Self::with_reading(fd, reading);
         watch.is_listener = true;
         watch
     }
 
-    /// Whether there may be something to read.
+    pub(super) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Calls `call` if the ring moves the bytes of this socket.
+    pub(super) fn with_ring(&self, call: impl FnOnce(&mut Ring, &State)) {
+        if self.state.has_completions() {
+            // At the end of the thread the core may be gone already, and all requests with it.
+            Core::try_with(|core| {
+                if let Sockets::IoUring(ring) = &mut *core.sockets.borrow_mut() {
+                    call(ring, &self.state);
+                }
+            });
+        }
+    }
+
+    /// Submits the queued requests of the socket. After it is closed, they could reach the next
+    /// socket with the same descriptor.
+    pub(super) fn submit_requests(&self) {
+        self.with_ring(Ring::submit_requests_of);
+    }
+
+    /// Whether a system call may find something to read.
     pub(super) fn is_readable(&self) -> bool {
         self.state.is_readable()
     }

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use strum::{Display, EnumString};
 
+use super::Settings;
 use super::text::list_items;
 
 pub use crate::compat::paths::values::*;
@@ -127,6 +128,34 @@ pub enum Io {
     /// io_uring. The start fails if it is not available.
     IoUring,
     Epoll,
+}
+
+/// [`Io`] is released and cannot grow, so the fourth value is [`Io::IoUring`] with a mark beside it.
+impl Settings {
+    /// The value of `namesrv.io` with which io_uring only reports readiness.
+    pub(crate) const IO_URING_READINESS: &str = "io_uring_readiness";
+
+    pub(crate) fn wants_readiness(&self) -> bool {
+        self.io == Io::IoUring && self.inert.contains_key(Self::IO_URING_READINESS)
+    }
+
+    pub(super) fn io_name(&self) -> String {
+        match self.wants_readiness() {
+            true => Self::IO_URING_READINESS.to_owned(),
+            false => self.io.to_string(),
+        }
+    }
+
+    pub(super) fn set_io(&mut self, name: &str) -> Option<()> {
+        if name == Self::IO_URING_READINESS {
+            self.io = Io::IoUring;
+            self.inert.insert(Self::IO_URING_READINESS, String::new());
+        } else {
+            self.io = name.parse().ok()?;
+            self.inert.remove(Self::IO_URING_READINESS);
+        }
+        Some(())
+    }
 }
 
 /// Where log lines are written (`namesrv.log`).

@@ -43,6 +43,12 @@ impl Transport {
         matches!(self, Self::Tls(_) | Self::TlsBusy { .. })
     }
 
+    /// Whether encrypted bytes wait to be sent.
+    #[cfg(feature = "server")]
+    pub(crate) fn has_unsent(&self) -> bool {
+        matches!(self, Self::Tls(tls) if !tls.unsent().is_empty())
+    }
+
     /// Bytes kept between two events.
     pub fn kept_bytes(&self) -> usize {
         match self {

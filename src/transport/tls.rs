@@ -214,6 +214,28 @@ impl Tls {
         Ok(())
     }
 
+    /// Encrypts responses and returns their records, which then count as sent. Nothing may be unsent
+    /// before. Returns `None` if they are too long or TLS has failed: go on with [`Tls::encrypt`].
+    #[cfg(feature = "server")]
+    pub(crate) fn encrypt_whole(
+        &mut self,
+        responses: &[IoSlice<'_>],
+        limits: &Limits,
+    ) -> Option<Vec<u8>> {
+        self.encrypt(responses, limits).ok()?;
+        let bytes: usize = responses.iter().map(|response| response.len()).sum();
+        (self.encrypted == bytes).then(|| {
+            self.encrypted = 0;
+            std::mem::take(&mut self.outgoing)
+        })
+    }
+
+    /// Undoes [`Tls::encrypt_whole`] of `plain_bytes`, because only `sent` bytes of the records left.
+    #[cfg(feature = "server")]
+    pub(crate) fn put_back(&mut self, records: Vec<u8>, sent: usize, plain_bytes: usize) {
+        (self.outgoing, self.sent, self.encrypted) = (records, sent, plain_bytes);
+    }
+
     /// Tells the peer that nothing more will come.
     pub fn finish(&mut self) {
         if !self.is_shaking_hands {

@@ -16,6 +16,7 @@ mod container;
 mod current;
 mod cut_off;
 mod drain;
+mod engines;
 mod field;
 mod files;
 mod floods;

@@ -31,6 +31,8 @@ pub const DEFAULT_LOG: &str = "logs/rocketmqlogs/namesrv.log";
 /// Environment variable with the number of cores for all servers whose test does not set it.
 /// Without it, the server decides.
 const CORES: &str = "SERVER_CORES";
+/// The same for `namesrv.io`.
+const IO: &str = "SERVER_IO";
 /// The start of the line that a NameServer prints when it serves.
 pub const BOOT: &str = "The Name Server boot success. serializeType=";
 
@@ -137,7 +139,10 @@ impl Home {
             ("kvConfigPath", own("kv/kvConfig.json")),
             ("namesrv.log", own("namesrv.log")),
             ("namesrv.adminAddress", "off".to_owned()),
-        ] {
+        ]
+        .into_iter()
+        .chain(env::var(IO).map(|io| ("namesrv.io", io)))
+        {
             if more.iter().all(|(other, _)| *other != key) {
                 writeln!(text, "{key}={value}").unwrap();
             }

@@ -40,10 +40,9 @@ impl Epoll {
     pub(super) fn add(&mut self, fd: BorrowedFd<'_>) -> Rc<State> {
         let slot = self.slots.vacant_entry();
         let state = State::new(fd, slot.key());
-        state.is_read_asked.set(true);
         let data = EventData::new_u64(slot.key() as u64);
         if let Err(error) = epoll::add(&self.fd, fd, data, WATCHED) {
-            state.refuse(error.raw_os_error());
+            state.refuse(error);
         }
         slot.insert(Rc::clone(&state));
         state
@@ -51,7 +50,7 @@ impl Epoll {
 
     /// Forgets a socket. The kernel stops watching it when it is closed.
     pub(super) fn remove(&mut self, state: &State) {
-        self.slots.remove(state.slot);
+        self.slots.remove(state.slot());
     }
 
     #[cfg(test)]

@@ -1,65 +1,67 @@
-//! Watches sockets with an io_uring of the core's own.
+//! Serves the sockets of a core with an io_uring of the core's own.
 //!
-//! Each socket has one poll request that stays (multishot). Requests are submitted together when the
-//! core looks for events, and completions do not interrupt the thread; see [`Mode`].
+//! Each socket has at most one request for reading ([`Reading`]). All queued requests, sends
+//! included, are submitted together when the core polls for events.
+//!
+//! A multishot receive or accept cannot be paused, and the kernel ends it when buffers or completions
+//! run out. Both problems have one remedy: when such a request has ended, the socket counts as
+//! readable. Its task then reads with plain system calls, at its own pace, and starts a new request
+//! when the socket is empty. So cancelling is backpressure, and a shortage delays nobody.
 //!
 //! Invariants:
-//! - The kernel gets no buffers, so a request may outlive its socket without harm.
+//! - While a receive or an accept is in the kernel, the socket does not count as readable. So a
+//!   system call cannot overtake a completion.
 //! - A slot is used again only after the kernel has ended all of its requests.
 
-use std::collections::VecDeque;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::os::fd::{BorrowedFd, RawFd};
 use std::rc::Rc;
 use std::time::Duration;
 
-use io_uring::opcode::{AsyncCancel, PollAdd};
-use io_uring::types::{Fd, SubmitArgs, Timespec};
-use io_uring::{EnterFlags, IoUring, cqueue, squeue};
 use rustix::event::epoll::EventFlags;
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
 use slab::Slab;
 
-use super::State;
+pub(in crate::rt) use super::uring::Mode;
+use super::uring::buffers::Buffer;
+use super::uring::{Completion, Event, Payload, Request, Uring};
+use super::{Reading, State};
 
 /// Requests that one call can submit.
-const SUBMISSIONS: u32 = 64;
+const SUBMISSIONS: u32 = 128;
 
 /// Events that may wait to be read. More wait in the kernel, and cost an allocation each.
 const COMPLETIONS: u32 = 1024;
 
+/// Receive buffers of a core.
+pub(in crate::rt) const BUFFERS: u16 = 128;
+
 /// Events after which a busy core stops asking the kernel for more, as with epoll.
 const EVENTS_PER_POLL: usize = 256;
 
-/// Events that a read request waits for. Errors are always reported.
-const READ: EventFlags = EventFlags::IN.union(EventFlags::RDHUP);
+/// One call adds about this many deferred completions.
+const DEFERRED_PER_CALL: usize = 20;
 
-/// The low bits of `user_data`: the kind of the request. The bits above them are the socket's key
-/// in the slab.
-const KIND_BITS: u32 = 2;
-const KIND_READ: u64 = 0;
-const KIND_WRITE: u64 = 1;
-const KIND_CANCEL: u64 = 2;
+/// Bytes of queued sends at which they are submitted without waiting for the next poll. This limits
+/// their memory, and the kernel copies them while they are still in the CPU's cache.
+pub(in crate::rt) const QUEUED_SEND_BYTES: usize = 256 * 1024;
 
-/// When the kernel adds completions, and where the core sleeps.
-///
-/// The kernel counts a thread that sleeps in `io_uring_enter` as waiting for a disk (iowait), unless it
-/// passes a flag that exists since Linux 6.15.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::rt) enum Mode {
-    /// Completions are added only when the core asks for them (`DEFER_TASKRUN`), which is cheapest. The
-    /// core must then sleep in `io_uring_enter`, so this needs the flag.
-    Deferred,
-    /// Completions are added at the end of any system call. The core sleeps in `ppoll`.
-    Polled,
-}
+/// Bytes in an inbox at which the receive is cancelled. Until the kernel sees that, it can fill each
+/// buffer once more.
+pub(in crate::rt) const BULK_BYTES: usize = 16 * 1024;
+
+/// Connections in an inbox at which the accept is cancelled.
+const WAITING_CONNECTIONS: usize = 64;
+
+/// The most connections that the ring accepts before the listener's task has taken any. The kernel
+/// ends an accept when the completions are full, and may fill them again while the core reads them.
+pub(crate) const ACCEPTED_AHEAD: usize = WAITING_CONNECTIONS + 2 * COMPLETIONS as usize;
 
 pub(in crate::rt) struct Ring {
-    uring: IoUring,
-    mode: Mode,
-    /// Requests that are not submitted yet, oldest first.
-    waiting: VecDeque<squeue::Entry>,
+    uring: Uring,
     slots: Slab<Rc<State>>,
+    /// Bytes of the sends that were queued since the last poll.
+    queued_bytes: usize,
 }
 
 impl Ring {
@@ -69,92 +71,29 @@ impl Ring {
         Self::open_with(SUBMISSIONS, COMPLETIONS, Mode::Deferred)
     }
 
-    /// Uses what the kernel supports: completions without interrupts since Linux 5.19, a single
-    /// submitting thread since 6.0, and [`Mode::Deferred`] since 6.15 if it is `wanted`.
     pub(in crate::rt) fn open_with(
         submissions: u32,
         completions: u32,
         wanted: Mode,
     ) -> io::Result<Self> {
-        let mut builder = IoUring::builder();
-        builder.setup_cqsize(completions);
-        let plain = builder.clone();
-        builder.setup_coop_taskrun().setup_taskrun_flag();
-        let quiet = builder.clone();
-        builder.setup_single_issuer();
-        let single = builder.clone();
-        builder.setup_defer_taskrun();
-        let deferred = (wanted == Mode::Deferred)
-            .then(|| builder.build(submissions).ok())
-            .flatten()
-            .filter(|uring: &IoUring| uring.params().is_feature_no_iowait());
-        let (mode, mut made) = match deferred {
-            Some(uring) => (Mode::Deferred, Ok(uring)),
-            None => (Mode::Polled, single.build(submissions)),
-        };
-        let refused = |error: &io::Error| error.kind() == io::ErrorKind::InvalidInput;
-        for older in [quiet, plain] {
-            if made.as_ref().is_err_and(refused) {
-                made = older.build(submissions);
-            }
-        }
-        let uring = made?;
-        // This submits nothing, but shows whether the system call is allowed.
-        uring.submit()?;
-        // came with Linux 5.13, as poll requests that stay did
-        if !uring.params().is_feature_resource_tagging() {
-            return Err(io::ErrorKind::Unsupported.into());
-        }
         Ok(Self {
-            uring,
-            mode,
-            waiting: VecDeque::new(),
+            uring: Uring::open(submissions, completions, wanted)?,
             slots: Slab::new(),
+            queued_bytes: 0,
         })
     }
 
-    pub(super) fn add(&mut self, fd: BorrowedFd<'_>) -> Rc<State> {
-        let slot = self.slots.vacant_entry();
-        let state = State::new(fd, slot.key());
-        slot.insert(Rc::clone(&state));
-        self.ask_for_read(&state);
-        state
+    /// Enables receives, accepts and sends. Without this the ring only reports readiness.
+    pub(in crate::rt) fn provide_buffers(&mut self, count: u16) -> io::Result<()> {
+        self.uring.provide_buffers(count)
     }
 
-    pub(super) fn ask_for_read(&mut self, state: &State) {
-        state.is_read_asked.set(true);
-        let poll = PollAdd::new(Fd(state.fd), READ.bits()).multi(true);
-        self.ask(state, poll, KIND_READ);
-    }
-
-    pub(super) fn ask_for_room(&mut self, state: &State) {
-        let poll = PollAdd::new(Fd(state.fd), EventFlags::OUT.bits());
-        self.ask(state, poll, KIND_WRITE);
-    }
-
-    fn ask(&mut self, state: &State, poll: PollAdd, kind: u64) {
-        state.requests.set(state.requests.get() + 1);
-        let entry = poll.build().user_data(user_data(state.slot, kind));
-        self.waiting.push_back(entry);
-    }
-
-    pub(super) fn remove(&mut self, state: &State) {
-        if state.requests.get() == 0 {
-            self.slots.remove(state.slot);
-            return;
-        }
-        let mut kinds = vec![KIND_READ];
-        if state.waits_for_room.get() {
-            kinds.push(KIND_WRITE);
-        }
-        for kind in kinds {
-            let cancel = AsyncCancel::new(user_data(state.slot, kind)).build();
-            self.waiting.push_back(cancel.user_data(KIND_CANCEL));
-        }
+    pub(in crate::rt) fn free_buffers(&self) -> Option<usize> {
+        self.uring.free_buffers()
     }
 
     pub(in crate::rt) fn fd(&self) -> RawFd {
-        self.uring.as_raw_fd()
+        self.uring.fd()
     }
 
     #[cfg(test)]
@@ -162,53 +101,95 @@ impl Ring {
         self.slots.len()
     }
 
-    /// Submits the waiting requests. Those that the kernel has no room for stay here until the next
-    /// `poll_events`, which makes room.
-    fn submit(&mut self) {
-        loop {
-            self.fill();
-            let submitted = self.uring.submit();
-            if self.waiting.is_empty() || submitted.is_err() {
-                return;
-            }
+    pub(super) fn add(&mut self, fd: BorrowedFd<'_>, reading: Reading) -> Rc<State> {
+        let slot = self.slots.vacant_entry();
+        let state = State::new(fd, slot.key());
+        slot.insert(Rc::clone(&state));
+        if self.free_buffers().is_some() {
+            state.next_reading.set(reading);
+        }
+        self.start_reading(&state);
+        state
+    }
+
+    pub(super) fn start_reading(&mut self, state: &State) {
+        let reading = state.next_reading.get();
+        state.reading.set(Some(reading));
+        self.request(state, Request::Read(reading));
+    }
+
+    pub(in crate::rt) fn cancel_reading(&mut self, state: &State) {
+        if let Some(reading) = state.reading.get()
+            && !state.is_cancelled.replace(true)
+        {
+            self.uring.cancel(Request::Read(reading), state.slot());
         }
     }
 
-    fn fill(&mut self) {
-        while let Some(entry) = self.waiting.front() {
-            // SAFETY: no request has a buffer, and a descriptor that is closed by now is an error
-            // of that request, or an event that nobody waits for. Its cancellation follows.
-            if unsafe { self.uring.submission().push(entry) }.is_err() {
-                break;
-            }
-            self.waiting.pop_front();
+    pub(super) fn wait_for_room(&mut self, state: &State) {
+        self.request(state, Request::Room);
+    }
+
+    fn request(&mut self, state: &State, request: Request) {
+        self.uring.request(request, state.fd, state.slot());
+    }
+
+    pub(in crate::rt) fn send(&mut self, state: &State, payload: Box<dyn Payload>) {
+        let was_sending = state.is_sending.replace(true);
+        assert!(!was_sending, "a second send could overtake the first");
+        self.queued_bytes += self.uring.send(state.fd, state.slot(), payload);
+        if self.queued_bytes >= QUEUED_SEND_BYTES
+            || self.uring.unsubmitted() >= SUBMISSIONS as usize
+        {
+            self.submit();
         }
     }
 
-    /// Submits the waiting requests, and lets the kernel finish those that it can.
+    /// Submits the queued sends now, if there are any.
+    pub(super) fn submit_sends(&mut self) {
+        if self.queued_bytes > 0 {
+            self.submit();
+        }
+    }
+
+    /// Submits the requests of a socket, so that its descriptor can be closed.
+    pub(in crate::rt) fn submit_requests_of(&mut self, state: &State) {
+        while state.has_requests() && self.uring.has_unsubmitted(state.slot()) {
+            self.submit();
+        }
+    }
+
+    pub(super) fn remove(&mut self, state: &State) {
+        self.cancel_reading(state);
+        if state.waits_for_room.get() {
+            self.uring.cancel(Request::Room, state.slot());
+        }
+        if !state.has_requests() {
+            self.slots.remove(state.slot());
+        } else if self.uring.unsubmitted() >= SUBMISSIONS as usize {
+            self.submit();
+        }
+    }
+
+    /// Submits the queued requests, and lets the kernel finish those that it can.
     pub(super) fn flush(&mut self) {
         self.submit();
-        self.run_deferred();
+        self.uring.run_deferred();
+    }
+
+    fn submit(&mut self) {
+        self.enter(Some(Duration::ZERO));
     }
 
     /// Handles the completions. If there are none, waits for one, but no longer than `timeout`.
     pub(super) fn poll_events(&mut self, timeout: Option<Duration>) {
-        let submissions = self.uring.submission();
-        let in_kernel = submissions.taskrun() || submissions.cq_overflow();
-        let unsent = !submissions.is_empty();
-        drop(submissions);
-        if in_kernel || unsent || !self.waiting.is_empty() {
-            self.submit();
-        }
-        let may_sleep = timeout != Some(Duration::ZERO);
-        if may_sleep && self.uring.completion().is_empty() {
-            self.sleep(timeout);
-        }
-        let mut events = self.record_all();
-        // One call adds only about 20 deferred completions, and no flag shows that more are left. An
-        // idle core is back soon, but a busy one would leave them for a millisecond.
-        while !may_sleep && self.mode == Mode::Deferred && events < EVENTS_PER_POLL {
-            self.run_deferred();
+        let mut events = self.enter(timeout);
+        // No flag shows that deferred completions are left. An idle core is back soon, but a busy one
+        // would leave them for a millisecond.
+        let is_busy = timeout == Some(Duration::ZERO) && self.uring.mode() == Mode::Deferred;
+        let has_buffers = |ring: &Self| ring.free_buffers().is_none_or(|n| n >= DEFERRED_PER_CALL);
+        while is_busy && events < EVENTS_PER_POLL && has_buffers(self) {
+            self.uring.run_deferred();
             match self.record_all() {
                 0 => return,
                 more => events += more,
@@ -216,78 +197,71 @@ impl Ring {
         }
     }
 
-    fn run_deferred(&self) {
-        let flags = EnterFlags::GETEVENTS.bits();
-        // SAFETY: the call has no argument, submits nothing and does not wait.
-        let _ = unsafe { self.uring.submitter().enter::<()>(0, 0, flags, None) };
-    }
-
-    /// A signal or a full ring ends this early, and the caller polls again.
-    fn sleep(&self, timeout: Option<Duration>) {
-        match self.mode {
-            Mode::Deferred => {
-                let timeout = timeout.map(Timespec::from);
-                let mut args = SubmitArgs::new();
-                if let Some(timeout) = &timeout {
-                    args = args.timespec(timeout);
-                }
-                let submitter = self.uring.submitter();
-                let _ = submitter.submit_with_args_and_flags(1, &args, EnterFlags::NO_IOWAIT);
-            }
-            Mode::Polled => {
-                // SAFETY: the ring keeps its descriptor open.
-                let ring = unsafe { BorrowedFd::borrow_raw(self.fd()) };
-                let timeout = timeout.and_then(|timeout| timeout.try_into().ok());
-                let _ = poll(&mut [PollFd::new(&ring, PollFlags::IN)], timeout.as_ref());
-            }
-        }
-    }
-
     /// Returns the number of completions.
+    fn enter(&mut self, timeout: Option<Duration>) -> usize {
+        self.queued_bytes = 0;
+        self.uring.enter(timeout);
+        self.record_all()
+    }
+
     fn record_all(&mut self) -> usize {
         let mut events = 0;
-        loop {
-            let event = self.uring.completion().next();
-            let Some(event) = event else {
-                return events;
-            };
-            self.record(&event);
+        while let Some(completion) = self.uring.next_completion() {
+            self.record(completion);
             events += 1;
         }
+        events
     }
 
-    fn record(&mut self, event: &cqueue::Entry) {
-        let kind = event.user_data() & ((1 << KIND_BITS) - 1);
-        let slot = (event.user_data() >> KIND_BITS) as usize;
-        if kind == KIND_CANCEL {
-            return;
+    fn record(&mut self, completion: Completion) {
+        let state = Rc::clone(&self.slots[completion.slot]);
+        let is_read = !matches!(completion.event, Event::Room | Event::Sent(..));
+        if is_read && !completion.has_more {
+            state.reading.set(None);
+            state.is_cancelled.set(false);
+            state.is_readable.set(true);
         }
-        let Some(state) = self.slots.get(slot) else {
-            return;
-        };
-        let has_more = cqueue::more(event.flags());
-        if !has_more {
-            state.requests.set(state.requests.get() - 1);
-        }
-        if state.is_closed.get() {
-            if state.requests.get() == 0 {
-                self.slots.remove(slot);
+        let mut is_awaited = true;
+        match completion.event {
+            Event::Room => state.waits_for_room.set(false),
+            Event::Sent(payload, sent) => {
+                state.is_sending.set(false);
+                is_awaited = state.waits_for_send.take();
+                payload.finish(sent);
             }
-            return;
-        }
-        if kind == KIND_WRITE {
-            state.waits_for_room.set(false);
-        } else {
-            match u32::try_from(event.result()) {
-                Ok(events) => state.record(EventFlags::from_bits_retain(events)),
-                Err(_) => state.refuse(-event.result()),
+            _ if state.is_closed.get() => {}
+            Event::Readable(Ok(events)) => state.record(events),
+            Event::Readable(Err(errno)) => state.refuse(errno),
+            Event::Received(received) => self.record_received(&state, received),
+            Event::Accepted(None) => {}
+            Event::Accepted(Some(socket)) => {
+                state.inbox.borrow_mut().push_socket(socket);
+                if state.inbox.borrow().len() >= WAITING_CONNECTIONS {
+                    self.cancel_reading(&state);
+                }
             }
-            state.is_read_asked.set(has_more);
         }
-        state.wake();
+        if state.is_closed.get() && !state.has_requests() {
+            self.slots.remove(completion.slot);
+        } else if is_awaited {
+            state.wake();
+        }
     }
-}
 
-fn user_data(slot: usize, kind: u64) -> u64 {
-    (slot as u64) << KIND_BITS | kind
+    fn record_received(&mut self, state: &State, received: Result<Option<Buffer>, Errno>) {
+        match received {
+            Ok(Some(buffer)) => {
+                state.may_hide_reset.set(true);
+                state.inbox.borrow_mut().push_bytes(buffer);
+                if state.inbox.borrow().len() >= BULK_BYTES {
+                    state.next_reading.set(Reading::PollOnce);
+                    self.cancel_reading(state);
+                }
+            }
+            Ok(None) => state.record(EventFlags::RDHUP),
+            Err(Errno::NOBUFS | Errno::CANCELED | Errno::AGAIN | Errno::INTR) => {}
+            // The socket reports an error only once, and this receive has taken it.
+            Err(errno) => state.receive_error.set(Some(errno)),
+        }
+    }
 }

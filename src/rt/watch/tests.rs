@@ -142,7 +142,7 @@ fn a_polled_ring_sleeps_without_iowait_until_an_event_or_its_timeout() {
         let thread = thread::spawn(move || {
             let ring = Ring::open_with(4, 8, Mode::Polled).unwrap();
             let mut sockets = Sockets::IoUring(Box::new(ring));
-            let state = sockets.add(near.as_fd());
+            let state = sockets.add(near.as_fd(), Reading::Poll);
             sockets.poll_events(Some(Duration::from_millis(1)));
             send.send(fs::canonicalize("/proc/thread-self/stat").unwrap())
                 .unwrap();

@@ -1,6 +1,6 @@
 //! The first part of the status page: whether the cluster is healthy, and if not, why.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use serde::Serialize;
@@ -25,6 +25,8 @@ const NEARLY_FULL: f64 = 0.9;
 #[serde(rename_all = "camelCase")]
 pub(super) struct Status<'a> {
     version: &'static str,
+    /// How the cores move their bytes, as values of `namesrv.io`. They differ if locked memory ran out.
+    io: BTreeSet<&'static str>,
     address: String,
     uptime_seconds: u64,
     /// Problems that an operator should solve; empty if all is well.
@@ -66,6 +68,11 @@ pub(super) async fn status<'a>(
     let notices = notices(snapshot);
     Status {
         version: env!("CARGO_PKG_VERSION"),
+        io: shared
+            .cores
+            .iter()
+            .filter_map(|core| core.io.get().copied())
+            .collect(),
         address: format!("{}:{}", settings.bind_address, settings.listen_port),
         uptime_seconds: shared.clock.up_ms() / 1000,
         problems,

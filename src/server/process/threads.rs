@@ -24,15 +24,18 @@ pub(crate) fn spawn(
     thread.spawn(move || exit_on_panic(name, work))
 }
 
-/// Starts a thread that runs tasks: see [`rt::spawn_core`].
+/// Starts a thread that runs tasks: see [`rt::spawn_core_with`].
 pub(crate) fn spawn_core<F: Future<Output = ()> + 'static>(
     name: &str,
     cpu: Option<usize>,
     engine: Engine,
+    wants_completions: bool,
     main: impl FnOnce() -> F + Send + 'static,
 ) -> io::Result<CoreHandle> {
     let what = format!("thread {name}");
-    rt::spawn_core(cpu, engine, name, main, move |panic| die(&what, panic))
+    rt::spawn_core_with(cpu, engine, wants_completions, name, main, move |panic| {
+        die(&what, panic)
+    })
 }
 
 /// For commands that ask several servers: runs `work` on a thread for each input, and returns the

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -18,6 +18,8 @@ use crate::server::remote::upstream;
 use crate::session::Env;
 use crate::transport::{Failure, Opening, Transport};
 use crate::wire::codes::{request, response};
+
+pub(super) mod sending;
 
 /// Serves a connection until it ends. Not an `async fn`, which would keep its arguments beside the
 /// task that they move into.
@@ -92,6 +94,7 @@ impl Task {
     /// if all events that can wake the task are registered.
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Option<EndReason>> {
         self.link.register(cx.waker());
+        ready!(self.stream.poll_sent(cx));
         let began_us = self.core.shared.clock.mono_us();
         self.now = self.core.now_at(began_us);
         self.connection.lend(self.core.spare.take());
@@ -104,6 +107,12 @@ impl Task {
             Poll::Pending => Poll::Pending,
         };
         self.core.spare.set(self.connection.reclaim());
+        if turn.is_pending() {
+            self.stream.pause(cx);
+            if self.connection.waiting_requests() == 0 {
+                self.stream.check_for_reset();
+            }
+        }
         self.account();
         self.count_responses(began_us);
         turn
@@ -173,6 +182,9 @@ impl Task {
                 false => Poll::Ready(Ok(Some(EndReason::Broken))),
             };
         }
+        if self.queue_batch() {
+            return self.end_turn(cx);
+        }
         self.flush(cx)?;
         if self.now.mono_ms >= self.open_until_ms {
             let reason = EndReason::Transport(Failure::TooSlow);
@@ -226,29 +238,39 @@ impl Task {
         }
         if events.bytes && !matches!(self.transport, Transport::TlsBusy { .. }) {
             ready!(self.receive(cx))?;
-            self.flush(cx)?;
-            return Poll::Ready(Ok(None));
+            if !self.queue_batch() {
+                self.flush(cx)?;
+            }
+            return self.end_turn(cx);
         }
         Poll::Pending
     }
 
+    /// Ends a turn that has offered its responses to the socket. Usually the next turn would only
+    /// find that no request has come, so this waits at once.
+    fn end_turn(&self, cx: &Context<'_>) -> Poll<io::Result<Option<EndReason>>> {
+        if self.connection.is_caught_up() && !self.link.has_mail() {
+            ready!(self.stream.poll_input(cx));
+        }
+        Poll::Ready(Ok(None))
+    }
+
     /// Receives once, and handles all requests that are complete.
     fn receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let core = Rc::clone(&self.core);
         let is_plain = matches!(self.transport, Transport::Plain);
         let received = if let Some(room) = self.connection.room().filter(|_| is_plain) {
             let received = ready!(self.stream.poll_recv(cx, room))?;
             let action = self.call(|connection, env| connection.filled(received, env));
             self.perform(action);
             received
+        } else if let Some(mut buffer) = self.stream.take_buffer() {
+            self.handle_received(&mut buffer);
+            buffer.len()
         } else {
+            let core = Rc::clone(&self.core);
             let mut buffer = core.receive_buffer.borrow_mut();
             let received = ready!(self.stream.poll_recv(cx, &mut buffer))?;
-            if is_plain {
-                self.handle(&buffer[..received]);
-            } else {
-                self.receive_wrapped(&mut buffer[..received]);
-            }
+            self.handle_received(&mut buffer[..received]);
             received
         };
         self.core
@@ -260,6 +282,13 @@ impl Task {
             self.connection.peer_finished();
         }
         Poll::Ready(Ok(()))
+    }
+
+    fn handle_received(&mut self, received: &mut [u8]) {
+        match self.transport {
+            Transport::Plain => self.handle(received),
+            _ => self.receive_wrapped(received),
+        }
     }
 
     /// Handles the requests in `received` and those that had to wait.
@@ -282,6 +311,7 @@ impl Task {
                 let action = self.call(|connection, env| connection.job_done(done, env));
                 self.perform(action);
             }
+            Mail::SendFellShort(short) => self.take_back(*short),
             Mail::PollTurn => self.respond_to_poll(),
             Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
             Mail::Granted(bytes) => self.connection.grant(bytes),
@@ -340,34 +370,6 @@ impl Task {
         })
     }
 
-    /// Sends responses until there are no more or the socket is full.
-    fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let mut total = 0;
-        self.send_encrypted(cx)?;
-        while let Some(batch) = self.connection.next_batch() {
-            let sent = match self.transport.is_tls() {
-                true => self.send_by_tls(&batch, cx)?,
-                false => send(&self.core, &mut self.stream, &batch.slices(), cx)?,
-            };
-            self.connection.sent(batch, sent, self.now.mono_ms);
-            total += sent;
-            if sent == 0 {
-                break;
-            }
-            if self.transport.is_tls() && total >= self.core.shared.limits.turn_bytes {
-                // Encrypting takes time, so others run first.
-                cx.waker().wake_by_ref();
-                break;
-            }
-        }
-        let after = self.connection.bytes_under_way(self.now.mono_ms);
-        let before = self.link.bytes_under_way.replace(after);
-        if before > 0 || after > 0 {
-            self.core.shared.backlog.update(before, total, after);
-        }
-        Ok(())
-    }
-
     /// Updates the deadline, the memory and the poll of the connection until its next turn.
     fn account(&self) {
         let (core, link, connection) = (&self.core, &self.link, &self.connection);
@@ -382,7 +384,7 @@ impl Task {
         link.evictable_since_ms.set(connection.evictable_since_ms());
         let granted = connection.granted_bytes();
         core.keep_frame_memory(link.id, granted, connection.is_receiving_frame());
-        let wrapped_bytes = self.transport.kept_bytes();
+        let wrapped_bytes = self.transport.kept_bytes() + self.stream.buffered_bytes();
         core.count_buffered_bytes(link, connection, wrapped_bytes, self.now.mono_ms);
     }
 
@@ -418,19 +420,4 @@ impl Task {
         };
         events::connection_ended(self.link.id, self.peer(), reason, tls_error);
     }
-}
-
-/// Sends as much as the kernel takes.
-pub(super) fn send(
-    core: &Core,
-    stream: &mut Stream,
-    slices: &[IoSlice<'_>],
-    cx: &mut Context<'_>,
-) -> io::Result<usize> {
-    let sent = match stream.poll_send(cx, slices) {
-        Poll::Ready(sent) => sent?,
-        Poll::Pending => 0,
-    };
-    core.own_shared().numbers.sent_bytes.add(sent as u64);
-    Ok(sent)
 }

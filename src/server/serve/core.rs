@@ -16,6 +16,7 @@ use super::deadlines::Deadlines;
 use super::evict::Evictions;
 use super::job_queue::Jobs;
 use super::link::{Link, Mail};
+use super::parcels::Parcels;
 use super::unsent::UnsentBodies;
 use crate::connection::EndReason;
 use crate::connection::memory::FrameMemory;
@@ -52,12 +53,13 @@ pub(crate) enum LimitedLine {
 pub(crate) struct Core {
     pub(crate) index: usize,
     pub(crate) shared: SharedRef,
-    /// The buffer for all receives. Its content is only used within one poll.
+    /// The buffer for receives that the ring does not make. Its content is only used within one poll.
     pub(crate) receive_buffer: RefCell<Vec<u8>>,
     /// Decrypted requests: only used within one poll.
     pub(crate) plain: Cell<Vec<u8>>,
     /// An empty output buffer, lent to the connection that is running.
     pub(crate) spare: Cell<Output>,
+    pub(super) parcels: Rc<Parcels>,
     pub(crate) jobs: Jobs,
     pub(crate) frame_memory: RefCell<FrameMemory>,
     pub(crate) bodies: UnsentBodies,
@@ -72,8 +74,8 @@ pub(crate) struct Core {
     pub(super) evictions: RefCell<Evictions>,
     /// When the task that sweeps should run next. If it is much later, the core has stood still.
     pub(super) sweeper_due_ms: Cell<u64>,
-    /// Wakes the task of each listener when the process begins to stop.
-    pub(crate) acceptors: RefCell<BTreeMap<usize, Waker>>,
+    /// The waker of each listener's task, by the index of the listener.
+    pub(super) acceptors: RefCell<BTreeMap<usize, Waker>>,
     /// Wakes the task that sweeps an idle core, when the core gets a connection or the process
     /// begins to stop.
     pub(crate) sweeper: Cell<Option<Waker>>,
@@ -106,6 +108,7 @@ impl Core {
             receive_buffer: RefCell::new(vec![0; RECEIVE_BYTES]),
             plain: Cell::default(),
             spare: Cell::default(),
+            parcels: Parcels::new(Arc::clone(&shared), index),
             jobs: Jobs::default(),
             frame_memory: RefCell::default(),
             bodies: UnsentBodies::new(shared.hasher.clone()),
@@ -261,6 +264,10 @@ impl Core {
         self.wall_offset_ms.set(now.wall_offset_ms());
         if self.index == 0 {
             self.shared.backlog.fade();
+        }
+        if !self.has_descriptors_to_spare() {
+            // A listener without new connections has not noticed that.
+            self.wake_acceptors();
         }
         self.close_stalled_frames();
         self.evict_over_budget();

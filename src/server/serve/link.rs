@@ -1,12 +1,13 @@
 //! How the other tasks of a core reach a connection.
 
 use std::cell::{Cell, RefCell};
+use std::io;
 use std::net::IpAddr;
 use std::task::Waker;
 
 use super::handshake_step::HandshakeStep;
 use super::unsent::HeldBodies;
-use crate::connection::EndReason;
+use crate::connection::{Batch, EndReason};
 use crate::server::shared::AddressedOutcome;
 use crate::session::jobs::Done;
 use crate::session::upstream::UpstreamReply;
@@ -21,6 +22,7 @@ pub(crate) enum Mail {
     /// The production environment has replied.
     UpstreamReplied(UpstreamReply),
     JobDone(Done),
+    SendFellShort(Box<ShortSend>),
     /// The waiting poll may get its response.
     PollTurn,
     HandshakeStepDone(Box<HandshakeStep>),
@@ -29,6 +31,15 @@ pub(crate) enum Mail {
     BrokerExpired,
     Stop,
     Close(EndReason),
+}
+
+/// A batch of which the ring has sent only a part.
+pub(crate) struct ShortSend {
+    pub(super) batch: Batch,
+    /// With TLS, the encrypted batch.
+    pub(super) records: Vec<u8>,
+    /// Bytes that the kernel has taken: of the records, if there are any.
+    pub(super) sent: io::Result<usize>,
 }
 
 /// The part of a connection that other tasks of its core can use.
@@ -77,6 +88,10 @@ impl Link {
     pub(crate) fn send(&self, mail: Mail) {
         self.mail.borrow_mut().push(mail);
         self.wake();
+    }
+
+    pub(crate) fn has_mail(&self) -> bool {
+        !self.mail.borrow().is_empty()
     }
 
     /// Takes all mail, and the memory that it uses.

@@ -1,4 +1,4 @@
-//! The life of a serving core: it accepts connections, handles messages from other threads, and
+//! The life of a serving core: it starts its tasks and connections, handles messages from other threads, and
 //! checks silent connections.
 //!
 //! Connections are tasks of the default queue. Messages from other threads are handled by one task
@@ -13,26 +13,17 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use socket2::SockRef;
-
 use super::connection_task;
 use super::core::{Core, IDLE_SWEEP_MS};
 use super::deadlines::SWEEP_MS;
 use super::link::{Link, Mail};
 use crate::connection::Connection;
-use crate::rt::{self, Listener, Queue, Stream};
+use crate::rt::{self, Queue, Stream};
 use crate::server::process::threads;
-use crate::server::shared::{CoreShared, count};
 
 /// Pause before another attempt to tell the writer about closed connections, when its queue was
 /// full.
 const RETRY_MS: u64 = 2;
-/// A core passes a new connection to another core if it has more than `mean * BALANCE_RATIO +
-/// BALANCE_SLACK` connections.
-const BALANCE_RATIO: f64 = 1.1;
-const BALANCE_SLACK: f64 = 8.0;
-/// Pause after a failed accept, because the next one would fail in the same way.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 impl Core {
     /// Serves until the process stops and all connections of all cores have ended.
@@ -75,16 +66,7 @@ impl Core {
             core.shake_hands(),
             die("the task that computes TLS handshakes"),
         );
-        for (index, listener) in listeners.into_iter().enumerate() {
-            let listener = Listener::from_fd(listener).unwrap_or_else(|error| {
-                threads::fail(&format!("a listening socket cannot be used: {error}"))
-            });
-            rt::spawn(
-                Queue::Default,
-                Rc::clone(&self).accept(index, listener),
-                die("the task that accepts connections"),
-            );
-        }
+        self.start_accepting(listeners);
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
         loop {
             let longest_ms = if self.is_idle() {
@@ -109,6 +91,11 @@ impl Core {
             }
             next_sweep = now_ms + SWEEP_MS;
             self.sweep().await;
+            let lifecycle = &self.shared.lifecycle;
+            while lifecycle.is_stopping() && lifecycle.acceptors() > 0 {
+                // They end within a poll or two, and the next sweep is much later.
+                rt::sleep(Duration::from_millis(1)).await;
+            }
             // All cores end together: a connection of another core may still wait for the writer,
             // which may run on this one.
             if self.shared.is_over() {
@@ -117,35 +104,6 @@ impl Core {
         }
         // Lets the event loop run once more, so that the last FINs are sent.
         rt::sleep(Duration::from_millis(1)).await;
-    }
-
-    async fn accept(self: Rc<Self>, index: usize, listener: Listener) {
-        loop {
-            let mut accept = pin!(listener.accept());
-            let accepted = poll_fn(|cx| {
-                if !self.shared.lifecycle.is_accepting() {
-                    return Poll::Ready(None);
-                }
-                self.acceptors
-                    .borrow_mut()
-                    .insert(index, cx.waker().clone());
-                accept.as_mut().poll(cx).map(Some)
-            })
-            .await;
-            match accepted {
-                None => return,
-                Some(Ok(fd)) => self.welcome(fd),
-                Some(Err(error)) => {
-                    crate::server::log::events::accept_failed(&error);
-                    rt::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-            if self.shared.connections.load(Ordering::Relaxed) > self.shared.max_connections {
-                // An evicted connection must close first.
-                rt::yield_to_io().await;
-            }
-            rt::yield_if_needed().await;
-        }
     }
 
     fn is_idle(&self) -> bool {
@@ -170,55 +128,7 @@ impl Core {
         .await;
     }
 
-    /// Keeps a new connection, or passes it to the core with the fewest connections.
-    fn welcome(self: &Rc<Self>, fd: OwnedFd) {
-        count(&self.shared.counters.accepted);
-        let total = self.shared.connections.fetch_add(1, Ordering::SeqCst);
-        if total >= self.shared.max_connections && !self.evict_for(&fd) {
-            self.shared.connections.fetch_sub(1, Ordering::SeqCst);
-            self.shared.counters.refused.add("connection");
-            return;
-        }
-        let cores = &self.shared.cores;
-        let own = self.own_shared().connections.load(Ordering::Relaxed);
-        let mean = total as f64 / cores.len() as f64;
-        let crowded = own as f64 > mean * BALANCE_RATIO + BALANCE_SLACK;
-        // While the process stops, another core may end at any moment: see `Shared::is_over`.
-        if crowded && !self.shared.lifecycle.is_stopping() {
-            let load = |line: &&CoreShared| line.connections.load(Ordering::Relaxed);
-            if let Some(other) = cores.iter().min_by_key(load) {
-                match other.incoming.push(fd) {
-                    Ok(()) => {
-                        other.connections.fetch_add(1, Ordering::Relaxed);
-                        count(&self.shared.counters.handed_over);
-                        return other.waker.wake();
-                    }
-                    Err(fd) => return self.adopt(fd),
-                }
-            }
-        }
-        self.adopt(fd);
-    }
-
-    fn evict_for(&self, newcomer: &OwnedFd) -> bool {
-        let address = SockRef::from(newcomer).peer_addr().ok();
-        let address = address.and_then(|address| Some(address.as_socket()?.ip().to_canonical()));
-        let (now_ms, mut evictions) = (self.shared.clock.mono_ms(), self.evictions.borrow_mut());
-        let is_evicted = evictions.evict(&self.links.borrow(), address, now_ms);
-        if is_evicted {
-            self.shared.counters.refused.add("idle_connection");
-        }
-        is_evicted
-    }
-
-    fn adopt(self: &Rc<Self>, fd: OwnedFd) {
-        self.own_shared()
-            .connections
-            .fetch_add(1, Ordering::Relaxed);
-        self.start(fd);
-    }
-
-    fn start(self: &Rc<Self>, fd: OwnedFd) {
+    pub(super) fn start(self: &Rc<Self>, fd: OwnedFd) {
         // A newer connection has a higher number, on whichever core it is.
         let number = self
             .shared
@@ -245,7 +155,7 @@ impl Core {
             panics.counters.closed.add("panic");
             crate::server::log::events::connection_panicked(conn, &panic);
         };
-        let task = connection_task::serve(core, link, connection, Stream::from_fd(fd));
+        let task = connection_task::serve(core, link, connection, Stream::with_completions(fd));
         rt::spawn(Queue::Default, task, on_panic);
     }
 
@@ -269,8 +179,10 @@ impl Core {
         self.grant_frame_memory(None);
         if self.shared.lifecycle.is_stopping() {
             self.each_link(|link| link.send(Mail::Stop));
-            let acceptors = self.acceptors.take().into_values();
-            acceptors.chain(self.sweeper.take()).for_each(Waker::wake);
+            self.sweeper.take().into_iter().for_each(Waker::wake);
+        }
+        if !self.shared.lifecycle.is_accepting() {
+            self.wake_acceptors();
         }
         while let Some((origin, outcome)) = self.own_shared().outcomes.pop() {
             self.commands_in_flight.update(|commands| commands - 1);

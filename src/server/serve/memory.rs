@@ -69,8 +69,8 @@ impl Core {
         waiters.store(waiting, Ordering::Relaxed);
     }
 
-    /// Counts the bytes that a connection buffers until its next turn. Its transport buffers
-    /// `wrapped_bytes` more.
+    /// Counts the bytes that a connection buffers until its next turn. Its transport and its
+    /// stream buffer `wrapped_bytes` more.
     pub(crate) fn count_buffered_bytes(
         &self,
         link: &Link,

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
 
-use super::connection_task::{Task, send};
+use super::connection_task::Task;
+use super::connection_task::sending::send;
 use super::handshake_step::HandshakeStep;
 use crate::connection::{Batch, EndReason};
 use crate::settings::values::TlsMode;
@@ -154,7 +155,7 @@ impl Task {
             tls.finish();
         }
         self.send_encrypted(cx)?;
-        Ok(!matches!(&self.transport, Transport::Tls(tls) if !tls.unsent().is_empty()))
+        Ok(!self.transport.has_unsent())
     }
 
     /// Sends what is encrypted, as far as the kernel takes it.

@@ -1,12 +1,13 @@
 //! The steps of a shutdown. The main thread takes them in order, and none is ever undone.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     has_announced_stop: AtomicBool,
     has_handed_over: AtomicBool,
     is_stopping: AtomicBool,
+    acceptors: AtomicUsize,
 }
 
 impl Lifecycle {
@@ -16,7 +17,8 @@ impl Lifecycle {
     }
 
     /// Announces the stop, and leaves new connections in the listeners' queues for the next process.
-    pub(crate) fn hand_over(&self) {
+    /// The caller must wake the cores.
+    pub(super) fn hand_over(&self) {
         self.announce_stop();
         self.has_handed_over.store(true, Ordering::SeqCst);
     }
@@ -38,6 +40,21 @@ impl Lifecycle {
 
     pub(crate) fn is_accepting(&self) -> bool {
         !self.is_stopping() && !self.has_handed_over.load(Ordering::SeqCst)
+    }
+
+    /// Call this before the new acceptor first checks [`Lifecycle::is_accepting`].
+    pub(crate) fn add_acceptor(&self) {
+        self.acceptors.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Call this after the acceptor has counted its last connection.
+    pub(crate) fn remove_acceptor(&self) {
+        self.acceptors.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    /// Number of listeners from which a core may still take connections.
+    pub(crate) fn acceptors(&self) -> usize {
+        self.acceptors.load(Ordering::SeqCst)
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -95,6 +95,8 @@ pub(super) struct CoreShared {
     pub(super) numbers: CachePadded<CoreNumbers>,
     /// Set when the core starts.
     pub(super) census: OnceLock<Arc<Census>>,
+    /// How the core moves its bytes, as a value of `namesrv.io`. Set when the core has started.
+    pub(super) io: OnceLock<&'static str>,
 }
 
 /// Sockets that may wait for another core. Further ones stay on the core that accepted them.
@@ -114,6 +116,7 @@ impl Default for CoreShared {
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
             census: OnceLock::new(),
+            io: OnceLock::new(),
         }
     }
 }
@@ -122,6 +125,16 @@ impl Shared {
     /// Tells every core that the process is to stop.
     pub(super) fn stop(&self) {
         self.lifecycle.stop();
+        self.wake_cores();
+    }
+
+    /// Tells every core to leave new connections to the next process.
+    pub(super) fn hand_over(&self) {
+        self.lifecycle.hand_over();
+        self.wake_cores();
+    }
+
+    fn wake_cores(&self) {
         for core in &self.cores {
             core.waker.wake();
         }
@@ -133,7 +146,9 @@ impl Shared {
     /// stopping before it passes the connection on. All these steps are sequentially consistent. So
     /// a core that sees no connection here will not be given one later.
     pub(super) fn is_over(&self) -> bool {
-        self.lifecycle.is_stopping() && self.connections.load(Ordering::SeqCst) == 0
+        self.lifecycle.is_stopping()
+            && self.lifecycle.acceptors() == 0
+            && self.connections.load(Ordering::SeqCst) == 0
     }
 
     /// The counters of each core.

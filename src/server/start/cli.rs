@@ -40,7 +40,7 @@ pub struct Cli {
     #[arg(long, value_name = "CPU")]
     writer_core: Option<String>,
 
-    /// How the server waits for its sockets: auto, io_uring or epoll
+    /// How the server moves bytes: auto, io_uring, io_uring_readiness or epoll
     #[arg(long, value_name = "HOW")]
     io: Option<String>,
 

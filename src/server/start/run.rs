@@ -1,5 +1,6 @@
 //! Starts the server, runs it, and stops it.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::iter;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ use super::port::Inherited;
 use super::restore::fill;
 use crate::route::table::Table;
 use crate::route::writer::Writer;
-use crate::rt::{self, CoreHandle, Engine, Queue};
+use crate::rt::{self, CoreHandle, Engine, IoPath, Queue};
 use crate::server::files::config::{Files, load_kv};
 use crate::server::files::tables_path::TablesPath;
 use crate::server::files::tables_save::Saver;
@@ -246,9 +247,13 @@ fn announce_stop(shared: &Shared, signals: &mut Signals) {
 
 /// Accepts no more connections, and gives the newest clients time to finish their start.
 fn hand_over(shared: &Shared, signals: &mut Signals) {
-    shared.lifecycle.hand_over();
-    tracing::info!("new connections wait for the next server");
+    shared.hand_over();
     let end = Instant::now() + HANDOVER_LINGER;
+    // A ring goes on accepting until its core has cancelled that.
+    while Instant::now() < end && shared.lifecycle.acceptors() > 0 {
+        thread::sleep(Duration::from_millis(1));
+    }
+    tracing::info!("new connections wait for the next server");
     let has_clients = || shared.connections.load(Ordering::SeqCst) > 0;
     while Instant::now() < end && has_clients() && !has_stop_signal(signals) {
         thread::sleep(Duration::from_millis(5));
@@ -335,9 +340,7 @@ pub(crate) fn start<T>(
             format!("cannot start the thread that follows namesrv.warmFrom: {error}")
         })?;
     }
-    if let Some(reason) = handles.iter().find_map(CoreHandle::no_io_uring) {
-        tracing::info!("cores run on epoll: {reason}");
-    }
+    report_io_paths(&shared, &handles);
     watchdog::start(&shared)
         .map_err(|error| format!("cannot start the watchdog thread: {error}"))?;
     let watched = checked.tls.watch(&plan.settings, &shared);
@@ -345,6 +348,26 @@ pub(crate) fn start<T>(
         format!("cannot start the thread that checks the certificates: {error}")
     })?;
     Ok((shared, handles, prepared))
+}
+
+/// Tells the log and the status page how the cores move their bytes.
+fn report_io_paths(shared: &Shared, handles: &[CoreHandle]) {
+    let mut lines = BTreeMap::<_, usize>::new();
+    for (core, handle) in shared.cores.iter().zip(handles) {
+        let (name, reason) = match handle.io_path() {
+            IoPath::Completions => ("io_uring", None),
+            IoPath::Readiness(reason) => (Settings::IO_URING_READINESS, reason.clone()),
+            IoPath::Epoll(reason) => ("epoll", reason.as_ref().map(ToString::to_string)),
+        };
+        core.io.get_or_init(|| name);
+        *lines.entry((name, reason)).or_default() += 1;
+    }
+    for ((name, reason), cores) in lines {
+        match reason {
+            Some(reason) => tracing::info!(cores, "cores run on {name}: {reason}"),
+            None => tracing::info!(cores, "cores run on {name}"),
+        }
+    }
 }
 
 fn empty_table(plan: &Plan, checked: &Checked, hasher: &RandomState) -> Result<Table, String> {
@@ -418,6 +441,7 @@ fn start_cores(
             &format!("namesrv-{index}"),
             cpus.are_fixed.then_some(*cpu),
             engine(plan.settings.io),
+            !plan.settings.wants_readiness(),
             main,
         );
         handles.push(started.map_err(|e| format!("core {index} cannot start: {e}"))?);
@@ -445,7 +469,7 @@ fn start_writer_core(cpu: Option<usize>, engine: Engine, writer: WriterTask) -> 
         std::future::pending::<()>().await;
     };
     // The writer's core never ends; the process waits only for the serving cores.
-    threads::spawn_core("namesrv-writer", cpu, engine, main)
+    threads::spawn_core("namesrv-writer", cpu, engine, false, main)
         .map(drop)
         .map_err(|error| format!("the core of the writer cannot start: {error}"))
 }

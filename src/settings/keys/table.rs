@@ -2,6 +2,7 @@
 //! order of `-p`.
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
+use crate::settings::Settings;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
@@ -315,8 +316,13 @@ pub static KEYS: &[Key] = &[
         AtRestart, "CPUs that serve connections; a CPU that is listed twice runs two cores"),
     key("namesrv.writerCore", Own, form!("auto or the number of a CPU", writer_core), AtRestart,
         "CPU of the thread that changes the tables"),
-    key("namesrv.io", Own, form!("auto, io_uring or epoll", io), AtRestart,
-        "how the server waits for its sockets"),
+    key("namesrv.io", Own,
+        Kind::Formatted {
+            form: "auto, io_uring, io_uring_readiness or epoll",
+            get: Settings::io_name,
+            set: Settings::set_io,
+        },
+        AtRestart, "how the server moves the bytes of its connections"),
     key("namesrv.log", Own, form!("stderr or a file", log), AtRestart, "log file, or stderr"),
     key("namesrv.adminAddress", Own,
         form!("auto, off or host:port ([::1]:port for IPv6)", admin_address), AtRestart,

@@ -76,6 +76,25 @@ fn stop_lets_accepted_clients_go_on_and_leaves_new_ones_to_the_next_server() {
     assert_eq!(new.answer().1, Answer::failure(1, "disable"));
 }
 
+/// The ring of a core accepts ahead of its task, so it has connections that the task has not seen.
+#[test]
+#[ignore = "waits: for several hand-overs"]
+fn burst_of_clients_at_the_hand_over_loses_none() {
+    let (store, mut server, port) = running(&[]);
+    for _ in 0..4 {
+        drop(waiting_client(server.address).answer());
+        server.signal("STOP");
+        let clients: Vec<_> = (0..400).map(|_| waiting_client(server.address)).collect();
+        server.signal("TERM");
+        server.signal("CONT");
+        server.wait_for_end(PATIENCE);
+        server = store.start(server.kill(), &[("listenPort", &*port)]);
+        for mut client in clients {
+            assert_eq!(client.answer().1, no_route("t"));
+        }
+    }
+}
+
 #[test]
 #[ignore = "waits: for the time limit of a stop"]
 fn reader_that_does_not_read_cannot_make_new_clients_time_out() {

@@ -12,7 +12,7 @@ export function showStatus(status) {
   showVerdict(status);
   document.title = `${status.problems.length ? "⚠ " : ""}${status.address} – namesrv`;
   $("address").textContent = status.address;
-  $("uptime").textContent = `version ${status.version}, up ${duration(status.uptimeSeconds)}`;
+  $("uptime").textContent = `version ${status.version} on ${status.io.join(" and ")}, up ${duration(status.uptimeSeconds)}`;
   showNumbers(status);
   const isCut = status.events.length >= KEPT_EVENTS;
   $("events").replaceChildren(...grouped(status.events).slice(0, GROUPS).map(group =>

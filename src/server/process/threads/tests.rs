@@ -55,7 +55,7 @@ fn panic_of_a_thread_ends_the_process() {
 #[test]
 fn panic_of_a_core_ends_the_process() {
     ends_the_process(|| {
-        drop(spawn_core("doomed", None, Engine::Epoll, || async {
+        drop(spawn_core("doomed", None, Engine::Epoll, false, || async {
             log_and_panic()
         }))
     });

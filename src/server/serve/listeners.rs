@@ -1,0 +1,132 @@
+//! Accepts the connections of a core's listeners, and spreads them over the cores.
+
+use std::future::poll_fn;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use socket2::SockRef;
+
+use super::core::Core;
+use crate::rt::{self, ACCEPTED_AHEAD, Acceptor, Queue};
+use crate::server::log::events;
+use crate::server::process::threads;
+use crate::server::shared::{CoreShared, count};
+
+/// A core passes a new connection to another core if it has more than `mean * BALANCE_RATIO +
+/// BALANCE_SLACK` connections.
+const BALANCE_RATIO: f64 = 1.1;
+const BALANCE_SLACK: f64 = 8.0;
+/// Pause after a failed accept, because the next one would fail in the same way.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+impl Core {
+    pub(super) fn start_accepting(self: &Rc<Self>, listeners: Vec<OwnedFd>) {
+        for (index, listener) in listeners.into_iter().enumerate() {
+            let acceptor = Acceptor::from_fd(listener).unwrap_or_else(|error| {
+                threads::fail(&format!("a listening socket cannot be used: {error}"))
+            });
+            self.shared.lifecycle.add_acceptor();
+            let task = Rc::clone(self).accept(index, acceptor);
+            rt::spawn(Queue::Default, task, |panic| {
+                threads::die("the task that accepts connections", &panic)
+            });
+        }
+    }
+
+    /// Lets the task of each listener check whether it should still accept, and how.
+    pub(super) fn wake_acceptors(&self) {
+        self.acceptors.take().into_values().for_each(Waker::wake);
+    }
+
+    /// Whether the rings of all listeners may accept ahead. Near the limit they must not, because a
+    /// burst would take the descriptors that are reserved for files.
+    pub(super) fn has_descriptors_to_spare(&self) -> bool {
+        let shared = &self.shared;
+        let ahead = shared.lifecycle.acceptors() * ACCEPTED_AHEAD;
+        shared.connections.load(Ordering::Relaxed) + ahead <= shared.max_connections
+    }
+
+    async fn accept(self: Rc<Self>, index: usize, acceptor: Acceptor) {
+        loop {
+            let accepted = poll_fn(|cx| {
+                if !self.shared.lifecycle.is_accepting() {
+                    return Poll::Ready(None);
+                }
+                let waker = cx.waker().clone();
+                self.acceptors.borrow_mut().insert(index, waker);
+                let may_run_ahead = self.has_descriptors_to_spare();
+                acceptor.poll_accept(cx, may_run_ahead).map(Some)
+            })
+            .await;
+            match accepted {
+                None => break,
+                Some(Ok(fd)) => self.welcome(fd),
+                Some(Err(error)) => {
+                    events::accept_failed(&error);
+                    rt::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+            if self.shared.connections.load(Ordering::Relaxed) > self.shared.max_connections {
+                // An evicted connection must close first.
+                rt::yield_to_io().await;
+            }
+            rt::yield_if_needed().await;
+        }
+        // These connections have left the listener's queue, so no other process can serve them.
+        for fd in acceptor.finish().await {
+            self.welcome(fd);
+        }
+        self.shared.lifecycle.remove_acceptor();
+    }
+
+    /// Keeps a new connection, or passes it to the core with the fewest connections.
+    fn welcome(self: &Rc<Self>, fd: OwnedFd) {
+        count(&self.shared.counters.accepted);
+        let total = self.shared.connections.fetch_add(1, Ordering::SeqCst);
+        if total >= self.shared.max_connections && !self.evict_for(&fd) {
+            self.shared.connections.fetch_sub(1, Ordering::SeqCst);
+            self.shared.counters.refused.add("connection");
+            return;
+        }
+        let cores = &self.shared.cores;
+        let own = self.own_shared().connections.load(Ordering::Relaxed);
+        let mean = total as f64 / cores.len() as f64;
+        let crowded = own as f64 > mean * BALANCE_RATIO + BALANCE_SLACK;
+        // While the process stops, another core may end at any moment: see `Shared::is_over`.
+        if crowded && !self.shared.lifecycle.is_stopping() {
+            let load = |line: &&CoreShared| line.connections.load(Ordering::Relaxed);
+            if let Some(other) = cores.iter().min_by_key(load) {
+                match other.incoming.push(fd) {
+                    Ok(()) => {
+                        other.connections.fetch_add(1, Ordering::Relaxed);
+                        count(&self.shared.counters.handed_over);
+                        return other.waker.wake();
+                    }
+                    Err(fd) => return self.adopt(fd),
+                }
+            }
+        }
+        self.adopt(fd);
+    }
+
+    fn evict_for(&self, newcomer: &OwnedFd) -> bool {
+        let address = SockRef::from(newcomer).peer_addr().ok();
+        let address = address.and_then(|address| Some(address.as_socket()?.ip().to_canonical()));
+        let (now_ms, mut evictions) = (self.shared.clock.mono_ms(), self.evictions.borrow_mut());
+        let is_evicted = evictions.evict(&self.links.borrow(), address, now_ms);
+        if is_evicted {
+            self.shared.counters.refused.add("idle_connection");
+        }
+        is_evicted
+    }
+
+    fn adopt(self: &Rc<Self>, fd: OwnedFd) {
+        self.own_shared()
+            .connections
+            .fetch_add(1, Ordering::Relaxed);
+        self.start(fd);
+    }
+}
