@@ -1,7 +1,7 @@
 //! CPU time per request: this server, the Java one, and a server that does nothing but the system
 //! calls. Prints the table of `docs/performance.md`.
 //!
-//! `cargo bench --profile release --bench cpu [-- --rounds N --seconds S --only WORD]`. Needs two free CPUs, 0
+//! `cargo bench --profile release --bench cpu [-- --rounds N --seconds S --only WORD --base BINARY]`. Needs two free CPUs, 0
 //! for the servers and 1 for this program, and `taskset`; the column of Java is left out where there
 //! is no JDK or Maven. Servers are measured alternately, one at a time; a figure is the median of
 //! the rounds. Compare the ratios: the microseconds are those of one machine.
@@ -13,10 +13,13 @@
 mod engines;
 mod flood;
 mod load;
+mod paths;
 mod raw;
 mod requests;
+mod ring_load;
 mod secure;
 mod servers;
+mod uring;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -141,10 +144,12 @@ impl Case {
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if let [mode, port, answer_bytes, ..] = args.as_slice()
-        && mode == raw::MODE
-    {
-        raw::serve(port.parse().unwrap(), answer_bytes.parse().unwrap());
+    if let [mode, port, bytes, ..] = args.as_slice() {
+        match mode.as_str() {
+            raw::MODE => raw::serve(port.parse().unwrap(), bytes.parse().unwrap()),
+            raw::URING_MODE => raw::serve_on_uring(port.parse().unwrap(), bytes.parse().unwrap()),
+            _ => {}
+        }
     }
     let number = |flag: &str, default: f64| {
         let at = args.iter().position(|arg| arg == flag);
@@ -155,10 +160,14 @@ fn main() {
     servers::pin_this_process();
     let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("cpu-{}", std::process::id()));
     std::fs::create_dir_all(&home).unwrap();
-    println!("| CPU us per request | this | raw | Java 5.3.3, warm | this : raw | Java : this |");
-    println!("|---|---:|---:|---:|---:|---:|");
     let only = args.iter().position(|arg| arg == "--only");
     let word = only.map_or("", |at| &args[at + 1]);
+    if CASES.iter().any(|case| case.name.contains(word)) {
+        println!(
+            "| CPU us per request | this | raw | Java 5.3.3, warm | this : raw | Java : this |"
+        );
+        println!("|---|---:|---:|---:|---:|---:|");
+    }
     for case in CASES.iter().filter(|case| case.name.contains(word)) {
         let client = secure::make_certificate(&home, case.is_rsa);
         println!("{}", row(case, rounds, time, &home, &client));
@@ -166,6 +175,8 @@ fn main() {
     for flood in flood::FLOODS.iter().filter(|f| f.name.contains(word)) {
         println!("{}", flood.measure(rounds, time, &home));
     }
+    let base = args.iter().position(|arg| arg == "--base");
+    paths::print(word, rounds, time, &home, base.map(|at| &*args[at + 1]));
     engines::print(word, rounds, time, &home);
     if "TLS : plain".contains(word) {
         print_cost_of_tls(rounds, time, &home);

@@ -1,36 +1,78 @@
-//! The raw server, which shows the cost of the kernel alone. It runs on epoll, only counts frames,
-//! and sends as many bytes as the real answer has.
+//! The raw servers, on epoll and on io_uring, which show the cost of the kernel alone. They only count
+//! frames, and send as many bytes as the real response has.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd;
 
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 
-/// The argument that makes this program the raw server.
+use crate::uring::{Event, Uring};
+
+/// The arguments that make this program a raw server.
 pub(crate) const MODE: &str = "--raw";
+pub(crate) const URING_MODE: &str = "--raw-uring";
+/// The most requests that a client of the raw io_uring server may pipeline.
+const MAX_DEPTH: usize = 16;
 /// The same as in the real server.
 const RECEIVE_BYTES: usize = 64 * 1024;
 const LISTENER: u64 = u64::MAX;
 
 struct Connection {
     stream: TcpStream,
+    frames: FrameCounter,
+    unsent: usize,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct FrameCounter {
     /// The part of a frame's length field that has arrived.
     word: Vec<u8>,
     /// Bytes of the current frame that have not arrived.
     missing: usize,
-    unsent: usize,
 }
 
-/// Serves until it is killed.
-pub(crate) fn serve(port: u16, answer_bytes: usize) -> ! {
-    let mut answer = u32::try_from(answer_bytes - 4)
-        .unwrap()
-        .to_be_bytes()
-        .to_vec();
-    answer.resize(answer_bytes, b' ');
+/// Listens, and returns a frame of `bytes`.
+fn start(port: u16, bytes: usize) -> (TcpListener, Vec<u8>) {
+    let mut frame = u32::try_from(bytes - 4).unwrap().to_be_bytes().to_vec();
+    frame.resize(bytes, b' ');
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     println!("{}JSON", testkit::harness::BOOT);
+    (listener, frame)
+}
+
+/// Serves on io_uring until it is killed: multishot requests, registered descriptors, and no copy of
+/// a response.
+pub(crate) fn serve_on_uring(port: u16, response_bytes: usize) -> ! {
+    let (listener, response) = start(port, response_bytes);
+    // Accepted sockets inherit this.
+    rustix::net::sockopt::set_tcp_nodelay(&listener, true).unwrap();
+    let responses: &[u8] = response.repeat(MAX_DEPTH).leak();
+    let mut counters = Vec::new();
+    let mut ring = Uring::new(4096);
+    ring.accept(listener.as_raw_fd());
+    loop {
+        ring.turn(true, |ring, event| match event {
+            Event::Accepted(file) => {
+                counters.resize(
+                    counters.len().max(file as usize + 1),
+                    FrameCounter::default(),
+                );
+                counters[file as usize] = FrameCounter::default();
+            }
+            Event::Received(file, bytes) => {
+                if let frames @ 1.. = counters[file as usize].count(bytes) {
+                    ring.send(file, &responses[..frames * response_bytes]);
+                }
+            }
+        });
+    }
+}
+
+/// Serves on epoll until it is killed.
+pub(crate) fn serve(port: u16, answer_bytes: usize) -> ! {
+    let (listener, answer) = start(port, answer_bytes);
     listener.set_nonblocking(true).unwrap();
     let epoll = epoll::create(CreateFlags::CLOEXEC).unwrap();
     epoll::add(
@@ -57,8 +99,7 @@ pub(crate) fn serve(port: u16, answer_bytes: usize) -> ! {
                     epoll::add(&epoll, &stream, data, both).unwrap();
                     connections.push(Connection {
                         stream,
-                        word: Vec::new(),
-                        missing: 0,
+                        frames: FrameCounter::default(),
                         unsent: 0,
                     });
                 }
@@ -79,7 +120,7 @@ impl Connection {
                 Ok(got) if got > 0 => got,
                 _ => return,
             };
-            let frames = self.count(&buffer[..got]);
+            let frames = self.frames.count(&buffer[..got]);
             if frames == 1 && self.unsent == 0 {
                 self.unsent = answer.len();
                 self.flush(answer);
@@ -106,8 +147,11 @@ impl Connection {
             }
         }
     }
+}
 
-    fn count(&mut self, mut bytes: &[u8]) -> usize {
+impl FrameCounter {
+    /// Returns the number of frames that end in `bytes`.
+    pub(crate) fn count(&mut self, mut bytes: &[u8]) -> usize {
         let mut frames = 0;
         while !bytes.is_empty() {
             if self.missing == 0 {

@@ -14,6 +14,8 @@ pub(crate) enum Kind {
     Java,
     /// A server that sends this many bytes for each frame.
     Raw(usize),
+    /// The same on io_uring.
+    RawUring(usize),
 }
 
 pub(crate) struct Server {
@@ -34,14 +36,13 @@ impl Server {
         let mut program = match kind {
             Kind::This => pinned::namesrv(binary(), home),
             Kind::Java => pinned::java(&target(), home, 2)?,
-            Kind::Raw(bytes) => {
+            Kind::Raw(bytes) | Kind::RawUring(bytes) => {
+                let mode = match kind {
+                    Kind::Raw(_) => raw::MODE,
+                    _ => raw::URING_MODE,
+                };
                 let own = std::env::current_exe().unwrap().display().to_string();
-                vec![
-                    own,
-                    raw::MODE.to_owned(),
-                    port.to_string(),
-                    bytes.to_string(),
-                ]
+                vec![own, mode.to_owned(), port.to_string(), bytes.to_string()]
             }
         };
         program.extend(args.iter().map(|arg| (*arg).to_owned()));
@@ -51,6 +52,26 @@ impl Server {
             port,
             process,
         })
+    }
+
+    /// Starts a build of this server with these values of `namesrv.io` and `namesrv.cores`.
+    pub(crate) fn start_build(binary: &str, home: &Path, io: &str, cores: &str) -> Self {
+        let port = pinned::unused_port();
+        let mut program = ["taskset", "-c", cores].map(str::to_owned).to_vec();
+        program.extend(pinned::namesrv(binary, home));
+        let settings = format!(
+            "{}namesrv.io={io}\nnamesrv.cores={cores}\n",
+            settings(port, home)
+        );
+        Self {
+            kind: Kind::This,
+            port,
+            process: pinned::start(&program, home, &settings),
+        }
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.pid()
     }
 
     /// Physical memory of the server.

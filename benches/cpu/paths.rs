@@ -1,0 +1,171 @@
+//! CPU time for a route read of 16 brokers on each value of `namesrv.io`, beside the raw servers.
+//!
+//! The speed of a virtual machine changes twofold within seconds. So all servers of a case keep
+//! running, each round measures them for a moment in a new random order, and a figure is the median of
+//! the rounds' ratios.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::load::Load;
+use crate::ring_load::{Pace, RingLoad};
+use crate::servers::{Kind, Server};
+use crate::{median, requests, secure};
+use testkit::harness::{binary, need_descriptors};
+use testkit::rng::Rng;
+
+/// Each round of the other benchmarks becomes this many shorter ones.
+const PARTS: usize = 6;
+/// Their time is that of a round, divided by this.
+const SHORTER: u32 = 5;
+
+const BUSY: Pace = Pace::Busy { depth: 1 };
+
+/// Names, connections and pace.
+const CASES: [(&str, usize, Pace); 4] = [
+    ("paths: 64 busy connections", 64, BUSY),
+    ("paths: 1,024 busy connections", 1024, BUSY),
+    ("paths: pipelined by 16", 64, Pace::Busy { depth: 16 }),
+    (
+        "paths: 5,000 reads a second, 1,000 connections",
+        1000,
+        Pace::PerSecond(5000.0),
+    ),
+];
+
+struct Contender {
+    name: &'static str,
+    server: Server,
+    load: RingLoad,
+    cpu_us: Vec<f64>,
+}
+
+/// Prints the cases whose names contain `word`. `base` is another build of this server.
+pub(crate) fn print(word: &str, rounds: usize, time: Duration, home: &Path, base: Option<&str>) {
+    let (rounds, time) = (rounds * PARTS, time / SHORTER);
+    for (name, connections, pace) in CASES.into_iter().filter(|case| case.0.contains(word)) {
+        let contender = |(name, server): (_, Server)| Contender {
+            name,
+            load: RingLoad::new(server.port, connections, pace),
+            server,
+            cpu_us: Vec::new(),
+        };
+        let servers = start_servers(home, base, connections == 64 && !name.contains("pipelined"));
+        let mut all: Vec<_> = servers.into_iter().map(contender).collect();
+        measure(&mut all, rounds, time);
+        println!("\n| {name} | CPU, us | io_uring : this | this : raw epoll | system calls |");
+        println!("|---|--:|--:|--:|--:|");
+        let times = |name| {
+            all.iter()
+                .find(|one| one.name == name)
+                .unwrap()
+                .cpu_us
+                .clone()
+        };
+        let (uring, raw) = (times("io_uring"), times("raw epoll"));
+        for one in &mut all {
+            let calls = system_calls(one, 2 * time);
+            println!(
+                "| {} | {:.2} | {:.2} | {:.2} | {} |",
+                one.name,
+                median(&mut one.cpu_us.clone()),
+                median_ratio(&uring, &one.cpu_us),
+                median_ratio(&one.cpu_us, &raw),
+                calls.map_or_else(|| "-".to_owned(), |calls| format!("{calls:.2}")),
+            );
+        }
+        for two in all.iter().filter(|one| one.name.starts_with("two cores")) {
+            let ratio = median_ratio(&two.cpu_us, &uring);
+            println!("{} : one core: {ratio:.2}", two.name);
+        }
+    }
+}
+
+fn start_servers(
+    home: &Path,
+    base: Option<&str>,
+    has_two_cores: bool,
+) -> Vec<(&'static str, Server)> {
+    secure::make_certificate(home, false);
+    need_descriptors(4096);
+    let mut builds = vec![
+        ("io_uring", binary(), "io_uring", "0-0"),
+        ("io_uring_readiness", binary(), "io_uring_readiness", "0-0"),
+        ("epoll", binary(), "epoll", "0-0"),
+    ];
+    if let Some(base) = base {
+        builds.push(("base on io_uring", base, "io_uring", "0-0"));
+        builds.push(("base on epoll", base, "epoll", "0-0"));
+    }
+    if has_two_cores {
+        // The load needs CPU 1, so the second core must share a CPU with it, or with the first core.
+        builds.push(("two cores on CPUs 0 and 1", binary(), "io_uring", "0-1"));
+        builds.push(("two cores on CPU 0", binary(), "io_uring", "0-0,0-0"));
+    }
+    let start = |(name, binary, io, cores)| {
+        let server = Server::start_build(binary, home, io, cores);
+        requests::fill(server.port, 16);
+        (name, server)
+    };
+    let mut servers: Vec<_> = builds.into_iter().map(start).collect();
+    let bytes = Load::of_routes(servers[0].1.port, None, 1).answer_bytes;
+    for (name, kind) in [
+        ("raw io_uring", Kind::RawUring(bytes)),
+        ("raw epoll", Kind::Raw(bytes)),
+    ] {
+        servers.push((name, Server::start(kind, home).unwrap()));
+    }
+    servers
+}
+
+fn measure(all: &mut [Contender], rounds: usize, time: Duration) {
+    let mut rng = Rng::new(std::process::id().into(), 0);
+    let mut order: Vec<_> = all.iter_mut().collect();
+    for one in &mut order {
+        one.load.run(time);
+    }
+    for _ in 0..rounds {
+        for last in (1..order.len()).rev() {
+            order.swap(last, rng.below(last as u64 + 1) as usize);
+        }
+        for one in &mut order {
+            // The other servers have taken the caches.
+            one.load.run(time / 10);
+            let before = settled_cpu(&one.server);
+            let responses = one.load.run(time);
+            let used = settled_cpu(&one.server) - before;
+            one.cpu_us.push(used.as_secs_f64() * 1e6 / responses as f64);
+        }
+    }
+}
+
+/// The kernel adds up the time of a thread when the thread goes to sleep.
+fn settled_cpu(server: &Server) -> Duration {
+    sleep(Duration::from_millis(1));
+    server.cpu()
+}
+
+fn median_ratio(above: &[f64], below: &[f64]) -> f64 {
+    let ratios = above.iter().zip(below).map(|(above, below)| above / below);
+    median(&mut ratios.collect::<Vec<_>>())
+}
+
+/// System calls of all the server's threads for each response. `None` without `perf` or its rights.
+fn system_calls(one: &mut Contender, time: Duration) -> Option<f64> {
+    let mut perf = Command::new("perf");
+    perf.args(["stat", "-x,", "-e", "raw_syscalls:sys_enter", "-p"]);
+    perf.arg(one.server.pid().to_string());
+    let perf = perf.stderr(Stdio::piped()).spawn().ok()?;
+    // perf does not say when it has attached.
+    sleep(Duration::from_millis(500));
+    let responses = one.load.run(time);
+    let _ = kill_process(Pid::from_child(&perf), Signal::INT);
+    let report = String::from_utf8(perf.wait_with_output().ok()?.stderr).ok()?;
+    let line = report.lines().find(|line| line.contains("sys_enter"))?;
+    let calls: f64 = line.split(',').next()?.parse().ok()?;
+    Some(calls / responses as f64)
+}
