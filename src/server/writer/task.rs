@@ -78,6 +78,8 @@ impl WriterTask {
                 Woken::Time => {}
             }
             self.retired.free(&mut self.writer, &self.shared).await;
+            // While other cores keep the inbox filled, nothing above waits.
+            rt::yield_if_needed().await;
         }
     }
 
