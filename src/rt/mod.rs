@@ -25,6 +25,8 @@
     expect(dead_code, reason = "only the server lets the ring move its bytes")
 )]
 
+#[cfg(feature = "server")]
+mod accepted;
 mod core;
 mod engine;
 mod host;
@@ -45,6 +47,7 @@ mod watch;
 pub use self::core::{CoreHandle, spawn, spawn_core};
 #[cfg(feature = "server")]
 pub(crate) use self::{
+    accepted::inspect_accepted,
     core::spawn_core_with,
     engine::IoPath,
     net::acceptor::Acceptor,

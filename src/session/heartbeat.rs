@@ -93,17 +93,14 @@ impl Session {
 
     /// The writer has accepted a registration that `account` has sent over this connection.
     pub(super) fn note_registration(
-        &mut self,
+        &self,
         accepted: &Accepted,
         account: Option<String>,
         env: &Env<'_>,
     ) {
-        let (senders, sender) = (&accepted.live.senders, self.sender(account));
         let entry = env.snapshot.live(&accepted.cluster, &accepted.addr);
         if entry.is_some_and(|entry| entry.conn == Some(self.conn)) {
-            senders.set_owner(sender);
-        } else {
-            senders.note_other(&sender, self.peer.open_connection());
+            accepted.live.senders.set_owner(self.sender(account));
         }
     }
 

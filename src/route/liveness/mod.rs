@@ -10,6 +10,8 @@
 //! A grace period moves that time too. So the clock also stores when the broker was really heard,
 //! which only the broker renews.
 
+// Public only for the simulation.
+pub mod connections;
 pub(super) mod readiness;
 pub(crate) mod senders;
 

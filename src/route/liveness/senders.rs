@@ -44,6 +44,11 @@ impl Senders {
         self.lock().other.strong_count() > 0
     }
 
+    /// The other connection may have become the broker's own.
+    pub(in crate::route) fn forget_other(&self) {
+        self.lock().other = Weak::new();
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -10,7 +10,7 @@ use super::import::{ImportedBroker, ImportedTables, Report};
 use super::saved::{SavedGroup, SavedMember};
 use crate::route::Name;
 use crate::route::liveness::{Source, deadline_ms};
-use crate::route::snapshot::group::Group;
+use crate::route::snapshot::group::{Group, PermMark};
 use crate::route::snapshot::{LiveEntry, LiveKey, Snapshot};
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
@@ -45,6 +45,7 @@ pub(in crate::route) struct Content {
     pub(in crate::route) cluster: Name,
     pub(in crate::route) enable_acting_master: bool,
     pub(in crate::route) zone_name: Option<Name>,
+    pub(in crate::route) perm_mark: Option<PermMark>,
     pub(in crate::route) brokers: Vec<ImportedBroker>,
     pub(in crate::route) topics: Vec<(Name, QueueShape)>,
     pub(in crate::route) deleted_topics: Vec<Name>,
@@ -53,9 +54,8 @@ pub(in crate::route) struct Content {
 
 /// A group of the other server whose content counts.
 struct Candidate {
-    /// Its id here.
-    local: Option<u32>,
     has_other_members: bool,
+    has_other_mark: bool,
     /// A restored group with the same data version keeps what administrators did to it here.
     keeps_topics: bool,
     content: Content,
@@ -105,15 +105,20 @@ impl Peer {
         }
         self.listed = listed;
         let groups = theirs.tables.groups.iter().zip(&theirs.ages.brokers);
-        let candidates = groups.map(|(group, reports)| {
+        let candidates = groups.zip(0..).map(|((group, reports), position)| {
             let id = local.group_id(group.name);
             if id.is_some_and(|id| disputed.contains(&id)) {
                 return None;
             }
-            self.candidate(group, reports, gone.contains_key(group.name), local, now_ms)
+            let (mark, loses_member) = (
+                theirs.ages.perm_marks.get(&position).copied(),
+                gone.contains_key(group.name),
+            );
+            self.candidate(group, reports, mark, loses_member, local, now_ms)
         });
         let mut candidates: Vec<Option<Candidate>> = candidates.collect();
-        compare_topics(theirs, local, &mut candidates);
+        let has_all_moves = keep_moved_brokers(theirs, &candidates, &mut gone);
+        let has_all_topics = compare_topics(theirs, local, &mut candidates);
         if !theirs.is_ready() && !self.is_origin {
             // It may have received only a part of a registration.
             let all = candidates.iter_mut().flatten();
@@ -121,7 +126,10 @@ impl Peer {
         }
         compare_mappings(theirs, local, &mut candidates);
         let mut reports = theirs.ages.brokers.iter().flatten();
-        let mut is_complete = disputed.is_empty() && reports.all(|report| report.is_registered);
+        let mut is_complete = has_all_moves
+            && has_all_topics
+            && disputed.is_empty()
+            && reports.all(|report| report.is_registered);
         let mut corrections = Vec::new();
         for (group, candidate) in theirs.tables.groups.iter().zip(candidates) {
             let is_known =
@@ -151,6 +159,7 @@ impl Peer {
         &self,
         group: &SavedGroup<'_>,
         reports: &[Report],
+        perm_mark: Option<PermMark>,
         loses_member: bool,
         local: &Snapshot,
         now_ms: u64,
@@ -165,7 +174,8 @@ impl Peer {
         let brokers = brokers.map(|(member, report)| {
             ImportedBroker::new(member, member.cluster.into(), report.without_grace())
         });
-        let content = Content {
+        let mut content = Content {
+            perm_mark,
             cluster: group.cluster.into(),
             enable_acting_master: group.enable_acting_master,
             zone_name: group.zone_name.map(Name::from),
@@ -185,8 +195,14 @@ impl Peer {
                 && first.report.data_version.is_some()
                 && is_same_broker(entry, first)
         });
+        let own_mark = local
+            .group_id(group.name)
+            .and_then(|id| local.perm_mark(id));
+        if keeps_topics {
+            content.perm_mark = own_mark;
+        }
         Some(Candidate {
-            local: local.group_id(group.name),
+            has_other_mark: content.perm_mark != own_mark,
             has_other_members: loses_member
                 || own.is_none_or(|own| !has_members(local, own, &content)),
             keeps_topics,
@@ -199,7 +215,7 @@ impl Candidate {
     /// A group whose members change gets all its entries, because a removal may delete them or take
     /// their write permission.
     fn compare_entry(&mut self, topic: &Name, own: Option<QueueShape>, theirs: QueueShape) {
-        if !self.keeps_topics && (own != Some(theirs) || self.has_other_members) {
+        if own != Some(theirs) || self.has_other_members {
             self.content.topics.push((topic.clone(), theirs));
         }
     }
@@ -207,6 +223,7 @@ impl Candidate {
     fn differs(&self) -> bool {
         let content = &self.content;
         self.has_other_members
+            || self.has_other_mark
             || !content.topics.is_empty()
             || !content.deleted_topics.is_empty()
             || !content.mappings.is_empty()
@@ -270,20 +287,49 @@ fn has_members(local: &Snapshot, own: &Group, content: &Content) -> bool {
         && content.brokers.iter().all(has)
 }
 
-/// Finds the queue entries that differ.
+/// A broker that the other server lists under another id or name is removed only if that entry is
+/// copied. Returns false if one had to stay.
+fn keep_moved_brokers(
+    theirs: &ImportedTables<'_>,
+    candidates: &[Option<Candidate>],
+    gone: &mut HashMap<Name, Vec<LiveKey>>,
+) -> bool {
+    if gone.is_empty() {
+        return true;
+    }
+    let mut uncopied = HashSet::new();
+    for (group, candidate) in theirs.tables.groups.iter().zip(candidates) {
+        let copied = || {
+            candidate
+                .iter()
+                .flat_map(|candidate| &candidate.content.brokers)
+        };
+        let members = group
+            .members
+            .iter()
+            .filter(|m| copied().all(|broker| broker.member.id != m.id));
+        uncopied.extend(members.map(|member| (member.cluster, member.addr)));
+    }
+    let kept = gone.values_mut().map(|keys| {
+        keys.extract_if(.., |key| uncopied.contains(&(&*key.0, &*key.1)))
+            .count()
+    });
+    kept.sum::<usize>() == 0
+}
+
+/// Finds the queue entries to copy and to delete. Returns false if an entry of the other server differs
+/// here and is not copied, because it is in a grace period there, or its broker has registered here.
 fn compare_topics(
     theirs: &ImportedTables<'_>,
     local: &Snapshot,
     candidates: &mut [Option<Candidate>],
-) {
-    let followed = candidates.iter().zip(0..).filter_map(|(candidate, at)| {
-        let candidate = candidate
-            .as_ref()
-            .filter(|candidate| !candidate.keeps_topics)?;
-        Some((candidate.local?, at))
-    });
-    let positions: HashMap<u32, u32> = followed.collect();
-    // The entries of a topic here, by the position of their candidate.
+) -> bool {
+    let mut has_all = true;
+    let groups = theirs.tables.groups.iter().zip(0..);
+    let positions: HashMap<u32, u32> = groups
+        .filter_map(|(group, at)| Some((local.group_id(group.name)?, at)))
+        .collect();
+    // The entries of a topic here, by the position of their group in the other tables.
     let own_entries = |id: u32| {
         local.entries(id).filter_map(|entry| {
             let queues = local.shapes.get(entry.shape)?.queues;
@@ -301,10 +347,13 @@ fn compare_topics(
         own.extend(id.into_iter().flat_map(own_entries));
         for entry in pairs {
             let had = own.remove(&entry.group);
-            if let Some(candidate) = &mut candidates[entry.group as usize]
-                && !in_grace_period.contains(&(entry.group, topic))
-            {
-                candidate.compare_entry(&name, had, theirs.tables.shapes[entry.shape as usize]);
+            let queues = theirs.tables.shapes[entry.shape as usize];
+            match &mut candidates[entry.group as usize] {
+                Some(candidate) if candidate.keeps_topics => has_all &= had.is_some(),
+                Some(candidate) if !in_grace_period.contains(&(entry.group, topic)) => {
+                    candidate.compare_entry(&name, had, queues)
+                }
+                _ => has_all &= had == Some(queues),
             }
         }
         note_deleted(&name, own.drain(), candidates);
@@ -314,6 +363,7 @@ fn compare_topics(
             note_deleted(&name.into(), own_entries(id), candidates);
         }
     }
+    has_all
 }
 
 fn note_deleted(
@@ -322,7 +372,9 @@ fn note_deleted(
     candidates: &mut [Option<Candidate>],
 ) {
     for (position, _) in entries {
-        if let Some(candidate) = &mut candidates[position as usize] {
+        if let Some(candidate) = &mut candidates[position as usize]
+            && !candidate.keeps_topics
+        {
             candidate.content.deleted_topics.push(topic.clone());
         }
     }

@@ -125,12 +125,11 @@ impl Ages {
             brokers: groups
                 .map(|group| group.members.iter().map(report).collect())
                 .collect(),
-            grace_periods: Vec::new(),
-            is_cut: false,
-            are_unknown: false,
+
             complete_at_ms: readiness
                 .after_downtime(ago(age_ms), age_ms)
                 .filter(|_| !tables.groups.is_empty()),
+            ..Self::default()
         }
     }
 }

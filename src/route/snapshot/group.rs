@@ -4,16 +4,16 @@
 //! copies them. The epoch shows whether anything has changed that matters to a repeated
 //! registration.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use crate::route::command::BrokerRef;
-use crate::route::topics::records::{Mask, ids_of};
+
 use crate::route::{JsonFormat, Name, PerFormat};
 use crate::wire::fastjson;
-use crate::wire::model::MASTER_ID;
+use crate::wire::model::{MASTER_ID, PERM_READ, PERM_WRITE};
 use crate::wire::register::FilterServers;
 
 /// A member of a group: one broker process.
@@ -43,23 +43,28 @@ pub struct Group {
     pub members: SmallVec<[Member; 2]>,
     /// Changes whenever a repeated registration may have an effect. No value is used twice.
     pub epoch: u64,
-    /// Restored topics that no registration has sent since.
+    /// Ids of unconfirmed topics. If the group has more than 1,024, only some of them are listed at a
+    /// time, because each change of a group copies this set. It is empty only if there are none.
     pub remembered_topics: BTreeSet<u32>,
     pub fragments: Fragments,
 }
 
-/// Unconfirmed topics of one group that are removed at the same time.
-#[derive(Clone, Debug)]
-pub(in crate::route) struct GracePeriod {
-    pub(in crate::route) until_ms: u64,
-    /// By page. No mask is empty.
-    pub(in crate::route) topics: BTreeMap<u32, Mask>,
+/// An administrator's change of the permissions of all topics of a group. It lasts until the broker's
+/// data version changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::route) enum PermMark {
+    /// `wipeWritePerm` (205)
+    Wiped,
+    /// `addWritePerm` (327)
+    Added,
 }
 
-impl GracePeriod {
-    pub(in crate::route) fn ids(&self) -> impl Iterator<Item = u32> {
-        let pages = self.topics.iter();
-        pages.flat_map(|(page, topics)| ids_of(*page, *topics))
+impl PermMark {
+    pub(in crate::route) fn apply(self, perm: i32) -> i32 {
+        match self {
+            Self::Wiped => perm & !PERM_WRITE,
+            Self::Added => PERM_READ | PERM_WRITE,
+        }
     }
 }
 

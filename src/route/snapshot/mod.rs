@@ -4,6 +4,7 @@ pub(super) mod broker_list;
 pub mod group;
 pub(super) mod memory;
 pub(super) mod overlay;
+pub(super) mod unconfirmed;
 
 use std::sync::Arc;
 
@@ -18,15 +19,17 @@ use super::liveness::readiness::Readiness;
 use super::liveness::{Live, Source};
 use super::topics::copies::TopicCopies;
 use super::topics::entry::{Mappings, Shape, Topic};
+use super::topics::records::{Mask, bit_of, page_of};
 use super::topics::{Entries, Topics};
 use super::{Name, PerFormat};
 use crate::settings::Settings;
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;
 use broker_list::BrokerList;
-use group::{GracePeriod, Group};
+use group::{Group, PermMark};
 use memory::Size;
 use overlay::Overlay;
+use unconfirmed::UnconfirmedTopics;
 
 /// [`Pace`] units for reading one item of a table.
 pub(crate) const WALK_UNITS: usize = 32;
@@ -57,7 +60,9 @@ pub struct Snapshot {
     /// Number of brokers without a connection.
     pub(crate) unconfirmed_brokers: usize,
     /// By group id. Nearly always empty.
-    pub(super) grace_periods: Slots<Vec<GracePeriod>>,
+    pub(super) unconfirmed_topics: Slots<UnconfirmedTopics>,
+    /// By group id.
+    pub(super) perm_marks: Slots<PermMark>,
     /// Number of groups with filter servers, nearly always 0.
     pub(super) groups_with_filter_servers: usize,
     pub(super) hasher: RandomState,
@@ -133,7 +138,8 @@ impl Snapshot {
             waiting_since_ms: Some(0),
             readiness: Readiness::default(),
             unconfirmed_brokers: 0,
-            grace_periods: Slots::default(),
+            unconfirmed_topics: Slots::default(),
+            perm_marks: Slots::default(),
             groups_with_filter_servers: 0,
             hasher,
             broker_list: BrokerList::default(),
@@ -157,6 +163,7 @@ impl Snapshot {
             pace.step(8 * FREE_UNITS).await;
         }
         free_each(self.groups.into_unshared(), pace).await;
+        free_each(self.unconfirmed_topics.into_unshared(), pace).await;
         let overlay = self.overlay.and_then(Arc::into_inner);
         for mapped in overlay.into_iter().flat_map(|overlay| overlay.mapped) {
             free_each(mapped.groups.into_unshared(), pace).await;
@@ -228,8 +235,29 @@ impl Snapshot {
     /// restored. If not, the response to a version query (322) must ask for a registration even if
     /// the version is equal.
     pub fn is_confirmed(&self, entry: &LiveEntry) -> bool {
-        let group = self.group(entry.group);
-        !entry.is_unconfirmed() && group.is_none_or(|g| g.remembered_topics.is_empty())
+        !entry.is_unconfirmed() && !self.has_unconfirmed_topics(entry.group)
+    }
+
+    pub(super) fn has_unconfirmed_topics(&self, group: u32) -> bool {
+        self.unconfirmed_topics.get(group).is_some()
+    }
+
+    /// The topics of a page whose entries at a group are unconfirmed.
+    pub(super) fn unconfirmed_in_page(&self, group: u32, page: u32) -> Mask {
+        self.unconfirmed_topics
+            .get(group)
+            .map_or(0, |topics| topics.of_page(page))
+    }
+
+    pub(crate) fn is_topic_unconfirmed(&self, group: &Group, topic: u32) -> bool {
+        let group = self.group_id(&group.name);
+        group.is_some_and(|group| {
+            self.unconfirmed_in_page(group, page_of(topic)) & bit_of(topic) != 0
+        })
+    }
+
+    pub(super) fn perm_mark(&self, group: u32) -> Option<PermMark> {
+        self.perm_marks.get(group).map(|mark| **mark)
     }
 
     /// Whether any broker is unconfirmed.

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use super::queues::Update;
 use super::row::Row;
 use super::{CHANGE_UNITS, Table};
 use crate::route::command::Outcome;
+use crate::route::snapshot::group::PermMark;
 use crate::wire::codes::response::SYSTEM_ERROR;
-use crate::wire::model::{PERM_READ, PERM_WRITE, QueueShape};
+use crate::wire::model::QueueShape;
 use crate::wire::pace::Pace;
 
 impl Table {
@@ -70,7 +72,7 @@ impl Table {
                 break;
             };
             self.stop_following_group(group);
-            self.register_queues(group, &[(topic, *shape)], |entry| *entry, true, pace)
+            self.register_queues(group, &[(topic, *shape)], |entry| *entry, Update::ALL, pace)
                 .await;
         }
         Outcome::Done
@@ -89,17 +91,31 @@ impl Table {
             return Outcome::Count(key, 0);
         };
         let mut count = 0;
-        let change = |perm: i32| match add {
-            true => PERM_READ | PERM_WRITE,
-            false => perm & !PERM_WRITE,
+        let mark = if add {
+            PermMark::Added
+        } else {
+            PermMark::Wiped
         };
         let edit = |_: &Self, _: u32, row: &mut Row| {
             count += row.topics().count_ones() as usize;
-            row.change_perm(row.topics(), change);
+            row.change_perm(row.topics(), |perm| mark.apply(perm));
         };
         self.stop_following_group(group);
-        self.note_write_perm(group, add);
+        self.set_perm_mark(group, Some(mark));
         self.edit_rows(group, edit, pace).await;
         Outcome::Count(key, count)
+    }
+
+    /// The mark tells a wipe from a permission that the broker has registered. So a registration can
+    /// replace unconfirmed entries without undoing it.
+    pub(super) fn set_perm_mark(&mut self, group: u32, mark: Option<PermMark>) {
+        if self.next.perm_mark(group) == mark {
+            return;
+        }
+        match mark {
+            Some(mark) => self.next.perm_marks.set(group, Arc::new(mark)),
+            None => self.next.perm_marks.clear(group),
+        }
+        self.changed();
     }
 }

@@ -4,23 +4,16 @@ use std::sync::Arc;
 
 use super::{STEP_UNITS, Table};
 use crate::route::Now;
-use crate::route::command::{Effects, Event, RemovalReason};
+use crate::route::command::{Effects, RemovalReason};
 use crate::route::liveness::Live;
 use crate::route::snapshot::LiveEntry;
 use crate::wire::pace::Pace;
-
-/// If a tick comes later than this, the machine was suspended or starved, and heartbeats could not
-/// arrive.
-const STALL_MS: u64 = 1000;
 
 impl Table {
     /// Removes expired brokers. `late_ms` is how late this tick comes. If the machine stood still,
     /// heartbeats could not arrive, so all deadlines move by that time.
     pub async fn tick(&mut self, now: Now, late_ms: u64, effects: &mut Effects, pace: &Pace) {
-        if late_ms > STALL_MS {
-            effects.events.push(Event::Stalled { late_ms });
-            self.make_up_for_stall(now, late_ms);
-        }
+        self.note_stall(now, late_ms, effects);
         while let Some((cluster, addr)) = self.brokers.pop_due(now.mono_ms) {
             let Some(entry) = self.next.live(&cluster, &addr).cloned() else {
                 continue;
@@ -36,14 +29,19 @@ impl Table {
             }
             pace.step(STEP_UNITS).await;
         }
-        self.forget_unrepeated(now, pace).await;
+        self.end_grace_periods(now, pace).await;
         self.notify_offline(effects);
         self.settle();
     }
 
     /// Adds a live entry, and removes an older one with the same key.
     pub(super) fn insert_live_entry(&mut self, entry: LiveEntry) {
-        self.take_live(&entry.cluster, &entry.addr, Some(&entry.live));
+        if self
+            .take_live(&entry.cluster, &entry.addr, Some(&entry.live))
+            .is_none()
+        {
+            self.brokers.join(&entry);
+        }
         self.brokers.insert(&entry);
         self.next.unconfirmed_brokers += usize::from(entry.is_unconfirmed());
         let entry = Arc::new(entry);
@@ -57,23 +55,26 @@ impl Table {
         self.dirty = true;
     }
 
-    /// Removes a live entry. Its clock stops, unless it is `kept` because the new entry goes on
-    /// using it.
+    /// Removes a live entry. `successor` is the clock of the entry that replaces it, if there is one.
+    /// The old clock stops, unless it is that one.
     pub(super) fn take_live(
         &mut self,
         cluster: &str,
         addr: &str,
-        kept: Option<&Arc<Live>>,
+        successor: Option<&Arc<Live>>,
     ) -> Option<Arc<LiveEntry>> {
         let hash = self.next.hash_pair(cluster, addr);
         let entry = self
             .next
             .live
             .remove(hash, |e| *e.addr == *addr && *e.cluster == *cluster)?;
-        if !kept.is_some_and(|live| Arc::ptr_eq(live, &entry.live)) {
+        if !successor.is_some_and(|live| Arc::ptr_eq(live, &entry.live)) {
             entry.live.kill();
         }
         self.brokers.remove(&entry);
+        if successor.is_none() {
+            self.brokers.leave(&entry);
+        }
         self.next.unconfirmed_brokers -= usize::from(entry.is_unconfirmed());
         self.dirty = true;
         Some(entry)

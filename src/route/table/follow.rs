@@ -2,6 +2,7 @@
 //! [`compare`](crate::route::recovery::compare). Requests may have changed the tables since that
 //! comparison, and they win.
 
+use super::queues::Update;
 use super::{CHANGE_UNITS, Table};
 use crate::route::Now;
 use crate::route::command::{Effects, Event, RemovalReason};
@@ -138,30 +139,39 @@ impl Table {
                     && entry.broker_id == member.id
                     && Some(entry.group) == self.next.group_id(name)
             }
-            None => group.is_none_or(|g| {
-                g.member(member.id).is_none() && g.member_at(&member.addr).is_none()
-            }),
+            None => {
+                group.is_none_or(|g| {
+                    g.member(member.id).is_none() && g.member_at(&member.addr).is_none()
+                }) && !self.is_registered_at(&member.addr, &member.cluster)
+            }
         }
     }
 
     async fn adopt_topics(&mut self, group: u32, name: &str, content: &Content, pace: &Pace) {
         for topic in &content.deleted_topics {
             if let Some(id) = self.next.topic_id(topic)
-                && self.unconfirmed_topics(group, page_of(id)) & bit_of(id) != 0
+                && self.next.unconfirmed_in_page(group, page_of(id)) & bit_of(id) != 0
             {
                 pace.step(self.remove_queues(group, id)).await;
             }
         }
         let topics = &content.topics;
-        self.register_queues(group, topics, |(name, queues)| (name, *queues), true, pace)
-            .await;
+        self.register_queues(
+            group,
+            topics,
+            |(name, queues)| (name, *queues),
+            Update::ALL,
+            pace,
+        )
+        .await;
         for (topic, _) in topics {
-            let id = self.next.topic_id(topic);
-            if let Some(stored) = self.next.groups.get_mut(group) {
-                stored.remembered_topics.extend(id);
+            if let Some(id) = self.next.topic_id(topic) {
+                self.edit_unconfirmed(group, |all| all.insert(page_of(id), bit_of(id)));
             }
             pace.step(CHANGE_UNITS / 4).await;
         }
+        self.list_unconfirmed(group);
+        self.set_perm_mark(group, content.perm_mark);
         for (topic, info) in &content.mappings {
             if let Some(bname) = info.bname.as_deref() {
                 let mut mapping = Mapping::new(name.into(), info.clone());

@@ -74,7 +74,7 @@ impl Table {
         self.next.size.broker_bytes -= memory::of_group(&group);
         self.next.size.discarded_bytes += memory::DISCARDED_BY_GROUP;
         self.next.groups.clear(id);
-        self.recovery.take_wipe(id);
+        self.set_perm_mark(id, None);
         self.group_ids.give(id);
         self.queues.remove_group(&group.name);
         self.broker_list.remove_group(&group.name);
@@ -150,6 +150,27 @@ impl Table {
         self.broker_list.set_listed(cluster, &group.name, true);
         self.next.size.broker_bytes += memory::of_cluster_entry(cluster);
         true
+    }
+
+    pub(super) fn has_confirmed_member(&self, id: u32) -> bool {
+        self.next.group(id).is_some_and(|group| {
+            let mut members = self.next.live_members(group);
+            !group.members.is_empty()
+                && (!self.next.has_unconfirmed_brokers()
+                    || members.any(|entry| !entry.is_unconfirmed()))
+        })
+    }
+
+    /// Gives a group the cluster of its first confirmed member, as if it were new.
+    pub(super) fn move_to_cluster(&mut self, id: u32, cluster: &Name) {
+        if self
+            .next
+            .group(id)
+            .is_some_and(|group| group.cluster != *cluster)
+        {
+            self.change_group(id, |group| group.cluster = cluster.clone());
+            self.leave_old_clusters(id);
+        }
     }
 
     /// Removes the group from clusters in which it has no broker: some time after a restart, Java's

@@ -12,11 +12,13 @@ mod groups;
 pub(crate) mod journal;
 mod queues;
 mod register;
+mod register_topics;
 mod restore;
 mod row;
 pub(crate) mod stall;
 mod state;
 mod static_topics;
+mod unconfirmed;
 mod unregister;
 
 use std::collections::{BTreeMap, HashMap};
@@ -38,6 +40,7 @@ use crate::wire::codes::response::SYSTEM_ERROR;
 use crate::wire::pace::Pace;
 use groups::Membership;
 use journal::Journal;
+use stall::Stalls;
 use state::brokers::BrokerIndex;
 use state::mappings::MappingIndex;
 use state::queues::QueueIndex;
@@ -75,8 +78,7 @@ pub struct Table {
     pub(crate) journal: Journal,
     /// Groups that lost their lowest broker id in the current command, with the removed member.
     offline: BTreeMap<Name, Member>,
-    /// Until then, a connection may have been closed because this server stood still.
-    closes_excused_until_ms: u64,
+    stalls: Stalls,
 }
 
 impl Table {
@@ -97,14 +99,14 @@ impl Table {
             settled_epoch: 0,
             group_ids: IdPool::default(),
             memberships: HashMap::with_hasher(hasher.clone()),
-            brokers: BrokerIndex::default(),
+            brokers: BrokerIndex::new(hasher.clone()),
             queues: QueueIndex::new(hasher.clone()),
             mappings: MappingIndex::new(hasher),
             recovery: Recovery::default(),
             broker_list: BrokerListWriter::default(),
             journal: Journal::default(),
             offline: BTreeMap::new(),
-            closes_excused_until_ms: 0,
+            stalls: Stalls::default(),
         }
     }
 
@@ -174,6 +176,10 @@ impl Table {
 
     pub fn settings(&self) -> &Arc<Settings> {
         &self.next.settings
+    }
+
+    pub(super) fn has_brokers(&self) -> bool {
+        !self.next.live.is_empty()
     }
 
     /// The key-value tables in force.

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::row::Row;
 use super::{CHANGE_UNITS, STEP_UNITS, Table};
-use crate::route::snapshot::group::Group;
+use crate::route::snapshot::group::PermMark;
 use crate::route::snapshot::memory;
 
 use crate::route::topics::page::EMPTY_PAGE;
@@ -21,27 +21,44 @@ const SORTED_TOPICS: usize = 4096;
 /// Names or rows whose memory is loaded together.
 const PREFETCHED: usize = 32;
 
+/// How a request changes the entries that exist.
+#[derive(Clone, Copy)]
+pub(super) struct Update {
+    /// Unconfirmed entries are always replaced.
+    pub(super) replaces_confirmed: bool,
+    /// Applies to the unconfirmed entries that the request replaces.
+    pub(super) mark: Option<PermMark>,
+}
+
+impl Update {
+    pub(super) const ALL: Self = Self {
+        replaces_confirmed: true,
+        mark: None,
+    };
+}
+
 impl Table {
-    /// Stores the queues of a request, and creates missing topics. Without `overwrite`, entries
-    /// that exist stay as they are. All count as registered.
+    /// Stores the queues of a request, creates missing topics, and confirms all that it lists.
     pub(super) async fn register_queues<'a, T>(
         &mut self,
         group: u32,
         topics: &'a [T],
         entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
-        overwrite: bool,
+        update: Update,
         pace: &Pace,
     ) {
         // A master that returns to its slaves usually brings the topics that they have kept.
         let digest = self.digest_of(topics, &entry_of, pace).await;
         let stored = self.memberships.get(&group).and_then(|m| m.stored_digest);
-        let is_confirmed = |group: &Arc<Group>| group.remembered_topics.is_empty();
-        if stored == Some(digest) && self.next.group(group).is_some_and(is_confirmed) {
+        if stored == Some(digest) && !self.next.has_unconfirmed_topics(group) {
             return;
         }
-        self.store_topics(group, topics, entry_of, overwrite, pace)
+        self.store_topics(group, topics, entry_of, update, pace)
             .await;
-        if overwrite && let Some(membership) = self.memberships.get_mut(&group) {
+        if update.replaces_confirmed
+            && update.mark.is_none()
+            && let Some(membership) = self.memberships.get_mut(&group)
+        {
             membership.stored_digest = Some(digest);
         }
     }
@@ -66,7 +83,7 @@ impl Table {
         group: u32,
         topics: &'a [T],
         entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
-        overwrite: bool,
+        update: Update,
         pace: &Pace,
     ) {
         for block in topics.chunks(SORTED_TOPICS) {
@@ -89,7 +106,7 @@ impl Table {
             }
             // Stable, because the order decides between two entries of one topic.
             by_id.sort_by_key(|(id, _)| page_of(*id));
-            self.store_sorted(group, &by_id, overwrite, pace).await;
+            self.store_sorted(group, &by_id, update, pace).await;
         }
     }
 
@@ -97,7 +114,7 @@ impl Table {
         &mut self,
         group: u32,
         topics: &[(u32, QueueShape)],
-        overwrite: bool,
+        update: Update,
         pace: &Pace,
     ) {
         let rows = topics.chunk_by(|a, b| page_of(a.0) == page_of(b.0));
@@ -105,17 +122,24 @@ impl Table {
         for some in rows.chunks(PREFETCHED) {
             self.next.topics.prefetch(some.iter().map(|row| row.0));
             for &(page, topics) in some {
-                let mut listed = 0;
+                let (mut listed, unconfirmed) = (0, self.next.unconfirmed_in_page(group, page));
                 let units = self.edit_row(group, page, |row| {
-                    let existing = row.topics();
+                    let confirmed = row.topics() & !unconfirmed;
                     for same in topics.chunk_by(|a, b| a.1 == b.1) {
                         let bits = same.iter().fold(0, |all, (id, _)| all | bit_of(*id));
-                        let kept = if overwrite { 0 } else { existing | listed };
+                        let kept = if update.replaces_confirmed {
+                            0
+                        } else {
+                            confirmed | listed
+                        };
                         row.set(bits & !kept, same[0].1);
                         listed |= bits;
                     }
+                    if let Some(mark) = update.mark {
+                        row.change_perm(listed & unconfirmed, |perm| mark.apply(perm));
+                    }
                 });
-                self.mark_registered(group, page, listed);
+                self.confirm_topics(group, page, listed);
                 pace.step(units).await;
             }
         }
@@ -128,9 +152,7 @@ impl Table {
         mut edit: impl FnMut(&Self, u32, &mut Row),
         pace: &Pace,
     ) {
-        let membership = self.memberships.get(&group).into_iter();
-        let pages: Vec<u32> = membership.flat_map(|m| &m.pages).copied().collect();
-        for some in pages.chunks(PREFETCHED) {
+        for some in self.pages_of(group).chunks(PREFETCHED) {
             self.next.topics.prefetch(some.iter().copied());
             for &page in some {
                 let units = self.edit_row_with(group, page, |table, row| edit(table, page, row));
@@ -144,10 +166,23 @@ impl Table {
         self.edit_row(group, page_of(topic), |row| row.remove(bit_of(topic)))
     }
 
+    /// The pages in which a group has entries, in no order.
+    pub(super) fn pages_of(&self, group: u32) -> Vec<u32> {
+        let membership = self.memberships.get(&group).into_iter();
+        membership.flat_map(|m| &m.pages).copied().collect()
+    }
+
+    pub(super) fn topics_in_page(&self, group: u32, page: u32) -> Mask {
+        let found = self
+            .next
+            .topics
+            .page(page)
+            .find(group, |group| self.queues.rank(group));
+        found.records().fold(0, |all, record| all | record.topics)
+    }
+
     pub(super) fn has_queues(&self, group: u32, topic: u32) -> bool {
-        let page = self.next.topics.page(page_of(topic));
-        let found = page.find(group, |group| self.queues.rank(group));
-        found.records().any(|r| r.topics & bit_of(topic) != 0)
+        self.topics_in_page(group, page_of(topic)) & bit_of(topic) != 0
     }
 
     /// Edits the queues of a group in one page. A topic is removed with its last entry, and a static
@@ -233,7 +268,7 @@ impl Table {
     /// Removes the static mappings of these removed entries, and the topics that have no entry
     /// left. Returns the work.
     fn entries_removed(&mut self, group: u32, page: u32, topics: Mask) -> usize {
-        self.mark_registered(group, page, topics);
+        self.confirm_topics(group, page, topics);
         let mut units = 0;
         for id in ids_of(page, topics) {
             let is_last = self.queues.widths()[id as usize] == 0;

@@ -4,10 +4,9 @@
 //! nothing. A member and its live entry are always removed together; Java can leave one without the
 //! other when a broker changes its address, id, name or cluster.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::row::Row;
+use super::register_topics::Version;
 use super::{STEP_UNITS, Table};
 use crate::route::command::{
     Accepted, Effects, Event, Identity, MinBrokerIdNotice, Outcome, Refusal, Registered,
@@ -16,15 +15,11 @@ use crate::route::command::{
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::{Group, Member, names_bytes};
-use crate::route::topics::entry::mapping_entries;
-use crate::route::topics::records::{bit_of, ids_of};
-use crate::route::{Name, Now};
-use crate::wire::model::{DataVersion, MASTER_ID, PERM_WRITE, QueueShape};
-use crate::wire::pace::Pace;
-use crate::wire::register::{FilterServers, TopicConfig};
 
-/// [`Pace`] units for rendering one queue of a static mapping.
-const MAPPED_QUEUE_UNITS: usize = 16;
+use crate::route::{Name, Now};
+use crate::wire::model::{DataVersion, MASTER_ID};
+use crate::wire::pace::Pace;
+use crate::wire::register::FilterServers;
 
 /// Heartbeat timeout if a registration does not set one, as in Java.
 const DEFAULT_TIMEOUT_MS: i64 = 120_000;
@@ -51,11 +46,12 @@ impl Table {
         }
         if let Some(limit) = self.exceeded_limit(&r, pace).await {
             // The broker keeps the routes that it has.
-            if let Some(entry) = self.next.live(&id.cluster, &id.broker_addr) {
+            if let Some(entry) = self.next.live(&r.identity.cluster, &r.identity.broker_addr) {
                 entry.live.touch(now.mono_ms);
             }
             return Outcome::Refused(r.identity, Refusal::Limit(limit));
         }
+        self.vacate_address(&r.identity, effects, pace).await;
         if let Some(event) = self.conflict(now, &r) {
             self.reject_conflict(&r, effects, pace).await;
             effects.events.push(event);
@@ -150,7 +146,8 @@ impl Table {
         let epoch_before = epoch(self);
         let cluster = self.cluster_name(&id.cluster);
         let group = self.group_or_new(&id.broker_name, &cluster);
-        if self.join_cluster(&cluster, group) {
+        let has_confirmed_member = self.has_confirmed_member(group);
+        if self.join_cluster(&cluster, group) && has_confirmed_member {
             self.note_second_cluster(group, &cluster, &id, effects);
         }
         let previous_min = self
@@ -162,16 +159,26 @@ impl Table {
             .place_member(&r, group, &cluster, before.as_deref(), effects, pace)
             .await;
 
+        if !has_confirmed_member {
+            self.move_to_cluster(group, &cluster);
+        }
         let same_version = before.as_ref().is_some_and(|entry| {
             entry.data_version.is_some() && entry.data_version == r.body.data_version
         });
-        self.merge_topics(now, &r, group, first || !same_version, pace)
-            .await;
+        let is_unknown =
+            |entry: &Arc<LiveEntry>| entry.is_imported() && entry.data_version.is_none();
+        let version = match first {
+            false if same_version => Version::Same,
+            false if before.as_ref().is_some_and(is_unknown) => Version::Unknown,
+            _ => Version::New,
+        };
+        self.merge_topics(now, &r, group, version, pace).await;
 
         let addr = self.member_addr(group, id.broker_id);
         // A registration may have waited on a connection that the broker has already replaced.
-        let owner = before.as_ref().and_then(|entry| entry.conn);
-        let owner = owner.map_or(conn, |owner| owner.max(conn));
+        let owner = before
+            .as_ref()
+            .map_or(conn, |entry| self.brokers.choose_owner(entry, conn));
         let live = match &before {
             Some(entry) if entry.conn == Some(owner) && entry.live.touch(now.mono_ms) => {
                 Arc::clone(&entry.live)
@@ -271,7 +278,9 @@ impl Table {
         let addr = before.map_or_else(|| Name::from(&*id.broker_addr), |entry| entry.addr.clone());
         let mut member = new_member(id, cluster.clone(), addr);
         member.filter_servers = match &r.body.filter_servers {
-            FilterServers::Unchanged => before.and_then(|entry| self.filter_servers(entry)),
+            FilterServers::Unchanged => before
+                .filter(|entry| !entry.is_unconfirmed())
+                .and_then(|entry| self.filter_servers(entry)),
             FilterServers::List(list) if list.is_empty() => None,
             FilterServers::List(list) => Some(list.iter().map(|s| Name::from(&**s)).collect()),
         };
@@ -301,6 +310,7 @@ impl Table {
             }
         }
         if let Some(entry) = before.filter(|entry| entry.group != group) {
+            self.leave_topics_to_slaves(entry);
             self.detach(
                 entry.group,
                 &entry.addr,
@@ -316,73 +326,6 @@ impl Table {
                 .push(Event::BrokerJoined(g.broker_ref(&member)));
         }
         holder.is_none_or(|h| h.addr.is_empty())
-    }
-
-    /// Stores the topics of a master, or of the slave with the lowest id if it sends
-    /// `enableActingMaster`. `all` stores every topic, because the version or the member is new;
-    /// otherwise only missing topics are stored.
-    async fn merge_topics<'r>(
-        &mut self,
-        now: Now,
-        r: &'r Registration,
-        group: u32,
-        all: bool,
-        pace: &Pace,
-    ) {
-        let id = r.identity.broker_id;
-        let Some(current) = self.next.group(group).cloned() else {
-            return;
-        };
-        let prime_slave = r.enable_acting_master.is_some() && current.min_id() == Some(id);
-        if id != MASTER_ID && !prime_slave {
-            return;
-        }
-        let is_wiped = self.recovery.take_wipe(group);
-        let read_only = is_wiped || id != MASTER_ID && current.enable_acting_master;
-        drop(current);
-        self.stop_following_group(group);
-        if self.next.settings.delete_topic_with_broker_registration && r.body.mappings.is_empty() {
-            self.drop_unlisted(r, group, pace).await;
-        }
-        self.expect_mappings(group, now);
-        let allowed = if read_only { !PERM_WRITE } else { !0 };
-        let topics = &r.body.topics;
-        let entry_of = |topic: &'r TopicConfig| {
-            let perm = topic.shape.perm & allowed;
-            (
-                &*topic.name,
-                QueueShape {
-                    perm,
-                    ..topic.shape
-                },
-            )
-        };
-        self.register_queues(group, topics, entry_of, all, pace)
-            .await;
-        self.start_grace_period(group, now, pace).await;
-        for (topic, mapping) in &r.body.mappings {
-            self.put_mapping(group, topic, mapping, all);
-            pace.step(STEP_UNITS + MAPPED_QUEUE_UNITS * mapping_entries(mapping))
-                .await;
-        }
-    }
-
-    /// Removes the group's topics that the registration does not list
-    /// (`deleteTopicWithBrokerRegistration`). As in Java, the keys of the topic map are compared,
-    /// not the names in it.
-    async fn drop_unlisted(&mut self, r: &Registration, group: u32, pace: &Pace) {
-        let mut listed: HashSet<&str, _> = HashSet::with_hasher(self.next.hasher.clone());
-        for topic in &r.body.topics {
-            listed.insert(topic.key.as_deref().unwrap_or(&topic.name));
-            pace.step(STEP_UNITS).await;
-        }
-        let drop_unlisted = |table: &Self, page: u32, row: &mut Row| {
-            let names = &table.next.topics.names;
-            let is_unlisted = |id: &u32| names.name(*id).is_none_or(|name| !listed.contains(name));
-            let unlisted = ids_of(page, row.topics()).filter(is_unlisted);
-            row.remove(unlisted.fold(0, |all, id| all | bit_of(id)));
-        };
-        self.edit_rows(group, drop_unlisted, pace).await;
     }
 
     /// The notice of a new lowest broker id. It goes to all members except the one that has the id;

@@ -1,23 +1,15 @@
-//! How tables are restored, and how registrations confirm them.
+//! Fills empty tables from a saved file or from another NameServer.
 //!
 //! After a restart, brokers need up to a minute to register again. Until then clients get the
-//! routes that were saved or copied. Such a broker, topic or static mapping is *unconfirmed*, or
-//! unconfirmed, until a registration repeats it. Unconfirmed entries count like all others, but
-//! they leave the tables after one grace period: [`Report`] has that of a broker, [`GracePeriod`]
-//! that of a topic.
-//!
-//! The marks are [`LiveEntry::conn`], [`Group::remembered_topics`] and [`Mapping::is_remembered`].
-//!
-//! [`Group::remembered_topics`]: crate::route::snapshot::group::Group::remembered_topics
-//! [`GracePeriod`]: crate::route::snapshot::group::GracePeriod
+//! imported routes. An imported broker, topic or static mapping is unconfirmed until a registration
+//! repeats it. Unconfirmed entries are in the routes like all others, and leave after one grace period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::grace_period::REPEAT_MS;
-use super::{STEP_UNITS, Table};
+use super::Table;
 use crate::route::liveness::Source;
 use crate::route::recovery::footprint::TOO_LARGE;
 use crate::route::recovery::import::{Ages, ImportedBroker, ImportedTables, Report};
@@ -26,9 +18,9 @@ use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::names_bytes;
 use crate::route::topics::entry::{Mapping, mapping_entries};
 use crate::route::topics::page::Page;
-use crate::route::topics::records::{Mask, PAGE_TOPICS, Record, bit_of, ids_of, page_of};
+use crate::route::topics::records::{Record, bit_of, page_of};
+use crate::route::topics::set::TopicSet;
 use crate::route::{Name, Now};
-use crate::wire::pace::Pace;
 
 impl Table {
     /// As [`Self::import`], for tables in format 1.
@@ -88,10 +80,13 @@ impl Table {
                 .topics
                 .iter()
                 .map(|topic| saved.topics[*topic as usize].0);
-            let group = groups[period.group as usize];
-            let ids = names.filter_map(|name| self.next.topic_id(name));
-            let ids = ids.filter(|id| self.has_queues(group, *id)).collect();
-            self.add_grace_period(group, period.until_ms, ids);
+            let topics: TopicSet = names.filter_map(|name| self.next.topic_id(name)).collect();
+            self.edit_unconfirmed(groups[period.group as usize], |all| {
+                all.resume_period(period.until_ms, &topics)
+            });
+        }
+        for (group, mark) in &ages.perm_marks {
+            self.set_perm_mark(groups[*group as usize], Some(*mark));
         }
         for (topic, owner, info) in &saved.mappings {
             if let Some(bname) = &info.bname
@@ -185,7 +180,7 @@ impl Table {
 
     /// Adds the entries of each page of topics in one step, because there may be millions.
     fn restore_topics(&mut self, saved: &Saved<'_>, groups: &[u32]) {
-        let mut topics_of = vec![Vec::new(); groups.len()];
+        let mut topics_of = vec![TopicSet::default(); groups.len()];
         let (mut page, mut records) = (0, Vec::new());
         for (name, pairs) in saved.topics.iter().filter(|(_, pairs)| !pairs.is_empty()) {
             let id = self.insert_topic(self.next.hash(name), name);
@@ -201,7 +196,7 @@ impl Table {
                     1,
                 );
                 self.count_entries(group, page, 0, topics);
-                topics_of[entry.group as usize].push(id);
+                topics_of[entry.group as usize].insert(page, topics);
                 records.push(Record {
                     topics,
                     group,
@@ -210,13 +205,10 @@ impl Table {
             }
         }
         self.restore_page(page, records);
-        for (group, topics) in groups.iter().zip(topics_of) {
-            if let Some(group) = self.next.groups.get_mut(*group) {
-                // `collect` sorts the ids once; `extend` would search for the place of each.
-                group.remembered_topics = topics.into_iter().collect();
-            }
+        for (group, waiting) in groups.iter().zip(topics_of) {
+            self.edit_unconfirmed(*group, |all| all.waiting = waiting);
+            self.list_unconfirmed(*group);
         }
-        self.changed();
     }
 
     /// Adds `records` to a page.
@@ -229,74 +221,5 @@ impl Table {
         let widths = self.queues.widths_of_page(page);
         let restored = Page::new(records, widths, |group| self.queues.rank(group));
         self.next.topics.pages.set(page, restored);
-    }
-
-    /// The topics of a page whose entries at a group no registration has sent since the tables were
-    /// restored.
-    pub(super) fn unconfirmed_topics(&self, group: u32, page: u32) -> Mask {
-        let Some(group) = self.next.group(group) else {
-            return 0;
-        };
-        let first = page * PAGE_TOPICS;
-        let ids = group.remembered_topics.range(first..first + PAGE_TOPICS);
-        ids.fold(0, |all, id| all | bit_of(*id))
-    }
-
-    /// Marks a group's entries of these topics as no longer unconfirmed, because they were registered
-    /// or removed.
-    pub(super) fn mark_registered(&mut self, group: u32, page: u32, topics: Mask) {
-        if topics != 0
-            && topics & self.unconfirmed_topics(group, page) != 0
-            && let Some(stored) = self.next.groups.get_mut(group)
-        {
-            for id in ids_of(page, topics) {
-                stored.remembered_topics.remove(&id);
-            }
-            self.cancel_grace_periods(group, page, topics);
-            self.changed();
-        }
-    }
-
-    /// Called for 205 and 327. Without a data version to compare with, the first registration would
-    /// count as a change of the broker and undo the wipe.
-    pub(super) fn note_write_perm(&mut self, group: u32, is_writable: bool) {
-        let lowest = self
-            .next
-            .group(group)
-            .and_then(|group| self.next.live_members(group).next());
-        let has_no_version =
-            lowest.is_some_and(|entry| entry.is_imported() && entry.data_version.is_none());
-        if has_no_version && !is_writable {
-            self.recovery.note_wipe(group);
-        } else {
-            self.recovery.take_wipe(group);
-        }
-    }
-
-    /// Called when a broker registers its topics. The group's other unconfirmed mappings and clusters
-    /// are removed after [`REPEAT_MS`].
-    pub(super) fn expect_mappings(&mut self, group: u32, now: Now) {
-        if let Some(group) = self.next.group(group)
-            && !group.remembered_topics.is_empty()
-        {
-            self.recovery
-                .schedule_cleanup(&group.name, now.mono_ms + REPEAT_MS);
-        }
-    }
-
-    /// Removes topics, mappings and clusters that no registration has repeated in time.
-    pub(super) async fn forget_unrepeated(&mut self, now: Now, pace: &Pace) {
-        self.remove_expired_topics(now, pace).await;
-        for name in self.recovery.take_due_cleanups(now.mono_ms) {
-            let Some(id) = self.next.group_id(&name) else {
-                continue;
-            };
-            for topic in self.mappings.topics_of(&name) {
-                let goes = |mapping: &Mapping| mapping.is_remembered && mapping.owner == name;
-                self.remove_mappings(&topic, |_, mapping| goes(mapping));
-                pace.step(STEP_UNITS).await;
-            }
-            self.leave_old_clusters(id);
-        }
     }
 }

@@ -1,37 +1,92 @@
 //! Protects the brokers after the server has stood still. Its own trouble must remove no living broker.
 
+use std::ops::Range;
+
 use super::Table;
 use crate::route::Now;
+use crate::route::command::{Effects, Event};
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::liveness::readiness::Readiness;
 
+/// A longer delay means that the machine was suspended or starved, and heartbeats could not arrive.
+pub(in crate::route) const STALL_MS: u64 = 1000;
 /// A Java broker closes its connection when a request has had no response for 3 s. A stall may look a
 /// second shorter than it was.
 pub(crate) const CLOSING_STALL_MS: u64 = 2000;
-/// Time after a stall in which the closes arrive that it has caused.
+/// The connections that brokers have closed because of a stall end within this time after it.
 const EXCUSED_MS: u64 = 5000;
 
-impl Table {
-    /// Moves all deadlines by `late_ms`, during which no request could arrive.
-    pub(super) fn make_up_for_stall(&mut self, now: Now, late_ms: u64) {
-        for entry in self.next.live.iter() {
-            entry.live.add_grace(late_ms, now.mono_ms);
-        }
-        self.recovery.postpone_cleanups(late_ms);
-        self.extend_grace_periods(late_ms);
-        self.note_stall(now, late_ms);
+#[derive(Debug, Default)]
+pub(super) struct Stalls {
+    /// The last stall. The writer and each core report it, and it must count once.
+    last_ms: Range<u64>,
+    closes_excused_until_ms: u64,
+}
+
+impl Stalls {
+    /// Whether a connection may have been closed because this server stood still.
+    pub(super) fn excuses_close(&self, now: Now) -> bool {
+        now.mono_ms < self.closes_excused_until_ms
     }
 
-    /// After a stall that may have made brokers reconnect, a connection that closes leaves its
-    /// brokers in the tables as unconfirmed. After a long one, registrations may be missing.
-    pub(in crate::route) fn note_stall(&mut self, now: Now, late_ms: u64) {
-        if late_ms >= CLOSING_STALL_MS {
-            self.closes_excused_until_ms = now.mono_ms + EXCUSED_MS;
+    /// Returns the time in `stall_ms` that no earlier report has covered.
+    fn add(&mut self, stall_ms: Range<u64>) -> u64 {
+        let mut known_ms = 0;
+        let mut start_ms = stall_ms.start;
+        if start_ms <= self.last_ms.end {
+            known_ms = self.last_ms.end - self.last_ms.start;
+            start_ms = start_ms.min(self.last_ms.start);
         }
+        self.last_ms = start_ms..stall_ms.end.max(self.last_ms.end);
+        self.last_ms.end - start_ms - known_ms
+    }
+}
+
+impl Table {
+    /// No request was handled during the last `late_ms`. Brokers may have reconnected, so a connection
+    /// that closes soon leaves its brokers in the tables as unconfirmed.
+    pub(in crate::route) fn note_stall(&mut self, now: Now, late_ms: u64, effects: &mut Effects) {
+        if late_ms >= CLOSING_STALL_MS {
+            self.stalls.closes_excused_until_ms = now.mono_ms + EXCUSED_MS;
+        }
+        if late_ms > STALL_MS {
+            self.pause_deadlines(now, late_ms, effects);
+        }
+    }
+
+    /// Moves all deadlines by the last `late_ms`. After a long time, registrations may be missing too.
+    pub(in crate::route) fn pause_deadlines(
+        &mut self,
+        now: Now,
+        late_ms: u64,
+        effects: &mut Effects,
+    ) {
+        let new_ms = self
+            .stalls
+            .add(now.mono_ms.saturating_sub(late_ms)..now.mono_ms);
+        if new_ms > STALL_MS {
+            effects.events.push(Event::Stalled { late_ms });
+        }
+        for entry in self.next.live.iter() {
+            entry.live.add_grace(new_ms, now.mono_ms);
+        }
+        self.extend_grace_periods(new_ms);
         if late_ms >= REGISTRATION_PERIOD_MS {
             self.next.readiness = Readiness::default();
             self.next.readiness.listen_from(now.mono_ms);
             self.changed();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_of_one_stall_count_once() {
+        let mut stalls = Stalls::default();
+        let added = [1000..5000, 1200..5010, 900..5010, 6000..8000].map(|stall| stalls.add(stall));
+        assert_eq!(added, [4000, 10, 100, 2000]);
     }
 }

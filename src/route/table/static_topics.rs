@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 
-use super::Table;
+use super::{CHANGE_UNITS, STEP_UNITS, Table};
 use crate::route::Name;
 use crate::route::topics::entry::{Mapping, Mappings, mapping_entries};
-use crate::wire::register::TopicQueueMappingInfo;
+use crate::wire::pace::Pace;
+use crate::wire::register::{TopicConfig, TopicQueueMappingInfo};
 
 impl Table {
     /// Stores a static mapping if `overwrite` is set, because the registration has a new version,
@@ -31,6 +32,47 @@ impl Table {
         let same = |old: &Mapping| *old.info == *info && old.owner == owner;
         if !registered.is_some_and(|old| !overwrite || same(old)) {
             self.insert_mapping(topic, &bname.into(), Mapping::new(owner, info.clone()));
+        }
+    }
+
+    /// Removes a group's unconfirmed mappings of these topics, which a registration has listed without
+    /// them. A broker sends the mapping of each static topic that it lists.
+    pub(super) async fn drop_unrepeated_mappings(
+        &mut self,
+        group: u32,
+        topics: &[TopicConfig],
+        pace: &Pace,
+    ) {
+        let name = self.next.group(group).map(|group| &group.name);
+        let Some(name) = name.filter(|name| self.mappings.has_any(name)).cloned() else {
+            return;
+        };
+        for topic in topics {
+            self.remove_mappings(&topic.name, |_, m| m.is_remembered && m.owner == name);
+            pace.step(STEP_UNITS).await;
+        }
+    }
+
+    /// Marks the mappings that a group has registered as unconfirmed.
+    pub(super) async fn unconfirm_mappings(&mut self, group: u32, pace: &Pace) {
+        let Some(name) = self.next.group(group).map(|group| group.name.clone()) else {
+            return;
+        };
+        for topic in self.mappings.topics_of(&name) {
+            let Some(all) = self.next.mappings(&topic).cloned() else {
+                continue;
+            };
+            for (bname, mapping) in all.by_broker.iter().filter(|(_, m)| m.owner == name) {
+                self.insert_mapping(
+                    &topic,
+                    bname,
+                    Mapping {
+                        is_remembered: true,
+                        ..mapping.clone()
+                    },
+                );
+            }
+            pace.step(CHANGE_UNITS + all.by_broker.size()).await;
         }
     }
 

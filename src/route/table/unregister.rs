@@ -1,10 +1,12 @@
 //! Removes brokers: on request, when their connection closes, or when they expire. All three share
 //! one path (`RouteInfoManager.unRegisterBroker` and `onChannelDestroy`).
 
+use std::sync::Arc;
+
 use super::row::Row;
 use super::{CHANGE_UNITS, Table};
 use crate::route::command::{
-    Effects, Event, MinBrokerIdNotice, Outcome, RemovalReason, Unregistration,
+    Effects, Event, Identity, MinBrokerIdNotice, Outcome, RemovalReason, Unregistration,
 };
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::Member;
@@ -47,8 +49,8 @@ impl Table {
         Outcome::Done
     }
 
-    /// Removes the brokers that belong to the closed connection. A broker stays as unconfirmed if
-    /// the close does not show that it has ended.
+    /// Removes the brokers that belong to the closed connection. A broker stays if the close does not
+    /// show that it has ended: it moves to a spare connection, or becomes unconfirmed.
     pub(super) async fn connection_gone(
         &mut self,
         now: Now,
@@ -56,24 +58,72 @@ impl Table {
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
-        let is_excused = now.mono_ms < self.closes_excused_until_ms;
-        for (cluster, addr) in self.brokers.owned_by(conn).cloned().collect::<Vec<_>>() {
-            let Some(entry) = self.next.live(&cluster, &addr).cloned() else {
-                continue;
-            };
-            if is_excused || entry.live.senders.has_other_connection() {
-                self.insert_live_entry(LiveEntry {
-                    conn: None,
-                    ..LiveEntry::clone(&entry)
-                });
-                self.renew_epoch(entry.group);
-                pace.step(CHANGE_UNITS).await;
-            } else {
-                self.remove_live(&entry, RemovalReason::ConnectionClosed, effects, pace)
-                    .await;
+        for (cluster, addr) in self.brokers.close_spare(conn) {
+            if let Some(entry) = self.next.live(&cluster, &addr).cloned() {
+                self.unconfirm_topics_of(&entry, pace).await;
             }
         }
+        let owned = self
+            .brokers
+            .owned_by(conn)
+            .filter_map(|(cluster, addr)| self.next.live(cluster, addr));
+        let stays = |entry: &Arc<LiveEntry>| {
+            let may_live =
+                self.stalls.excuses_close(now) || entry.live.senders.has_other_connection();
+            self.brokers.has_spare(entry)
+                || may_live && !self.is_registered_at(&entry.addr, &entry.cluster)
+        };
+        let (staying, leaving): (Vec<_>, Vec<_>) = owned.cloned().partition(stays);
+        for entry in staying {
+            entry.live.senders.forget_other();
+            let conn = self.brokers.take_spare(&entry);
+            self.insert_live_entry(LiveEntry {
+                conn,
+                ..LiveEntry::clone(&entry)
+            });
+            self.unconfirm_topics_of(&entry, pace).await;
+            pace.step(CHANGE_UNITS).await;
+        }
+        for entry in leaving {
+            self.remove_live(&entry, RemovalReason::ConnectionClosed, effects, pace)
+                .await;
+        }
         Outcome::Done
+    }
+
+    /// The brokers of other clusters at an address.
+    fn others_at(&self, addr: &str, cluster: &str) -> impl Iterator<Item = &Arc<LiveEntry>> {
+        let others = self
+            .brokers
+            .clusters_at(addr)
+            .iter()
+            .filter(move |other| ***other != *cluster);
+        others.filter_map(move |other| self.next.live(other, addr))
+    }
+
+    /// Whether a broker of another cluster has registered this address.
+    pub(super) fn is_registered_at(&self, addr: &str, cluster: &str) -> bool {
+        self.others_at(addr, cluster)
+            .any(|entry| !entry.is_unconfirmed())
+    }
+
+    /// Removes the unconfirmed brokers of other clusters and names whose address `id` has taken.
+    pub(super) async fn vacate_address(
+        &mut self,
+        id: &Identity,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) {
+        if !self.next.has_unconfirmed_brokers() {
+            return;
+        }
+        let own = self.next.group_id(&id.broker_name);
+        let others = self.others_at(&id.broker_addr, &id.cluster);
+        let gone = others.filter(|entry| entry.is_unconfirmed() && Some(entry.group) != own);
+        for entry in gone.cloned().collect::<Vec<_>>() {
+            self.remove_live(&entry, RemovalReason::Replaced, effects, pace)
+                .await;
+        }
     }
 
     /// Removes a live entry and its member.
@@ -85,6 +135,7 @@ impl Table {
         pace: &Pace,
     ) {
         self.stop_following_group(entry.group);
+        self.leave_topics_to_slaves(entry);
         self.take_live(&entry.cluster, &entry.addr, None);
         self.detach(entry.group, &entry.addr, why, effects, pace)
             .await;

@@ -5,6 +5,7 @@ pub mod entry;
 mod names;
 pub(super) mod page;
 pub(super) mod records;
+pub(super) mod set;
 
 use std::hint::black_box;
 

@@ -17,6 +17,7 @@ use super::recovery::compare::Corrections;
 use super::snapshot::Snapshot;
 use super::table::Table;
 use super::table::journal::Notes;
+use super::table::stall::STALL_MS;
 use crate::settings::launch::Launch;
 use crate::wire::pace::Pace;
 use persist::Persist;
@@ -37,6 +38,8 @@ pub struct Writer {
     batch: Option<Batch>,
     responses: Vec<(Origin, Outcome)>,
     effects: Option<Effects>,
+    /// The time of the last [`Writer::note_running`].
+    running_at_ms: Option<u64>,
 }
 
 /// Commands that are applied, but not published.
@@ -80,6 +83,7 @@ impl Writer {
             batch: None,
             responses: Vec::new(),
             effects: None,
+            running_at_ms: None,
         }
     }
 
@@ -130,7 +134,23 @@ impl Writer {
     /// A core has stood still for `late_ms`: see [`Table::note_stall`].
     pub fn core_stalled(&mut self, now: Now, late_ms: u64) {
         self.persist.note_stall(now, late_ms);
-        self.table.note_stall(now, late_ms);
+        self.table
+            .note_stall(now, late_ms, self.effects.get_or_insert_default());
+    }
+
+    /// Notices a stall wherever it began, if the caller passes each reading of its clock here before it
+    /// uses that time. `idle_ms` is the longest that it meant to sleep since the last reading. Returns
+    /// whether there was a stall.
+    pub fn note_running(&mut self, now: Now, idle_ms: u64) -> bool {
+        let last_ms = self.running_at_ms.replace(now.mono_ms);
+        let gap_ms = last_ms.map_or(0, |last_ms| now.mono_ms.saturating_sub(last_ms));
+        let has_stalled = gap_ms > idle_ms + STALL_MS;
+        if has_stalled {
+            self.persist.note_stall(now, gap_ms);
+            self.table
+                .pause_deadlines(now, gap_ms, self.effects.get_or_insert_default());
+        }
+        has_stalled
     }
 
     /// Makes unconfirmed entries follow another NameServer.
@@ -163,6 +183,10 @@ impl Writer {
     /// See [`Table::count_old_snapshots`].
     pub(crate) fn count_old_snapshots(&mut self, old: &[Arc<Snapshot>]) -> usize {
         self.table.count_old_snapshots(old.iter().map(|old| &**old))
+    }
+
+    pub(crate) fn has_brokers(&self) -> bool {
+        self.table.has_brokers()
     }
 
     /// The notes of the journal since the last call.

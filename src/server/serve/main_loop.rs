@@ -5,7 +5,7 @@
 //! of the urgent queue.
 
 use std::future::poll_fn;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use super::core::{Core, IDLE_SWEEP_MS};
 use super::deadlines::SWEEP_MS;
 use super::link::{Link, Mail};
 use crate::connection::Connection;
+use crate::route::liveness::connections::{Arrival, Ticket};
 use crate::rt::{self, Queue, Stream};
 use crate::server::process::threads;
 
@@ -91,6 +92,8 @@ impl Core {
             }
             next_sweep = now_ms + SWEEP_MS;
             self.sweep().await;
+            // A stall may also begin while this task runs.
+            self.report_stall();
             let lifecycle = &self.shared.lifecycle;
             while lifecycle.is_stopping() && lifecycle.acceptors() > 0 {
                 // They end within a poll or two, and the next sweep is much later.
@@ -128,14 +131,22 @@ impl Core {
         .await;
     }
 
+    /// The number of a new connection, which tells the writer whether it is newer than another.
+    fn number(&self, fd: &OwnedFd) -> u64 {
+        let (clock, cores) = (self.shared.clock, self.shared.cores.len());
+        let ticket = Ticket::take(&self.shared.started_connections, clock.mono_ms());
+        let socket = (cores > 1)
+            .then(|| rt::inspect_accepted(fd.as_fd()))
+            .flatten();
+        let arrival = socket.map(|socket| Arrival {
+            opened_ms: clock.mono_ms().saturating_sub(socket.age_ms),
+            is_closed_by_peer: socket.is_closed_by_peer,
+        });
+        ticket.number(self.index, cores, arrival)
+    }
+
     pub(super) fn start(self: &Rc<Self>, fd: OwnedFd) {
-        // A newer connection has a higher number, on whichever core it is.
-        let number = self
-            .shared
-            .started_connections
-            .fetch_add(1, Ordering::Relaxed)
-            + 1;
-        let conn = number * self.shared.cores.len() as u64 + self.index as u64;
+        let conn = self.number(&fd);
         let idle = self.with_snapshot(|s| s.settings.server_channel_max_idle_time_seconds);
         let now_ms = self.shared.clock.mono_ms();
         let mut connection = Connection::new(self.index, conn, now_ms, u64::from(idle) * 1000);

@@ -57,6 +57,7 @@ pub(super) struct Shared {
     /// Connections that may exist at once.
     pub(super) max_connections: usize,
     pub(super) connections: AtomicUsize,
+    /// The last `Ticket` that a core has taken for a new connection.
     pub(super) started_connections: AtomicU64,
     pub(super) saving: Saving,
     /// The configuration of new TLS connections; `None` when TLS is disabled.

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use super::notify::Notifier;
 use super::retired::RetiredSnapshots;
+use crate::route::Now;
 use crate::route::command::{Command, Effects, Outcome};
+use crate::route::liveness::connections::core_of;
 use crate::route::writer::{Action, Phase, Writer};
 use crate::rt;
 use crate::server::files::config::{Files, Written};
@@ -20,6 +22,9 @@ use crate::server::shared::writer_inbox::{Message, Submitted};
 use crate::server::shared::{AddressedOutcome, SharedRef};
 use crate::wire::codes::response;
 use crate::wire::pace::Pace;
+
+/// While there are brokers, the writer wakes this often, so that it knows when a stall began.
+const STALL_RESOLUTION: Duration = Duration::from_millis(500);
 
 pub(crate) struct WriterTask {
     pub(crate) shared: SharedRef,
@@ -44,13 +49,13 @@ impl WriterTask {
         // At once, as in Java: restored brokers may have expired.
         let mut next_tick = self.shared.clock.mono_ms();
         loop {
-            let woken = self.wait(next_tick).await;
-            let now = self.shared.clock.mono_ms();
-            if now >= next_tick {
-                self.tick(now - next_tick).await;
+            let idle_ms = self.idle_ms(next_tick);
+            let woken = self.wait(idle_ms).await;
+            let (now, has_stalled) = self.read_clock(idle_ms);
+            if now.mono_ms >= next_tick {
+                self.tick(now).await;
                 next_tick = self.shared.clock.mono_ms() + self.tick_ms;
-            }
-            if self.note_core_stall() {
+            } else if has_stalled {
                 self.act().await;
             }
             match woken {
@@ -59,7 +64,7 @@ impl WriterTask {
                     self.act().await;
                 }
                 Woken::Message(Message::Corrections(corrections)) => {
-                    let (now, pace) = (self.shared.clock.now(), Pace::default());
+                    let (now, pace) = (self.read_clock(0).0, Pace::default());
                     in_slices(self.writer.correct(corrections, now, self.phase(), &pace)).await;
                     self.act().await;
                 }
@@ -83,9 +88,20 @@ impl WriterTask {
         }
     }
 
-    async fn wait(&self, next_tick: u64) -> Woken {
-        let left = next_tick.saturating_sub(self.shared.clock.mono_ms());
-        let mut timer = pin!(rt::sleep(Duration::from_millis(left).min(BEAT)));
+    /// How long the writer may sleep.
+    fn idle_ms(&self, next_tick: u64) -> u64 {
+        let longest = if self.writer.has_brokers() {
+            STALL_RESOLUTION
+        } else {
+            BEAT
+        };
+        next_tick
+            .saturating_sub(self.shared.clock.mono_ms())
+            .min(longest.as_millis() as u64)
+    }
+
+    async fn wait(&self, idle_ms: u64) -> Woken {
+        let mut timer = pin!(rt::sleep(Duration::from_millis(idle_ms)));
         let (inbox, written) = (&self.shared.writer_inbox, &self.files.written);
         poll_fn(|cx| {
             if let Poll::Ready(written) = written.poll_pop(cx) {
@@ -109,12 +125,8 @@ impl WriterTask {
             self.submitted_us
                 .extend((!matches!(envelope.command, Command::Persist(_))).then_some(at_us));
             let size_bytes = envelope.command.size_bytes();
-            self.note_core_stall();
-            in_slices(
-                self.writer
-                    .apply(envelope, clock.now(), self.phase(), &pace),
-            )
-            .await;
+            let (now, _) = self.read_clock(0);
+            in_slices(self.writer.apply(envelope, now, self.phase(), &pace)).await;
             self.shared.budgets.release_command(size_bytes);
             if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
                 next = self.shared.writer_inbox.pop_command();
@@ -123,19 +135,21 @@ impl WriterTask {
         self.act().await;
     }
 
-    async fn tick(&mut self, late_ms: u64) {
-        let (now, pace) = (self.shared.clock.now(), Pace::default());
-        in_slices(self.writer.tick(now, late_ms, self.phase(), &pace)).await;
+    async fn tick(&mut self, now: Now) {
+        in_slices(self.writer.tick(now, 0, self.phase(), &Pace::default())).await;
         self.act().await;
     }
 
-    /// Returns whether a core has reported a stall.
-    fn note_core_stall(&mut self) -> bool {
-        let stall = self.shared.writer_inbox.take_core_stall();
-        if let Some(late_ms) = stall {
-            self.writer.core_stalled(self.shared.clock.now(), late_ms);
+    /// The time for the next event, and whether the writer or a core has stood still before it. `idle_ms`
+    /// is the longest that the writer meant to sleep since the last call.
+    fn read_clock(&mut self, idle_ms: u64) -> (Now, bool) {
+        let core_stall = self.shared.writer_inbox.take_core_stall();
+        let now = self.shared.clock.now();
+        let has_stalled = self.writer.note_running(now, idle_ms);
+        if let Some(late_ms) = core_stall {
+            self.writer.core_stalled(now, late_ms);
         }
-        stall.is_some()
+        (now, has_stalled || core_stall.is_some())
     }
 
     fn phase(&self) -> Phase {
@@ -213,9 +227,4 @@ enum Woken {
     Written(Written),
     /// Time for the tick, or for a beat.
     Time,
-}
-
-/// The core of a connection: the remainder of the connection number divided by `cores`.
-pub(crate) fn core_of(conn: u64, cores: usize) -> usize {
-    (conn % cores as u64) as usize
 }

@@ -38,7 +38,14 @@ pub(crate) fn expected_at(model: &Model, ask: &Ask, moment: u64) -> Answer {
         Ask::Heartbeat(_) => Answer::success(),
         Ask::Version(who, asked) => {
             let live = model.live_at(&who.place(), moment);
-            let same = live.is_some_and(|live| live.version == *asked && live.conn.is_some());
+            let is_confirmed = |name| {
+                model
+                    .group_at(name, moment)
+                    .is_none_or(|group| group.unconfirmed.is_empty())
+            };
+            let same = live.is_some_and(|live| {
+                live.version == *asked && live.conn.is_some() && is_confirmed(&live.name)
+            });
             let answer = Answer::success().ext(&[("changed", if same { "false" } else { "true" })]);
             match live.map(|live| live.version) {
                 Some((state, counter)) => answer.body(format!(

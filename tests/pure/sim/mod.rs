@@ -14,6 +14,7 @@ mod client;
 mod expected;
 mod fleet;
 mod model;
+mod past;
 mod peer;
 mod process;
 mod races;

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
-use std::hash::Hash;
+
 use std::rc::Rc;
 
+use super::past::Past;
 use super::peer::{Ask, Identity, Queue, Register};
 use testkit::answer::Answer;
 
@@ -21,6 +22,8 @@ const CLOSING_STALL_MS: u64 = 2000;
 const EXCUSED_MS: u64 = 5000;
 /// So long after its last heartbeat, an unconfirmed broker wins conflicts.
 const FENCE_MS: u64 = 30_000;
+/// How long an unconfirmed topic stays after its broker has registered without it.
+pub(super) const TOPIC_GRACE_MS: u64 = 120_000;
 
 /// Cluster and address, which identify a live broker.
 pub(crate) type Place = (String, String);
@@ -51,6 +54,10 @@ pub(crate) struct Group {
     /// Addresses by id.
     pub(crate) members: BTreeMap<i64, String>,
     topics: BTreeSet<String>,
+    /// Unconfirmed topics, with the end of their grace period once that has begun.
+    pub(crate) unconfirmed: BTreeMap<String, Option<u64>>,
+    /// The last `wipeWritePerm` or `addWritePerm`, until the data version changes.
+    mark: Option<fn(i32) -> i32>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,7 +65,9 @@ pub(crate) struct Live {
     pub(crate) clock: u64,
     pub(crate) version: (i64, i64),
     pub(crate) timeout_ms: i64,
-    name: String,
+    pub(crate) name: String,
+    /// Older connections on which it has registered since, while they are open.
+    spares: BTreeSet<u64>,
     /// `None` while the broker is unconfirmed.
     pub(crate) conn: Option<u64>,
     ha: String,
@@ -125,10 +134,20 @@ impl Model {
     pub(crate) fn gone(&mut self, conn: u64, now_ms: u64) {
         self.seq += 1;
         for (place, live) in &mut self.lives {
-            if now_ms < self.closes_excused_until_ms
-                && live.conn.take_if(|own| *own == conn).is_some()
+            let is_excused = now_ms < self.closes_excused_until_ms;
+            if live.conn == Some(conn) && (is_excused || !live.spares.is_empty()) {
+                live.conn = live.spares.pop_last();
+            } else if !live.spares.remove(&conn) {
+                continue;
+            }
+            self.touched.lives.insert(place.clone());
+            if let Some(group) = self.groups.get_mut(&live.name)
+                && group.members.get(&0) == Some(&place.1)
             {
-                self.touched.lives.insert(place.clone());
+                for topic in &group.topics {
+                    group.unconfirmed.entry(topic.clone()).or_default();
+                }
+                self.touched.groups.insert(live.name.clone());
             }
         }
         self.remove_lives(|live, _| live.conn == Some(conn));
@@ -146,8 +165,24 @@ impl Model {
             for clock in self.clocks.values_mut() {
                 *clock = (*clock).max(now_ms.min(*clock + late_ms));
             }
+            let periods = self
+                .groups
+                .values_mut()
+                .flat_map(|group| group.unconfirmed.values_mut());
+            periods.flatten().for_each(|until_ms| *until_ms += late_ms);
         }
         let removed = self.remove_lives(|live, clocks| live.is_expired(clocks, now_ms));
+        let mut ended = Vec::new();
+        for (name, group) in &self.groups {
+            let topics = group
+                .unconfirmed
+                .iter()
+                .filter(|(_, until)| until.is_some_and(|until_ms| until_ms < now_ms));
+            ended.extend(topics.map(|(topic, _)| (topic.clone(), name.clone())));
+        }
+        ended
+            .iter()
+            .for_each(|(topic, name)| self.drop_queue(topic, name));
         self.record();
         let mut closed: BTreeSet<u64> = removed.iter().filter_map(|live| live.conn).collect();
         closed.retain(|conn| !self.has_live(*conn));
@@ -265,7 +300,9 @@ impl Model {
         let seated = group.members.get(&r.who.id) == Some(&r.who.addr);
         let lowest = group.members.keys().next() == Some(&r.who.id);
         let brings = r.who.id == 0 || r.acting.is_some() && lowest;
-        let has = |(topic, _): &(String, Queue)| group.topics.contains(topic);
+        let has = |(topic, _): &(String, Queue)| {
+            group.topics.contains(topic) && !group.unconfirmed.contains_key(topic)
+        };
         live.is_some_and(|live| live.version == r.version && live.conn.is_some())
             && seated
             && (!brings || r.topics.iter().all(has))
@@ -296,6 +333,7 @@ impl Model {
             }
             Ask::Value(key) => moments.extend(self.past_values.changes(key, from, to)),
             Ask::Version(who, _) | Ask::Heartbeat(who) => {
+                moments.extend(self.past_groups.changes(&who.name, from, to));
                 moments.extend(self.past_lives.changes(&who.place(), from, to));
             }
             Ask::Register(r) => {
@@ -351,8 +389,14 @@ impl Model {
         }
         group.members.retain(|_, addr| *addr != who.addr);
         group.members.insert(who.id, who.addr.clone());
-        self.merge_topics(r, holder.is_none(), before.as_ref());
-        let conn = before.as_ref().and_then(|live| live.conn).max(Some(conn));
+        self.merge_topics(r, holder.is_none(), before.as_ref(), now_ms);
+        let owner = before.as_ref().and_then(|live| live.conn);
+        let mut spares = before
+            .as_ref()
+            .map(|live| live.spares.clone())
+            .unwrap_or_default();
+        spares.extend((owner > Some(conn)).then_some(conn));
+        let conn = owner.max(Some(conn));
         let clock = match before {
             Some(live) if live.conn == conn => live.clock,
             _ => {
@@ -368,6 +412,7 @@ impl Model {
             version: r.version,
             timeout_ms: r.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS),
             name: who.name.clone(),
+            spares,
             conn,
             ha: who.ha_server_addr(),
         };
@@ -378,19 +423,33 @@ impl Model {
 
     /// Stores the topics of a master, or of the slave with the lowest id if it sends
     /// `enableActingMaster`: all of them if the broker or its version is new, otherwise only
-    /// missing ones.
-    fn merge_topics(&mut self, r: &Register, new: bool, before: Option<&Live>) {
+    /// missing and unconfirmed ones.
+    fn merge_topics(&mut self, r: &Register, new: bool, before: Option<&Live>, now_ms: u64) {
         let who = &r.who;
-        let lowest = self.groups[&who.name].members.keys().next() == Some(&who.id);
-        if who.id != 0 && !(r.acting.is_some() && lowest) {
+        let group = self.groups.get_mut(&who.name).unwrap();
+        if who.id != 0 && group.members.keys().next() != Some(&who.id) {
             return;
         }
+        let brings_topics = who.id == 0 || r.acting.is_some();
         let all = new || before.is_none_or(|live| live.version != r.version);
-        for (topic, queue) in &r.topics {
-            let known = self.topics.get(topic);
-            if all || known.is_none_or(|t| !t.contains_key(&who.name)) {
+        group.mark.take_if(|_| all && brings_topics);
+        for (topic, queue) in r.topics.iter().filter(|_| brings_topics) {
+            let group = &self.groups[&who.name];
+            if group.unconfirmed.contains_key(topic) {
+                let perm = group.mark.map_or(queue.perm, |mark| mark(queue.perm));
+                self.put_queue(topic, &who.name, Queue { perm, ..*queue });
+            } else if all || !group.topics.contains(topic) {
                 self.put_queue(topic, &who.name, *queue);
             }
+        }
+        for until in self
+            .groups
+            .get_mut(&who.name)
+            .unwrap()
+            .unconfirmed
+            .values_mut()
+        {
+            until.get_or_insert(now_ms + TOPIC_GRACE_MS);
         }
     }
 
@@ -425,6 +484,9 @@ impl Model {
         let Some(group) = self.groups.get_mut(name) else {
             return;
         };
+        if group.members.get(&0).is_some_and(|master| master == addr) {
+            group.unconfirmed.retain(|_, until| until.is_some());
+        }
         group.members.retain(|_, a| a != addr);
         self.touched.groups.insert(name.to_owned());
         if group.members.is_empty() {
@@ -440,7 +502,7 @@ impl Model {
         let queues = self.topics.entry(topic.to_owned()).or_default();
         queues.insert(name.to_owned(), queue);
         if let Some(group) = self.groups.get_mut(name)
-            && group.topics.insert(topic.to_owned())
+            && (group.topics.insert(topic.to_owned()) || group.unconfirmed.remove(topic).is_some())
         {
             self.touched.groups.insert(name.to_owned());
         }
@@ -454,11 +516,15 @@ impl Model {
         if let Some(group) = self.groups.get_mut(name)
             && group.topics.remove(topic)
         {
+            group.unconfirmed.remove(topic);
             self.touched.groups.insert(name.to_owned());
         }
     }
 
-    fn change_perm(&mut self, name: &str, change: impl Fn(i32) -> i32) -> usize {
+    fn change_perm(&mut self, name: &str, change: fn(i32) -> i32) -> usize {
+        if let Some(group) = self.groups.get_mut(name) {
+            group.mark = Some(change);
+        }
         let topics = self
             .groups
             .get(name)
@@ -519,48 +585,5 @@ impl Group {
              \"enableActingMaster\":false}}",
             self.cluster
         )
-    }
-}
-
-/// All earlier values of each key.
-struct Past<K, V>(HashMap<K, Vec<(u64, V)>>);
-
-impl<K, V> Default for Past<K, V> {
-    fn default() -> Self {
-        Self(HashMap::new())
-    }
-}
-
-impl<K: Hash + Eq, V> Past<K, V> {
-    fn push(&mut self, key: K, moment: u64, value: V) {
-        let values = self.0.entry(key).or_default();
-        // The same change may be recorded in two parts.
-        if values.last().is_some_and(|(last, _)| *last == moment) {
-            values.pop();
-        }
-        values.push((moment, value));
-    }
-
-    fn at<Q>(&self, key: &Q, moment: u64) -> Option<&V>
-    where
-        K: std::borrow::Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let values = self.0.get(key)?;
-        let after = values.partition_point(|(m, _)| *m <= moment);
-        Some(&values[after.checked_sub(1)?].1)
-    }
-
-    fn changes<Q>(&self, key: &Q, from: u64, to: u64) -> impl Iterator<Item = u64>
-    where
-        K: std::borrow::Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let values = self.0.get(key).map_or(&[][..], Vec::as_slice);
-        let start = values.partition_point(|(m, _)| *m <= from);
-        values[start..]
-            .iter()
-            .map(|(m, _)| *m)
-            .take_while(move |m| *m <= to)
     }
 }

@@ -2,6 +2,7 @@
 //! still.
 
 mod copies;
+mod registrations;
 mod restarts;
 mod saving;
 mod stalls;

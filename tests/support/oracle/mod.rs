@@ -97,8 +97,8 @@ pub struct Oracle {
     births: u64,
     /// When groups lose the restored mappings and clusters that they have not registered again.
     forget_at: BTreeMap<String, i64>,
-    /// Restored groups that were wiped while they had no data version.
-    wiped: BTreeSet<String>,
+    /// The last `wipeWritePerm` or `addWritePerm` of each group, until its data version changes.
+    marks: BTreeMap<String, fn(i32) -> i32>,
     /// When the waiting time of `needWaitForService` began; `None` once tables were restored.
     waiting_since: Option<i64>,
 }
@@ -132,9 +132,9 @@ struct Live {
     account: Option<String>,
     /// The last other connection on which that account was heard, while it is open.
     other_conn: Option<Conn>,
+    /// Older connections on which it has registered since, while they are open.
+    spares: BTreeSet<Conn>,
     is_restored: bool,
-    /// Whether this process has heard the broker.
-    is_heard: bool,
     ha: Option<String>,
     filters: Option<Vec<String>>,
     /// When its key was added: within a bucket, hash tables keep that order.
@@ -156,7 +156,7 @@ struct Queue {
     perm: i32,
     sys_flag: i32,
     unconfirmed: bool,
-    /// When a unconfirmed entry is removed, once its broker has registered without it.
+    /// When an unconfirmed entry is removed, once its broker has registered without it.
     until: Option<i64>,
 }
 
@@ -342,7 +342,7 @@ impl Oracle {
     fn refresh(&mut self, cluster: &str, addr: &str, conn: Conn, req: &Request, now: i64) {
         if let Some(live) = self.live.get_mut(&key(cluster, addr)) {
             live.last_ms = now;
-            live.is_heard = true;
+
             if live.conn != conn && live.account.as_deref() == req.field("AccessKey") {
                 live.other_conn = Some(conn);
             }
@@ -359,11 +359,13 @@ impl Oracle {
         Answer::success().ext(&[("addTopicCount", &count.to_string())])
     }
 
-    fn change_perm(&mut self, req: &Request, change: impl Fn(i32) -> i32) -> usize {
+    fn change_perm(&mut self, req: &Request, change: fn(i32) -> i32) -> usize {
         let Some(name) = req.field("brokerName") else {
             return 0;
         };
-        self.note_wipe(name, req.code == 205);
+        if self.groups.contains_key(name) {
+            self.marks.insert(name.to_owned(), change);
+        }
         let mut count = 0;
         for queues in self.topics.values_mut() {
             if let Some(queue) = queues.get_mut(name) {

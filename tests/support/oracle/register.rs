@@ -92,6 +92,8 @@ impl Oracle {
         if self.single_topic_guard(name, *id, what.topics.len()) {
             return Outcome::Refused; // S7
         }
+        self.vacate_address(who);
+        let is_unconfirmed = self.is_group_unconfirmed(name);
         self.leave_other_names(who);
         self.clusters
             .entry(cluster.clone())
@@ -130,9 +132,17 @@ impl Oracle {
         let prime_slave = *id != 0 && what.acting.is_some() && lowest;
         let mask_write = prime_slave && group.acting;
         self.groups.insert(name.clone(), group.clone());
+        if is_unconfirmed && group.cluster != who.cluster {
+            self.move_to_cluster(name, &who.cluster);
+        }
         let changed = first || self.version_changed(who, what); // as of before S11
         if (*id == 0 || prime_slave) && !what.null {
+            if first || changed && !self.is_version_unknown(who) {
+                self.marks.remove(name);
+            }
             self.contribute_topics(who, what, changed, mask_write, now); // S10
+        } else if lowest {
+            self.start_grace_period(name, now);
         }
         self.record_live(conn, who, what, now); // S11, S12
         if min_changed {
@@ -222,7 +232,8 @@ impl Oracle {
             }
         }
         self.expect_mappings(&who.name, now);
-        let mask_write = self.wiped.remove(&who.name) || mask_write;
+        let mark = self.marks.get(&who.name).copied();
+        let mut replaced = Vec::new();
         for t in &what.topics {
             let queues = self.topics.entry(t.name.clone()).or_default(); // S10b
             let new = Queue {
@@ -234,12 +245,21 @@ impl Oracle {
                 until: None,
             };
             let queue = queues.entry(who.name.clone()).or_insert(new);
-            if changed {
+            replaced.extend(queue.unconfirmed.then_some(&t.name));
+            if changed || queue.unconfirmed {
                 *queue = new;
             }
-            (queue.unconfirmed, queue.until) = (false, None);
         }
-        self.doubt_unrepeated(&who.name, now);
+        for topic in replaced {
+            let queue = self
+                .topics
+                .get_mut(topic)
+                .and_then(|queues| queues.get_mut(&who.name));
+            if let Some((queue, mark)) = queue.zip(mark) {
+                queue.perm = mark(queue.perm);
+            }
+        }
+        self.start_grace_period(&who.name, now);
         for (topic, info) in &what.mappings {
             if changed || self.mapping_absent(topic, &info.bname) {
                 let mapping = Mapping {
@@ -251,6 +271,9 @@ impl Oracle {
                 mappings.insert(info.bname.clone(), mapping);
             }
         }
+        self.drop_unconfirmed_mappings(&who.name, |topic| {
+            what.topics.iter().any(|t| t.name == topic)
+        });
     }
 
     fn record_live(&mut self, conn: Conn, who: &Identity, what: &Registration, now: i64) {
@@ -267,13 +290,25 @@ impl Oracle {
         let born = self.live.get(&key).map(|old| old.born);
         let born = born.unwrap_or_else(|| self.birth());
         let filters = match &what.filters {
-            FilterSpec::Null => self.live.get(&key).and_then(|live| live.filters.clone()),
+            FilterSpec::Null => self
+                .live
+                .get(&key)
+                .filter(|live| !live.is_unconfirmed())
+                .and_then(|live| live.filters.clone()),
             FilterSpec::Absent => None,
             FilterSpec::List(list) => (!list.is_empty()).then(|| list.clone()),
         };
+        let mut spares = self
+            .live
+            .get(&key)
+            .map(|live| live.spares.clone())
+            .unwrap_or_default();
+        let used = conn;
         let (conn, account, other_conn) =
-            self.owner(self.live.get(&key), conn, what.account.clone());
+            self.owner(self.live.get(&key), used, what.account.clone());
+        spares.extend((used != conn).then_some(used));
         let live = Live {
+            spares,
             last_ms: now,
             timeout_ms: what.timeout_ms,
             version: what.version,
@@ -281,7 +316,7 @@ impl Oracle {
             account,
             other_conn,
             is_restored: false,
-            is_heard: true,
+
             ha: what.ha.clone(),
             filters,
             born,

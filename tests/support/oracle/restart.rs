@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Conn, Live, Oracle};
+use super::rules::Identity;
+use super::{Conn, Group, Live, Member, Oracle, Queue, key};
 
 /// Connections are numbered from 1.
 pub(super) const NO_CONN: Conn = 0;
@@ -18,11 +19,12 @@ impl Oracle {
     pub fn restart(&mut self, now_ms: u64) {
         let now = now_ms as i64;
         for live in self.live.values_mut() {
-            // A broker that was not heard since the last restart gets no second grace period.
-            if live.is_heard {
+            // An unconfirmed broker gets no second grace period.
+            if !live.is_unconfirmed() {
                 live.last_ms = now;
             }
-            (live.conn, live.is_restored, live.is_heard) = (NO_CONN, true, false);
+            (live.conn, live.is_restored) = (NO_CONN, true);
+            live.spares.clear();
         }
         let queues = self
             .topics
@@ -32,26 +34,26 @@ impl Oracle {
         let mappings = self.mappings.values_mut().flat_map(|all| all.values_mut());
         mappings.for_each(|mapping| mapping.unconfirmed = true);
         self.forget_at.clear();
-        self.wiped.clear();
+
         self.waiting_since = self.live.is_empty().then_some(now);
     }
 
     /// Whether a broker name has topics that were not registered since the restart.
-    pub(super) fn has_remembered_topics(&self, name: &str) -> bool {
+    pub(super) fn has_unconfirmed_topics(&self, name: &str) -> bool {
         let mut queues = self.topics.values().filter_map(|queues| queues.get(name));
         queues.any(|queue| queue.unconfirmed)
     }
 
     /// Whether the answer to a 322 of this broker may be "unchanged".
     pub(super) fn is_confirmed(&self, cluster: &str, addr: &str) -> bool {
-        let here = |(_, group): &(&String, &super::Group)| {
+        let here = |(_, group): &(&String, &Group)| {
             let mut members = group.members.values();
             members.any(|member| member.cluster == cluster && member.addr == addr)
         };
         let name = self.groups.iter().find(here).map(|(name, _)| name);
-        let live = self.live.get(&super::key(cluster, addr));
+        let live = self.live.get(&key(cluster, addr));
         live.is_some_and(|live| !live.is_unconfirmed())
-            && !name.is_some_and(|name| self.has_remembered_topics(name))
+            && !name.is_some_and(|name| self.has_unconfirmed_topics(name))
     }
 
     /// The part of the expiry scan that removes unrepeated topics.
@@ -67,56 +69,132 @@ impl Oracle {
         let due: BTreeSet<String> = due.map(|(name, _)| name.clone()).collect();
         self.forget_at.retain(|name, _| !due.contains(name));
         for name in due {
-            for mappings in self.mappings.values_mut() {
-                mappings.retain(|_, mapping| mapping.owner != name || !mapping.unconfirmed);
+            if !self
+                .queues_of(&name)
+                .any(|queue| queue.unconfirmed && queue.until.is_none())
+            {
+                self.drop_unconfirmed_mappings(&name, |_| true);
+                self.leave_old_clusters(&name);
             }
-            self.mappings.retain(|_, mappings| !mappings.is_empty());
-            if let Some(group) = self.groups.get_mut(&name) {
-                let used: BTreeSet<&String> = group.members.values().map(|m| &m.cluster).collect();
-                for (cluster, names) in &mut self.clusters {
-                    if !used.contains(cluster) {
-                        names.remove(&name);
-                    }
-                }
-                if !used.contains(&group.cluster)
-                    && let Some(member) = group.members.values().next()
-                {
-                    group.cluster.clone_from(&member.cluster);
-                }
-            }
-            self.clusters.retain(|_, names| !names.is_empty());
         }
+    }
+
+    pub(super) fn drop_unconfirmed_mappings(
+        &mut self,
+        name: &str,
+        is_meant: impl Fn(&str) -> bool,
+    ) {
+        for (_, mappings) in self
+            .mappings
+            .iter_mut()
+            .filter(|(topic, _)| is_meant(topic))
+        {
+            mappings.retain(|_, mapping| mapping.owner != name || !mapping.unconfirmed);
+        }
+        self.mappings.retain(|_, mappings| !mappings.is_empty());
+    }
+
+    fn leave_old_clusters(&mut self, name: &str) {
+        if let Some(group) = self.groups.get_mut(name) {
+            let used: BTreeSet<&String> = group.members.values().map(|m| &m.cluster).collect();
+            for (cluster, names) in &mut self.clusters {
+                if !used.contains(cluster) {
+                    names.remove(name);
+                }
+            }
+            if !used.contains(&group.cluster)
+                && let Some(member) = group.members.values().next()
+            {
+                group.cluster.clone_from(&member.cluster);
+            }
+        }
+        self.clusters.retain(|_, names| !names.is_empty());
+    }
+
+    pub(super) fn move_to_cluster(&mut self, name: &str, cluster: &str) {
+        if let Some(group) = self.groups.get_mut(name) {
+            cluster.clone_into(&mut group.cluster);
+        }
+        self.leave_old_clusters(name);
+    }
+
+    /// Whether a group has members, and only unconfirmed ones.
+    pub(super) fn is_group_unconfirmed(&self, name: &str) -> bool {
+        let is_unconfirmed = |member: &Member| {
+            self.live
+                .get(&key(&member.cluster, &member.addr))
+                .is_some_and(Live::is_unconfirmed)
+        };
+        self.groups.get(name).is_some_and(|group| {
+            !group.members.is_empty() && group.members.values().all(is_unconfirmed)
+        })
+    }
+
+    pub(super) fn is_version_unknown(&self, who: &Identity) -> bool {
+        self.live
+            .get(&key(&who.cluster, &who.addr))
+            .is_some_and(|live| live.is_restored && live.version.is_none())
+    }
+
+    /// Removes the unconfirmed brokers of other clusters and names at the address of a registration.
+    pub(super) fn vacate_address(&mut self, who: &Identity) {
+        let at_address = self.live.iter().filter(|((cluster, addr), live)| {
+            *addr == who.addr && *cluster != who.cluster && live.is_unconfirmed()
+        });
+        let gone: Vec<_> = at_address.map(|(place, _)| place.clone()).collect();
+        if !gone.is_empty() {
+            self.unregister(|name, _, member| {
+                *name != who.name && gone.contains(&key(&member.cluster, &member.addr))
+            });
+        }
+    }
+
+    /// Called when a broker outlives a connection on which it has registered.
+    pub(super) fn unconfirm_topics_of(&mut self, place: &(String, String)) {
+        let provides_topics = |(_, group): &(&String, &Group)| {
+            let mut members = group.members.iter().enumerate();
+            members.any(|(index, (id, m))| {
+                key(&m.cluster, &m.addr) == *place && (*id == 0 || index == 0 && group.acting)
+            })
+        };
+        let Some(name) = self
+            .groups
+            .iter()
+            .find(provides_topics)
+            .map(|(name, _)| name.clone())
+        else {
+            return;
+        };
+        self.queues_of(&name)
+            .for_each(|queue| queue.unconfirmed = true);
+        let mappings = self.mappings.values_mut().flat_map(|all| all.values_mut());
+        mappings
+            .filter(|mapping| mapping.owner == name)
+            .for_each(|mapping| mapping.unconfirmed = true);
+    }
+
+    /// Called when a master leaves that had registered with this process.
+    pub(super) fn leave_topics_to_slaves(&mut self, name: &str) {
+        self.queues_of(name)
+            .for_each(|queue| queue.unconfirmed = queue.until.is_some());
+    }
+
+    fn queues_of(&mut self, name: &str) -> impl Iterator<Item = &mut Queue> {
+        self.topics
+            .values_mut()
+            .filter_map(move |queues| queues.get_mut(name))
     }
 
     /// Called after a broker has registered its topics.
-    pub(super) fn doubt_unrepeated(&mut self, name: &str, now: i64) {
-        let queues = self
-            .topics
-            .values_mut()
-            .filter_map(|queues| queues.get_mut(name));
-        for queue in queues.filter(|queue| queue.unconfirmed) {
+    pub(super) fn start_grace_period(&mut self, name: &str, now: i64) {
+        for queue in self.queues_of(name).filter(|queue| queue.unconfirmed) {
             queue.until.get_or_insert(now + REPEAT_MS);
-        }
-    }
-
-    /// Called for 205 and 327.
-    pub(super) fn note_wipe(&mut self, name: &str, is_wipe: bool) {
-        let lowest = self
-            .groups
-            .get(name)
-            .and_then(|group| group.members.values().next());
-        let live =
-            lowest.and_then(|member| self.live.get(&super::key(&member.cluster, &member.addr)));
-        if is_wipe && live.is_some_and(|live| live.is_restored && live.version.is_none()) {
-            self.wiped.insert(name.to_owned());
-        } else {
-            self.wiped.remove(name);
         }
     }
 
     /// Called before a broker registers its topics.
     pub(super) fn expect_mappings(&mut self, name: &str, now: i64) {
-        if self.has_remembered_topics(name) {
+        if self.has_unconfirmed_topics(name) {
             let until = now + REPEAT_MS;
             self.forget_at.entry(name.to_owned()).or_insert(until);
         }

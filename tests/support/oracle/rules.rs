@@ -259,19 +259,30 @@ impl Oracle {
         Answer::success()
     }
 
-    /// **A closed connection takes all its brokers, except those that are heard on another one.**
-    /// These stay as unconfirmed. Java finds one broker per close event, and searches by the group's
-    /// cluster.
+    /// **A closed connection takes all its brokers, except those that have another one.** These move to an
+    /// older connection on which they have registered since, or stay as unconfirmed if they were only
+    /// heard on one. Java finds one broker per close event, and searches by the group's cluster.
     pub(super) fn unregister_conn(&mut self, conn: Conn) {
         if self.java.has(Rule::Close) {
             return self.java_close(conn);
         }
-        for live in self.live.values_mut() {
+        let (before, mut survivors) = (self.live.clone(), Vec::new());
+        for (place, live) in &mut self.live {
             live.other_conn.take_if(|other| *other == conn);
-            if live.conn == conn && live.other_conn.is_some() {
-                live.conn = NO_CONN;
+            let has_taken = |(other, live): (&(String, String), &Live)| {
+                other != place && other.1 == place.1 && !live.is_unconfirmed()
+            };
+            let may_live = live.other_conn.is_some() && !before.iter().any(has_taken);
+            if live.conn == conn && (may_live || !live.spares.is_empty()) {
+                (live.conn, live.other_conn) = (live.spares.pop_last().unwrap_or(NO_CONN), None);
+            } else if !live.spares.remove(&conn) {
+                continue;
             }
+            survivors.push(place.clone());
         }
+        survivors
+            .iter()
+            .for_each(|place| self.unconfirm_topics_of(place));
         self.unregister_live(|live| live.conn == conn);
     }
 
@@ -285,10 +296,7 @@ impl Oracle {
     ) -> (Conn, Option<String>, Option<Conn>) {
         match before.filter(|_| !self.java.has(Rule::Close)) {
             Some(live) if live.conn == conn => (conn, account, live.other_conn),
-            Some(live) if live.conn > conn => {
-                let other = (live.account == account).then_some(conn);
-                (live.conn, live.account.clone(), other.or(live.other_conn))
-            }
+            Some(live) if live.conn > conn => (live.conn, live.account.clone(), live.other_conn),
             _ => (conn, account, None),
         }
     }
@@ -325,7 +333,7 @@ impl Oracle {
     /// group. **Here the 905 is decided by the members that went**, not by the id that the
     /// request claims, and it names the lowest of them as offline; Java names the last one
     /// of an unordered batch.
-    fn unregister(&mut self, gone: impl Fn(&String, i64, &Member) -> bool) {
+    pub(super) fn unregister(&mut self, gone: impl Fn(&String, i64, &Member) -> bool) {
         let before = self.groups.clone();
         let mut touched = Vec::new();
         for (name, group) in &before {
@@ -335,7 +343,10 @@ impl Oracle {
                 .filter(|(id, m)| gone(name, **id, m))
                 .collect();
             for (id, member) in &leaving {
-                self.live.remove(&key(&member.cluster, &member.addr));
+                let live = self.live.remove(&key(&member.cluster, &member.addr));
+                if **id == 0 && live.is_some_and(|live| !live.is_restored) {
+                    self.leave_topics_to_slaves(name);
+                }
                 if let Some(group) = self.groups.get_mut(name) {
                     group.members.remove(id);
                 }
@@ -385,7 +396,7 @@ impl Oracle {
     /// `asked` is the cluster that a 104 or a live entry names.
     pub(super) fn remove_group_of(&mut self, name: &str, asked: Option<&str>) {
         self.groups.remove(name);
-        self.wiped.remove(name);
+        self.marks.remove(name);
         let only = asked.filter(|_| self.java.has(Rule::ClusterSets));
         for (cluster, names) in &mut self.clusters {
             if only.is_none_or(|only| only == cluster) {

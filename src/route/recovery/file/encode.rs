@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 
-use super::item::{BrokerItem, Clock, FRAME_HEAD_BYTES, GroupItem, Item, MAGIC, Time, Toggle};
+use super::item::{
+    BrokerItem, Clock, FRAME_HEAD_BYTES, GroupItem, Item, MAGIC, PERM_MARKS, Time, Toggle,
+};
 use crate::route::collections::index::Index;
 use crate::route::recovery::saved::saved_group;
-use crate::route::snapshot::group::Group;
+use crate::route::snapshot::group::{Group, PermMark};
+use crate::route::snapshot::unconfirmed::GracePeriod;
 use crate::route::snapshot::{Cluster, LiveEntry, Snapshot, WALK_UNITS};
 use crate::route::topics::entry::Mappings;
 use crate::route::topics::page::EMPTY_PAGE;
@@ -28,15 +31,18 @@ pub async fn encode(snapshot: &Snapshot, now: Now, pace: &Pace) -> Vec<u8> {
     let empty = Snapshot::new(snapshot.hasher.clone(), settings, kv);
     let mut frame = Frame::open(bytes, snapshot, now);
     frame.add_changes(&empty, pace).await;
+    for group in frame.changed_grace_periods(&empty) {
+        frame.add_grace_periods(group, periods_of(snapshot, group));
+        pace.step(GROUP_UNITS).await;
+    }
     frame.close()
 }
 
 /// See [`Clock::grace_since_ms`].
 pub(super) fn grace_of(entry: &LiveEntry) -> Option<u64> {
-    let live = &entry.live;
-    let since_ms = live.last_seen_ms().unwrap_or(0);
-    let is_heard = live.is_heard_here() && live.heard_ms() >= Some(since_ms);
-    (entry.is_imported() && !is_heard).then_some(since_ms)
+    entry
+        .is_unconfirmed()
+        .then(|| entry.live.last_seen_ms().unwrap_or(0))
 }
 
 pub(super) struct Frame<'a> {
@@ -89,6 +95,7 @@ impl<'a> Frame<'a> {
         self.add(&Item::Clock(entry.group, entry.broker_id, clock_of(entry)));
     }
 
+    /// Adds all changes but those of grace periods.
     pub(super) async fn add_changes(&mut self, old: &Snapshot, pace: &Pace) {
         let new = self.new;
         self.add_groups(old, pace).await;
@@ -113,29 +120,42 @@ impl<'a> Frame<'a> {
             }
         }
         self.add_mappings(old, pace).await;
-        for group in new.grace_periods.changed_ids(&old.grace_periods) {
-            let grace_periods = new
-                .grace_periods
-                .get(group)
-                .into_iter()
-                .flat_map(|all| all.iter());
-            let grace_periods = grace_periods
-                .map(|period| (period.until_ms, period.topics.clone().into_iter().collect()));
-            self.add(&Item::GracePeriods(group, grace_periods.collect()));
-            pace.step(GROUP_UNITS).await;
-        }
+    }
+
+    /// The groups whose grace periods may differ from those in `old`.
+    pub(super) fn changed_grace_periods(&self, old: &Snapshot) -> Vec<u32> {
+        let changed = self
+            .new
+            .unconfirmed_topics
+            .changed_ids(&old.unconfirmed_topics);
+        changed
+            .filter(|group| {
+                !periods_of(old, *group).is_empty() || !periods_of(self.new, *group).is_empty()
+            })
+            .collect()
+    }
+
+    pub(super) fn add_grace_periods(&mut self, group: u32, periods: &[GracePeriod]) {
+        let item = |period: &GracePeriod| (period.until_ms, period.topics.pages().collect());
+        self.add(&Item::GracePeriods(
+            group,
+            periods.iter().map(item).collect(),
+        ));
     }
 
     async fn add_groups(&mut self, old: &Snapshot, pace: &Pace) {
         let new = self.new;
         let mut ids: BTreeSet<u32> = new.groups.changed_ids(&old.groups).collect();
+        ids.extend(new.perm_marks.changed_ids(&old.perm_marks));
         // A registration may change only the live entry, for example its data version.
         for (before, after) in new.live.changes(&old.live, Arc::ptr_eq) {
             ids.extend(after.filter(|_| before.is_none()).map(|entry| entry.group));
             pace.step(WALK_UNITS).await;
         }
         for id in ids {
-            let item = new.group(id).map(|group| group_item(new, group, self.now));
+            let item = new
+                .group(id)
+                .map(|group| group_item(new, group, new.perm_mark(id), self.now));
             self.add(&Item::Group(id, item));
             pace.step(GROUP_UNITS).await;
         }
@@ -220,6 +240,13 @@ impl<'a> Frame<'a> {
     }
 }
 
+pub(super) fn periods_of(snapshot: &Snapshot, group: u32) -> &[GracePeriod] {
+    snapshot
+        .unconfirmed_topics
+        .get(group)
+        .map_or(&[], |topics| &topics.periods)
+}
+
 fn name_of(snapshot: &Snapshot, record: Record) -> Option<&str> {
     snapshot.group(record.group).map(|group| &*group.name)
 }
@@ -231,7 +258,12 @@ fn clock_of(entry: &LiveEntry) -> Clock {
     }
 }
 
-fn group_item<'a>(snapshot: &'a Snapshot, group: &'a Group, now: Now) -> GroupItem<'a> {
+fn group_item<'a>(
+    snapshot: &'a Snapshot,
+    group: &'a Group,
+    mark: Option<PermMark>,
+    now: Now,
+) -> GroupItem<'a> {
     let broker = |entry: &Arc<LiveEntry>| BrokerItem {
         data_version: entry
             .data_version
@@ -240,9 +272,12 @@ fn group_item<'a>(snapshot: &'a Snapshot, group: &'a Group, now: Now) -> GroupIt
         clock: clock_of(entry),
     };
     let mut saved = saved_group(snapshot, group, now);
-    // The clocks say more.
+    let mut code = PERM_MARKS
+        .iter()
+        .find(|known| known.1 == mark)
+        .map(|known| known.0);
     for member in &mut saved.members {
-        member.unconfirmed_since_ms = None;
+        member.unconfirmed_since_ms = code.take();
     }
     GroupItem {
         group: saved,

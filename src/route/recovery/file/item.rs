@@ -1,9 +1,11 @@
-//! The items of a frame. Released files contain them: add variants at the end, and change none.
+//! The items of a frame. Released files contain them, so none may change. A new variant would also keep
+//! a server of 0.1.1 from copying the tables of this one.
 
 use serde::{Deserialize, Serialize};
 
 use crate::route::liveness::readiness::Readiness;
 use crate::route::recovery::saved::SavedGroup;
+use crate::route::snapshot::group::PermMark;
 use crate::route::topics::records::Mask;
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
@@ -39,7 +41,7 @@ pub(super) enum Item<'a> {
         bname: &'a str,
         value: Option<(&'a str, TopicQueueMappingInfo)>,
     },
-    /// The grace_periods of a group: each deadline with its topics, by page.
+    /// The grace periods of a group: each deadline with its topics, by page.
     GracePeriods(u32, Vec<GracePeriodItem>),
 }
 
@@ -59,6 +61,14 @@ pub(super) struct GroupItem<'a> {
     /// One for each member.
     pub(super) brokers: Vec<BrokerItem>,
 }
+
+/// The values of `unconfirmed_since_ms` for each mark. This format needs no such time, and 0.1.1
+/// ignores it, so the field of a group's first member carries the group's mark. 0.1.1 wrote `None`.
+pub(super) const PERM_MARKS: [(i64, Option<PermMark>); 3] = [
+    (0, None),
+    (1, Some(PermMark::Wiped)),
+    (2, Some(PermMark::Added)),
+];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct BrokerItem {

@@ -17,15 +17,15 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::route::Now;
 use crate::route::liveness::readiness::MAX_DOWNTIME_MS;
 use crate::route::snapshot::{LiveEntry, Snapshot};
 use crate::wire::pace::{Pace, run_to_end};
-use encode::Frame;
 pub use encode::encode;
+use encode::{Frame, periods_of};
 pub use item::RENEW_MS;
 use item::{CLOCKS_PERIOD_MS, MAGIC};
 pub use read::{read_copy, read_file};
@@ -37,6 +37,10 @@ const MIN_COMPACTED_BYTES: usize = 1 << 20;
 /// The timeout of an unconfirmed broker is saved again when it has moved by this share of its length.
 const TIMEOUT_STEPS: u64 = 8;
 
+/// An item has all grace periods of a group, and each part of a split registration changes them. With
+/// more pages of topics than this, they are saved only once they have stopped changing.
+const LARGE_PERIOD_PAGES: usize = 256;
+
 /// Decides what must be written to keep a file up to date.
 #[derive(Debug, Default)]
 pub struct FileTracker {
@@ -46,6 +50,8 @@ pub struct FileTracker {
     unconfirmed_at_ms: u64,
     /// The saved start of each unconfirmed broker's timeout, in steps, by the serial of its clock.
     graces: HashMap<u64, Option<u64>>,
+    /// By group: when its large grace periods are saved, unless they change again.
+    postponed_ms: BTreeMap<u32, u64>,
     first_frame_bytes: usize,
     file_bytes: usize,
 }
@@ -66,14 +72,33 @@ impl FileTracker {
             let file = run_to_end(encode(snapshot, now, &pace));
             self.all_clocks_at_ms = now.mono_ms + CLOCKS_PERIOD_MS;
             self.graces.clear();
+            self.postponed_ms.clear();
             self.compacted(file.len(), 0);
             return Save::Replace(file);
         };
         let mut frame = Frame::open(Vec::new(), snapshot, now);
         if !Arc::ptr_eq(&old, snapshot) {
             run_to_end(frame.add_changes(&old, &pace));
+            for group in frame.changed_grace_periods(&old) {
+                let mut periods = periods_of(snapshot, group);
+                if periods
+                    .iter()
+                    .map(|period| period.topics.page_count())
+                    .sum::<usize>()
+                    > LARGE_PERIOD_PAGES
+                {
+                    // The saved periods must go at once, because they list topics that are confirmed now.
+                    periods = &[];
+                    self.postponed_ms.insert(group, now.mono_ms + RENEW_MS);
+                }
+                frame.add_grace_periods(group, periods);
+            }
         }
         let has_all_clocks = now.mono_ms >= self.all_clocks_at_ms;
+        let is_due = |_: &u32, at_ms: &mut u64| has_all_clocks || now.mono_ms >= *at_ms;
+        for (group, _) in self.postponed_ms.extract_if(.., is_due) {
+            frame.add_grace_periods(group, periods_of(snapshot, group));
+        }
         if has_all_clocks {
             self.all_clocks_at_ms = now.mono_ms + CLOCKS_PERIOD_MS;
             self.graces.clear();
@@ -119,7 +144,7 @@ impl FileTracker {
     }
 
     fn has_grace_moved(&mut self, entry: &LiveEntry) -> bool {
-        if !entry.is_imported() {
+        if !entry.is_unconfirmed() {
             return false;
         }
         let step_ms = (entry.timeout_ms.unsigned_abs() / TIMEOUT_STEPS).max(1);

@@ -353,3 +353,156 @@ fn a_registration_confirms_the_same_topics_from_another_server() {
     tick(&mut own, at(140_000));
     assert!(has_topic(&own, "u"));
 }
+
+fn perms(table: &Table, topic: &str) -> Vec<i32> {
+    let snapshot = table.snapshot();
+    snapshot
+        .queues_of(topic)
+        .map(|(_, shape)| shape.queues.perm)
+        .collect()
+}
+
+/// 0.1.1 wrote `format-2-wiped`, after `wipeWritePerm` for `b1`. `b2` has the same topics.
+#[test]
+fn wipe_in_a_file_without_marks_lasts_until_the_version_changes() {
+    let now = Now {
+        wall_ms: 1_798_284_611_365,
+        ..at(0)
+    };
+    let (saved, mut table) = (
+        read(include_bytes!("format-2-wiped"), now).unwrap(),
+        table(),
+    );
+    table.import(&saved, Source::Restored, now).unwrap();
+    for _ in 0..2 {
+        (1..=2).for_each(|broker| register(&mut table, broker, &["t", "u"], now));
+        assert_eq!(perms(&table, "u"), [4, 6]);
+        table = restarted(&table, now);
+    }
+    register(&mut table, 1, &["t", "u", "v"], now);
+    assert_eq!(perms(&table, "u"), [6, 6]);
+}
+
+#[test]
+fn following_brings_the_wipe_of_the_other_server() {
+    let (mut own, mut other) = (table(), table());
+    own.begin_following();
+    register(&mut other, 1, &["t", "u"], at(0));
+    let (broker_name, add) = ("b1".to_owned(), false);
+    apply(
+        &mut other,
+        9,
+        Command::SetWritePerm { broker_name, add },
+        at(0),
+    );
+    let file = file_of(&other, at(0));
+    follow(
+        &mut own,
+        &mut Peer::default(),
+        &read(&file, at(0)).unwrap(),
+        at(0),
+    );
+    register(&mut own, 1, &["t", "u"], at(0));
+    assert_eq!(perms(&own, "u"), [4]);
+}
+
+#[test]
+fn registration_removes_the_unconfirmed_mapping_of_a_topic_that_it_lists() {
+    let mut table = table();
+    register(&mut table, 1, &["t", "u"], at(0));
+    let mut table = restarted(&table, at(0));
+    register(&mut table, 1, &["u", "t"], at(0));
+    let snapshot = table.snapshot();
+    assert!(snapshot.mappings("t").is_none() && snapshot.mappings("u").is_some());
+}
+
+#[test]
+fn server_that_lacks_a_topic_in_the_other_ones_grace_period_is_not_ready() {
+    let mut other = table();
+    register(&mut other, 1, &["t", "u", "v"], at(0));
+    let mut other = restarted(&other, at(60_000));
+    let mut own = table();
+    own.begin_service(at(60_000));
+    own.begin_following();
+    for (topics, is_ready) in [(&["t"][..], false), (&["t", "u", "v"], true)] {
+        register(&mut other, 1, topics, at(60_000));
+        let file = file_of(&other, at(60_000));
+        follow(
+            &mut own,
+            &mut Peer::default(),
+            &read(&file, at(60_000)).unwrap(),
+            at(60_000),
+        );
+        assert_eq!(own.snapshot().is_ready(at(60_000).mono_ms), is_ready);
+    }
+}
+
+#[test]
+fn server_that_has_only_a_part_of_a_registration_is_not_ready() {
+    let mut other = table();
+    register(&mut other, 1, &["t", "u"], at(0));
+    let file = file_of(&other, at(0));
+    let (mut own, now) = (table(), at(60_000));
+    own.import(
+        &read_file(&file, at(0).wall_ms, usize::MAX, now).unwrap(),
+        Source::Restored,
+        now,
+    )
+    .unwrap();
+    own.begin_service(now);
+    own.begin_following();
+    register(&mut other, 1, &["t", "u", "missed", "new"], now);
+    for (topics, is_ready) in [(&["new"][..], false), (&["t", "u", "missed", "new"], true)] {
+        register(&mut own, 1, topics, now);
+        follow(
+            &mut own,
+            &mut Peer::default(),
+            &read(&file_of(&other, now), now).unwrap(),
+            now,
+        );
+        assert_eq!(own.snapshot().is_ready(now.mono_ms), is_ready);
+    }
+}
+
+#[test]
+fn parts_of_a_split_registration_save_little_and_the_rest_keeps_its_grace_period() {
+    let names: Vec<String> = (0..8000).map(|number| format!("t{number}")).collect();
+    let names: Vec<&str> = names.iter().map(|name| &**name).collect();
+    let mut table = table();
+    register(&mut table, 1, &names, at(0));
+    let (mut table, mut tracker, mut file) =
+        (restarted(&table, at(0)), FileTracker::default(), Vec::new());
+    let mut save = |table: &Table, now| match tracker.next(&Arc::new(table.snapshot()), now) {
+        Save::Replace(bytes) | Save::Append(bytes) => {
+            file.extend(&bytes);
+            bytes.len()
+        }
+        Save::Renew => 0,
+    };
+    save(&table, at(0));
+    for part in names.chunks(100).take(20) {
+        register(&mut table, 1, part, at(0));
+        let bytes = save(&table, at(0));
+        assert!(bytes < 200, "{bytes}");
+    }
+    // Programs that use the library still see that topics are unconfirmed.
+    assert!(
+        !table
+            .snapshot()
+            .group_named("b1")
+            .unwrap()
+            .remembered_topics
+            .is_empty()
+    );
+    save(&table, at(RENEW_MS));
+    let mut table = self::table();
+    table
+        .import(
+            &read(&file, at(RENEW_MS)).unwrap(),
+            Source::Restored,
+            at(RENEW_MS),
+        )
+        .unwrap();
+    tick(&mut table, at(120_001));
+    assert_eq!(table.snapshot().counts().0, 2000);
+}

@@ -43,6 +43,10 @@ impl MappingIndex {
         }
     }
 
+    pub(crate) fn has_any(&self, broker: &str) -> bool {
+        self.0.contains_key(broker)
+    }
+
     /// Topics with a static mapping that is for this broker name, or was registered under it.
     pub(crate) fn topics_of(&self, broker: &str) -> Vec<Name> {
         let topics = self.0.get(broker).into_iter().flat_map(HashMap::keys);

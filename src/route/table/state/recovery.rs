@@ -1,6 +1,6 @@
 //! What the writer needs only after a restart or a copy.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use ahash::RandomState;
 
@@ -12,8 +12,7 @@ pub(crate) struct Recovery {
     limit_bytes: Option<usize>,
     /// For each broker name: when its unconfirmed mappings and old clusters are removed.
     cleanups_ms: BTreeMap<Name, u64>,
-    /// Groups that lost their write permission while the data version of their broker was unknown.
-    wiped_without_version: BTreeSet<u32>,
+
     following: Option<Following>,
 }
 
@@ -47,14 +46,6 @@ impl Recovery {
     pub(crate) fn take_due_cleanups(&mut self, now_ms: u64) -> Vec<Name> {
         let due = self.cleanups_ms.extract_if(.., |_, at_ms| *at_ms < now_ms);
         due.map(|(name, _)| name).collect()
-    }
-
-    pub(crate) fn note_wipe(&mut self, group: u32) {
-        self.wiped_without_version.insert(group);
-    }
-
-    pub(crate) fn take_wipe(&mut self, group: u32) -> bool {
-        self.wiped_without_version.remove(&group)
     }
 
     pub(crate) fn begin_following(&mut self, hasher: RandomState, most_exceptions: usize) {

@@ -192,7 +192,8 @@ fn unconfirmed(snapshot: &Snapshot, topic: u32) -> Option<String> {
     let is_unconfirmed = |group: &&Group| {
         let first = group.members.first();
         let live = first.and_then(|member| snapshot.live(&member.cluster, &member.addr));
-        group.remembered_topics.contains(&topic) || live.is_some_and(|live| live.is_unconfirmed())
+        snapshot.is_topic_unconfirmed(group, topic)
+            || live.is_some_and(|live| live.is_unconfirmed())
     };
     let groups = snapshot
         .resolved(snapshot.entries(topic))

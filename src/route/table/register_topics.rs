@@ -1,0 +1,118 @@
+//! Stores the topics and static mappings of a registration.
+
+use std::collections::HashSet;
+
+use super::queues::Update;
+use super::row::Row;
+use super::{STEP_UNITS, Table};
+use crate::route::Now;
+use crate::route::command::Registration;
+use crate::route::topics::entry::mapping_entries;
+use crate::route::topics::records::{bit_of, ids_of};
+use crate::wire::model::{MASTER_ID, PERM_WRITE, QueueShape};
+use crate::wire::pace::Pace;
+use crate::wire::register::TopicConfig;
+
+/// [`Pace`] units for rendering one queue of a static mapping.
+const MAPPED_QUEUE_UNITS: usize = 16;
+
+/// How a registration's data version compares with the stored one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Version {
+    Same,
+    /// It differs, or the broker is new in its group.
+    New,
+    /// The broker was imported without its version.
+    Unknown,
+}
+
+impl Table {
+    /// Whether a registration comes from a master, or from the slave with the lowest id if that sends
+    /// `enableActingMaster`.
+    pub(super) fn stores_topics_of(&self, r: &Registration) -> bool {
+        let id = &r.identity;
+        let members = || {
+            self.next
+                .group_named(&id.broker_name)
+                .into_iter()
+                .flat_map(|group| &group.members)
+        };
+        let is_lowest = || members().all(|m| m.id >= id.broker_id || *m.addr == *id.broker_addr);
+        id.broker_id == MASTER_ID || r.enable_acting_master.is_some() && is_lowest()
+    }
+
+    /// With the same version, only missing and unconfirmed topics are stored.
+    pub(super) async fn merge_topics<'r>(
+        &mut self,
+        now: Now,
+        r: &'r Registration,
+        group: u32,
+        version: Version,
+        pace: &Pace,
+    ) {
+        let id = r.identity.broker_id;
+        let Some(current) = self.next.group(group) else {
+            return;
+        };
+
+        let is_read_only = id != MASTER_ID && current.enable_acting_master;
+        if !self.stores_topics_of(r) {
+            if current.min_id() == Some(id) {
+                // No master is left that could confirm the topics.
+                self.start_grace_period(group, now);
+            }
+            return;
+        }
+        self.stop_following_group(group);
+        if self.next.settings.delete_topic_with_broker_registration && r.body.mappings.is_empty() {
+            self.drop_unlisted(r, group, pace).await;
+        }
+        self.schedule_cleanup(group, now);
+        if version == Version::New {
+            self.set_perm_mark(group, None);
+        }
+        let update = Update {
+            replaces_confirmed: version != Version::Same,
+            mark: self.next.perm_mark(group),
+        };
+        let allowed = if is_read_only { !PERM_WRITE } else { !0 };
+        let entry_of = |topic: &'r TopicConfig| {
+            let perm = topic.shape.perm & allowed;
+            (
+                &*topic.name,
+                QueueShape {
+                    perm,
+                    ..topic.shape
+                },
+            )
+        };
+        self.register_queues(group, &r.body.topics, entry_of, update, pace)
+            .await;
+        self.start_grace_period(group, now);
+        for (topic, mapping) in &r.body.mappings {
+            self.put_mapping(group, topic, mapping, update.replaces_confirmed);
+            pace.step(STEP_UNITS + MAPPED_QUEUE_UNITS * mapping_entries(mapping))
+                .await;
+        }
+        self.drop_unrepeated_mappings(group, &r.body.topics, pace)
+            .await;
+    }
+
+    /// Removes the group's topics that the registration does not list
+    /// (`deleteTopicWithBrokerRegistration`). As in Java, the keys of the topic map are compared,
+    /// not the names in it.
+    async fn drop_unlisted(&mut self, r: &Registration, group: u32, pace: &Pace) {
+        let mut listed: HashSet<&str, _> = HashSet::with_hasher(self.next.hasher.clone());
+        for topic in &r.body.topics {
+            listed.insert(topic.key.as_deref().unwrap_or(&topic.name));
+            pace.step(STEP_UNITS).await;
+        }
+        let drop_unlisted = |table: &Self, page: u32, row: &mut Row| {
+            let names = &table.next.topics.names;
+            let is_unlisted = |id: &u32| names.name(*id).is_none_or(|name| !listed.contains(name));
+            let unlisted = ids_of(page, row.topics()).filter(is_unlisted);
+            row.remove(unlisted.fold(0, |all, id| all | bit_of(id)));
+        };
+        self.edit_rows(group, drop_unlisted, pace).await;
+    }
+}
