@@ -5,17 +5,18 @@
 mod tests;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use super::{STEP_UNITS, Table};
 use crate::route::Name;
 use crate::route::command::{Outcome, Registration};
 use crate::route::kv::TOTAL_TOO_LARGE;
-use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::{Member, filter_bytes};
 use crate::route::snapshot::memory::{self, Size};
+use crate::route::snapshot::{LiveEntry, Snapshot};
 use crate::route::topics::entry::mapping_entries;
 use crate::settings::limits::{Limits, TableMemory};
-use crate::wire::model::{PERM_WRITE, QueueShape};
+use crate::wire::model::{DataVersion, PERM_WRITE, QueueShape};
 use crate::wire::pace::Pace;
 
 const OUT_OF_MEMORY: &str =
@@ -108,9 +109,64 @@ impl Table {
             Err(limit) => return Some(limit),
         };
         let group = self.next.group_id(&r.identity.broker_name);
-        let topics = r.body.topics.iter();
+        let topics = if self.stores_topics_of(r) {
+            r.body.topics.iter()
+        } else {
+            [].iter()
+        };
         let entries = topics.map(|topic| (group, &*topic.name, topic.shape));
         self.exceeded_by_entries(growth, entries, pace).await
+    }
+
+    /// Removes the topics and mappings for which there is no room from a registration that must not fail,
+    /// because it brings a known group a new master, address or connection. Returns whether it fits now.
+    pub(super) async fn leave_out_growth(
+        &self,
+        r: &mut Registration,
+        conn: u64,
+        pace: &Pace,
+    ) -> bool {
+        let id = &r.identity;
+        let Some(group) = self.next.group_id(&id.broker_name) else {
+            return false;
+        };
+        let is_unchanged = |entry: &Arc<LiveEntry>| {
+            (entry.group, entry.broker_id, entry.conn) == (group, id.broker_id, Some(conn))
+        };
+        if self
+            .next
+            .live(&id.cluster, &id.broker_addr)
+            .is_some_and(is_unchanged)
+        {
+            return false;
+        }
+        for topic in std::mem::take(&mut r.body.topics) {
+            let has_entry = self
+                .next
+                .topic_id(&topic.name)
+                .is_some_and(|id| self.has_queues(group, id));
+            if has_entry && self.has_shape(topic.shape) {
+                r.body.topics.push(topic);
+            }
+            pace.step(2 * STEP_UNITS).await;
+        }
+        r.body.mappings.retain(|(topic, info)| {
+            let stored = self.next.mappings(topic).zip(info.bname.as_deref());
+            stored.is_some_and(|(all, bname)| all.by_broker.contains_key(bname))
+        });
+        // The broker must send the rest again, so its next registration and version query must differ.
+        r.digest = None;
+        r.body.data_version = r.body.data_version.map(|version| DataVersion {
+            counter: -1,
+            ..version
+        });
+        !r.body.topics.is_empty() && self.exceeded_limit(r, pace).await.is_none()
+    }
+
+    /// The tables may have the same queues without their write permission.
+    fn has_shape(&self, queues: QueueShape) -> bool {
+        let perm = queues.perm & !PERM_WRITE;
+        self.queues.has_shape(queues) || self.queues.has_shape(QueueShape { perm, ..queues })
     }
 
     /// The limit that these entries of a topic would exceed, if any.
@@ -163,13 +219,18 @@ impl Table {
         pace: &Pace,
     ) -> Result<Growth, &'static str> {
         let id = &r.identity;
-        let known = self.next.live(&id.cluster, &id.broker_addr).is_some();
-        if !known && self.next.live.len() >= self.limits.brokers {
+        let group = self.next.group_named(&id.broker_name);
+        let members = group.map_or(&[][..], |group| &group.members);
+        // A slave that becomes the master replaces both the old master and its own old entry.
+        let replaced = members
+            .iter()
+            .filter(|m| m.id == id.broker_id || *m.addr == *id.broker_addr);
+        let is_additional = self.next.live(&id.cluster, &id.broker_addr).is_none()
+            && replaced.clone().next().is_none();
+        if is_additional && self.next.live.len() >= self.limits.brokers {
             return Err("too many brokers");
         }
-        let group = self.next.group_named(&id.broker_name);
-        let members = group.map_or(0, |group| group.members.len());
-        if !known && members >= self.limits.brokers_of_a_name {
+        if is_additional && members.len() >= self.limits.brokers_of_a_name {
             return Err("too many brokers with this name");
         }
         let membership = self.next.group_id(&id.broker_name);
@@ -179,9 +240,9 @@ impl Table {
         if joins && !clusters.is_empty() && clusters.len() >= self.limits.clusters_of_a_name {
             return Err("too many clusters with this broker name");
         }
-        let replaced = group.and_then(|group| group.member(id.broker_id));
+
         let filters = filter_bytes(&r.body.filter_servers);
-        let more_filters = filters.saturating_sub(replaced.map_or(0, |m| m.filter_bytes));
+        let more_filters = filters.saturating_sub(replaced.clone().map(|m| m.filter_bytes).sum());
         if more_filters > 0 && self.filter_bytes + more_filters > self.limits.filter_servers_bytes {
             return Err("too many filter servers");
         }
@@ -190,9 +251,14 @@ impl Table {
             + text(Some(&id.broker_name))
             + text(r.zone_name.as_deref())
             + usize::from(joins) * memory::of_cluster_entry(&id.cluster);
-        let old = replaced.map_or(0, |old| memory::of_member(&old.addr, old.filter_bytes))
+        let old = replaced
+            .map(|old| memory::of_member(&old.addr, old.filter_bytes))
+            .sum::<usize>()
             + group.map_or(0, |g| text(Some(&g.name)) + text(g.zone_name.as_deref()));
-        let entries = self.growth_of_mappings(r, pace).await?;
+        let entries = match self.stores_topics_of(r) {
+            true => self.growth_of_mappings(r, pace).await?,
+            false => 0,
+        };
         Ok(Growth {
             topics: 0,
             entries,
@@ -252,10 +318,7 @@ impl Table {
                 growth.entries += 1;
                 growth.bytes += memory::ENTRY_BYTES;
             }
-            // The tables may have the same queues without their write permission.
-            let perm = queues.perm & !PERM_WRITE;
-            let forms = [queues, QueueShape { perm, ..queues }];
-            if !forms.iter().any(|form| self.queues.has_shape(*form)) && new_shapes.insert(queues) {
+            if !self.has_shape(queues) && new_shapes.insert(queues) {
                 growth.bytes += memory::SHAPE_BYTES;
             }
             pace.step(2 * STEP_UNITS).await;

@@ -28,7 +28,7 @@ impl Table {
     pub(super) async fn register(
         &mut self,
         now: Now,
-        r: Registration,
+        mut r: Registration,
         conn: u64,
         effects: &mut Effects,
         pace: &Pace,
@@ -44,7 +44,9 @@ impl Table {
         if holder.is_none() && r.body.topics.len() == 1 {
             return Outcome::Refused(r.identity, Refusal::SingleTopic);
         }
-        if let Some(limit) = self.exceeded_limit(&r, pace).await {
+        if let Some(limit) = self.exceeded_limit(&r, pace).await
+            && !self.leave_out_growth(&mut r, conn, pace).await
+        {
             // The broker keeps the routes that it has.
             if let Some(entry) = self.next.live(&r.identity.cluster, &r.identity.broker_addr) {
                 entry.live.touch(now.mono_ms);

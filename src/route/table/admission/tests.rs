@@ -1,4 +1,4 @@
-use std::sync::Arc;
+#![allow(clippy::unwrap_used, reason = "tests")]
 
 use ahash::RandomState;
 
@@ -7,6 +7,7 @@ use crate::route::Now;
 use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Outcome, Refusal};
 use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
 use crate::route::recovery::saved::Saved;
+
 use crate::wire::pace::run_to_end;
 use crate::wire::register::{RegisterBody, TopicConfig};
 
@@ -39,14 +40,14 @@ fn apply(table: &mut Table, conn: u64, command: Command) -> Outcome {
     run_to_end(table.apply(Now::default(), envelope, &mut effects, &Pace::default()))
 }
 
-/// Registers a broker with 20 topics of its own and 20 that all have. Returns whether it had room.
-fn register(table: &mut Table, broker: u64) -> bool {
+/// A broker with 20 topics of its own and 20 that all have.
+fn registration(broker: u64) -> Registration {
     let topic = |n: u64| TopicConfig {
         key: None,
         name: format!("topic-{}-{n}", if n < 20 { broker } else { 0 }),
         shape: QUEUES,
     };
-    let registration = Registration {
+    Registration {
         identity: Identity {
             cluster: "c".to_owned(),
             broker_name: format!("broker-{broker}"),
@@ -62,8 +63,15 @@ fn register(table: &mut Table, broker: u64) -> bool {
             ..RegisterBody::default()
         },
         digest: None,
-    };
-    match apply(table, broker, Command::Register(Box::new(registration))) {
+    }
+}
+
+fn register(table: &mut Table, broker: u64) -> bool {
+    has_room(table, broker, registration(broker))
+}
+
+fn has_room(table: &mut Table, conn: u64, registration: Registration) -> bool {
+    match apply(table, conn, Command::Register(Box::new(registration))) {
         Outcome::Registered(_) => true,
         Outcome::Refused(_, Refusal::Limit(OUT_OF_MEMORY)) => false,
         other => panic!("{other:?}"),
@@ -102,6 +110,84 @@ fn full_tables_refuse_only_growth() {
         apply(&mut table, broker, Command::Gone);
     }
     assert_eq!(table.next.size.bytes, 0);
+}
+
+/// `broker-1` at another address.
+fn second_member(broker_id: i64) -> Registration {
+    let mut second = registration(1);
+    (second.identity.broker_addr, second.identity.broker_id) = ("peer:1".to_owned(), broker_id);
+    second.body.data_version = Some(DataVersion::default());
+    second
+}
+
+/// Tables that a master and its slave fill to the last byte and the last broker.
+fn full_pair() -> Table {
+    let mut table = table(usize::MAX, 0);
+    assert!(register(&mut table, 1) && has_room(&mut table, 2, second_member(1)));
+    table.next.size.limit_bytes = Some(table.next.size.bytes);
+    table.limits.brokers = 2;
+    table
+}
+
+fn with_new_topic(mut registration: Registration) -> Registration {
+    let (key, name) = (None, "new".to_owned());
+    registration.body.topics.push(TopicConfig {
+        key,
+        name,
+        shape: QUEUES,
+    });
+    registration
+}
+
+fn master_of(table: &Table) -> Option<&str> {
+    Some(&table.next.group_named("broker-1")?.member(0)?.addr)
+}
+
+#[test]
+fn slave_becomes_master_in_full_tables() {
+    let mut table = full_pair();
+    apply(&mut table, 1, Command::Gone);
+    table.next.size.limit_bytes = Some(table.next.size.bytes);
+    assert!(has_room(&mut table, 2, second_member(0)));
+    assert_eq!(master_of(&table), Some("peer:1"));
+}
+
+#[test]
+fn broker_replaces_another_in_full_tables() {
+    let (mut table, mut new) = (full_pair(), registration(1));
+    new.identity.broker_addr = "next:1".to_owned();
+    assert!(has_room(&mut table, 3, new));
+    assert_eq!(master_of(&table), Some("next:1"));
+}
+
+#[test]
+fn topics_of_a_slave_need_no_room() {
+    assert!(has_room(
+        &mut full_pair(),
+        2,
+        with_new_topic(second_member(1))
+    ));
+}
+
+#[test]
+fn failover_in_full_tables_leaves_out_only_new_topics() {
+    let (mut table, promoted) = (full_pair(), with_new_topic(second_member(0)));
+    apply(&mut table, 1, Command::Gone);
+    table.next.size.limit_bytes = Some(table.next.size.bytes);
+    assert!(has_room(&mut table, 2, promoted.clone()));
+    assert_eq!(
+        (master_of(&table), table.next.counts().0),
+        (Some("peer:1"), 40)
+    );
+    // A version query must make the broker try again, and that attempt tells it of the refusal.
+    assert_ne!(
+        table.next.live("c", "peer:1").unwrap().data_version,
+        promoted.body.data_version
+    );
+    assert!(!has_room(&mut table, 2, promoted.clone()));
+    table.next.size.limit_bytes = None;
+    assert!(has_room(&mut table, 2, promoted));
+    assert_eq!(table.next.counts().0, 41);
 }
 
 #[test]
