@@ -1,20 +1,32 @@
 //! Two or three servers that are killed, frozen and replaced and have bad disks, beside one that never
-//! stops. Each is production's writer with its saving, restoring and following.
+//! stops. Each is production's writer with its saving, restoring and following, and has one core or four.
 //!
 //! `FLEET_SEEDS=100000 cargo test --release --test pure fleet::seeds` runs longer.
 
 mod broker;
 mod check;
 mod host;
+mod process;
+
+use std::collections::BTreeMap;
 
 use testkit::rng::Rng;
 
 use super::{check_all, number};
-use broker::Broker;
+use broker::{Broker, Moment};
 use host::{Disk, Host};
 
 const STEP_MS: u64 = 1000;
 const RUN_MS: u64 = 480_000;
+
+/// The same for all servers of a fleet.
+#[derive(Clone, Copy)]
+struct Setup {
+    cores: usize,
+    /// `scanNotActiveBrokerInterval`
+    tick_ms: u64,
+    fault: Option<Fault>,
+}
 
 /// A deliberate error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +39,8 @@ enum Fault {
     FileLooksFresh,
     /// The writer does not hear that the server stood still.
     StallIgnored,
+    /// A connection that is accepted later counts as newer, on whichever core.
+    AcceptOrderTrusted,
 }
 
 #[test]
@@ -38,6 +52,12 @@ fn seeds_keep_old_knowledge_apart() {
 #[ignore = "heavy: 100 fleets"]
 fn many_seeds_keep_old_knowledge_apart() {
     check_fleets(100);
+}
+
+/// A follower must not remove a slave that has become the master, unless it copies the master.
+#[test]
+fn promoted_slave_stays_while_its_new_entry_is_unconfirmed() {
+    assert_eq!([2158, 6749].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
 }
 
 fn check_fleets(count: u64) {
@@ -53,9 +73,11 @@ fn planted_faults_of_a_fleet_are_found() {
     // Each with the seed that finds it first. If that no longer works, look for another seed.
     for (fault, symptom, first) in [
         (Fault::RestartRenews, "looks younger", 1),
-        (Fault::CopyWithoutAges, "is still shown", 1233),
-        (Fault::FileLooksFresh, "is ready without", 6),
+        (Fault::CopyWithoutAges, "is still shown", 530),
+        (Fault::FileLooksFresh, "is ready without", 12),
         (Fault::StallIgnored, "is ready without", 1),
+        (Fault::StallIgnored, "lives, but has expired", 3),
+        (Fault::AcceptOrderTrusted, "was undone", 1),
     ] {
         let is_found = |seed: &u64| run(*seed, Some(fault)).is_err_and(|why| why.contains(symptom));
         let seed = (first..first + 40).find(is_found);
@@ -65,6 +87,7 @@ fn planted_faults_of_a_fleet_are_found() {
 }
 
 struct Fleet {
+    setup: Setup,
     now_ms: u64,
     /// The first one never stops.
     hosts: Vec<Host>,
@@ -74,6 +97,9 @@ struct Fleet {
     calm_steps: u64,
     /// Time in which any server was down or frozen, or had a bad disk. Grace periods pause meanwhile.
     trouble_ms: u64,
+    /// By server and broker: how long the server has shown the dead broker as unconfirmed, and when the
+    /// server was last down or frozen.
+    unconfirmed_ms: BTreeMap<(usize, usize), (u64, u64)>,
     story: Vec<String>,
 }
 
@@ -81,6 +107,7 @@ fn run(seed: u64, fault: Option<Fault>) -> Result<(), String> {
     let mut fleet = Fleet::new(seed, fault);
     while fleet.now_ms < RUN_MS {
         fleet.step();
+        fleet.count_unconfirmed_time();
         fleet
             .check()
             .map_err(|why| format!("{}\nat {} ms: {why}", fleet.story.join("\n"), fleet.now_ms))?;
@@ -94,18 +121,25 @@ impl Fleet {
         let count = rng.between(3, 4) as usize;
         // No copies, copies among the troubled servers, or also from the one that never stops.
         let first_source = [count, 1, 1, 0][rng.below(4) as usize];
+        let setup = Setup {
+            cores: [1, 4][rng.below(2) as usize],
+            tick_ms: [5000, 5000, 20_000][rng.below(3) as usize],
+            fault,
+        };
         let host = |index| {
             let sources = (first_source..count).filter(|other| index > 0 && *other != index);
-            Host::new(sources.collect(), fault, Rng::new(seed, 10 + index as u64))
+            Host::new(sources.collect(), setup, Rng::new(seed, 10 + index as u64))
         };
         let broker = |index| Broker::new(index, count, Rng::new(seed, 100 + index as u64));
         Self {
+            setup,
             now_ms: 0,
             hosts: (0..count).map(host).collect(),
             brokers: (0..6).map(broker).collect(),
             calm_steps: [25, 60, 150][rng.below(3) as usize],
             rng,
             trouble_ms: 0,
+            unconfirmed_ms: BTreeMap::new(),
             story: Vec::new(),
         }
     }
@@ -120,20 +154,49 @@ impl Fleet {
             host.step(now_ms, |other| &others[other - usize::from(other > index)]);
             self.hosts.insert(index, host);
         }
-        for broker in &mut self.brokers {
-            if let Some(event) = broker.step(now_ms, self.trouble_ms, &mut self.hosts) {
-                self.story
-                    .push(format!("{now_ms}: {} {event}", broker.addr));
-            }
-        }
+        // Brokers act after trouble has begun, so they also meet the shortest freeze.
         for index in 1..self.hosts.len() {
-            self.hosts[index].save(now_ms);
             if self.rng.below(self.calm_steps) == 0 {
                 self.make_trouble(index);
             }
         }
+        let moment = Moment {
+            now_ms,
+            trouble_ms: self.trouble_ms,
+        };
+        self.replace_dead_broker(moment);
+        for broker in &mut self.brokers {
+            if let Some(event) = broker.step(moment, &mut self.hosts) {
+                self.story
+                    .push(format!("{now_ms}: {} {event}", broker.addr));
+            }
+        }
+        self.hosts[1..]
+            .iter_mut()
+            .for_each(|host| host.save(now_ms));
         if self.hosts.iter().any(Host::has_trouble) {
             self.trouble_ms += STEP_MS;
+        }
+    }
+
+    /// Now and then, a slave becomes the master, or another broker takes a free address.
+    fn replace_dead_broker(&mut self, moment: Moment) {
+        if self.hosts.iter().any(Host::is_frozen) || !self.rng.percent(20) {
+            return;
+        }
+        let (index, now_ms) = (self.rng.below(5) as usize, moment.now_ms);
+        let (is_dead, slave) = (self.brokers[index].died.is_some(), &mut self.brokers[5]);
+        if index == 0 && is_dead && slave.id != 0 && slave.died.is_none() && slave.born_ms < now_ms
+        {
+            slave.promote(moment, &mut self.hosts);
+            self.story
+                .push(format!("{now_ms}: {} becomes the master", slave.addr));
+        } else if let Some(new) = self.brokers[index].successor(now_ms) {
+            self.story.push(format!(
+                "{now_ms}: {} of cluster d takes {}",
+                new.name, new.addr
+            ));
+            self.brokers.push(new);
         }
     }
 
@@ -146,8 +209,8 @@ impl Fleet {
         let (host, until_ms) = (&mut self.hosts[index], self.now_ms + seconds * STEP_MS);
         let what = match self.rng.below(10) {
             0..=3 => host.kill(until_ms).then_some("is killed"),
-            4..=6 => host.replace(until_ms).then_some("is replaced"),
-            7 => host.freeze(self.now_ms, until_ms).then_some("is frozen"),
+            4..=5 => host.replace(until_ms).then_some("is replaced"),
+            6..=7 => host.freeze(self.now_ms, until_ms).then_some("is frozen"),
             8 => host
                 .break_disk(Disk::Full, until_ms + 20_000)
                 .then_some("has a full disk"),
