@@ -144,7 +144,7 @@ pub(crate) fn topic_name(ring: usize, topic: usize) -> String {
     format!("pay-{ring:04}-{topic:04}")
 }
 
-fn topic(name: String) -> TopicConfig {
+pub(crate) fn topic(name: String) -> TopicConfig {
     TopicConfig {
         key: None,
         name,

@@ -5,6 +5,7 @@ use namesrv::route::collections::index::Index;
 use namesrv::route::command::{Command, Envelope, Outcome};
 use namesrv::route::read::lists::topic_list;
 use namesrv::route::recovery::file::{FileTracker, Save};
+use namesrv::route::recovery::saved::Saved;
 use namesrv::session::{Next, Session};
 use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;
@@ -12,7 +13,7 @@ use namesrv::wire::reply::Output;
 use super::{change_gate, gate};
 use crate::fixture::{
     LATE, Node, TOPICS_OF_FIRST, broker_name, clustered, envelope, expires, registration, shape,
-    topic_name, topics_of,
+    topic, topic_name, topics_of,
 };
 use testkit::request::Request;
 
@@ -176,6 +177,32 @@ pub(super) fn dense_gates(brokers: usize) {
         file.next(&node.snapshot, LATE)
     });
     assert!(matches!(save, Save::Append(_)));
+}
+
+/// After a restart, a broker with 100,000 topics sends the second part of a split registration.
+pub(super) fn restart_gate() {
+    const PART_TOPICS: usize = 800;
+    let part = |number: usize| {
+        let topics = (0..PART_TOPICS).map(|t| topic(topic_name(number, t)));
+        envelope(0, registration(0, 0, topics.collect(), number as i64))
+    };
+    let (mut old, mut node, mut file) = (Node::new(), Node::new(), FileTracker::default());
+    (0..125).for_each(|number| drop(old.apply(LATE, part(number))));
+    old.publish();
+    node.table
+        .restore(&Saved::of(&old.snapshot, LATE), LATE)
+        .expect("room for the tables");
+    node.apply(LATE, part(0));
+    node.publish();
+    file.next(&node.snapshot, LATE);
+    let second = part(1);
+    let save = gate("confirm/800-of-100000", || {
+        node.apply(LATE, second);
+        node.publish();
+        file.next(&node.snapshot, LATE)
+    });
+    assert!(matches!(save, Save::Append(_)));
+    assert_eq!(node.snapshot.counts().0, 100_000);
 }
 
 /// Every fifth broker expires, and this is published.
