@@ -382,6 +382,16 @@ impl Server {
     /// Sends a signal, named as `kill` names it.
     pub fn signal(&self, name: &str) {
         send_signal(self.pid(), name);
+        if name == "STOP" {
+            // One thread takes the signal and stops the others, which serve until then.
+            let is_stopped = |task: &String| {
+                let status = fs::read_to_string(format!("{task}/status"));
+                status.map_or(true, |status| status.contains("State:\tT"))
+            };
+            wait_until("the server stands still", PATIENCE, || {
+                self.thread_times().keys().all(is_stopped)
+            });
+        }
     }
 
     /// Waits until the main thread and all cores sleep at the same moment. They have then handled
