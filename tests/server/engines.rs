@@ -1,8 +1,16 @@
 //! The three ways in which a core moves bytes (`namesrv.io`). `SERVER_IO` runs all other tests on one
 //! of them.
 
+use std::fs;
+use std::net::TcpStream;
+
+use socket2::{Domain, Socket, Type};
+
+use crate::net::brokers::register;
 use crate::observe::site::Site;
+use crate::secure::{Authority, SecurePeer};
 use testkit::harness::{Home, Server, cores, need_descriptors};
+use testkit::peer::Peer;
 use testkit::requests::{no_route, route};
 
 #[test]
@@ -37,9 +45,37 @@ fn burst_of_connections_beyond_the_limit_leaves_descriptors_free() {
     // The last connection is accepted after all others, whether it is served or refused.
     let _ = server.connect().try_ask(&route("t"));
     server.wait_until_idle();
-    assert!(
-        !server.log().contains("Too many open files"),
-        "{}",
-        server.log()
-    );
+    // The table of descriptors doubles when it is full, and never shrinks.
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    assert!(status.contains("FDSize:\t512\n"), "{status}");
+}
+
+/// The response fits into one send and one encryption, but not into the socket.
+#[test]
+fn response_arrives_whole_after_a_short_send() {
+    let authority = Authority::new();
+    let small_socket = [("serverSocketSndBufSize", "4096")];
+    let server = authority.sign().serve(Home::new(), &small_socket);
+    let mut brokers = server.connect();
+    register(&mut brokers, 0..150);
+    let expected = brokers.ask(&route("t"));
+    assert!(expected.body.as_ref().unwrap().len() > 20_000);
+    let connect = || {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.set_recv_buffer_size(4096).unwrap();
+        socket.connect(&server.address.into()).unwrap();
+        TcpStream::from(socket)
+    };
+    let mut secure = SecurePeer::behind(connect(), &authority.client(None));
+    let mut plain = Peer::from_stream(connect());
+    for _ in 0..2 {
+        assert_eq!(secure.ask(&route("t")), expected);
+        assert_eq!(plain.ask(&route("t")), expected);
+    }
+    // The end of the stream must not end the connection while its send is in flight.
+    server.signal("STOP");
+    plain.send(&route("t").json_frame());
+    plain.finish_sending();
+    server.signal("CONT");
+    assert_eq!(plain.answer().1, expected);
 }

@@ -1,7 +1,7 @@
 //! The real binary in cases that loopback does not show: on a slow link, and as the process of an
 //! ordinary user.
 
-mod brokers;
+pub(crate) mod brokers;
 mod large_answers;
 mod link;
 mod polls;
