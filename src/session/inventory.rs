@@ -10,7 +10,7 @@ use super::reply::Reply;
 use super::{Env, Next};
 use crate::route::kv::Kv;
 use crate::wire::codes::response;
-use crate::wire::fastjson::write_string_standard;
+use crate::wire::fastjson::{write_joined, write_string_standard};
 use crate::wire::header::Header;
 use crate::wire::reply::{Output, ReplyExt};
 
@@ -83,12 +83,9 @@ pub(super) fn list_unconfirmed(
     let unconfirmed = entries.filter(|entry| !snapshot.is_confirmed(entry));
     reply.write(out, response::SUCCESS, None, ReplyExt::None, |body| {
         body.push(b'[');
-        for (index, entry) in unconfirmed.enumerate() {
-            if index > 0 {
-                body.push(b',');
-            }
-            write_string_standard(body, &entry.addr);
-        }
+        write_joined(body, unconfirmed, |body, entry| {
+            write_string_standard(body, &entry.addr)
+        });
         body.push(b']');
     });
 }

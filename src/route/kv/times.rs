@@ -10,7 +10,7 @@ use serde::Deserialize;
 use twox_hash::xxhash3_128::Hasher;
 
 use crate::route::{Name, SharedBody};
-use crate::wire::fastjson::write_string_standard;
+use crate::wire::fastjson::{write_joined, write_string_standard};
 
 /// Size of all records of changes and deletions, about 7,000 with short names. The oldest records
 /// are dropped beyond it.
@@ -236,22 +236,22 @@ impl Times {
         }
         let until_ms = self.undated_until_ms;
         let mut out = format!("{{\"undatedUntilMs\":{until_ms},\"records\":[").into_bytes();
-        for (index, ((namespace, key), Record { digest, time })) in self.records.iter().enumerate()
-        {
-            if index > 0 {
-                out.push(b',');
-            }
-            out.extend_from_slice(b"\n{\"namespace\":");
-            write_string_standard(&mut out, namespace);
-            out.extend_from_slice(b",\"key\":");
-            write_string_standard(&mut out, key);
-            // Writing to a vector cannot fail.
-            if let Some(digest) = digest {
-                let _ = write!(out, ",\"digest\":{digest}");
-            }
-            let (earliest, latest) = (time.earliest_ms, time.latest_ms);
-            let _ = write!(out, ",\"earliestMs\":{earliest},\"latestMs\":{latest}}}");
-        }
+        write_joined(
+            &mut out,
+            &self.records,
+            |out, ((namespace, key), Record { digest, time })| {
+                out.extend_from_slice(b"\n{\"namespace\":");
+                write_string_standard(out, namespace);
+                out.extend_from_slice(b",\"key\":");
+                write_string_standard(out, key);
+                // Writing to a vector cannot fail.
+                if let Some(digest) = digest {
+                    let _ = write!(out, ",\"digest\":{digest}");
+                }
+                let (earliest, latest) = (time.earliest_ms, time.latest_ms);
+                let _ = write!(out, ",\"earliestMs\":{earliest},\"latestMs\":{latest}}}");
+            },
+        );
         out.extend_from_slice(b"]}");
         let text = Bytes::from(out);
         self.text.set(text.clone());
