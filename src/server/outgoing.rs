@@ -19,7 +19,7 @@ pub(crate) enum Outgoing {
 }
 
 impl Outgoing {
-    /// Connects to one of these addresses. Each has this time to answer, and the connection is then
+    /// Connects to one of these addresses. Each has this time to accept, and the connection is then
     /// usable for the same time.
     pub(crate) fn connect(
         to: impl ToSocketAddrs,

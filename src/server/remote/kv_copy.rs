@@ -265,8 +265,8 @@ fn report(server: &str, conflicts: &[Conflict<'_>], is_complete: bool) {
             server,
             namespace = excerpt(conflict.namespace),
             key = excerpt(conflict.key),
-            here = conflict.own.map(excerpt),
-            there = conflict.theirs.map(excerpt),
+            here = conflict.own.map_or("(missing)", excerpt),
+            there = conflict.theirs.map_or("(missing)", excerpt),
             "key-value conflict: the key stays as it is here, because no time proves the other \
              server right; put or delete it on all servers"
         );

@@ -22,7 +22,7 @@ use crate::settings::limits::Limits;
 /// How long a server with an outdated file waits for other servers. Clients that wait for the port
 /// give up after 3 s.
 const LIMIT_WITH_FILE: Duration = Duration::from_secs(2);
-/// How long a server with a current file waits for the key-value tables of other servers.
+/// How long a server that is ready from its file waits for the key-value tables of other servers.
 const KV_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns the follower that must run while the server serves, if there are servers to follow.
