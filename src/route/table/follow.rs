@@ -43,12 +43,23 @@ impl Table {
     ) {
         let mut is_complete = true;
         for group in corrections.groups {
-            for key in &group.gone {
+            let is_following = self.recovery.is_following(&group.name);
+            // A broker with a new id keeps its old entry if the new one is not copied.
+            let has_moved = |(cluster, addr): &LiveKey| {
+                let mut brokers = group.content.iter().flat_map(|content| &content.brokers);
+                brokers
+                    .any(|broker| broker.member.cluster == *cluster && broker.member.addr == *addr)
+            };
+            for key in group
+                .gone
+                .iter()
+                .filter(|key| is_following || !has_moved(key))
+            {
                 self.remove_imported(key, now, effects, pace).await;
             }
             if let Some(content) = &group.content {
-                is_complete &= self.recovery.is_following(&group.name)
-                    && self.adopt(&group.name, content, effects, pace).await;
+                is_complete &=
+                    is_following && self.adopt(&group.name, content, effects, pace).await;
             }
             pace.step(CHANGE_UNITS).await;
         }

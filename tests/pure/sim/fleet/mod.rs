@@ -57,7 +57,9 @@ fn many_seeds_keep_old_knowledge_apart() {
 /// A follower must not remove a slave that has become the master, unless it copies the master.
 #[test]
 fn promoted_slave_stays_while_its_new_entry_is_unconfirmed() {
-    assert_eq!([2158, 6749].map(|seed| run(seed, None)), [Ok(()), Ok(())]);
+    for seed in [2158, 6749, 27_299] {
+        assert_eq!(run(seed, None), Ok(()));
+    }
 }
 
 fn check_fleets(count: u64) {
