@@ -404,9 +404,12 @@ fn start_cores(
     let upstream = plan.settings.cluster_test.then(start_upstream).transpose();
     let upstream =
         upstream.map_err(|error| format!("cannot start the thread for clusterTest: {error}"))?;
+    let mut writer = Writer::with_launch(table, plan.launch.clone());
+    // Requests can wait out a stall that begins before the writer's thread has run.
+    writer.note_running(shared.clock.now(), 0);
     let mut writer = Some(WriterTask {
         shared: Arc::clone(shared),
-        writer: Writer::with_launch(table, plan.launch.clone()),
+        writer,
         notifier,
         tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
         files,
