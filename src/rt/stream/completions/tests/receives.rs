@@ -114,6 +114,11 @@ fn a_peer_that_is_not_read_is_stopped_and_takes_no_buffers() {
             received.extend(receive(&mut stream).unwrap());
         }
         assert!(received == bytes[..written]);
+        poll_until("a cancelled receive ends", || {
+            assert!(stream.poll_recv(&mut no_task(), &mut [0; 8]).is_pending());
+            let state = stream.watch.state();
+            state.reading.get() == Some(state.next_reading.get())
+        });
         // After a small request, the ring receives again.
         peer.write_all(b"small").unwrap();
         assert_eq!(receive(&mut stream).unwrap(), b"small");
