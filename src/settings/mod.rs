@@ -15,6 +15,7 @@
 //! `NettySystemConfig`, `TlsSystemConfig` of 5.3.3.
 
 pub mod accounts;
+pub(crate) mod host;
 pub mod keys;
 pub(crate) mod launch;
 pub mod limits;
@@ -40,7 +41,7 @@ use values::{
 };
 
 /// The status page listens on `listenPort` plus this.
-const ADMIN_PORT_DISTANCE: u16 = 10;
+pub(crate) const ADMIN_PORT_DISTANCE: u16 = 10;
 
 /// Values from the environment. Each can be replaced by a JVM property.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -111,7 +111,7 @@ pub(super) fn begins_comment(rest: &[u8]) -> bool {
 }
 
 /// The items of a list. Commas, semicolons, their Chinese forms and blanks all separate items.
-pub(super) fn list_items(list: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn list_items(list: &str) -> impl Iterator<Item = &str> {
     list.split(|c| is_blank(c) || matches!(c, ',' | ';' | '，' | '；' | '、'))
         .filter(|item| !item.is_empty())
 }

@@ -175,11 +175,6 @@ fn why_asks_the_status_page_of_the_server_with_the_same_settings() {
     assert_ended(&why("ordres"), 1, &["Similar names: orders"]);
     let down = refusing_address();
     assert_ended(&run(&format!("why t {down}"), &[]), 2, &["no answer"]);
-    assert_ended(
-        &run(&format!("why t -n {down}"), &[]),
-        255,
-        &["status pages"],
-    );
 }
 
 #[test]
@@ -191,7 +186,7 @@ fn typing_errors_change_nothing() {
     assert_ended(&run("drain bA", &[&server]), 1, &["did you mean ba?"]);
     assert_ended(&run("undrain bA", &[&server]), 1, &["did you mean ba?"]);
     assert_ended(&run("drian ba", &[&server]), 2, &["did you mean 'drain'?"]);
-    assert_ended(&run("drain ba localhost", &[]), 2, &["write host:port"]);
+    assert_ended(&run("drain ba localhost", &[]), 255, &["write host:port"]);
     assert_ended(&run("drain ba", &[]), 255, &["name all NameServers"]);
     assert_ended(&run("drain  --force", &[&server]), 2, &["<BROKER>"]);
     let trial = run("--check drain ba --force", &[&server]);

@@ -8,6 +8,7 @@
     reason = "a test ends where something unexpected comes back"
 )]
 
+mod addresses;
 mod broken_bytes;
 mod clients;
 mod cluster_test;

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::server::complain;
+use crate::server::log::phrases;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
 use crate::server::remote::kv;
@@ -68,6 +69,10 @@ enum Unseen {
 
 /// Runs the command; returns the status of the process.
 pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
+    if servers.len() < 2 {
+        complain("name at least two NameServers, as HOST:PORT, with -n or in NAMESRV_ADDR");
+        return 2;
+    }
     let status = compare(servers, identity).and_then(
         |Comparison {
              items,
@@ -361,7 +366,8 @@ fn report(servers: &[String], views: &[View], differences: &BTreeSet<Item>, most
         }
     }
     for (kind, count) in counts {
-        let _ = writeln!(text, "{count} differences: {kind}");
+        let count = phrases::count(count, "difference", "differences");
+        let _ = writeln!(text, "{count}: {kind}");
     }
     text
 }

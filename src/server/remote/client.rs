@@ -350,7 +350,7 @@ pub(crate) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<Str
 
 /// Whether this machine has the address. Connecting a UDP socket sends nothing; it only chooses the
 /// source address.
-fn is_local(addr: SocketAddr) -> bool {
+pub(crate) fn is_local(addr: SocketAddr) -> bool {
     let source = || {
         let socket = UdpSocket::bind(if addr.is_ipv4() {
             "0.0.0.0:0"
@@ -365,7 +365,7 @@ fn is_local(addr: SocketAddr) -> bool {
 
 /// Finds the addresses of `host:port`. The system has no time limit for this, so another thread asks
 /// it.
-fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
+pub(super) fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
     if let Ok(addr) = addr.parse() {
         return Ok(vec![addr]);
     }

@@ -3,6 +3,7 @@
 //!
 //! Invariant: no request of this folder changes the other server, or keeps a broker alive there.
 
+pub(super) mod addresses;
 pub(crate) mod client;
 pub(crate) mod copy;
 pub(crate) mod follower;

@@ -75,9 +75,10 @@ fn ask_for_health(options: &Cli) -> i32 {
 /// `diff`: the settings say how the servers are reached, with TLS and signatures.
 fn compare(options: &Cli, servers: &[String], all: bool) -> Result<i32, Vec<String>> {
     let settings = read_settings(options)?.with_credentials().into_settings()?;
+    let servers = options.servers(servers, &settings).map_err(|e| vec![e])?;
     let tls = client_tls(&settings).map_err(|problem| vec![problem])?;
     let identity = Identity::new(tls, &settings.accounts);
-    Ok(diff::run(servers, &identity, all))
+    Ok(diff::run(&servers, &identity, all))
 }
 
 fn print_as_java(options: &Cli) -> Result<i32, Vec<String>> {

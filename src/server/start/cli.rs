@@ -3,6 +3,8 @@
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::server::remote::addresses;
+use crate::settings::Settings;
 use crate::settings::protection::key_in_word;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), ", as RocketMQ 5.3.3");
@@ -48,7 +50,7 @@ pub struct Cli {
     #[arg(long, value_name = "FILE")]
     log: Option<String>,
 
-    /// The servers for `drain` and `undrain`. A server accepts it without effect, as Java's does
+    /// The servers for a command. A server accepts it without effect, as Java's does
     #[arg(
         short = 'n',
         long = "namesrvAddr",
@@ -80,8 +82,9 @@ pub enum Command {
         /// Print every difference, not only the first 20 of each kind
         #[arg(long)]
         all: bool,
-        /// Addresses of the NameServers; Java's work too
-        #[arg(value_name = "HOST:PORT", num_args = 2.., required = true)]
+        /// Addresses of at least two NameServers; Java's work too. By default those of -n, or of
+        /// NAMESRV_ADDR
+        #[arg(value_name = "HOST:PORT")]
         servers: Vec<String>,
     },
 }
@@ -98,6 +101,22 @@ impl Cli {
         let given = |(key, value): (&str, &Option<String>)| Some((key.to_owned(), value.clone()?));
         let options = options.into_iter().filter_map(given);
         self.defines.iter().cloned().chain(options).collect()
+    }
+
+    /// The NameServers for a command: its `arguments` and those of `-n`, or else those of
+    /// `NAMESRV_ADDR`. Never this machine's server by default: a change of one of several servers only
+    /// seems to work.
+    pub(super) fn servers(
+        &self,
+        arguments: &[String],
+        settings: &Settings,
+    ) -> Result<Vec<String>, String> {
+        let default = settings.production.namesrv_addr.as_ref();
+        let default = default.filter(|_| arguments.is_empty());
+        let lists = arguments
+            .iter()
+            .chain(self.namesrv_addr.as_ref().or(default));
+        addresses::servers(lists.map(String::as_str))
     }
 
     /// Refuses spare words that were meant as a command, or to protect the server.

@@ -7,6 +7,7 @@ mod inputs;
 #[cfg(test)]
 mod limits_tests;
 mod operations;
+mod pages;
 mod port;
 mod reload;
 mod restore;

@@ -8,13 +8,13 @@ use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
 
 use super::cli::Cli;
 use super::inputs::Review;
+use super::pages;
 use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::{self, Order};
 use crate::server::commands::why;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
 use crate::settings::Settings;
-use crate::settings::values::Servers;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Operation {
@@ -45,7 +45,8 @@ pub(super) enum Operation {
         /// Explain the route that clients of this zone get
         #[arg(long)]
         zone: Option<String>,
-        /// Addresses of status pages. By default that of the server with the same settings
+        /// Addresses of status pages. By default those of the servers of -n, or that of the server
+        /// with the same settings, or those of the servers of NAMESRV_ADDR
         #[arg(value_name = "HOST:PORT")]
         pages: Vec<String>,
     },
@@ -57,12 +58,8 @@ pub(super) struct Target {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     broker: String,
     /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
-    #[arg(value_name = "HOST:PORT", value_parser = servers)]
-    servers: Vec<Servers>,
-}
-
-fn servers(text: &str) -> Result<Servers, &'static str> {
-    text.parse().map_err(|_| "write host:port")
+    #[arg(value_name = "HOST:PORT")]
+    servers: Vec<String>,
 }
 
 /// Reads the command line.
@@ -99,16 +96,10 @@ impl Operation {
                 target.change(Some(drain), *force, options, review)
             }
             Self::Undrain { target } => target.change(None, false, options, review),
-            // Otherwise the response of this machine's server would seem to be that of the named
-            // one.
-            Self::Why { pages, .. } if pages.is_empty() && options.namesrv_addr.is_some() => {
-                let problem = "why asks status pages, not the servers of -n; name their addresses \
-                               after the topic";
-                Err(vec![problem.to_owned()])
-            }
             Self::Why { topic, zone, pages } => {
                 let settings = review.into_settings()?;
-                Ok(why::run(topic, zone.as_deref(), pages, &settings))
+                let pages = pages::choose(pages, options, &settings).map_err(|e| vec![e])?;
+                Ok(why::run(topic, zone.as_deref(), &pages, &settings))
             }
         }
     }
@@ -142,19 +133,8 @@ impl Target {
         Ok(drain::run(order, &servers, &identity))
     }
 
-    /// Never this machine's server by default: a drain on one of several servers only seems to work.
     fn servers(&self, options: &Cli, settings: &Settings) -> Result<Vec<String>, String> {
-        let mut all: Vec<_> = self
-            .servers
-            .iter()
-            .flat_map(|list| list.0.clone())
-            .collect();
-        let default = settings.production.namesrv_addr.as_ref();
-        let default = default.filter(|_| all.is_empty());
-        if let Some(list) = options.namesrv_addr.as_ref().or(default) {
-            let listed = servers(list).map_err(|hint| format!("the servers {list:?}: {hint}"))?;
-            all.extend(listed.0);
-        }
+        let all = options.servers(&self.servers, settings)?;
         if all.is_empty() {
             let problem =
                 "name all NameServers after the broker, as host:port, or set NAMESRV_ADDR";

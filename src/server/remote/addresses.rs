@@ -1,0 +1,102 @@
+//! Lists of NameServers on a command line, in every form that `mqadmin -n` takes.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::client::resolve;
+use crate::server::process::threads::on_each;
+use crate::settings::host::ip_address;
+use crate::settings::text::list_items;
+
+/// Time limit for finding the addresses of a name.
+const RESOLVE_LIMIT: Duration = Duration::from_secs(10);
+
+/// One `host:port` for each server of these lists. A name that cannot be resolved stays, and fails
+/// later like a server that is down.
+pub(crate) fn servers<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Vec<String>, String> {
+    let items = lists.into_iter().flat_map(list_items);
+    let named = items.map(parse).collect::<Result<Vec<_>, _>>()?;
+    let found = on_each(named, |name| {
+        let addrs = resolve(&name, RESOLVE_LIMIT).unwrap_or_default();
+        servers_of(name, addrs)
+    });
+    Ok(found.concat())
+}
+
+fn parse(item: &str) -> Result<String, String> {
+    // Of a URL, the last part counts (`ClientConfig.getNamesrvAddr`).
+    let url = item.strip_prefix("http://");
+    let last = url.and_then(|url| url.trim_end_matches('/').rsplit('/').next());
+    let server = || {
+        let (host, port) = last.unwrap_or(item).rsplit_once(':')?;
+        let port = port.parse().ok().filter(|port| *port != 0)?;
+        match ip_address(host) {
+            // Only the system's resolver knows the names of zones, and it takes no brackets.
+            Some(_) if host.contains('%') => {
+                Some(format!("{}:{port}", host.trim_matches(['[', ']'])))
+            }
+            Some(ip) => Some(SocketAddr::new(ip, port).to_string()),
+            None => is_name(host).then(|| format!("{host}:{port}")),
+        }
+    };
+    server().ok_or_else(|| format!("{item:?} is not the address of a server; write host:port"))
+}
+
+fn is_name(host: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    host.bytes().all(is_allowed) && host.bytes().any(|b| !b.is_ascii_digit() && b != b'.')
+}
+
+/// Several addresses of one family are several servers. One of each family, as `localhost` has, is
+/// one server.
+fn servers_of(name: String, addrs: Vec<SocketAddr>) -> Vec<String> {
+    let (v4, v6): (BTreeSet<_>, BTreeSet<_>) = addrs.into_iter().partition(SocketAddr::is_ipv4);
+    let family = if v6.len() > v4.len() { v6 } else { v4 };
+    match family.len() {
+        0 | 1 => vec![name],
+        _ => family.iter().map(SocketAddr::to_string).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_form_of_java_is_an_address() {
+        for (item, server) in [
+            ("ns-0.mq_1:9876", "ns-0.mq_1:9876"),
+            ("http://10.0.0.1:9876", "10.0.0.1:9876"),
+            ("http://MQ_INST_1_a.mq:80/", "MQ_INST_1_a.mq:80"),
+            ("010.0.0.1:9876", "10.0.0.1:9876"),
+            ("127.1:9876", "127.0.0.1:9876"),
+            ("fd00:0::1:9876", "[fd00::1]:9876"),
+            ("[fd00::1]:9876", "[fd00::1]:9876"),
+            ("[fe80::1%eth0]:9876", "fe80::1%eth0:9876"),
+        ] {
+            assert_eq!(parse(item).as_deref(), Ok(server));
+        }
+        let wrong = "h :1 h: h:0 h:65536 h:1:2 fd00::5 10.0.0.256:1 tcp://h:1 http://h:80/nsaddr";
+        for item in wrong.split(' ') {
+            assert!(parse(item).is_err(), "{item}");
+        }
+    }
+
+    #[test]
+    fn a_name_stands_for_all_its_addresses_of_one_family() {
+        for (addrs, servers) in [
+            ("", "n:1"),
+            ("[::1]:1 127.0.0.1:1 127.0.0.1:1", "n:1"),
+            (
+                "10.0.0.2:1 [::1]:1 [::2]:1 10.0.0.1:1",
+                "10.0.0.1:1 10.0.0.2:1",
+            ),
+            ("10.0.0.1:1 [::1]:1 [::2]:1", "[::1]:1 [::2]:1"),
+        ] {
+            let addrs = addrs.split(' ').filter_map(|addr| addr.parse().ok());
+            let found = servers_of("n:1".to_owned(), addrs.collect());
+            assert_eq!(found.join(" "), servers);
+        }
+    }
+}
