@@ -32,6 +32,8 @@ topic-churn      Topics change all the time: --churn=50
 thundering-herd  All clients poll at the same instant: --poll-sync --poll=10s
 wide-topic       Clients read topics that every broker has: --wide --clients=100 --client-topics=3 \
                  --poll=5s
+old-producers    Clients are Java producers of 4.9.3, whose first topic in every poll is TBW102, which \
+                 every broker has: --clients=10000
 nameserver-restart  The NameServer is killed and started again, and a few brokers die with it: \
                  --restart=kill --lose=1% --heartbeat-timeout=10s
 slow-readers     Some connections request the largest answers and hardly read them: --slow-readers=50
@@ -286,6 +288,11 @@ impl Options {
         share * f64::from(self.brokers) >= MASS_START_BROKERS.max((spread.0 / MILLISECOND) as f64)
     }
 
+    /// Whether the clients are Java producers up to 5.1.0. Only the scenario selects them.
+    pub(crate) fn has_old_producers(&self) -> bool {
+        self.scenario == "old-producers"
+    }
+
     /// These options without those that name the server, the machine or the user's files.
     pub fn portable(&self) -> Self {
         Self {
@@ -406,7 +413,7 @@ mod tests {
             let words = options.words();
             let words = || words.iter().map(String::as_str);
             assert_eq!(Options::parse(words()).unwrap(), options);
-            // The scenario is only a name for its options.
+            // The scenario sets no option that its words lack.
             let without_name = words().filter(|word| !word.starts_with("--scenario"));
             let mut plain = Options::parse(without_name).unwrap();
             plain.scenario = name.to_owned();

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use namesrv::wire::codes::version;
 use rustls::StreamOwned;
 
 use crate::access::Access;
@@ -144,6 +145,7 @@ fn read_broker_list(addr: SocketAddr, access: &Access) -> io::Result<Vec<u8>> {
         &mut request,
         access,
         Op::BrokerListCheck,
+        version::V5_3_3,
         0,
         Vec::new(),
         &[],

@@ -20,6 +20,9 @@ use crate::plan::topology::{HOT_TOPICS, Shape, broker_addr, cluster_name, group_
 /// Timestamp of the first version of every topic table.
 const FIRST_TIMESTAMP_MS: u64 = 1_700_000_000_000;
 
+/// The version of old producers. It is the last one that gets routes with unquoted keys.
+const V4_9_3: i32 = 399;
+
 /// More than the JSON of most topics takes.
 const TOPIC_BYTES: usize = 224;
 
@@ -63,7 +66,9 @@ pub(crate) fn encode_signed(
             identity(plan, *broker)
         }
     };
-    encode_frame(out, access, op, opaque, ext, &body)
+    let is_old = op == Op::Route && plan.options.has_old_producers();
+    let version = if is_old { V4_9_3 } else { version::V5_3_3 };
+    encode_frame(out, access, op, version, opaque, ext, &body)
 }
 
 /// Appends a request with these ext fields and this body.
@@ -71,6 +76,7 @@ pub(crate) fn encode_frame(
     out: &mut Vec<u8>,
     access: &Access,
     op: Op,
+    version: i32,
     opaque: i32,
     mut ext: Fields,
     body: &[u8],
@@ -80,7 +86,7 @@ pub(crate) fn encode_frame(
     let ext: Vec<_> = ext.collect();
     let fields = HeaderFields {
         code: op.code(),
-        version: version::V5_3_3,
+        version,
         opaque,
         flag: if op.is_oneway() { FLAG_ONEWAY } else { 0 },
         remark: None,

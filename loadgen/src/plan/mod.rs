@@ -11,7 +11,7 @@ use fastrand::Rng;
 
 use crate::options::{LoseHow, Options};
 use crate::plan::request::Request;
-use crate::plan::topology::Topology;
+use crate::plan::topology::{AUTO_CREATE_TOPIC, Topology};
 use crate::units::{Nanos, SECOND};
 
 /// One in this many topics that clients read does not exist, because producers also ask for topics
@@ -51,6 +51,9 @@ impl Plan {
 
     /// The route request of a client for topic number `index` of its list.
     pub fn client_request(&self, client: u32, index: u32) -> Request {
+        if index == 0 && self.options.has_old_producers() {
+            return Request::Route(AUTO_CREATE_TOPIC);
+        }
         let mut rng = random(&[self.options.seed, 1 << 40, client.into(), index.into()]);
         if self.options.wide {
             let all = self.topology.global_topics();
@@ -144,6 +147,24 @@ mod tests {
             }
         }
         assert!((5..50).contains(&absent), "{absent}");
+    }
+
+    #[test]
+    fn old_producers_read_the_route_of_all_brokers_once_in_each_poll() {
+        let plan = plan("--scenario=old-producers");
+        let is_default_topic = |request: &Request| matches!(request, Request::Route(topic) if plan.topology.topic(*topic).name == "TBW102");
+        for client in 0..30 {
+            let poll = (0..plan.options.client_topics).map(|at| plan.client_request(client, at));
+            assert_eq!(poll.filter(is_default_topic).count(), 1);
+        }
+        let version = |plan: &Plan, op| {
+            let mut frame = Vec::new();
+            encode::encode(&mut frame, plan, &Request::Route(0), op, 1).unwrap();
+            serde_json::from_slice::<serde_json::Value>(&frame[8..]).unwrap()["version"].clone()
+        };
+        assert_eq!(version(&plan, request::Op::Route), 399);
+        assert_eq!(version(&plan, request::Op::RouteCheck), 479);
+        assert_eq!(version(&self::plan(""), request::Op::Route), 479);
     }
 
     #[test]

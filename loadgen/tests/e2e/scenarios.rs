@@ -270,6 +270,12 @@ fn herds_wide_topics_and_slow_readers_pass() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
+fn old_producers_pass() {
+    assert!(sent(&passes("old-producers", &[]), "route") > 0);
+}
+
+#[test]
 #[ignore = "heavy: a closed loop"]
 fn a_closed_loop_sends_as_answers_come() {
     let words = [
