@@ -275,7 +275,6 @@ fn command_says_which_address_it_needs() {
     for (argument, hint) in [
         (&*site.server.address.to_string(), "listenPort + 10"),
         (&refusing_address().to_string(), "listenPort + 10"),
-        ("no address", "HOST:PORT"),
         (&metrics, "namesrv.metricsAddress"),
         ("-Dnamesrv.adminAddress=off", "no status page"),
     ] {
@@ -283,6 +282,9 @@ fn command_says_which_address_it_needs() {
         assert_eq!((ended.code, &*ended.stdout), (Some(2), ""), "{ended:?}");
         assert!(ended.stderr.contains(hint), "{ended:?}");
     }
+    let ended = site.server.home.run(&["why", "t", "no address"]);
+    assert_eq!((ended.code, &*ended.stdout), (Some(255), ""), "{ended:?}");
+    assert!(ended.stderr.contains("write host:port"), "{ended:?}");
 }
 
 #[test]
