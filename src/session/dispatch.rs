@@ -73,10 +73,10 @@ impl Session {
                     let job = BodyJob::of_tables(header.opaque, env.snapshot.clone(), env.now);
                     return Some(Next::Run(Job::Body(job)));
                 }
-                return large_response(header, BodyKind::TopicList, env, reply, out);
+                return self.large_response(header, BodyKind::TopicList, reply, out);
             }
             request::GET_SYSTEM_TOPIC_LIST_FROM_NS => {
-                return large_response(header, BodyKind::SystemTopicList, env, reply, out);
+                return self.large_response(header, BodyKind::SystemTopicList, reply, out);
             }
             request::GET_TOPICS_BY_CLUSTER
             | request::GET_UNIT_TOPIC_LIST
@@ -177,6 +177,27 @@ impl Session {
         None
     }
 
+    /// Responds with the topic list (206) or the system topics (304): at once if the body exists,
+    /// otherwise by a job.
+    fn large_response(
+        &mut self,
+        header: &Header<'_>,
+        kind: BodyKind,
+        reply: Reply<'_>,
+        out: &mut Output,
+    ) -> Option<Next> {
+        if header.is_oneway() {
+            reply.success(out);
+            return None;
+        }
+        let shared = kind.shared(reply.env.snapshot);
+        let Some(body) = shared.and_then(|shared| shared.get().cloned()) else {
+            return Some(run(header, kind, reply.env));
+        };
+        self.send_body(&kind, body, reply, out);
+        None
+    }
+
     /// DELETE_TOPIC_IN_NAMESRV (216): if the topic is missing or unknown, the response is success,
     /// and nothing changes.
     fn delete_topic(
@@ -264,29 +285,6 @@ fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut 
             requested_format(header),
         ));
     });
-}
-
-/// Responds with the topic list (206) or the system topics (304): at once if the body exists,
-/// otherwise by a job.
-fn large_response(
-    header: &Header<'_>,
-    kind: BodyKind,
-    env: &Env<'_>,
-    reply: Reply<'_>,
-    out: &mut Output,
-) -> Option<Next> {
-    if header.is_oneway() {
-        reply.success(out);
-        return None;
-    }
-    let shared = kind
-        .shared(env.snapshot)
-        .and_then(|shared| shared.get().cloned());
-    let Some(body) = shared else {
-        return Some(run(header, kind, env));
-    };
-    reply.made(out, body);
-    None
 }
 
 /// Lists the topics of a cluster (224), or the unit topics (311, 312, 313).

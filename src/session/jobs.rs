@@ -22,7 +22,7 @@ use crate::wire::frame::MAX_LENGTH;
 use crate::wire::header::ExtFields;
 use crate::wire::pace::{Pace, SLICE_UNITS};
 use crate::wire::register::{self, BodyLimits, RegisterBody, RegisterInput};
-use crate::wire::reply::Output;
+use crate::wire::reply::{Output, ReplyExt};
 
 /// Ext field of a request for the topic list (206) that asks for the whole tables, in the form of
 /// their file.
@@ -301,10 +301,27 @@ impl Session {
                 let reply = Reply::later(job.kind.request_code(), job.opaque, false, env);
                 match job.copy_at {
                     Some(_) => reply.tables(out, body),
-                    None => reply.made(out, body),
+                    None => self.send_body(&job.kind, body, reply, out),
                 }
                 Next::Receive
             }
+        }
+    }
+
+    /// Responds with the result of [`BodyJob::make`], in the view of this connection.
+    pub(super) fn send_body(
+        &mut self,
+        kind: &BodyKind,
+        body: Bytes,
+        reply: Reply<'_>,
+        out: &mut Output,
+    ) {
+        let snapshot = reply.env.snapshot;
+        let is_mapped = *kind == BodyKind::SystemTopicList && !self.registered;
+        let view = is_mapped.then(|| snapshot.views().get(self.peer.view(snapshot)?));
+        match (view.flatten()).and_then(|view| lists::mapped_system_topic_list(&body, view)) {
+            Some(parts) => reply.shared(out, ReplyExt::None, parts),
+            None => reply.made(out, body),
         }
     }
 }

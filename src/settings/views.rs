@@ -10,7 +10,8 @@ use std::fmt;
 use std::net::IpAddr;
 
 use super::Settings;
-use super::text::trimmed_lines;
+use super::host::ip_address;
+use super::text::{is_blank, trimmed_lines};
 use super::values::AddressRanges;
 
 /// Each view has its own copy of the brokers' JSON.
@@ -31,6 +32,8 @@ pub(crate) struct View {
     pub(crate) except: AddressRanges,
     /// Advertised addresses by registered ones. Either both have a port or neither has.
     rules: BTreeMap<Address, Address>,
+    /// The same by [`Address::canonical`], for spellings without a rule of their own.
+    canonical_rules: BTreeMap<Address, Address>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,13 +47,23 @@ struct Address {
 const ANY_HOST: &str = "*";
 
 impl Address {
-    /// Different spellings of a host give the same address.
+    /// Ignores case, and the brackets and zeros of an IPv6 address.
     fn new(host: &str, port: Option<u16>) -> Self {
         let host = match host.trim_matches(['[', ']']).parse() {
             Ok(IpAddr::V6(ip)) => format!("[{ip}]"),
             _ => host.to_ascii_lowercase(),
         };
         Self { host, port }
+    }
+
+    /// The same for all spellings that a broker may register: Java adds the zone to an IPv6 address
+    /// that it has found itself, and passes `brokerIP1` on as it is written.
+    fn canonical(&self) -> Self {
+        let host = self.host.trim_matches(is_blank);
+        match ip_address(host) {
+            Some(ip) => Self::new(&ip.to_string(), self.port),
+            None => Self::new(host.trim_end_matches('.'), self.port),
+        }
     }
 }
 
@@ -67,7 +80,11 @@ impl View {
         let (host, port) = registered.rsplit_once(':')?;
         let port = Some(port.parse().ok()?);
         let candidates = [(host, port), (host, None), (ANY_HOST, None)];
-        let rule = |(host, port)| self.rules.get(&Address::new(host, port));
+        let rule = |(host, port)| {
+            let address = Address::new(host, port);
+            let canonical = || self.canonical_rules.get(&address.canonical());
+            self.rules.get(&address).or_else(canonical)
+        };
         let mut advertised = candidates.into_iter().find_map(rule)?.clone();
         advertised.port = advertised.port.or(port);
         Some(advertised.to_string())
@@ -108,7 +125,7 @@ impl Settings {
             return Err(problems);
         }
         self.inert.insert(CONTENT, text);
-        Ok(views.iter().flat_map(file::shared_addresses).collect())
+        Ok(views.iter().flat_map(file::warnings).collect())
     }
 
     fn port_clash(&self, view: &View) -> Option<String> {

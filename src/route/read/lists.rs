@@ -4,13 +4,18 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use crate::route::JsonFormat;
 use crate::route::collections::paced_sort;
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
 use crate::route::topics::entry::QueueEntry;
-use crate::wire::fastjson;
+use crate::settings::views::View;
 use crate::wire::model::{DataVersion, TOPIC_SYS_FLAG_UNIT, TOPIC_SYS_FLAG_UNIT_SUB};
 use crate::wire::pace::Pace;
+use crate::wire::{fastjson, json};
+
+const BROKER_ADDR_START: &[u8] = b"{\"brokerAddr\":";
 
 /// [`Pace`] units for one insertion into a sorted set.
 const INSERT_UNITS: usize = 64;
@@ -139,6 +144,18 @@ pub async fn system_topic_list(snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         pace.step(copy_units(name.len())).await;
     }
     list.finish()
+}
+
+/// The parts of a [`system_topic_list`] with the address that `view` advertises; `None` if it has no
+/// address, or the view no rule for it.
+pub(crate) fn mapped_system_topic_list(body: &Bytes, view: &View) -> Option<[Bytes; 2]> {
+    // Inside the address, a quote would be escaped.
+    let end = memchr::memmem::find(body, b"\",\"topicList\":")? + 1;
+    let quoted = body[..end].strip_prefix(BROKER_ADDR_START)?;
+    let addr = json::text(json::parse(str::from_utf8(quoted).ok()?).ok()?).ok()??;
+    let mut start = BROKER_ADDR_START.to_vec();
+    fastjson::write_string(&mut start, &view.advertised(&addr)?);
+    Some([start.into(), body.slice(end..)])
 }
 
 /// `BrokerMemberGroup` (901). The response repeats the cluster of the request without checking it.

@@ -1,12 +1,13 @@
 //! Reads the file of the views, and finds what overlaps in it.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 
 use ipnet::IpNet;
 
 use super::{ANY_HOST, Address, MAX_VIEWS, View};
-use crate::settings::text::{begins_comment, is_blank};
+use crate::settings::host::ip_address;
+use crate::settings::text::{begins_comment, is_blank, list_items};
 use crate::settings::values::AddressRanges;
 
 const MAX_NAME_BYTES: usize = 64;
@@ -17,7 +18,7 @@ const MAX_HOST_BYTES: usize = 253;
 pub(super) fn parse(text: &str) -> Result<Vec<View>, Vec<String>> {
     let (mut views, mut problems) = (Vec::new(), Vec::new());
     for (index, line) in text.lines().enumerate() {
-        if let Err(problem) = read_line(without_comment(line), &mut views) {
+        if let Err(problem) = read_line(&code_of(line), &mut views) {
             problems.push(format!("line {}: {problem}", index + 1));
         }
     }
@@ -37,13 +38,34 @@ pub(super) fn parse(text: &str) -> Result<Vec<View>, Vec<String>> {
     }
 }
 
-fn without_comment(line: &str) -> &str {
+/// The line without its comment, and with ASCII for the punctuation of a Chinese keyboard.
+fn code_of(line: &str) -> String {
+    let narrow = |c| match c {
+        '＝' => '=',
+        '：' => ':',
+        '；' => ';',
+        '［' | '【' => '[',
+        '］' | '】' => ']',
+        '＊' => '*',
+        c => c,
+    };
+    let line: String = line.chars().map(narrow).collect();
+    let key = line.split('=').next().unwrap_or_default();
+    let is_list = ["clients", "except"].contains(&key.trim_matches(is_blank));
     let mut starts = line.char_indices().map(|(at, _)| line.split_at(at));
-    let comment = starts.find(|(before, rest)| {
-        before.chars().next_back().is_none_or(is_blank) && begins_comment(rest.as_bytes())
+    let comment = starts.find(|(before, rest)| match rest.strip_prefix(';') {
+        // A semicolon also separates the items of a list.
+        Some(rest) => !is_list || !list_items(rest).next().is_some_and(resembles_range),
+        None => before.chars().next_back().is_none_or(is_blank) && begins_comment(rest.as_bytes()),
     });
-    let code = comment.map_or(line, |(before, _)| before);
-    code.trim_matches(is_blank)
+    let code = comment.map_or(&*line, |(before, _)| before);
+    code.trim_matches(is_blank).to_owned()
+}
+
+/// A range with a typing error must be reported, and not pass as a comment.
+fn resembles_range(word: &str) -> bool {
+    let separators = word.matches(['.', ':', '/']).count();
+    separators >= 2 && word.contains(|c: char| c.is_ascii_digit()) || word.contains("::")
 }
 
 fn read_line(line: &str, views: &mut Vec<View>) -> Result<(), String> {
@@ -110,10 +132,15 @@ fn add_rule(view: &mut View, from: &str, to: &str) -> Result<(), String> {
         ANY_HOST => Address::new(from, None),
         _ => address(from)?,
     };
+    if to.contains('%') {
+        return Err("a zone (%) has a meaning only on the broker's host; remove it".to_owned());
+    }
     let to = address(to)?;
     if from.port.is_some() != to.port.is_some() {
         return Err("give a port on both sides, or on neither to keep the port".to_owned());
     }
+    let canonical = view.canonical_rules.entry(from.canonical());
+    canonical.or_insert_with(|| to.clone());
     let problem = format!("this view maps {from} already");
     view.rules.insert(from, to).map_or(Ok(()), |_| Err(problem))
 }
@@ -122,7 +149,7 @@ fn address(text: &str) -> Result<Address, String> {
     let is_host = |host: &str| {
         let is_numeric = host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
         match host.strip_prefix('[').and_then(|ip| ip.strip_suffix(']')) {
-            Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
+            Some(ip) => ip.contains(':') && ip_address(host).is_some(),
             None if is_numeric => host.parse::<Ipv4Addr>().is_ok(),
             None => is_word(host) && host.len() <= MAX_HOST_BYTES,
         }
@@ -176,9 +203,32 @@ fn overlap(a: &View, b: &View) -> Option<String> {
     ))
 }
 
+pub(super) fn warnings(view: &View) -> Vec<String> {
+    let name = &view.name;
+    let is_wildcard = |to: &Address| ip_address(&to.host).is_some_and(|ip| ip.is_unspecified());
+    let wildcards = view.rules.iter().filter(|(_, to)| is_wildcard(to));
+    let wildcards = wildcards.map(|(from, to)| {
+        format!(
+            "view {name} maps {from} to {to}, so each client would connect to its own host; write \
+             the address at which clients reach the broker"
+        )
+    });
+    let is_outside = |range: &&IpNet| {
+        let mut clients = view.clients.0.iter();
+        !clients.any(|clients| clients.contains(*range) || range.contains(clients))
+    };
+    let outside = view.except.0.iter().filter(is_outside).map(|range| {
+        format!("view {name}: except = {range} has no effect, because it is outside its clients")
+    });
+    wildcards
+        .chain(outside)
+        .chain(shared_addresses(view))
+        .collect()
+}
+
 /// Warns of brokers that clients would look for at the same address. That is right only while at
 /// most one of them is registered.
-pub(super) fn shared_addresses(view: &View) -> Vec<String> {
+fn shared_addresses(view: &View) -> Vec<String> {
     let mut first_by_advertised = BTreeMap::new();
     let exact = view.rules.iter().filter(|(from, _)| from.port.is_some());
     let warnings = exact.filter_map(|(from, to)| {

@@ -86,3 +86,51 @@ fn two_brokers_at_one_address_are_a_warning() {
     let warnings = Settings::default().set_views(b"[a]\nport=1\nx:1=h:1\ny:1=h:1\nx=h\ny=h");
     assert_eq!(warnings.unwrap(), ["view a maps both x:1 and y:1 to h:1"]);
 }
+
+#[test]
+fn rule_matches_each_spelling_of_its_address() {
+    let text = "[a]\nport=1\n10.0.0.5:7=four:8\n[fd00::5]=six\nmq.svc=name.\n\
+                [fe80::1%eth0]=zoned\n[::ffff:10.0.0.6]=own\n10.0.0.6=other\n*=any";
+    let view = &views(text)[0];
+    for (registered, advertised) in [
+        ("010.0.0.005:7", "four:8"),
+        ("10.0.0.5 :7", "four:8"),
+        ("[::ffff:10.0.0.5]:7", "four:8"),
+        ("[fd00:0:0:0:0:0:0:5%eth0]:7", "six:7"),
+        ("fd00:0:0:0:0:0:0:5%2:7", "six:7"),
+        ("MQ.svc.:7", "name.:7"),
+        ("[fe80:0:0:0:0:0:0:1%eth0]:7", "zoned:7"),
+        ("[::ffff:10.0.0.6]:7", "own:7"),
+        ("10.0.0.6:7", "other:7"),
+        ("10.0.0.50:7", "any:7"),
+    ] {
+        let found = view.advertised(registered);
+        assert_eq!(found.as_deref(), Some(advertised), "{registered}");
+    }
+}
+
+#[test]
+fn semicolons_begin_comments_unless_they_separate_ranges() {
+    let plain = views("[a]\nport=1\nclients=10.1.0.0/16,10.2.0.0/16,::1\nh:1=g:2");
+    for text in [
+        "; a = b\n[a] ; c\nport=1;c\nclients=10.1.0.0/16 ; 10.2.0.0/16;::1 ; 2nd floor\nh:1=g:2 ;",
+        "；注释\n【a】\nport＝1\nclients ＝ 10.1.0.0/16；10.2.0.0/16；::1；注释\nh：1＝g：2",
+    ] {
+        assert_eq!(views(text), plain, "{text}");
+    }
+    let typo = Settings::default().set_views(b"[a]\nclients=10.1.0.0/16 ; 1O.2.0.0/16\n*=h");
+    assert!(typo.unwrap_err()[0].starts_with("line 2: write addresses"));
+}
+
+#[test]
+fn wildcard_target_and_exception_without_effect_are_warnings() {
+    let text = "[a]\nclients=10.1.0.0/16\nexcept=10.1.7.0/24 10.2.0.0/16\nh:1=0.0.0.0:2\n*=[::]";
+    let warnings = Settings::default().set_views(text.as_bytes()).unwrap();
+    let starts = warnings.iter().filter_map(|text| text.split(',').next());
+    let expected = [
+        "view a maps * to [::]",
+        "view a maps h:1 to 0.0.0.0:2",
+        "view a: except = 10.2.0.0/16 has no effect",
+    ];
+    assert_eq!(starts.collect::<Vec<_>>(), expected);
+}
