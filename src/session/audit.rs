@@ -3,7 +3,7 @@
 use super::access::ACCESS_KEY;
 use super::tally::{AdminAction, AuditRecord, Audited};
 use crate::route::Name;
-use crate::route::kv::drain;
+use crate::route::kv::drain::{self, Drain};
 use crate::settings::properties;
 use crate::wire::codes::request;
 use crate::wire::header::ExtFields;
@@ -63,8 +63,13 @@ fn action_of(ext: &ExtFields<'_>, request: i32) -> Option<AdminAction> {
         request::DELETE_TOPIC_IN_NAMESRV => name("topic").map(AdminAction::DeleteTopic),
         request::WIPE_WRITE_PERM_OF_BROKER => name("brokerName").map(AdminAction::WipeWritePerm),
         request::ADD_WRITE_PERM_OF_BROKER => name("brokerName").map(AdminAction::AddWritePerm),
-        request::PUT_KV_CONFIG if ext.get("namespace") == Some(drain::NAMESPACE) => {
-            name("key").map(AdminAction::Drain)
+        request::PUT_KV_CONFIG if ext.get("namespace") == Some(drain::NAMESPACE) => name("key")
+            .map(match Drain::of_mark(ext.get("value")?) {
+                Drain::ReadOnly => AdminAction::Drain,
+                Drain::Hidden => AdminAction::Hide,
+            }),
+        request::DELETE_KV_CONFIG if ext.get("namespace") == Some(drain::NAMESPACE) => {
+            name("key").map(AdminAction::Undrain)
         }
         _ => None,
     }

@@ -93,6 +93,8 @@ pub(crate) enum AdminAction {
     WipeWritePerm(Name),
     AddWritePerm(Name),
     Drain(Name),
+    Hide(Name),
+    Undrain(Name),
 }
 
 impl Tally {

@@ -65,7 +65,7 @@ fn large_tables_are_copied_and_compared() {
     let mut counts = diff
         .stdout
         .lines()
-        .filter(|line| line.contains(" differences: "));
+        .filter(|line| line.contains(" difference"));
     let only = counts.next().filter(|_| counts.next().is_none());
     assert!(
         only.is_some_and(|line| line.ends_with("unconfirmed broker")),
@@ -303,7 +303,8 @@ fn differences_are_named() {
          {other}: ba (0=10.0.0.1:10911) queues 8/8 perm 6 flag 0\n\
          topic w\n  {one}: bb (0=10.0.0.2:10911) queues 8/8 perm 6 flag 0\n  {other}: missing\n"
     );
-    assert!(diff.stdout.starts_with(&expected), "{}", diff.stdout);
+    let counts = "1 difference: broker\n1 difference: order of topic\n2 differences: topic\n";
+    assert_eq!(diff.stdout, expected + counts);
 }
 
 #[test]

@@ -134,6 +134,8 @@ fn check_passes_beside_the_running_server() {
     let check = server.home.run(&["--check", "-c", "namesrv.properties"]);
     assert_eq!(check.code, Some(0), "{}", check.stdout);
     assert!(check.stdout.contains("warning: cannot listen on"));
+    let verdict = "will start only when its port is free.\n";
+    assert!(check.stdout.ends_with(verdict) && !check.stdout.contains("can start"));
 }
 
 #[test]

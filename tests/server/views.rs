@@ -176,3 +176,28 @@ fn start_fails_if_the_port_of_a_view_is_in_use() {
         "{ended:?}"
     );
 }
+
+#[test]
+fn system_topic_list_has_the_advertised_address() {
+    let (server, view) = server_with_view(&[]);
+    let list = Request::new(304);
+    let mut outside = Peer::connect(view);
+    assert_eq!(body(&mut outside, &list), r#"{"topicList":[]}"#);
+    let mut broker = register(Peer::connect(view), BROKER, &["t", "u"]);
+    let expected = |addr| format!(r#"{{"brokerAddr":"{addr}","topicList":["ba","c"]}}"#);
+    // The first request makes the body, and the others share it.
+    for _ in 0..2 {
+        assert_eq!(body(&mut outside, &list), expected(OUTSIDE.addr));
+        assert_eq!(body(&mut server.connect(), &list), expected(BROKER.addr));
+        assert_eq!(body(&mut broker, &list), expected(BROKER.addr));
+    }
+}
+
+#[test]
+fn start_log_names_the_port_of_a_view_and_has_no_debug_text() {
+    let (server, view) = server_with_view(&[("namesrv.cores", "1")]);
+    server.wait_for_log(&[&format!("view outside listens on {view}")]);
+    let log = server.log();
+    let is_plain = !log.contains(['{', '[']) && !log.contains("Some(") && !log.contains("None");
+    assert!(is_plain && log.contains(" cpus="), "{log}");
+}

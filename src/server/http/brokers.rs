@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
+use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{BrokerRow, Window, broker_row, in_pieces};
 use crate::route::kv::drain::Drain;
@@ -27,12 +28,14 @@ pub(super) struct Query {
     limit: Option<usize>,
     /// If this is set, the worst come first. Otherwise only live brokers are listed, by name.
     health: Option<Health>,
+    /// Adds the number of rows for each value of `health`.
+    counts: bool,
     /// A whole broker name.
     name: Option<String>,
 }
 
 /// From worst to best. Those before `Missing` only select rows.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, EnumIter)]
 #[serde(rename_all = "snake_case")]
 enum Health {
     All,
@@ -129,15 +132,25 @@ pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Respons
         let live = snapshot.brokers(&Pace::default()).await.into_iter();
         let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
         let mut items: Vec<_> = live.map(|b| (health(&b, now_ms), Item::Live(b))).collect();
-        if let Some(wanted) = query.health {
+        if query.health.is_some() || query.counts {
             let absent = present.absent.brokers.ledger.iter();
             let absent = absent.filter(|b| is_found(&b.name, &b.addr, &b.cluster));
             items.extend(absent.map(|broker| match broker.is_missing() {
                 true => (Health::Missing, Item::Absent(broker)),
                 false => (Health::Unregistered, Item::Absent(broker)),
             }));
+        }
+        if query.counts {
+            pieces.add_counts(Health::iter(), |wanted| {
+                let selects = |(health, item): &&_| wanted.selects(*health, item, snapshot);
+                items.iter().filter(selects).count()
+            })?;
+        }
+        if let Some(wanted) = query.health {
             items.retain(|(health, item)| wanted.selects(*health, item, snapshot));
             items.sort_by_key(|(health, _)| *health);
+        } else {
+            items.retain(|(_, item)| matches!(item, Item::Live(_)));
         }
         let programs = shared.census().brokers();
         let to_row = |(health, item)| row(&present, &programs, health, &item);

@@ -23,6 +23,8 @@ pub(super) struct ClientsQuery {
     limit: Option<usize>,
     address: Option<IpAddr>,
     role: Option<Role>,
+    /// Adds the number of rows for each value of `role`.
+    counts: bool,
 }
 
 #[derive(Deserialize)]
@@ -53,7 +55,7 @@ pub(super) struct AbsentQuery {
     address: Option<IpAddr>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Role {
     Broker,
@@ -170,9 +172,15 @@ pub(super) async fn list(
         let mut clients = shared.census().clients();
         clients.items.retain(|client| {
             (query.address.is_none() || query.address == client.program.address)
-                && query.role.is_none_or(|wanted| wanted == role(client))
                 && is_found(&window, &client.program)
         });
+        if query.counts {
+            pieces.add_counts([Role::Broker, Role::Client], |wanted| {
+                clients.items.iter().filter(|c| role(c) == *wanted).count()
+            })?;
+        }
+        let has_role = |client: &Client| query.role.is_none_or(|wanted| wanted == role(client));
+        clients.items.retain(has_role);
         pieces
             .counted_table("clients", &window, &clients, client_row)
             .await

@@ -1,6 +1,7 @@
 //! The tables as JSON, one row in each line. Large tables are sent while they are written, so no
 //! page is in memory as a whole.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 
@@ -220,6 +221,7 @@ pub(super) fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'st
     let (sender, mut receiver) = mpsc::channel(1);
     let mut pieces = Pieces {
         buffer: Vec::new(),
+        counts: String::new(),
         sender,
     };
     let mut task = JoinSet::new();
@@ -247,10 +249,27 @@ pub(super) fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'st
 /// A page that is being written.
 pub(super) struct Pieces {
     buffer: Vec<u8>,
+    /// The field from [`Self::add_counts`].
+    counts: String,
     sender: mpsc::Sender<Bytes>,
 }
 
 impl Pieces {
+    /// Has the next table say how many rows each filter selects.
+    pub(super) fn add_counts<F: Serialize + Ord>(
+        &mut self,
+        filters: impl IntoIterator<Item = F>,
+        count: impl Fn(&F) -> usize,
+    ) -> Option<()> {
+        let counts = filters.into_iter().map(|filter| {
+            let rows = count(&filter);
+            (filter, rows)
+        });
+        let counts = serde_json::to_string(&BTreeMap::from_iter(counts)).ok()?;
+        self.counts = format!("\"counts\":{counts},");
+        Some(())
+    }
+
     /// Writes `{"total":…,"NAME":[rows]}` with the rows that `window` selects.
     pub(super) async fn table<R: Serialize>(
         &mut self,
@@ -294,7 +313,7 @@ impl Pieces {
         items: impl ExactSizeIterator<Item = T>,
         to_row: impl FnMut(T) -> R,
     ) -> Option<()> {
-        let start = format!("\"total\":{},\"{name}\":[", items.len());
+        let start = format!("{}\"total\":{},\"{name}\":[", self.counts, items.len());
         self.buffer.extend_from_slice(start.as_bytes());
         let limit = window.limit.unwrap_or(ROWS);
         let rows = items.skip(window.offset).take(limit).map(to_row);

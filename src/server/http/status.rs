@@ -154,8 +154,8 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
     problems.extend(linked.iter().map(|(text, _)| text.clone()));
     if report.busy > 0 {
         problems.push(format!(
-            "{} requests were refused in the last minutes because the server was overloaded.",
-            report.busy
+            "{} refused in the last minutes because the server was overloaded.",
+            count(report.busy as usize, "request was", "requests were")
         ));
     }
     let connections = shared.connections.load(Ordering::Relaxed);
@@ -168,6 +168,7 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
     problems.extend(usage::all(shared).filter_map(|usage| usage.warning()));
     let saving = shared.saving.problem(shared.clock.mono_ms());
     problems.extend(saving.map(|problem| format!("{problem}. A restart would lose changes.")));
+    problems.extend(shared.refused_reload.load().as_deref().cloned());
     problems.extend(LOG_QUEUE.loss_warning());
     problems
 }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
+use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{Window, in_pieces};
 use crate::route::snapshot::Snapshot;
@@ -23,12 +24,14 @@ pub(super) struct Query {
     /// If this is set, the worst come first. Otherwise only topics with a route are listed, by
     /// name.
     health: Option<Health>,
+    /// Adds the number of rows for each value of `health`.
+    counts: bool,
     /// A broker name that has queues of the topic, or had its last ones.
     broker: Option<String>,
 }
 
 /// From worst to best. The first two only select rows.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, EnumIter)]
 #[serde(rename_all = "snake_case")]
 enum Health {
     All,
@@ -107,7 +110,7 @@ pub(super) fn list(present: Present, query: Query) -> Response {
             Err(_) => (Health::Ok, Item::Routed(name, id)),
         };
         let mut items: Vec<_> = routed.into_iter().map(item).collect();
-        if let Some(wanted) = query.health {
+        if query.health.is_some() || query.counts {
             let absent = present.absent.topics.iter().filter(|topic| {
                 let broker = query.broker.as_deref();
                 (broker.is_none() || broker == topic.broker_name()) && window.finds(&[&topic.name])
@@ -116,8 +119,17 @@ pub(super) fn list(present: Present, query: Query) -> Response {
                 true => (Health::Lost, Item::Absent(topic)),
                 false => (Health::Removed, Item::Absent(topic)),
             }));
+        }
+        if query.counts {
+            pieces.add_counts(Health::iter(), |wanted| {
+                items.iter().filter(|item| wanted.selects(item.0)).count()
+            })?;
+        }
+        if let Some(wanted) = query.health {
             items.retain(|(health, _)| wanted.selects(*health));
             items.sort_by_key(|(health, _)| *health);
+        } else {
+            items.retain(|(_, item)| matches!(item, Item::Routed(..)));
         }
         let to_row = |(health, item)| row(snapshot, health, &item);
         let items = items.into_iter();

@@ -291,18 +291,31 @@ pub(crate) fn audited(peer: Option<SocketAddr>, audited: Audited) {
             if let AdminAction::DeleteTopic(topic) = &action {
                 journal_queue::add_deleter(topic.clone(), sender.clone());
             }
+            let mut fields = vec![("peer", peer.clone()), ("subject", subject.clone())];
+            fields.extend(account.clone().map(|account| ("account", account)));
+            let message = if let Some((broker, change, message)) = drain_change(&action) {
+                let summary = format!("{broker} {change} by {sender}");
+                info!(target: LOG_ONLY, peer, account, subject, "{CHANGE_MADE}: {summary}");
+                fields.extend([("broker", broker.to_owned()), ("summary", summary)]);
+                message
+            } else {
+                info!(target: LOG_ONLY, peer, account, request, subject, "{CHANGE_MADE}");
+                fields.push(("request", request.to_owned()));
+                CHANGE_MADE
+            };
             // A log line cannot carry the typed action, so the status page gets its event directly.
-            info!(target: LOG_ONLY, peer, account, request, subject, "{CHANGE_MADE}");
-            let fields = [
-                ("peer", peer),
-                ("request", request.to_owned()),
-                ("subject", subject),
-            ];
-            let fields = fields
-                .into_iter()
-                .chain(account.map(|account| ("account", account)));
-            recent::add_action(CHANGE_MADE, fields, SentAction { action, sender });
+            recent::add_action(message, fields, SentAction { action, sender });
         }
+    }
+}
+
+/// The broker name, what happened to it, and the message of the event.
+fn drain_change(action: &AdminAction) -> Option<(&str, &'static str, &'static str)> {
+    match action {
+        AdminAction::Drain(broker) => Some((broker, "drained", "broker drained")),
+        AdminAction::Hide(broker) => Some((broker, "drained and hidden", "broker drained")),
+        AdminAction::Undrain(broker) => Some((broker, "undrained", "broker undrained")),
+        _ => None,
     }
 }
 

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use atomic_waker::AtomicWaker;
 use crossbeam::queue::{ArrayQueue, SegQueue};
 use crossbeam::utils::CachePadded;
@@ -60,6 +60,8 @@ pub(super) struct Shared {
     /// The last `Ticket` that a core has taken for a new connection.
     pub(super) started_connections: AtomicU64,
     pub(super) saving: Saving,
+    /// For the status page, from a refused reload until one succeeds.
+    pub(super) refused_reload: ArcSwapOption<String>,
     /// The configuration of new TLS connections; `None` when TLS is disabled.
     pub(super) tls: Option<ArcSwap<ServerConfigs>>,
     pub(super) budgets: Budgets,

@@ -91,6 +91,7 @@ fn print_as_java(options: &Cli) -> Result<i32, Vec<String>> {
 
 /// `--check`: does all checks of a start. Problems are printed last, where they are seen.
 fn check(options: &Cli) -> i32 {
+    let mut is_port_in_use = false;
     let (warnings, problems) = match prepare(options) {
         Ok(Prepared {
             mut plan,
@@ -102,6 +103,7 @@ fn check(options: &Cli) -> i32 {
                 plan.warnings.extend(events::check(&plan.settings.log));
                 if let Err(found) = checks::check(&plan) {
                     // A running server must stop first, but its new settings can be checked before.
+                    is_port_in_use = found.port_in_use.is_some();
                     plan.warnings.extend(found.port_in_use);
                     problems = found.others;
                 }
@@ -116,13 +118,15 @@ fn check(options: &Cli) -> i32 {
     for problem in &problems {
         say(&format!("problem: {problem}"));
     }
-    if problems.is_empty() {
-        say("A server with these settings can start.");
-        0
-    } else {
+    if !problems.is_empty() {
         say("A server with these settings cannot start.");
-        FAILED
+        return FAILED;
     }
+    say(match is_port_in_use {
+        true => "These settings are valid, but a server will start only when its port is free.",
+        false => "A server with these settings can start.",
+    });
+    0
 }
 
 fn start(options: &Cli, inherited: Inherited) -> Result<i32, Vec<String>> {

@@ -93,6 +93,12 @@ impl Cpus {
     }
 }
 
+/// `0,1,5`
+pub(super) fn cpu_list(cpus: &[usize]) -> String {
+    let numbers: Vec<_> = cpus.iter().map(usize::to_string).collect();
+    numbers.join(",")
+}
+
 /// The problems that keep the server from starting, each with its solution.
 pub(crate) struct Problems {
     /// Another program uses the port. It may be the server that is to be replaced.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::iter;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -10,13 +11,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ahash::RandomState;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use crossbeam::queue::SegQueue;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
-use super::checks::{Checked, Plan, STOP_LIMIT, check_with};
+use super::checks::{Checked, Plan, STOP_LIMIT, check_with, cpu_list};
 use super::port::Inherited;
 use super::restore::fill;
 use crate::route::table::Table;
@@ -27,7 +28,7 @@ use crate::server::files::tables_path::TablesPath;
 use crate::server::files::tables_save::Saver;
 use crate::server::health::{recorder, watchdog};
 use crate::server::http::server;
-use crate::server::log::{events, journal_queue};
+use crate::server::log::{events, journal_queue, phrases};
 use crate::server::process::clock::Clock;
 use crate::server::process::progress::ProgressCounter;
 use crate::server::process::{systemd, threads};
@@ -161,10 +162,18 @@ fn read_again(
     let current = Arc::clone(&shared.published.load().settings);
     match read_settings(&current) {
         Ok(read) => {
+            shared.refused_reload.store(None);
             tracing::info!("received SIGHUP: reopened the log and read the settings again");
             Some(read)
         }
         Err(problems) => {
+            let refusal = format!(
+                "The reload at {} was refused, and the next start would have the same problem: {}. \
+                 Correct that, and send SIGHUP again.",
+                phrases::time(shared.clock.now().wall_ms),
+                phrases::few(&problems)
+            );
+            shared.refused_reload.store(Some(Arc::new(refusal)));
             for problem in problems {
                 tracing::error!("received SIGHUP, but the settings were not changed: {problem}");
             }
@@ -204,7 +213,19 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     if !checked.addr.ip().is_loopback() {
         events::open_access(&plan.settings);
     }
-    tracing::info!(cpus = ?checked.cpus, connections = checked.max_connections, "{line}");
+    for view in plan.settings.views() {
+        if let Some(port) = view.port {
+            let addr = SocketAddr::new(checked.addr.ip(), port);
+            tracing::info!("view {} listens on {addr}", view.name);
+        }
+    }
+    tracing::info!(
+        cpus = %cpu_list(&checked.cpus.serving),
+        writer_cpu = checked.cpus.writer,
+        pinned = checked.cpus.are_fixed,
+        connections = checked.max_connections,
+        "{line}"
+    );
     systemd::notify(systemd::READY);
     Ok(Running {
         shared,
@@ -284,7 +305,10 @@ fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &
         return;
     }
     if !is_over() {
-        tracing::warn!(?limit, "the stop has timed out: unsent answers are lost");
+        tracing::warn!(
+            limit_ms = limit.as_millis(),
+            "the stop has timed out: unsent answers are lost"
+        );
     }
     saver.stop();
     let is_recorded = recorder::flush();
@@ -323,6 +347,7 @@ pub(crate) fn start<T>(
         connections: AtomicUsize::new(0),
         started_connections: AtomicU64::new(0),
         saving: Saving::default(),
+        refused_reload: ArcSwapOption::empty(),
         tls: checked.tls.server.clone().map(ArcSwap::new),
         budgets: Budgets::new(limits, checked.max_connections),
         backlog: Backlog::default(),

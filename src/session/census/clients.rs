@@ -22,7 +22,7 @@ const OTHERS_ID: u32 = 1;
 pub(super) struct Record {
     pub(super) id: u32,
     pub(super) identity: Identity,
-    first_ms: AtomicU64,
+    pub(super) first_ms: AtomicU64,
     pub(super) connections: AtomicU32,
     pub(super) requests: AtomicU64,
     pub(super) last_ms: AtomicU64,

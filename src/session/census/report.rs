@@ -55,7 +55,7 @@ pub(crate) struct Client {
     pub(crate) program: Program,
     /// A signature of the account was checked. Otherwise anyone can have sent its access key.
     pub(crate) is_account_verified: bool,
-    /// One of the connections has sent a registration.
+    /// The connections have sent registrations. Others of the same program are a client of their own.
     pub(crate) is_broker: bool,
     /// Open connections that have sent a request.
     pub(crate) connections: u64,
@@ -113,20 +113,32 @@ impl<'a> Report<'a> {
 
     /// All clients, brokers included, by descending requests a second.
     pub(crate) fn clients(&self) -> Listed<Client> {
+        let mut registered_ms = BTreeMap::new();
+        for record in self.records().filter(|r| r.identity.broker_conn.is_some()) {
+            let newest_ms = registered_ms.entry(Program::of(record)).or_default();
+            *newest_ms = record.first_ms.load(Relaxed).max(*newest_ms);
+        }
         let mut clients = BTreeMap::new();
         for record in self.records() {
             let program = Program::of(record);
-            let client = clients.entry(program.clone()).or_insert(Client {
-                program,
-                is_account_verified: false,
-                is_broker: false,
-                connections: 0,
-                requests: 0,
-                requests_per_second: 0.0,
-                idle_ms: u64::MAX,
-            });
+            // Until its first registration, a broker's connection counts in the record of clients.
+            let has_registered = |at_ms: &u64| {
+                record.connections.load(Relaxed) == 0 && record.last_ms.load(Relaxed) <= *at_ms
+            };
+            let is_broker = record.identity.broker_conn.is_some()
+                || registered_ms.get(&program).is_some_and(has_registered);
+            let client = clients
+                .entry((program.clone(), is_broker))
+                .or_insert(Client {
+                    program,
+                    is_account_verified: false,
+                    is_broker,
+                    connections: 0,
+                    requests: 0,
+                    requests_per_second: 0.0,
+                    idle_ms: u64::MAX,
+                });
             client.is_account_verified |= record.identity.is_verified;
-            client.is_broker |= record.identity.broker_conn.is_some();
             client.connections += u64::from(record.connections.load(Relaxed));
             client.requests += record.requests.load(Relaxed);
             client.requests_per_second += record.requests_per_second(self.now_ms);

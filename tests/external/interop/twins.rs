@@ -173,7 +173,7 @@ impl<'a> Twins<'a> {
         let counts = found
             .stdout
             .lines()
-            .filter(|line| line.contains(" differences: "));
+            .filter(|line| line.contains(" difference"));
         let counts: Vec<_> = counts.collect();
         assert_eq!(counts, ["2 differences: unconfirmed broker"], "{found:?}");
         copy.stop();

@@ -104,3 +104,19 @@ fn flood_of_absent_topics_makes_the_list_an_estimate() {
     assert_eq!(page["isEstimate"], true);
     assert!(page["total"].as_u64().unwrap() < 2000);
 }
+
+#[test]
+fn client_on_the_host_of_a_broker_has_its_own_row() {
+    let site = Site::start();
+    let _broker = master(&site, "b", &["orders"]);
+    let counts = || site.json("/clients?counts=true")["counts"].take();
+    assert_eq!(counts(), json!({"broker": 1, "client": 0}));
+    let mut client = site.server.connect();
+    client.ask(&route("orders"));
+    assert_eq!(counts(), json!({"broker": 1, "client": 1}));
+    for role in ["client", "broker"] {
+        let rows = site.json(&format!("/clients?role={role}"))["clients"].take();
+        assert_eq!(column(&rows, "address"), ["127.0.0.1"]);
+        assert_eq!(rows[0]["connections"], 1);
+    }
+}

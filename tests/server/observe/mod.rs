@@ -7,6 +7,7 @@ mod health;
 mod http;
 mod log;
 mod metrics;
+mod operator;
 mod outage;
 mod page;
 mod prometheus;

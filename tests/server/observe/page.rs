@@ -193,6 +193,13 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     browser.open(&format!("{}/#brokers", site.url));
     browser.click("#filters", "Drained");
     expect(&browser, &["1 of 1", &marked("b10"), "drained"]);
+    let count = "getComputedStyle(document.querySelector(arguments[0]), '::after').content";
+    let shown = browser.evaluate(count, "#filters [aria-current]");
+    assert_eq!(shown, "\" 1\"");
+    let event = format!("{} drained by 127.0.0.1:", marked("b10"));
+    browser.wait_for("#events", &[&event]);
+    let axis = browser.wait_for(".axis", &["now"]);
+    assert_eq!(axis.matches(':').count(), 4, "{axis}");
 
     fs::create_dir(site.server.home.path("kv/tables-0.tmp")).unwrap();
     fs::remove_file(site.server.home.path("kv/tables-0")).unwrap();

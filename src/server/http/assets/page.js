@@ -1,5 +1,5 @@
 /* Shows the view that the address names, and refreshes the page. */
-import { $, get, make } from "./parts.js";
+import { $, get, make, number } from "./parts.js";
 import { showSilence, showStatus } from "./summary.js";
 import { VIEWS } from "./views.js";
 
@@ -14,6 +14,8 @@ const pager = {
     showView();
   },
 };
+/* The rows of each filter in the view that was shown last. */
+let counted = {};
 let newestRequest = 0, silentSince = null, timer = null;
 
 /* An address that was typed by hand may have a bare %, as in %RETRY%group. */
@@ -52,22 +54,33 @@ function showTools(here) {
     tab.ariaCurrent = tab.hash === `#${view.list ?? here.name}` ? "page" : null;
   }
   Object.assign($("search"), { hidden: !view.field, placeholder: `${view.field} ( / )`, ariaLabel: view.field });
-  const filter = ([part, title]) => make("a", { href: hashOf({ ...here, part }), "aria-current": part === here.part && "true" }, title);
-  keepingFocus(() => $("filters").replaceChildren(...Object.entries(view.filters ?? {}).map(filter)));
+  showFilters(here);
+}
+
+function showFilters(here) {
+  const filter = ([part, title]) => {
+    const rows = counted.name === here.name ? counted.counts[part || "all"] : null;
+    const attributes = { href: hashOf({ ...here, part }), "aria-current": part === here.part && "true" };
+    return make("a", { ...attributes, "data-count": rows == null ? null : number(rows) }, title);
+  };
+  keepingFocus(() => $("filters").replaceChildren(...Object.entries(VIEWS.get(here.name).filters ?? {}).map(filter)));
 }
 
 async function showView() {
   const here = place(), request = ++newestRequest;
   showTools(here);
+  const counts = {};
   let elements;
   try {
-    elements = await VIEWS.get(here.name).show(here, pager);
+    elements = await VIEWS.get(here.name).show(here, pager, counts);
   } catch (error) {
     // While the server is silent, its last answer is the best that there is.
     if (silentSince && $("view").dataset.place === hashOf(here)) return;
     elements = make("div", { class: "more bad" }, `This view cannot be shown: ${error.message}`);
   }
   if (request !== newestRequest) return;
+  counted = { name: here.name, counts };
+  showFilters(here);
   keepingFocus(() => $("view").replaceChildren(...make("div", {}, elements).childNodes));
   $("view").dataset.place = hashOf(here);
 }

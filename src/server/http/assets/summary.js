@@ -5,6 +5,8 @@ import { $, clock, count, duration, link, make, number, role } from "./parts.js"
 const GROUP_MS = 10000, GROUPS = 60, LINES_OF_GROUP = 3;
 /* The server drops older events. */
 const KEPT_EVENTS = 200;
+/* Time between two points of a chart. */
+const SAMPLE_MS = 5000;
 
 const latency = us => us == null ? "–" : us < 1000 ? `${number(us)} µs` : `${(us / 1000).toFixed(us < 1e4 ? 1 : 0)} ms`;
 
@@ -69,9 +71,11 @@ function line(values) {
     runs.at(-1).push(`${x(at)} ${y(value).toFixed(1)}`);
   });
   const begin = run => run[0].split(" ")[0], end = run => run.at(-1).split(" ")[0];
-  return make("svg", { viewBox: `0 0 ${POINTS - 1} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+  const svg = make("svg", { viewBox: `0 0 ${POINTS - 1} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
     make("path", { class: "area", d: runs.map(run => `M${begin(run)} ${HEIGHT}L${run.join("L")}L${end(run)} ${HEIGHT}Z`).join("") }),
     make("path", { d: runs.map(run => `M${run.join("L")}`).join("") }));
+  const tick = share => make("time", {}, clock(Date.now() - share * (POINTS - 1) * SAMPLE_MS));
+  return make("div", { class: "plot" }, svg, make("div", { class: "axis quiet" }, tick(1), tick(0.5), make("span", {}, "now")));
 }
 
 function grouped(events) {
@@ -108,6 +112,7 @@ function describe({ message, fields }) {
     case "topics changed": return [name(), " ",
       ["added", "removed", "changed"].filter(kind => fields[kind]).map(kind => `${kind} ${fields[kind]}`).join("; ")];
     case "connection closed": return `${fields.peer}: ${fields.why}`;
+    case "broker drained": case "broker undrained": return [name(), fields.summary.slice(fields.broker.length)];
     case "change made": return `${fields.request} ${fields.subject} by ${sender}`;
     case "request refused": return `${fields.reason}: ${fields.request} ${fields.subject} by ${sender}`;
     default: return Object.entries(fields).map(([field, value]) => `${field} ${value}`).join(", ");

@@ -1,4 +1,5 @@
-/* The lists, and the views of one broker, topic or client. Each returns its elements. */
+/* The lists, and the views of one broker, topic or client. Each returns its elements, and a list fills in the
+   `counts` of its filters. */
 import { clock, count, duration, get, link, make, number, role } from "./parts.js";
 
 const ago = seconds => seconds < 1 ? "now" : `${duration(seconds)} ago`;
@@ -66,8 +67,9 @@ const BROKER_COLUMNS = [
 ];
 const isMissing = row => row.health === "missing";
 
-async function brokers({ part, search }, pager) {
-  const page = await load(pager, "brokers", "brokers", { search, health: part || "all" });
+async function brokers({ part, search }, pager, counts) {
+  const page = await load(pager, "brokers", "brokers", { search, health: part || "all", counts: true });
+  Object.assign(counts, page.counts);
   return table(pager, "brokers", BROKER_COLUMNS, page, search || part ? "Nothing found" : "No broker has registered yet", isMissing);
 }
 
@@ -123,14 +125,16 @@ function askers({ busiestClients, clients }) {
   return clients > 0 && note("by ", joined([...byAddress.values()].map(clientLink)), more > 0 && ` and ${number(more)} more`);
 }
 
-async function topics({ part, search }, pager) {
+async function topics({ part, search }, pager, counts) {
   const question = search && make("p", {}, "Why has ", link("topic", search), " no route?");
+  const [page, asked] = await Promise.all([
+    load(pager, "topics", "topics", { search, health: part && part !== "asked" ? part : "all", counts: true }),
+    load(pager, "absent-topics", "topics", { search })]);
+  Object.assign(counts, page.counts, { asked: asked.total });
   if (part === "asked") {
-    const page = await load(pager, "absent-topics", "topics", { search });
     const columns = [["Topic without a route", row => [link("topic", row.topic), askers(row)]], REQUESTS, LAST_REQUEST];
-    return table(pager, "absent-topics", columns, page, search ? "Nothing found" : "No client has asked for an absent topic within ten minutes");
+    return table(pager, "absent-topics", columns, asked, search ? "Nothing found" : "No client has asked for an absent topic within ten minutes");
   }
-  const page = await load(pager, "topics", "topics", { search, health: part || "all" });
   return [table(pager, "topics", TOPIC_COLUMNS, page, search || part ? "Nothing found" : "No broker has registered a topic yet", isBrokenTopic),
     !page.total && !part && question];
 }
@@ -178,8 +182,9 @@ const CLIENT_COLUMNS = [
   ["Requests/s", row => rate(row.requestsPerSecond), "number"],
 ];
 
-async function clients({ part, search }, pager) {
-  const page = await load(pager, "clients", "clients", { search, role: part });
+async function clients({ part, search }, pager, counts) {
+  const page = await load(pager, "clients", "clients", { search, role: part, counts: true });
+  Object.assign(counts, page.counts, { all: page.counts.broker + page.counts.client });
   return table(pager, "clients", CLIENT_COLUMNS, page, search || part ? "Nothing found" : "No request within ten minutes");
 }
 

@@ -171,8 +171,8 @@ fn last_wipe(events: &[LogEvent], name: &str) -> Option<String> {
 }
 
 fn last_drain(events: &[LogEvent], name: &str) -> Option<String> {
-    let drain = AdminAction::Drain(name.into());
-    let (sent, at) = last_action(events, |action| *action == drain)?;
+    let drains = [AdminAction::Drain, AdminAction::Hide].map(|kind| kind(name.into()));
+    let (sent, at) = last_action(events, |action| drains.contains(action))?;
     Some(format!("{} drained {name} at {at}.", sent.sender))
 }
 
