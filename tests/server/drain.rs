@@ -94,10 +94,31 @@ fn hidden_broker_is_left_out_only_of_the_routes_of_clients() {
     for mut client in [server.connect(), Peer::connect(view)] {
         assert_eq!(client.ask(&route("t")), route_of(SECOND_BROKER));
         // After "no route", a Java client would go on using its old one.
-        assert_eq!(perms(&mut client, "ba"), "");
+        assert_eq!(perms(&mut client, "%RETRY%ba"), "");
         assert!(body(&mut client, &Request::new(CLUSTER_INFO)).contains("\"ba\":{"));
     }
     assert_eq!(perms(&mut second, "t"), "ba=4 bb=6");
+}
+
+#[test]
+fn brokers_and_proxies_find_a_hidden_broker() {
+    let (server, view) = server_with_view(&[]);
+    let members = "rmq_sys_SYNC_BROKER_MEMBER_ba";
+    let _broker = register(server.connect(), BROKER, &[members, "ba", "c", "t"]);
+    let (mut inside, mut outside) = (server.connect(), Peer::connect(view));
+    let registered = body(&mut inside, &route(members));
+    for mark in ["readonly", "hide"] {
+        inside.ask(&put_kv(MARKS, "ba", mark));
+        // A starting broker asks before it has registered.
+        assert_eq!(body(&mut inside, &route(members)), registered);
+        assert_eq!(body(&mut outside, &route(members)), registered);
+        // A proxy is a client, so it needs the addresses of its view.
+        for topic in ["ba", "c"] {
+            assert_eq!(perms(&mut inside, topic), "ba=4");
+            assert!(body(&mut outside, &route(topic)).contains("mq.example.com"));
+        }
+    }
+    assert_eq!(perms(&mut inside, "t"), "");
 }
 
 #[test]

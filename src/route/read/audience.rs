@@ -10,6 +10,10 @@ use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::{Group, Member};
 use crate::settings::views::View;
 
+/// Topics that the members of a group use to find each other. Their routes never show an acting
+/// master (`TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`).
+pub(crate) const SYNC_BROKER_MEMBER_GROUP_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Audience<'a> {
     pub(super) groups: &'a Slots<Group>,
@@ -51,6 +55,27 @@ impl<'a> Audience<'a> {
             listed: mapped.map(|mapped| &mapped.listed),
             hides: snapshot.overlay.as_ref().is_some_and(|o| o.has_hidden),
             ..Self::broker(snapshot)
+        }
+    }
+
+    /// The audience of one topic's route. Some routes are the means by which RocketMQ's own programs
+    /// find a broker, and nothing in their requests tells these programs from clients:
+    ///
+    /// - A starting broker reads the member topic of its group before it registers
+    ///   (`BrokerOuterAPI.getBrokerMemberGroupCompatible`). Unless it reaches its acting slave, it
+    ///   skips the slave's consumer offsets. So this route is always as registered.
+    /// - A proxy finds a broker by the topic with the broker's name, for acknowledgements and commits
+    ///   (`ClusterTopicRouteService.getBrokerAddr`). It sends the heartbeats of open transactions to
+    ///   the brokers of the topic with the cluster's name (`ClusterTransactionService`). So these
+    ///   routes hide nothing. They keep the view, because a proxy in a view reaches no other address.
+    pub(crate) fn of_topic(self, snapshot: &'a Snapshot, topic: &str) -> Self {
+        if topic.starts_with(SYNC_BROKER_MEMBER_GROUP_PREFIX) {
+            return Self::raw(snapshot);
+        }
+        let is_directory = || snapshot.group_named(topic).is_some() || snapshot.has_cluster(topic);
+        Self {
+            hides: self.hides && !is_directory(),
+            ..self
         }
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::audience::Audience;
+use super::audience::{Audience, SYNC_BROKER_MEMBER_GROUP_PREFIX};
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -14,10 +14,6 @@ use crate::route::topics::entry::QueueEntry;
 use crate::route::{JsonFormat, Name};
 use crate::wire::fastjson;
 use crate::wire::model::PERM_WRITE;
-
-/// Topics that the members of a group use to find each other. Their routes never show an acting
-/// master (`TopicValidator.SYNC_BROKER_MEMBER_GROUP_PREFIX`).
-pub(crate) const SYNC_BROKER_MEMBER_GROUP_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 
 /// How to write a route.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +46,10 @@ pub(crate) fn write_entries_for(
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
+    let audience = match snapshot.overlay {
+        Some(_) => &audience.of_topic(snapshot, topic),
+        None => audience,
+    };
     let acting = snapshot.settings.support_acting_master
         && !topic.starts_with(SYNC_BROKER_MEMBER_GROUP_PREFIX);
     let writer = RouteWriter {
@@ -214,7 +214,7 @@ fn in_zone(group: &Group, acting: bool, zone: &str) -> bool {
 }
 
 /// Compares like `String.equalsIgnoreCase`: each character in upper case, and then in lower case.
-fn eq_ignoring_case(a: &str, b: &str) -> bool {
+pub(crate) fn eq_ignoring_case(a: &str, b: &str) -> bool {
     let same = |x: char, y: char| {
         x == y || x.to_uppercase().eq(y.to_uppercase()) || x.to_lowercase().eq(y.to_lowercase())
     };

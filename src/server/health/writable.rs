@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::kv::drain::Drain;
-use crate::route::read::route::SYNC_BROKER_MEMBER_GROUP_PREFIX;
+use crate::route::read::audience::SYNC_BROKER_MEMBER_GROUP_PREFIX;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;

@@ -75,6 +75,13 @@ impl Admin {
             .collect()
     }
 
+    /// The messages that a consumer group has not read, as `consumerProgress` adds them up.
+    pub(crate) fn backlog(&mut self, group: &str) -> Option<i64> {
+        let printed = self.run(&format!("consumerProgress -g {group}"));
+        let mut totals = printed.iter().filter_map(|l| l.split_once("Diff Total: "));
+        totals.next()?.1.trim().parse().ok()
+    }
+
     /// The release of each broker of the cluster, by address.
     pub(crate) fn broker_versions(&mut self) -> BTreeMap<String, String> {
         let printed = self.run(&format!("brokerStatus -c {CLUSTER}"));

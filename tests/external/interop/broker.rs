@@ -132,6 +132,21 @@ impl Broker {
         log.lines().filter(|line| line.contains(words)).count()
     }
 
+    /// Gives a broker that has never run a topic with 4 queues. A slave would otherwise wait up to a
+    /// minute for its master's topics.
+    pub(crate) fn store_topic(&self, topic: &str) {
+        let folder = self.home.join("store/config");
+        fs::create_dir_all(&folder).unwrap();
+        let config = serde_json::json!({
+            "topicName": topic, "readQueueNums": 4, "writeQueueNums": 4, "perm": 6,
+        });
+        let topics = serde_json::json!({
+            "dataVersion": {"counter": 1, "timestamp": 1},
+            "topicConfigTable": {topic: config},
+        });
+        fs::write(folder.join("topics.json"), topics.to_string()).unwrap();
+    }
+
     /// Copies the stored topics of another broker. Neither may run.
     pub(crate) fn copy_topics_of(&self, other: &Self) {
         let file = "store/config/topics.json";

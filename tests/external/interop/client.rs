@@ -133,6 +133,19 @@ impl Client {
         }
     }
 
+    /// The bodies of all messages that were sent to [`Client::topic`].
+    pub(crate) fn sent(&self) -> &BTreeSet<String> {
+        &self.sent
+    }
+
+    /// Consumes as a member of `group` until `count` different messages have arrived. Returns the
+    /// body of each delivery.
+    pub(crate) fn consume_as(&mut self, group: &str, count: u32) -> Vec<String> {
+        let Self { topic, servers, .. } = self;
+        let command = format!("consume {servers} {topic} {group} {count} {CONSUME_LIMIT_MS}");
+        self.shell.ask(&command, LIMIT)
+    }
+
     /// Starts a producer that sends until [`Client::stop_stream`].
     pub(crate) fn start_stream(&mut self) {
         let Self { topic, servers, .. } = self;

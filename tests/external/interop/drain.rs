@@ -4,6 +4,8 @@
 //! producer that runs throughout. The brokers' own offsets say where messages went. The drained broker
 //! gets a new topic, which undoes `wipeWritePerm`, and the server restarts.
 
+pub(super) mod hidden;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::sleep;
@@ -88,6 +90,15 @@ pub(crate) fn run(kind: Kind, peers: &'static [Peers], directory: &Path) {
         assert!(stored_bytes(&mut admin, drained.address) > at_drain);
     });
     server.stop();
+}
+
+/// Runs a command of ours against the server, and returns its output. It must succeed.
+fn operate(words: &[&str], server: &Server) -> String {
+    let address = server.address().to_string();
+    let ended = Home::new().run(&[words, &[&address]].concat());
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    say(ended.stdout.trim_end());
+    ended.stdout
 }
 
 /// Creates the topics on all brokers, and waits until the server knows that.

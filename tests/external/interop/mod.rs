@@ -144,6 +144,12 @@ fn drained_broker_gets_no_message_until_it_is_undrained() {
 }
 
 #[test]
+#[ignore = "manual: needs Java and two minutes"]
+fn drain_hides_a_master_that_restarts_and_no_message_repeats() {
+    with_ours(|_, peers, directory| drain::hidden::run(newest(peers), directory));
+}
+
+#[test]
 #[ignore = "manual: needs Java, root and a minute"]
 fn clients_in_another_network_work_through_a_view() {
     with_ours(views::run);
@@ -179,6 +185,12 @@ fn with_ours(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
         "unset INTEROP_SERVER for this test"
     );
     with_peers(run);
+}
+
+/// The peers of 5.3.3, or of 5.5.0 if all releases are wanted.
+fn newest(peers: &[Peers]) -> &Peers {
+    let newest = peers.iter().max_by_key(|peers| peers.release.number);
+    newest.unwrap()
 }
 
 /// Whether the environment variable `INTEROP` contains this word.
