@@ -112,6 +112,16 @@ pub fn raise_descriptor_limit(max: u64) -> (u64, u64) {
     (soft.unwrap_or(u64::MAX), hard)
 }
 
+/// Makes room in the kernel's table for `count` descriptors, or for 131,072, which take 1 MiB. Call this
+/// before a second thread starts. From then on, each doubling of the table stops the thread that accepts
+/// for 10 ms or more, while the kernel waits for all CPUs (RCU).
+#[cfg(feature = "server")]
+pub(crate) fn reserve_descriptors(count: usize) {
+    let last = count.clamp(1, 131_072) as i32 - 1;
+    // If this fails, the table grows when it is full.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last);
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]

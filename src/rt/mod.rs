@@ -47,19 +47,19 @@ mod watch;
 pub use self::core::{CoreHandle, spawn, spawn_core};
 #[cfg(feature = "server")]
 pub(crate) use self::{
-    accepted::inspect_accepted,
     core::spawn_core_with,
     engine::IoPath,
     net::acceptor::Acceptor,
     sockets::{ring::ACCEPTED_AHEAD, uring::Payload},
+    tcp_info::inspect_accepted,
 };
 pub use engine::{Engine, NoIoUring};
-#[cfg(feature = "server")]
-pub(crate) use host::return_free_memory_soon;
 pub use host::{
     avoid_huge_pages, lower_priority, memlock_limit_bytes, memory_limit_bytes,
     raise_descriptor_limit, usable_cpus,
 };
+#[cfg(feature = "server")]
+pub(crate) use host::{reserve_descriptors, return_free_memory_soon};
 pub use idle::IdleThread;
 #[cfg(feature = "server")]
 pub(crate) use inherited::take_inherited;

@@ -30,6 +30,17 @@ fn log_and_page_name_the_path_that_runs() {
     }
 }
 
+/// A core would stand still each time that the table doubles, just when all brokers reconnect.
+#[test]
+fn table_of_descriptors_has_its_size_before_the_first_connection() {
+    need_descriptors(2000);
+    let home = Home::new();
+    home.write_settings(&[("namesrv.cores", &cores(1))]);
+    let server = Server::in_shell(home, "ulimit -n 2000; exec \"$0\" \"$@\"");
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    assert!(status.contains("FDSize:\t2048\n"), "{status}");
+}
+
 /// A ring would accept the whole burst at once, and take the descriptors that files need.
 #[test]
 fn burst_of_connections_beyond_the_limit_leaves_descriptors_free() {

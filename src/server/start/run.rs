@@ -87,6 +87,7 @@ pub(crate) fn run(
             return FAILED;
         }
     };
+    rt::reserve_descriptors(checked.max_connections);
     let _log = match events::start(&plan.settings.log) {
         Ok(log) => log,
         Err(error) => {
