@@ -273,6 +273,7 @@ impl Connection {
             Next::Submit(envelope) => Some(Action::Submit(envelope)),
             Next::UpstreamQuery(query) => Some(Action::UpstreamQuery(query)),
             Next::Run(job) => {
+                debug_assert!(self.job.is_none(), "a read that overtakes needs no job");
                 self.job = Some(RunningJob {
                     granted_bytes,
                     copied_bytes: job.own_bytes(),
@@ -522,7 +523,7 @@ impl Connection {
     /// Number of requests that wait for the writer, a job, their turn or another server.
     pub fn waiting_requests(&self) -> usize {
         let has_poll = self.poll_received_ms().is_some();
-        usize::from(self.job.is_some() || has_poll) + self.session.outstanding()
+        usize::from(self.job.is_some()) + usize::from(has_poll) + self.session.outstanding()
     }
 
     /// Whether a request has gone to the writer or to another server, and its result has not come.
@@ -557,7 +558,8 @@ impl Connection {
 
     /// Whether the next request can be handled now.
     fn may_handle(&self, limits: &Limits) -> bool {
-        self.job.is_none()
+        let may_pass = || !self.session.waits_for_parser(&self.input, limits);
+        (self.job.is_none() || self.session.is_parsing() && may_pass())
             && !self.is_ending()
             && !self.session.must_wait(limits)
             && self.responses.len() < limits.turn_bytes

@@ -8,6 +8,7 @@ use super::*;
 use crate::route::Now;
 use crate::route::table::Table;
 use crate::session::jobs::DigestKeys;
+use crate::wire::pace::{Pace, run_to_end};
 
 const IDLE_MS: u64 = 120_000;
 
@@ -16,10 +17,14 @@ fn step(connection: &mut Connection, now_ms: u64) -> Step {
 }
 
 fn receive(connection: &mut Connection, mut bytes: &[u8], mono_ms: u64) {
+    assert!(with_env(mono_ms, |env| connection.handle(&mut bytes, env)).is_none());
+}
+
+fn with_env<T>(mono_ms: u64, call: impl FnOnce(&Env<'_>) -> T) -> T {
     let limits = Limits::default();
     let hasher = RandomState::with_seeds(1, 2, 3, 4);
     let table = Table::new(hasher, Arc::default(), Arc::default(), &limits);
-    let env = Env {
+    call(&Env {
         snapshot: &Arc::new(table.snapshot()),
         limits: &limits,
         keys: &DigestKeys::new([1; 8]),
@@ -32,8 +37,7 @@ fn receive(connection: &mut Connection, mut bytes: &[u8], mono_ms: u64) {
         refuses_polls: false,
         skips_unchanged: true,
         tally: None,
-    };
-    assert!(connection.handle(&mut bytes, &env).is_none());
+    })
 }
 
 fn heartbeat() -> Vec<u8> {
@@ -101,4 +105,43 @@ fn a_small_response_keeps_no_large_buffer() {
     assert!(connection.reclaim().buf.capacity() >= LARGE);
     assert_eq!(connection.kept_bytes(), kept);
     assert!(connection.responses.buf.capacity() < LARGE);
+}
+
+/// A broker whose list takes three seconds closes its connection, and loses its routes.
+#[test]
+fn reads_overtake_a_registration_that_waits_to_be_parsed_and_changes_do_not() {
+    let registration = request(
+        br#"{"code":103,"opaque":1,"version":479,"extFields":{"brokerName":"b","brokerId":"0",
+            "brokerAddr":"10.0.0.1:1","clusterName":"c"}}"#,
+    );
+    let of_code = |code: i32| request(format!(r#"{{"code":{code},"opaque":{code}}}"#).as_bytes());
+    let mut connection = Connection::new(0, 1, 0, IDLE_MS);
+    let first = with_env(0, |env| connection.handle(&mut &registration[..], env));
+    let Some(Action::Run(job)) = first else {
+        panic!("{first:?}");
+    };
+    for code in [904, 322, 106, 106, 106, 105, 901] {
+        assert!(matches!(step(&mut connection, 0), Step::Wait(events) if events.bytes));
+        receive(&mut connection, &of_code(code), 0);
+        let batch = connection.next_batch().expect("a response");
+        let bytes = batch.unsent_bytes();
+        connection.sent(batch, bytes, 0);
+    }
+    // The read behind the change waits too.
+    receive(&mut connection, &[of_code(104), of_code(106)].concat(), 0);
+    let result = Events {
+        result: true,
+        ..Events::default()
+    };
+    assert_eq!(step(&mut connection, 0), Step::Wait(result));
+
+    let code_of = |action| match action {
+        Some(Action::Submit(envelope)) => envelope.origin.code,
+        other => panic!("{other:?}"),
+    };
+    with_env(0, |env| {
+        let done = run_to_end(job.run(env.keys, env.limits, 0, &Pace::default()));
+        assert_eq!(code_of(connection.job_done(done, env)), 103);
+        assert_eq!(code_of(connection.handle(&mut &[][..], env)), 104);
+    });
 }

@@ -25,8 +25,6 @@
     expect(dead_code, reason = "only the server lets the ring move its bytes")
 )]
 
-#[cfg(feature = "server")]
-mod accepted;
 mod core;
 mod engine;
 mod host;
@@ -39,6 +37,8 @@ mod old_libc;
 mod sockets;
 mod stream;
 mod tasks;
+#[cfg(feature = "server")]
+mod tcp_info;
 mod timers;
 mod turn;
 mod wake;

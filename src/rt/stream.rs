@@ -121,6 +121,13 @@ impl Stream {
         Poll::Pending
     }
 
+    /// After a send has found the socket full: whether the peer is slow to read. Otherwise the network
+    /// is slow.
+    #[cfg(feature = "server")]
+    pub(crate) fn waits_for_reader(&self) -> bool {
+        super::tcp_info::waits_for_reader(self.socket.as_fd())
+    }
+
     /// Waits for the end of a connect that is under way.
     pub(super) fn poll_connected(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.socket.take_error()? {

@@ -21,7 +21,7 @@ impl Session {
         if is_raw || snapshot.overlay.is_none() {
             return Audience::raw(snapshot);
         }
-        if self.registered {
+        if self.registered || self.is_parsing() {
             return Audience::broker(snapshot);
         }
         Audience::client(snapshot, self.peer.view(snapshot))

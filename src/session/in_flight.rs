@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::tally::Audited;
 use crate::route::JsonFormat;
 use crate::settings::limits::Limits;
+use crate::wire::codes::request;
 
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
@@ -15,6 +16,21 @@ pub(super) struct InFlight {
     /// Whether the newest command must be written to a file. Later requests wait for it.
     is_writing_file: bool,
     waiting_poll: Option<Poll>,
+    /// Whether a job digests or parses a registration. Only reads may overtake it.
+    pub(super) is_parsing: bool,
+}
+
+/// Whether a request may overtake a registration that a job has, as it does one that the writer has.
+/// These are the requests that a broker sends between its registrations. None needs a command or a job.
+pub(super) fn may_overtake(code: i32) -> bool {
+    matches!(
+        code,
+        request::GET_ROUTEINFO_BY_TOPIC
+            | request::GET_BROKER_CLUSTER_INFO
+            | request::GET_BROKER_MEMBER_GROUP
+            | request::QUERY_DATA_VERSION
+            | request::BROKER_HEARTBEAT
+    )
 }
 
 /// A request for the broker list (106).
@@ -32,7 +48,7 @@ impl InFlight {
     pub(super) fn must_wait(&self, limits: &Limits) -> bool {
         self.is_writing_file
             || self.waiting_poll.is_some()
-            || self.count() >= limits.outstanding_commands
+            || self.count() + usize::from(self.is_parsing) >= limits.outstanding_commands
     }
 
     /// Number of commands and upstream queries.

@@ -287,13 +287,14 @@ impl BodyJob {
 impl Session {
     /// Continues a request after its job has ended.
     pub fn job_done(&mut self, done: Done, env: &Env<'_>, out: &mut Output) -> Next {
+        self.in_flight.is_parsing = false;
         match done {
             Done::Verified(frame, is_right) => self.handle_whole(&frame, Some(is_right), env, out),
             Done::Digested(job) => {
                 let reply = job.reply(env);
                 match job.registration.digest {
                     Some(digest) if self.is_unchanged(digest, reply, env, out) => Next::Receive,
-                    _ => Next::Run(Job::Parse(job)),
+                    _ => self.begin_parsing(Job::Parse(job)),
                 }
             }
             Done::Parsed(job, body) => self.parsed(*job, body, env, out),

@@ -55,7 +55,7 @@ pub use crate::compat::paths::session::*;
 
 use access::needed_role;
 use audit::{Subject, setting_names};
-use in_flight::InFlight;
+use in_flight::{InFlight, may_overtake};
 use jobs::{DigestKeys, Job};
 use peer::Peer;
 use reply::Reply;
@@ -126,8 +126,8 @@ pub enum Next {
     Receive,
     /// Send the output first, because it has become large enough.
     Send,
-    /// Wait for the outcome of a command, because too many are outstanding, or for the turn of a
-    /// poll ([`Session::queue_polls`]).
+    /// Wait for the outcome of a command, because too many are outstanding, for the job of a
+    /// registration, or for the turn of a poll ([`Session::queue_polls`]).
     Wait,
     /// The rest of the input begins a large frame of this size. Collect it in a buffer of its own,
     /// and pass it to [`Session::handle_large`].
@@ -136,7 +136,7 @@ pub enum Next {
     /// continue.
     Submit(Envelope),
     /// Run this in slices, and pass the result to [`Session::job_done`]. Handle no other request
-    /// until then.
+    /// until then, unless the job is that of a registration: reads overtake it.
     Run(Job),
     /// Query the production environment, and pass the reply to [`Session::upstream_replied`]. Other
     /// requests can be handled meanwhile. Only with [`Env::cluster_test`].
@@ -232,7 +232,7 @@ impl Session {
                     next: Next::Send,
                 };
             }
-            if self.must_wait(env.limits) {
+            if self.must_wait(env.limits) || self.waits_for_parser(rest, env.limits) {
                 return Fed {
                     used,
                     next: Next::Wait,
@@ -343,6 +343,17 @@ impl Session {
         self.in_flight.must_wait(limits)
     }
 
+    /// Whether a job has a registration, so that reads may overtake it.
+    pub(crate) fn is_parsing(&self) -> bool {
+        self.in_flight.is_parsing
+    }
+
+    /// Whether the request at the start of `input` must wait for the job of a registration.
+    #[inline]
+    pub(crate) fn waits_for_parser(&self, input: &[u8], limits: &Limits) -> bool {
+        self.is_parsing() && !could_overtake(input, limits)
+    }
+
     /// Number of commands and queries without an outcome yet.
     pub fn outstanding(&self) -> usize {
         self.in_flight.count()
@@ -428,6 +439,18 @@ impl Session {
         for accepted in self.accepted.iter_mut().filter(same) {
             accepted.digest = None;
         }
+    }
+}
+
+/// Whether `input` begins with a request that may overtake a registration, or with too little to tell.
+#[cold]
+fn could_overtake(input: &[u8], limits: &Limits) -> bool {
+    match FrameStart::of(input, limits) {
+        Ok(FrameStart::Incomplete) => true,
+        Ok(FrameStart::Small(frame)) => {
+            Header::parse(&frame, &limits.frame).is_ok_and(|header| may_overtake(header.code))
+        }
+        Ok(FrameStart::Large(_)) | Err(_) => false,
     }
 }
 

@@ -69,7 +69,7 @@ impl Session {
             reply.shared(out, ReplyExt::None, parts);
         } else if let Some(joined) = snapshot.cluster_info.get(format).get() {
             reply.made(out, joined.clone());
-        } else if snapshot.broker_list.count_request() {
+        } else if !self.is_parsing() && snapshot.broker_list.count_request() {
             let kind = BodyKind::ClusterInfo(format);
             let job = BodyJob::new(poll.opaque, kind, snapshot.clone(), env.limits);
             return Some(Next::Run(Job::Body(job)));

@@ -32,7 +32,7 @@ impl Session {
         let ext = env.keys.ext(&header.ext);
         if body.bytes.len() > DIGEST_AT_ONCE_BYTES {
             let job = self.register_job(header, body, format, ext, env, out)?;
-            return Some(Next::Run(Job::Digest(job)));
+            return Some(self.begin_parsing(Job::Digest(job)));
         }
         let pace = Pace::default();
         let hash = run_to_end(env.keys.registration(ext, body.bytes, &pace));
@@ -49,7 +49,12 @@ impl Session {
         }
         let mut job = self.register_job(header, body, format, ext, env, out)?;
         job.registration.digest = Some(digest);
-        Some(Next::Run(Job::Parse(job)))
+        Some(self.begin_parsing(Job::Parse(job)))
+    }
+
+    pub(super) fn begin_parsing(&mut self, job: Job) -> Next {
+        self.in_flight.is_parsing = true;
+        Next::Run(job)
     }
 
     /// If the registration would change nothing, responds from the snapshot and returns true.

@@ -38,6 +38,7 @@ pub(crate) fn serve(
         client: None,
         stream,
         is_broken: false,
+        is_slow_reader: false,
         now: Now::default(),
         waiting_since_us: VecDeque::new(),
     };
@@ -65,6 +66,8 @@ pub(super) struct Task {
     pub(super) stream: Stream,
     /// The socket has failed.
     is_broken: bool,
+    /// The unsent bytes wait for the peer to read, so they say nothing about the network.
+    is_slow_reader: bool,
     /// The time at which the current turn began.
     pub(super) now: Now,
     /// Arrival times of the requests that wait for the writer, a job or another server.
@@ -373,12 +376,14 @@ impl Task {
     /// Updates the deadline, the memory and the poll of the connection until its next turn.
     fn account(&self) {
         let (core, link, connection) = (&self.core, &self.link, &self.connection);
-        let deadline_ms = connection.deadline_ms(self.now.mono_ms);
+        let mut deadline_ms = connection.deadline_ms(self.now.mono_ms);
+        if link.bytes_under_way.get() > 0 {
+            // No event tells that the peer's window has closed.
+            deadline_ms = deadline_ms.min(self.now.mono_ms + 1);
+        }
         core.deadlines
             .set(link, deadline_ms.min(self.open_until_ms));
-        if let Some(received_ms) = connection.poll_received_ms()
-            && link.ticket.get().is_none()
-        {
+        if let Some(received_ms) = connection.poll_received_ms() {
             core.jobs.push_poll(Rc::clone(link), received_ms);
         }
         link.evictable_since_ms.set(connection.evictable_since_ms());

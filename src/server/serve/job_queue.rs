@@ -10,7 +10,7 @@ use super::handshake_step::HandshakeStep;
 use super::link::{Link, Ticket};
 use crate::session::jobs::{BodyJob, Job};
 
-/// Each connection has at most one job. The job is removed when its connection ends.
+/// Each connection has at most one job and one poll. They are removed when their connection ends.
 #[derive(Default)]
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
@@ -45,11 +45,11 @@ impl Jobs {
         }
     }
 
+    /// Queues the poll of a connection. One that was queued before keeps its position.
     pub(crate) fn push_poll(&self, connection: Rc<Link>, received_ms: u64) {
         let earlier = connection.poll_ticket.get();
-        let ticket = earlier.unwrap_or_else(|| self.give_ticket(&connection));
+        let ticket = earlier.unwrap_or_else(|| self.take_ticket());
         connection.poll_ticket.set(Some(ticket));
-        connection.ticket.set(Some(ticket));
         self.polls.push(ticket, connection, received_ms);
     }
 
@@ -62,10 +62,13 @@ impl Jobs {
     }
 
     fn give_ticket(&self, connection: &Link) -> Ticket {
-        let ticket = self.next_ticket.get();
-        self.next_ticket.set(ticket + 1);
+        let ticket = self.take_ticket();
         connection.ticket.set(Some(ticket));
         ticket
+    }
+
+    fn take_ticket(&self) -> Ticket {
+        self.next_ticket.replace(self.next_ticket.get() + 1)
     }
 
     /// The ticket of the next job. Tickets ascend.
@@ -78,8 +81,10 @@ impl Jobs {
         if let Some(ticket) = connection.ticket.take() {
             self.registrations.jobs.borrow_mut().remove(&ticket);
             self.bodies.jobs.borrow_mut().remove(&ticket);
-            self.polls.jobs.borrow_mut().remove(&ticket);
             self.handshakes.jobs.borrow_mut().remove(&ticket);
+        }
+        if let Some(ticket) = connection.poll_ticket.take() {
+            self.polls.jobs.borrow_mut().remove(&ticket);
         }
     }
 }
@@ -106,8 +111,10 @@ impl<J> Waiting<J> {
     }
 
     pub(crate) fn pop(&self) -> Option<(Rc<Link>, J)> {
-        let (_, (connection, job)) = self.jobs.borrow_mut().pop_first()?;
-        connection.ticket.set(None);
+        let (ticket, (connection, job)) = self.jobs.borrow_mut().pop_first()?;
+        connection
+            .ticket
+            .update(|own| own.filter(|own| *own != ticket));
         Some((connection, job))
     }
 

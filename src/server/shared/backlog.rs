@@ -4,10 +4,14 @@
 //! three seconds, the broker closes the connection on which it is also registered. So when large
 //! responses pile up, a poll waits briefly for them to leave, and is then refused. That is better
 //! than a response that comes too late.
+//!
+//! One peer cannot cause that. Bytes that wait for a slow reader are not counted at all, and a peer behind
+//! a slow link of its own counts for too little.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// Up to this many unsent bytes are no backlog: 20 Mbit/s carry them in less than half a second.
+/// Up to this many unsent bytes are no backlog: 20 Mbit/s carry them in less than half a second. No
+/// connection counts for more.
 const FREE_BYTES: usize = 1024 * 1024;
 
 /// A poll that has waited this long for the end of a backlog is refused.
@@ -28,8 +32,8 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// A connection had `before` bytes under way, has sent `sent` bytes, and now has `after`.
     pub(crate) fn update(&self, before: usize, sent: usize, after: usize) {
-        self.unsent.fetch_add(after, Relaxed);
-        self.unsent.fetch_sub(before, Relaxed);
+        self.unsent.fetch_add(after.min(FREE_BYTES), Relaxed);
+        self.unsent.fetch_sub(before.min(FREE_BYTES), Relaxed);
         // The first bytes of a response only fill the socket's buffer and say nothing about the
         // network.
         if before > 0 {
@@ -96,10 +100,19 @@ mod tests {
     }
 
     #[test]
+    fn one_connection_is_no_backlog() {
+        let backlog = Backlog::default();
+        backlog.update(0, 0, 20 * RESPONSE_BYTES);
+        assert!(!backlog.is_long());
+        backlog.update(20 * RESPONSE_BYTES, 0, 0);
+        assert_eq!(backlog.unsent.load(Relaxed), 0);
+    }
+
+    #[test]
     fn after_a_wait_in_vain_no_poll_waits_for_a_while() {
         let backlog = Backlog::default();
         backlog.end_wait(0, POLL_WAIT_MS);
-        backlog.update(0, 0, 2 * RESPONSE_BYTES);
+        (0..2).for_each(|_| backlog.update(0, 0, RESPONSE_BYTES));
         assert!(backlog.delays(1000, 1499) && !backlog.delays(1000, 1500));
         backlog.end_wait(1000, 1500);
         assert!(!backlog.delays(1499, 1500));
