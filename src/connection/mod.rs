@@ -48,7 +48,7 @@ pub struct Connection {
     /// Received bytes that are not handled yet: the start of a request, or requests that must wait.
     input: Vec<u8>,
     /// The large frame that is arriving.
-    large: Option<FrameBuffer>,
+    large: Option<Box<FrameBuffer>>,
     job: Option<RunningJob>,
     /// Responses for the next batch.
     responses: Output,
@@ -191,7 +191,7 @@ impl Connection {
             }
             match fed.next {
                 Next::Receive | Next::Send | Next::Wait => return None,
-                Next::Large(total) => self.large = Some(FrameBuffer::new(total)),
+                Next::Large(total) => self.large = Some(Box::new(FrameBuffer::new(total))),
                 next => {
                     if let Some(action) = self.follow(next, 0) {
                         return Some(action);
@@ -464,13 +464,13 @@ impl Connection {
 
     /// Memory that was granted for large frames and is still in use.
     pub fn granted_bytes(&self) -> usize {
-        let arriving = self.large.as_ref().map_or(0, FrameBuffer::granted_bytes);
+        let arriving = self.large.as_deref().map_or(0, FrameBuffer::granted_bytes);
         arriving + self.job.map_or(0, |job| job.granted_bytes)
     }
 
     /// Number of received bytes that are not handled yet.
     pub fn unhandled_bytes(&self) -> usize {
-        let arriving = self.large.as_ref().map_or(0, FrameBuffer::filled_bytes);
+        let arriving = self.large.as_deref().map_or(0, FrameBuffer::filled_bytes);
         arriving + self.input.len()
     }
 
@@ -487,7 +487,10 @@ impl Connection {
             Outgoing::Nothing | Outgoing::Away { .. } => 0,
         };
         let copied = self.job.map_or(0, |job| job.copied_bytes);
-        let ungranted = self.large.as_ref().map_or(0, FrameBuffer::ungranted_bytes);
+        let ungranted = self
+            .large
+            .as_deref()
+            .map_or(0, FrameBuffer::ungranted_bytes);
         self.input.len() + ungranted + copied + rest + self.responses.buf.len()
     }
 

@@ -40,7 +40,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use smallvec::SmallVec;
 
 use crate::route::Now;
 use crate::route::command::{Accepted, Change, Command, Envelope, Origin, Outcome, Refusal};
@@ -187,7 +186,7 @@ pub struct Session {
     core: usize,
     conn: u64,
     /// The last accepted registration of each broker on this connection.
-    accepted: SmallVec<[Accepted; 1]>,
+    accepted: Vec<Accepted>,
     /// Whether a registration was sent to the writer. If so, the writer must learn when the
     /// connection ends.
     registered: bool,
@@ -203,7 +202,7 @@ impl Session {
         Self {
             core,
             conn,
-            accepted: SmallVec::new(),
+            accepted: Vec::new(),
             registered: false,
             peer: Peer::default(),
             in_flight: InFlight::default(),
@@ -430,6 +429,8 @@ impl Session {
         if self.accepted.len() >= limits.accepted_per_connection {
             self.accepted.remove(0);
         }
+        // Nearly every connection has one broker, or none.
+        self.accepted.reserve_exact(1);
         self.accepted.push(accepted);
     }
 
