@@ -193,7 +193,7 @@ impl<'f, 'a> FieldList<'f, 'a> {
     }
 
     /// Adds an entry; `None` is null.
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(
         &mut self,
         key: Cow<'a, str>,

@@ -192,7 +192,7 @@ impl<'a> Scan<'a> {
     }
 
     /// A string that has no escapes and no control characters.
-    #[inline]
+    #[inline(always)]
     fn string(&mut self) -> Option<&'a str> {
         self.eat(b'"')?;
         let start = self.at;
