@@ -86,6 +86,10 @@ impl Sockets {
         }
     }
 
+    pub(super) fn has_queued_sends(&self) -> bool {
+        matches!(self, Self::IoUring(ring) if ring.has_queued_sends())
+    }
+
     /// Marks a socket as empty, after a read that returned less than its buffer holds.
     pub(super) fn emptied(&mut self, state: &State) {
         if state.has_ended.get() {

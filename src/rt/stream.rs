@@ -11,6 +11,7 @@ use socket2::{SockAddr, Socket};
 
 use super::sockets::ring::BULK_BYTES;
 use super::sockets::{MAX_SLICES, Reading, SEND_FLAGS};
+
 use super::watch::Watch;
 
 mod completions;
@@ -91,6 +92,7 @@ impl Stream {
             !self.watch.state().is_sending.get(),
             "this would overtake the queued send"
         );
+        self.watch.state().may_hide_reset.set(false);
         let sent = match slices {
             [] => Ok(0),
             [slice] => self.socket.send_with_flags(slice, SEND_FLAGS),

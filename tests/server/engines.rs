@@ -65,7 +65,7 @@ fn burst_of_connections_beyond_the_limit_leaves_descriptors_free() {
 #[test]
 fn response_arrives_whole_after_a_short_send() {
     let authority = Authority::new();
-    let small_socket = [("serverSocketSndBufSize", "4096")];
+    let small_socket = [("serverSocketSndBufSize", "4096"), ("namesrv.cores", "1")];
     let server = authority.sign().serve(Home::new(), &small_socket);
     let mut brokers = server.connect();
     register(&mut brokers, 0..150);
@@ -83,10 +83,13 @@ fn response_arrives_whole_after_a_short_send() {
         assert_eq!(secure.ask(&route("t")), expected);
         assert_eq!(plain.ask(&route("t")), expected);
     }
-    // The end of the stream must not end the connection while its send is in flight.
+    // The ring sends only if several connections have requests at once.
     server.signal("STOP");
+    secure.0.send(&route("t").json_frame());
     plain.send(&route("t").json_frame());
+    // The end of the stream must not end the connection while its send is in flight.
     plain.finish_sending();
     server.signal("CONT");
+    assert_eq!(secure.0.answer().1, expected);
     assert_eq!(plain.answer().1, expected);
 }

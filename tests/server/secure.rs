@@ -125,7 +125,7 @@ fn write(home: &Home, name: &str, text: &str) -> String {
 }
 
 /// A connection with TLS.
-pub(crate) struct SecurePeer(Peer<StreamOwned<ClientConnection, TcpStream>>);
+pub(crate) struct SecurePeer(pub(crate) Peer<StreamOwned<ClientConnection, TcpStream>>);
 
 impl SecurePeer {
     pub(crate) fn connect(server: &Server, config: &Arc<ClientConfig>) -> Self {

@@ -145,9 +145,13 @@ impl Ring {
         }
     }
 
+    pub(super) fn has_queued_sends(&self) -> bool {
+        self.queued_bytes > 0
+    }
+
     /// Submits the queued sends now, if there are any.
     pub(super) fn submit_sends(&mut self) {
-        if self.queued_bytes > 0 {
+        if self.has_queued_sends() {
             self.submit();
         }
     }

@@ -10,6 +10,7 @@ use crate::rt::sockets::Reading;
 use crate::rt::sockets::ring::Ring;
 use crate::rt::sockets::uring::Payload;
 use crate::rt::sockets::uring::buffers::Buffer;
+use crate::rt::tasks::Core;
 use crate::rt::watch::Watch;
 
 #[cfg(test)]
@@ -26,8 +27,15 @@ impl Stream {
     }
 
     /// Whether [`Stream::queue_send`] can be used.
-    pub(crate) fn has_completions(&self) -> bool {
+    pub(super) fn has_completions(&self) -> bool {
         self.watch.state().has_completions()
+    }
+
+    /// Whether a queued send could share its system call with others. A single one is cheaper as
+    /// [`Stream::poll_send`].
+    pub(crate) fn has_company_to_send(&self) -> bool {
+        let has_company = |core: &Core| !core.is_idle() || core.sockets.borrow().has_queued_sends();
+        self.has_completions() && Core::with(has_company)
     }
 
     /// Takes the next bytes without a copy, if they are in one buffer of the ring. Otherwise call

@@ -1,5 +1,5 @@
-//! Sends the responses of a connection: through the ring where the core has completions, otherwise
-//! with system calls.
+//! Sends the responses of a connection: through the ring where the core has completions and other
+//! connections to serve, otherwise with system calls.
 //!
 //! The kernel nearly always takes a whole batch. So the connection assumes that it does, and the
 //! completion of such a send needs no turn of the task. Any other send comes back as
@@ -24,7 +24,7 @@ impl Task {
         let is_behind = self.connection.is_behind()
             || self.link.bytes_under_way.get() > 0
             || self.transport.has_unsent();
-        if is_behind || !self.stream.has_completions() {
+        if is_behind || !self.stream.has_company_to_send() {
             return false;
         }
         let Some(batch) = self.connection.next_batch() else {
