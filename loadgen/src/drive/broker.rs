@@ -139,14 +139,14 @@ impl Broker {
         &mut self,
         run: &Run,
         sent: &Sent,
-        is_right: bool,
+        is_accepted: bool,
         changed: Option<bool>,
         now: Nanos,
     ) -> Vec<Effect> {
         match &sent.request {
             Request::Register(what) => match what.part {
-                Part::Chunk(_) => self.registered(run, what, sent.at, is_right, now),
-                Part::One(index) => self.end_change(run, what, index, sent.at, is_right, now),
+                Part::Chunk(_) => self.registered(run, what, sent.at, is_accepted, now),
+                Part::One(index) => self.end_change(run, what, index, sent.at, is_accepted, now),
             },
             Request::Unregister(_) if self.life == Life::Unregistering => {
                 self.leave(run, now);
@@ -238,11 +238,11 @@ impl Broker {
         run: &Run,
         what: &Registration,
         sent: Nanos,
-        is_right: bool,
+        is_accepted: bool,
         now: Nanos,
     ) -> Vec<Effect> {
         self.chunks = self.chunks.saturating_sub(1);
-        self.is_refused |= !is_right;
+        self.is_refused |= !is_accepted;
         if self.chunks > 0 {
             return Vec::new();
         }
@@ -290,14 +290,14 @@ impl Broker {
         what: &Registration,
         index: usize,
         sent: Nanos,
-        is_right: bool,
+        is_accepted: bool,
         now: Nanos,
     ) -> Vec<Effect> {
         let due = self.change.take();
         let group = run.plan.topology.group(self.number);
         let topic = run.plan.topology.hot_topics(group).nth(index);
         // If the change was refused, the next full registration contains it.
-        let (Some(due), Some(topic), true) = (due, topic, is_right) else {
+        let (Some(due), Some(topic), true) = (due, topic, is_accepted) else {
             return Vec::new();
         };
         self.refreshed_at = self.refreshed_at.max(sent);

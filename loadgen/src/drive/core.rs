@@ -14,6 +14,7 @@ use super::buffers::Buffers;
 use super::conn::{Conn, Held, InFlight, Link, decrypt};
 use super::inbound::{Denied, TooLarge};
 use crate::host;
+use crate::judge::lists::KnownEntries;
 use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
 use crate::judge::run::Run;
 use crate::judge::{Fault, JudgeQueue, KnownAnswers};
@@ -30,6 +31,8 @@ const RECEIVES_PER_TURN: usize = 4;
 /// Bytes that a slow reader receives in each second.
 const SLOW_BYTES: usize = 16 << 10;
 const SLOW_IN_FLIGHT: usize = 16;
+/// New entries of one broker list that a core parses. More would delay its requests.
+const ENTRIES_PER_LIST: usize = 128;
 /// Events that are handled at once. So a core that is late still reads responses in between.
 const EVENTS_PER_TURN: usize = 256;
 
@@ -42,6 +45,8 @@ pub(super) struct Core {
     pub(super) brokers: Vec<Broker>,
     pub(super) slots: HashMap<Peer, usize>,
     pub(super) stage: Stage,
+    /// For each peer: whether the setup no longer waits for it.
+    pub(super) is_set_up: Vec<bool>,
     schedule: Schedule,
     /// Brokers whose start is due, with that time.
     pub(super) due_starts: VecDeque<(Peer, Nanos)>,
@@ -51,6 +56,7 @@ pub(super) struct Core {
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,
     pub(super) recorder: Recorder,
     pub(super) known: KnownAnswers,
+    pub(super) lists: KnownEntries,
     pub(super) desk: JudgeQueue,
     pub(super) messages: mpsc::Sender<Message>,
     receive_buffer: Vec<u8>,
@@ -109,6 +115,7 @@ impl Core {
         Self {
             buffers: Buffers::prepared(if has_changing_lists { list_bytes } else { 0 }),
             conns: peers.iter().map(conn).collect(),
+            is_set_up: vec![false; peers.len()],
             brokers: peers.iter().map_while(broker).collect(),
             slots: peers.iter().copied().zip(0..).collect(),
             schedule: Schedule::new(&run.plan, &peers),
@@ -117,6 +124,7 @@ impl Core {
             starting: Vec::new(),
             recorder: Recorder::new(run.plan.options.clone(), Arc::clone(&run.stalls)),
             known: KnownAnswers::default(),
+            lists: KnownEntries::new(ENTRIES_PER_LIST),
             receive_buffer: vec![0; RECEIVE_BYTES],
             stage: Stage::Setup {
                 began: host::now(),
@@ -145,6 +153,7 @@ impl Core {
             return;
         }
         let now = host::now();
+        self.run.note_wrong(&self.recorder.findings.examples);
         while let Some(known) = self.desk.next_right() {
             self.known.insert(known);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use namesrv::wire::codes::response;
 
 use super::broker::{Effect, RECONNECT_AFTER};
-use super::conn::InFlight;
+use super::conn::{InFlight, Link};
 use super::core::{Core, Stage};
 use super::inbound::Answer;
 use crate::host;
@@ -28,7 +28,7 @@ impl Core {
                 answer.opaque
             );
             self.recorder.fault(Fault::Garbled, text);
-            return;
+            return self.peer_ready(slot);
         };
         let peer = self.peers[slot];
         if matches!(peer, Peer::SlowReader(_)) {
@@ -59,7 +59,7 @@ impl Core {
             return;
         }
         let judged = self.judge_header(&sent, &answer, now);
-        let is_right = judged.is_ok();
+        let is_wrong = judged.is_err() && !is_refused;
         let findings = &mut self.recorder.findings;
         if is_refused {
             findings.keep(Finding::new(Fault::Overloaded, sent.op.title()));
@@ -71,10 +71,11 @@ impl Core {
         if matches!(peer, Peer::Broker(_)) {
             let run = Arc::clone(&self.run);
             let broker = &mut self.brokers[slot];
-            let was_up = broker.is_up();
-            let effects = broker.answered(&run, &sent, is_right, changed, now);
-            if !was_up && broker.is_up() {
-                self.peer_ready();
+            // As for a real broker, the code alone says whether the server took the request.
+            let is_accepted = answer.code == response::SUCCESS;
+            let effects = broker.answered(&run, &sent, is_accepted, changed, now);
+            if broker.is_up() || is_wrong {
+                self.peer_ready(slot);
             }
             self.carry_out(slot, effects, now, Timing::default());
             self.release_held(slot);
@@ -90,9 +91,22 @@ impl Core {
             self.recorder.findings.equal += u64::from(is_measured);
             return true;
         }
-        let is_read = self.desk.submit(case);
+        let is_read = match case.sent.request {
+            Request::BrokerList if !self.desk.has_room(&case) => self.judge_list(case),
+            _ => self.desk.submit(case),
+        };
         self.recorder.findings.unread += u64::from(is_measured && !is_read);
         is_read
+    }
+
+    /// Checks a broker list for which the judge has no time. Returns false if it stays unchecked.
+    fn judge_list(&mut self, case: Case) -> bool {
+        let truth = self.run.truth(case.sent.at, case.arrived);
+        if self.lists.check(&truth, case.code, &case.body).is_none() {
+            return self.desk.submit_doubtful(case);
+        }
+        self.recorder.findings.read += u64::from(case.sent.is_measured);
+        true
     }
 
     fn judge_header(&self, sent: &Sent, answer: &Answer, now: Nanos) -> Result<(), Finding> {
@@ -151,6 +165,9 @@ impl Core {
         }
         let now = host::now();
         let is_expected = by_restart || self.conns[slot].is_idle(now);
+        if matches!(self.conns[slot].link, Link::Open(_)) {
+            self.peer_ready(slot);
+        }
         let in_flight = self.conns[slot].close();
         let retry = |action| vec![Effect::ReportClosed, Effect::Retry(action, RECONNECT_AFTER)];
         let effects = match peer {

@@ -71,7 +71,7 @@ impl Core {
                     }
                 }
                 if !matches!(core.peers[slot], Peer::Broker(_)) {
-                    core.peer_ready();
+                    core.peer_ready(slot);
                 }
             }
             let turn = || poll_fn(|cx| core.borrow_mut().poll_conn(slot, generation, cx));
@@ -99,9 +99,12 @@ impl Core {
         }
     }
 
-    /// A broker is registered, or any other peer connected.
-    pub(super) fn peer_ready(&mut self) {
-        if let Stage::Setup { ready, .. } = &mut self.stage {
+    /// Ends the setup of a peer: it has connected, and registered if it is a broker. A wrong response
+    /// ends it too, because waiting would not make the server right.
+    pub(super) fn peer_ready(&mut self, slot: usize) {
+        if let Stage::Setup { ready, .. } = &mut self.stage
+            && !std::mem::replace(&mut self.is_set_up[slot], true)
+        {
             *ready += 1;
             let _ = self.messages.send(Message::Connected);
         }
@@ -116,7 +119,7 @@ impl Core {
             let slot = *started;
             *started += 1;
             match self.peers[slot] {
-                Peer::Broker(_) if is_cold => *ready += 1,
+                Peer::Broker(_) if is_cold => self.peer_ready(slot),
                 peer @ Peer::Broker(_) => self.act(peer, Action::Start, now, 0),
                 _ => self.connect(slot),
             }

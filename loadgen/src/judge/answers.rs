@@ -173,6 +173,20 @@ pub fn broker_names(body: &[u8]) -> Result<Vec<String>, Finding> {
     Ok(info.broker_addr_table.into_keys().collect())
 }
 
+/// Checks one entry of `brokerAddrTable`, with its key. Returns its group and its brokers, or `None`
+/// if it is wrong or shows a slave under the id of its master.
+pub(super) fn read_list_entry(truth: &Truth<'_>, entry: &[u8]) -> Option<(u32, Shown)> {
+    let table: HashMap<String, BrokerData> = parse(&[b"{", entry, b"}"].concat()).ok()?;
+    let (name, data) = table.iter().next().filter(|_| table.len() == 1)?;
+    let mut shown = Shown::new();
+    let group = check_group(truth, data, &mut shown).ok()?;
+    let has_own_id = |(id, addr): (&String, &String)| {
+        parse_addr(addr).is_some_and(|broker| id.parse() == Ok(truth.topology.broker_id(broker)))
+    };
+    (*name == data.broker_name && data.broker_addrs.iter().all(has_own_id))
+        .then_some((group, shown))
+}
+
 /// Checks the brokers of one group, and adds them to `shown`. Returns the group.
 fn check_group(truth: &Truth<'_>, data: &BrokerData, shown: &mut Shown) -> Result<u32, Finding> {
     let topology = truth.topology;

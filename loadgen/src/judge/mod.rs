@@ -2,9 +2,11 @@
 //!
 //! A response that equals a known right one is accepted by the core that receives it. All others go
 //! to a [`Judge`]. Each core has one, on a thread that only uses CPU time which the core does not
-//! need, so that it never delays requests. If its queue is full, the response is counted as unread.
+//! need, so that it never delays requests. If its queue is full, the core checks a broker list itself
+//! (`lists.rs`), and counts any other response as unread.
 
 pub mod answers;
+pub(crate) mod lists;
 pub mod measure;
 pub mod run;
 mod sentinel;
@@ -27,7 +29,8 @@ use rtrb::{Consumer, Producer, RingBuffer};
 use serde::{Deserialize, Serialize};
 
 use crate::host;
-use crate::judge::answers::{Shown, check_broker_list, check_route};
+use crate::judge::answers::{Truth, check_broker_list, check_route};
+use crate::judge::lists::{KnownEntries, Listed};
 use crate::judge::measure::{Findings, Milestone, Sent};
 use crate::judge::run::Run;
 use crate::plan::request::{Op, Request};
@@ -189,17 +192,30 @@ pub struct JudgeQueue {
 impl JudgeQueue {
     /// Passes a response to the judge. Returns false if its queue is full.
     pub fn submit(&mut self, case: Case) -> bool {
-        let size = case.size();
-        let limit = match case.sent.request {
-            Request::BrokerList => QUEUED_BYTES - RESERVED_BYTES,
-            _ => QUEUED_BYTES,
-        };
-        let cases = self.cases.as_mut().filter(|cases| !cases.is_full());
-        let Some(cases) = cases.filter(|_| self.queued.load(Relaxed) + size <= limit) else {
-            return false;
-        };
-        self.queued.fetch_add(size, Relaxed);
-        cases.push(case).is_ok()
+        self.has_room(&case) && self.push(case)
+    }
+
+    /// Passes a broker list that may be wrong to the judge. It may use half of the reserve.
+    pub(crate) fn submit_doubtful(&mut self, case: Case) -> bool {
+        self.fits(&case, QUEUED_BYTES - RESERVED_BYTES / 2) && self.push(case)
+    }
+
+    pub(crate) fn has_room(&self, case: &Case) -> bool {
+        match case.sent.request {
+            Request::BrokerList => self.fits(case, QUEUED_BYTES - RESERVED_BYTES),
+            _ => self.fits(case, QUEUED_BYTES),
+        }
+    }
+
+    fn fits(&self, case: &Case, limit: usize) -> bool {
+        self.cases.as_ref().is_some_and(|cases| !cases.is_full())
+            && self.queued.load(Relaxed) + case.size() <= limit
+    }
+
+    fn push(&mut self, case: Case) -> bool {
+        self.queued.fetch_add(case.size(), Relaxed);
+        let cases = self.cases.as_mut();
+        cases.is_some_and(|cases| cases.push(case).is_ok())
     }
 
     /// The next response that the judge has found right.
@@ -220,6 +236,7 @@ pub struct Judge {
     queued: Arc<AtomicUsize>,
     right: Producer<Known>,
     known: KnownAnswers,
+    lists: KnownEntries,
     findings: Findings,
     /// For each broker: when it was lost, if the server has been seen without it since.
     seen_gone: Vec<Nanos>,
@@ -238,6 +255,7 @@ impl Judge {
         let judge = Self {
             seen_gone: vec![0; run.plan.options.brokers as usize],
             known: KnownAnswers::default(),
+            lists: KnownEntries::new(usize::MAX),
             findings: Findings::default(),
             run,
             cases,
@@ -289,16 +307,14 @@ impl Judge {
         let truth = run.truth(case.sent.at, case.arrived);
         let checked = match case.sent.request {
             Request::Route(topic) => check_route(&truth, topic, case.code, &case.body),
-            _ => {
-                let shown = check_broker_list(&truth, case.code, &case.body);
-                shown.map(|shown| self.look(case, &shown))
-            }
+            _ => self.check_list(&truth, case),
         };
         if let Err(finding) = checked {
             run.has_unknown_entry
                 .fetch_or(finding.fault == Fault::Wrong, Relaxed);
             let detail = format!("{}: {}", case.sent.op.title(), finding.detail);
             self.findings.fault(Finding::new(finding.fault, detail));
+            run.note_wrong(&self.findings.examples);
             return;
         }
         self.reach(case);
@@ -315,6 +331,16 @@ impl Judge {
         }
     }
 
+    fn check_list(&mut self, truth: &Truth<'_>, case: &Case) -> Result<(), Finding> {
+        let Case { code, body, .. } = case;
+        let listed = match self.lists.check(truth, *code, body) {
+            Some(listed) => listed,
+            None => Listed::new(truth.topology, &check_broker_list(truth, *code, body)?),
+        };
+        self.look(case, &listed);
+        Ok(())
+    }
+
     fn reach(&mut self, case: &Case) {
         if let Some((milestone, from)) = case.sent.milestone {
             self.findings.reach(milestone, from, case.arrived);
@@ -322,10 +348,10 @@ impl Judge {
     }
 
     /// Records how many brokers the list has, and which lost ones it no longer has.
-    fn look(&mut self, case: &Case, shown: &Shown) {
+    fn look(&mut self, case: &Case, listed: &Listed) {
         let step = self.run.plan.options.duration.0 / LISTED_POINTS + 1;
         let at = case.arrived / step * step;
-        self.findings.listed.insert(at, shown.len() as u32);
+        self.findings.listed.insert(at, listed.brokers());
         if case.sent.op != Op::BrokerListCheck {
             return;
         }
@@ -333,7 +359,7 @@ impl Judge {
             let lost_at = self.run.state.down_from(broker);
             let seen = &mut self.seen_gone[broker as usize];
             if let Some(lost_at) = lost_at.filter(|at| *at != *seen && *at <= case.sent.at)
-                && !shown.contains(&broker)
+                && !listed.contains(&self.run.plan.topology, broker)
             {
                 *seen = lost_at;
                 self.findings

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::access::Access;
 use crate::host;
+use crate::judge::Finding;
 use crate::judge::answers::Truth;
 use crate::judge::stalls::Stalls;
 use crate::judge::state::ClusterState;
@@ -33,6 +34,7 @@ pub struct Run {
     /// Set when a response shows something that no simulated broker has registered.
     pub(crate) has_unknown_entry: AtomicBool,
     abort_reason: OnceLock<String>,
+    first_wrong: OnceLock<Finding>,
 }
 
 impl Run {
@@ -49,6 +51,7 @@ impl Run {
             back_at: AtomicU64::new(0),
             has_unknown_entry: AtomicBool::new(false),
             abort_reason: OnceLock::new(),
+            first_wrong: OnceLock::new(),
         }
     }
 
@@ -59,6 +62,19 @@ impl Run {
 
     pub(crate) fn abort_reason(&self) -> Option<&str> {
         self.abort_reason.get().map(String::as_str)
+    }
+
+    /// Keeps the first finding that makes the verdict WRONG ANSWERS, so that it can be shown at once.
+    pub(crate) fn note_wrong(&self, findings: &[Finding]) {
+        if self.first_wrong.get().is_none()
+            && let Some(wrong) = findings.iter().find(|found| found.fault.is_wrong())
+        {
+            let _ = self.first_wrong.set(wrong.clone());
+        }
+    }
+
+    pub(crate) fn first_wrong(&self) -> Option<&Finding> {
+        self.first_wrong.get()
     }
 
     /// The expected cluster for a response.

@@ -5,6 +5,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::judge::answers::Shown;
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::plan::topology::{Topology, broker_addr, cluster_name, group_name};
@@ -80,8 +81,25 @@ fn judge(run: &Run, topic: u32, code: i32, body: &Value) -> Result<(), Fault> {
 }
 
 fn judge_list(run: &Run, body: &Value) -> Result<Shown, Fault> {
-    let checked = check_broker_list(&run.truth(1000, 1100), 0, body.to_string().as_bytes());
+    let (truth, body) = (run.truth(1000, 1100), body.to_string());
+    let checked = check_broker_list(&truth, 0, body.as_bytes());
+    let listed = checked.as_ref().ok();
+    assert_eq!(
+        entries_of_all_brokers().check(&truth, 0, body.as_bytes()),
+        listed.map(|shown| Listed::new(truth.topology, shown)),
+        "both checks agree on {body}"
+    );
     checked.map_err(|finding| finding.fault)
+}
+
+/// Has seen the list of all brokers.
+fn entries_of_all_brokers() -> KnownEntries {
+    let (run, mut known) = (cluster(), KnownEntries::new(1));
+    let body = cluster_body(&run.plan.topology).to_string();
+    let mut check = || known.check(&run.truth(1000, 1100), 0, body.as_bytes());
+    let is_accepted = [(); 4].map(|()| check().is_some());
+    assert_eq!(is_accepted, [false, false, false, true], "one new entry");
+    known
 }
 
 #[test]
@@ -233,6 +251,35 @@ fn the_list_of_brokers_is_judged_as_strictly() {
     assert!(judge_list(&run, &right).is_ok(), "it may still be there");
     run.state.left(5, 700);
     assert_eq!(judge_list(&run, &right).map(drop), Err(Fault::Ghost));
+}
+
+#[test]
+fn known_entries_hide_no_changed_byte_of_a_list() {
+    let (run, mut known) = (cluster(), entries_of_all_brokers());
+    let truth = run.truth(1000, 1100);
+    let right = cluster_body(&run.plan.topology).to_string().into_bytes();
+    assert_eq!(known.check(&truth, 1, &right), None);
+    for at in 0..right.len() {
+        for new in [&b""[..], b"1", b"}", b",", &[right[at]; 2]] {
+            let body = [&right[..at], new, &right[at + 1..]].concat();
+            if let Some(listed) = known.check(&truth, 0, &body) {
+                let shown = check_broker_list(&truth, 0, &body).unwrap();
+                assert_eq!(listed, Listed::new(truth.topology, &shown));
+            }
+        }
+    }
+    assert!(known.check(&truth, 0, &right).is_some());
+}
+
+#[test]
+fn a_list_is_judged_by_the_brokers_of_its_own_time() {
+    let run = cluster();
+    let mut body = cluster_body(&run.plan.topology);
+    let addrs = body["brokerAddrTable"]["broker-00002"]["brokerAddrs"].as_object_mut();
+    addrs.unwrap().remove("1");
+    assert_eq!(judge_list(&run, &body), Err(Fault::Lost));
+    run.state.leaving(5, 600);
+    assert_eq!(judge_list(&run, &body).map(|shown| shown.len()), Ok(7));
 }
 
 #[test]

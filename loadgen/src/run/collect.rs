@@ -11,14 +11,19 @@ use std::time::Duration;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap};
 use crate::host::{self, CpuTimes, ProcessSample};
+use crate::judge::Finding;
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::run::Run;
 use crate::judge::verdict::{Machine, decide};
 use crate::options::Restart;
+use crate::plan::schedule::peers;
 use crate::report::hlog::HistogramLog;
 use crate::report::result::{Disturbance, Quantiles, RunResult, Second, ServerUse};
 use crate::report::text;
-use crate::units::{Nanos, SECOND, round};
+use crate::units::{MILLISECOND, Nanos, SECOND, round};
+
+/// How often the main thread looks for a wrong response or an abort while no core sends a message.
+const POLL: Nanos = 200 * MILLISECOND;
 
 /// Notes when threads of the tool or of the server have to wait for a CPU.
 fn watch_threads(run: &Run, pid: Option<i32>) {
@@ -111,23 +116,30 @@ impl<'a> Collector<'a> {
     /// Collects until the cores have ended.
     fn collect(&mut self, messages: &Receiver<Message>) -> Result<(), Box<dyn Error>> {
         let cores = self.machine.tool_cpus.len();
+        let peers = peers(&self.run.plan.options, 0, 1).len();
         let (mut connected, mut ready, mut ended) = (0, 0, 0);
         // When to take a sample, or to restart the server.
         let mut due: VecDeque<(Nanos, Option<Restart>)> = VecDeque::new();
+        let (mut progress_at, mut has_shown_wrong) = (host::now(), false);
         while ended < cores {
             if let Some(why) = self.run.abort_reason() {
                 return Err(why.into());
             }
+            if let Some(wrong) = self.run.first_wrong().filter(|_| !has_shown_wrong) {
+                has_shown_wrong = true;
+                self.show_wrong(wrong);
+            }
+            if ready < cores && host::now() >= progress_at {
+                progress_at = host::now() + SECOND;
+                self.show(&format!(
+                    "setup: {connected} of {peers} connections are ready"
+                ));
+            }
             let patience = due
                 .front()
-                .map_or(SECOND, |(at, _)| at.saturating_sub(host::now()));
-            match messages.recv_timeout(Duration::from_nanos(patience.min(SECOND))) {
-                Ok(Message::Connected) => {
-                    connected += 1;
-                    if connected % 100 == 0 && io::stderr().is_terminal() {
-                        self.show(&format!("{connected} brokers and clients connected"));
-                    }
-                }
+                .map_or(POLL, |(at, _)| at.saturating_sub(host::now()));
+            match messages.recv_timeout(Duration::from_nanos(patience.min(POLL))) {
+                Ok(Message::Connected) => connected += 1,
                 Ok(Message::Ready) => {
                     ready += 1;
                     if ready == cores {
@@ -248,6 +260,15 @@ impl<'a> Collector<'a> {
         self.hlog
             .as_mut()
             .map_or(Ok(()), |log| log.append(began, &interval))
+    }
+
+    /// Prints a line that stays, also on a terminal.
+    fn show_wrong(&self, wrong: &Finding) {
+        let wrong = wrong.to_string().replace(char::is_control, "\u{fffd}");
+        let end = if io::stderr().is_terminal() { "\n" } else { "" };
+        self.show(&format!(
+            "the verdict will be WRONG ANSWERS, and the run goes on. The first one: {wrong}{end}"
+        ));
     }
 
     /// Prints a line. On a terminal, the next line replaces it.

@@ -6,6 +6,7 @@ use crate::faulty::{Fault, serve};
 use crate::tool::{run, start};
 use loadgen::judge::measure::Milestone;
 use loadgen::judge::verdict::Verdict;
+use loadgen::plan::request::Op;
 use testkit::harness::Server;
 
 /// Runs against a server with this fault, and expects this verdict because of faults by this name.
@@ -54,6 +55,62 @@ fn an_answer_that_is_too_large_ends_the_run_with_advice() {
         assert!(text.contains("frameMaxLength"), "{text}");
         assert!(!text.contains("no NameServer"), "{text}");
     }
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn a_server_that_is_wrong_during_the_setup_is_still_measured() {
+    for (fault, example) in [
+        (Fault::WrongMaster, "masterAddr for 192.0.2."),
+        (Fault::FailedRegistration, "response code 1"),
+        (Fault::CloseAtRegistration, "closed: Broker"),
+    ] {
+        let (code, text, result) = run(serve(fault), &["--duration=500ms"]);
+        assert_eq!((code, result.verdict), (4, Verdict::WrongAnswers), "{text}");
+        assert!(text.contains(example), "{text}");
+        assert!(result.requests[&Op::Route].answered > 0, "{text}");
+    }
+}
+
+/// No run ends by itself before the test has seen the line.
+#[test]
+fn the_setup_and_the_first_wrong_response_are_shown_at_once() {
+    for (fault, line) in [
+        (Fault::None, "setup: 0 of 61 connections are ready"),
+        (
+            Fault::WrongMaster,
+            "The first one: wrong: registration (103)",
+        ),
+    ] {
+        let mut running = start(serve(fault), &["--duration=2m"]);
+        running.wait_for(line);
+        running.kill();
+    }
+}
+
+/// The judge gets almost no time, as beside a busy core.
+#[test]
+#[ignore = "heavy: hundreds of brokers"]
+fn changing_lists_are_checked_even_if_the_judge_has_no_time() {
+    let words = [
+        "--scenario=rolling-restart",
+        "--brokers=600",
+        "--replicas=1",
+        "--topics=13",
+        "--clients=0",
+        "--heartbeat=0",
+        "--register=30s",
+        "--cluster-poll=1s",
+        "--lose-after=0",
+        "--lose-spread=3s",
+        "--return-after=300ms",
+        "--duration=3s",
+        "--check-share=1%",
+        "--timeout=60s",
+    ];
+    let server = Server::start();
+    let (code, text, result) = run(server.address, &words);
+    assert!(code == 0 && result.answers.unread_share < 0.05, "{text}");
 }
 
 #[test]

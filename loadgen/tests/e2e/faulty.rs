@@ -58,6 +58,21 @@ pub(crate) enum Fault {
     TooLarge(i32),
     /// Every connection is closed after a while.
     Close,
+    /// Slaves get another `masterAddr` than their master's, from the first response on.
+    WrongMaster,
+    /// Every registration gets the code of an error.
+    FailedRegistration,
+    /// Every registration closes its connection.
+    CloseAtRegistration,
+}
+
+impl Fault {
+    const fn is_from_the_start(self) -> bool {
+        matches!(
+            self,
+            Self::TooLarge(_) | Self::WrongMaster | Self::FailedRegistration
+        )
+    }
 }
 
 struct Server {
@@ -110,11 +125,14 @@ impl Server {
             while let Some(frame) = cut(&requests, &LIMITS).unwrap() {
                 let total = frame.total_bytes;
                 let code = note_topic(&frame, &mut topics);
+                if self.fault == Fault::CloseAtRegistration && code == 103 {
+                    return;
+                }
                 let whole: Vec<u8> = requests.drain(..total).collect();
                 let mut one = inside.node.receive(peer, &whole, self.now_ms());
                 if !one.is_empty() {
                     answered += 1;
-                    if answered > RIGHT_AT_FIRST || matches!(self.fault, Fault::TooLarge(_)) {
+                    if answered > RIGHT_AT_FIRST || self.fault.is_from_the_start() {
                         one = self.spoil(&mut inside, code, &one, &topics);
                     }
                 }
@@ -193,6 +211,12 @@ impl Server {
             Fault::Overload if code == 103 => {
                 text = text.replace("\"code\":0", "\"code\":2");
                 body.clear();
+            }
+            Fault::WrongMaster => {
+                text = text.replace("\"masterAddr\":\"192.0.2.", "\"masterAddr\":\"198.51.100.");
+            }
+            Fault::FailedRegistration if code == 103 => {
+                text = text.replace("\"code\":0", "\"code\":1");
             }
             Fault::TooLarge(refused) if code == refused => {
                 text = text.replace("\"code\":0", "\"code\":1,\"remark\":\"answer too large\"");

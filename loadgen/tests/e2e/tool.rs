@@ -106,6 +106,11 @@ impl Running {
         assert!(lines.any(|line| line.unwrap().contains(text)), "no {text}");
     }
 
+    pub(crate) fn kill(mut self) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+    }
+
     /// The exit code, both outputs, and the result file.
     pub(crate) fn end(self) -> (i32, String, String) {
         let output = self.child.wait_with_output().unwrap();

@@ -1,0 +1,183 @@
+//! Checks a broker list (106) without parsing it.
+//!
+//! While brokers come and go, a thousand different lists of 815 KB arrive each second, and parsing one
+//! takes milliseconds. But they consist of the same entries. So each entry is parsed once, and later
+//! recognized by its bytes. This check can only accept a list. Any other list goes to
+//! `check_broker_list`, which names the fault.
+
+use namesrv::wire::codes::response;
+
+use crate::judge::answers::{Shown, Truth, read_list_entry};
+use crate::judge::state::Presence;
+use crate::plan::topology::{Topology, cluster_name};
+
+/// Entries that are kept for one group. A master and a slave make three.
+const ENTRIES_PER_GROUP: usize = 8;
+
+/// The brokers in a list. Each group has a bit for each broker id.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Listed(Vec<u64>);
+
+impl Listed {
+    pub(super) fn new(topology: &Topology, shown: &Shown) -> Self {
+        let mut groups = vec![0; topology.groups as usize];
+        for broker in shown {
+            groups[topology.group(*broker) as usize] |= 1 << topology.broker_id(*broker);
+        }
+        Self(groups)
+    }
+
+    pub(super) fn brokers(&self) -> u32 {
+        self.0.iter().map(|ids| ids.count_ones()).sum()
+    }
+
+    pub(super) fn contains(&self, topology: &Topology, broker: u32) -> bool {
+        self.0[topology.group(broker) as usize] >> topology.broker_id(broker) & 1 == 1
+    }
+
+    /// Whether it has every broker that it must have, and none that it must not have.
+    fn is_allowed(&self, truth: &Truth<'_>) -> bool {
+        (0..).zip(&self.0).all(|(group, ids)| {
+            let mut members = truth.topology.members(group).enumerate();
+            members.all(|(id, broker)| {
+                let is_listed = ids >> id & 1 == 1;
+                match truth.state.presence(broker, truth.sent, truth.arrived) {
+                    Presence::Must => is_listed,
+                    Presence::May => true,
+                    Presence::Gone | Presence::Never => !is_listed,
+                }
+            })
+        })
+    }
+}
+
+/// An entry of `brokerAddrTable` that is right whenever exactly these brokers of its group may be listed.
+#[derive(Debug)]
+struct Entry {
+    text: Box<[u8]>,
+    ids: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct KnownEntries {
+    /// For each group, the newest entry first.
+    groups: Vec<Vec<Entry>>,
+    /// The check of a list gives up after parsing so many new entries.
+    new_per_list: usize,
+}
+
+impl KnownEntries {
+    pub(crate) const fn new(new_per_list: usize) -> Self {
+        Self {
+            groups: Vec::new(),
+            new_per_list,
+        }
+    }
+
+    /// Returns the brokers of a right list, and `None` if the list is wrong or has an unusual form.
+    pub(crate) fn check(&mut self, truth: &Truth<'_>, code: i32, body: &[u8]) -> Option<Listed> {
+        let mut rest = Cursor(body);
+        rest.skip(br#"{"brokerAddrTable":{"#)?;
+        let listed = self.read_entries(truth, &mut rest)?;
+        rest.skip(br#","clusterAddrTable":{"#)?;
+        check_clusters(truth.topology, &listed, &mut rest)?;
+        (rest.0 == b"}" && code == response::SUCCESS && listed.is_allowed(truth)).then_some(listed)
+    }
+
+    fn read_entries(&mut self, truth: &Truth<'_>, rest: &mut Cursor<'_>) -> Option<Listed> {
+        let groups = truth.topology.groups as usize;
+        self.groups.resize_with(groups, Vec::new);
+        let (mut listed, mut may_parse) = (vec![0; groups], self.new_per_list);
+        rest.items(b"}", |rest| {
+            let group = Cursor(rest.0).group()?;
+            let known = self.groups.get_mut(group)?;
+            let found = known.iter().position(|old| rest.0.starts_with(&old.text));
+            if found.is_none() {
+                may_parse = may_parse.checked_sub(1)?;
+                known.insert(0, Entry::parse(truth, group, rest.0)?);
+                known.truncate(ENTRIES_PER_GROUP);
+            }
+            let entry = &known[found.unwrap_or(0)];
+            rest.0 = &rest.0[entry.text.len()..];
+            (std::mem::replace(&mut listed[group], entry.ids) == 0).then_some(())
+        })?;
+        Some(Listed(listed))
+    }
+}
+
+impl Entry {
+    /// Parses the entry at the start of `text`.
+    fn parse(truth: &Truth<'_>, group: usize, text: &[u8]) -> Option<Self> {
+        // A brace within a string gives a wrong end, and then the entry does not parse.
+        let mut depth = 0;
+        let end = text.iter().position(|byte| {
+            depth += i32::from(*byte == b'{') - i32::from(*byte == b'}');
+            *byte == b'}' && depth == 0
+        })?;
+        let (found, brokers) = read_list_entry(truth, &text[..=end])?;
+        let bit = |broker: &u32| 1_u64 << truth.topology.broker_id(*broker);
+        (found as usize == group).then(|| Self {
+            text: text[..=end].into(),
+            ids: brokers.iter().map(bit).sum(),
+        })
+    }
+}
+
+/// Checks that `clusterAddrTable` has each listed group once, in its own cluster.
+fn check_clusters(topology: &Topology, listed: &Listed, rest: &mut Cursor<'_>) -> Option<()> {
+    let mut is_missing: Vec<bool> = listed.0.iter().map(|ids| *ids != 0).collect();
+    let mut is_seen = vec![false; topology.clusters as usize];
+    rest.items(b"}", |rest| {
+        let cluster = Cursor(rest.0).name(b"\"cluster-")?.0;
+        rest.skip(format!("\"{}\":[", cluster_name(cluster)).as_bytes())?;
+        (!std::mem::replace(is_seen.get_mut(cluster as usize)?, true)).then_some(())?;
+        rest.items(b"]", |rest| {
+            let group = rest.group()?;
+            let is_new = std::mem::take(is_missing.get_mut(group)?);
+            (is_new && topology.cluster(group as u32) == cluster).then_some(())
+        })
+    })?;
+    (!is_missing.contains(&true)).then_some(())
+}
+
+/// The unread part of a body. Each method returns `None` if other bytes follow than it expects.
+struct Cursor<'a>(&'a [u8]);
+
+impl Cursor<'_> {
+    fn skip(&mut self, expected: &[u8]) -> Option<()> {
+        self.0 = self.0.strip_prefix(expected)?;
+        Some(())
+    }
+
+    /// Reads items with commas between them, and then `end`.
+    fn items(&mut self, end: &[u8], mut item: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        if !self.0.starts_with(end) {
+            item(self)?;
+            while self.skip(b",").is_some() {
+                item(self)?;
+            }
+        }
+        self.skip(end)
+    }
+
+    /// Reads a quoted name that ends in a number. Returns the number, and how many digits it has.
+    fn name(&mut self, prefix: &[u8]) -> Option<(u32, usize)> {
+        self.skip(prefix)?;
+        let (mut number, mut digits) = (0, 0);
+        while digits < 9
+            && let Some(digit @ b'0'..=b'9') = self.0.get(digits)
+        {
+            number = number * 10 + u32::from(digit - b'0');
+            digits += 1;
+        }
+        self.0 = &self.0[digits..];
+        self.skip(b"\"").map(|()| (number, digits))
+    }
+
+    /// Reads a broker name exactly as `group_name` writes it.
+    fn group(&mut self) -> Option<usize> {
+        let (group, digits) = self.name(b"\"broker-")?;
+        let needed = group.checked_ilog10().unwrap_or(0) as usize + 1;
+        (digits == needed.max(5)).then_some(group as usize)
+    }
+}
