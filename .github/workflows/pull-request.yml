@@ -67,7 +67,7 @@ jobs:
         run: git worktree add ../base HEAD^ && cd ../base && cargo build --release --locked --bin namesrv
       # Separately, so that loadgen adds no features to the server's dependencies.
       - run: cargo build --release --locked --bin namesrv && cargo build --release --locked -p loadgen
-      - name: The change needs no more CPU time for a request
+      - name: The change needs no more CPU time, and delays no route reads
         if: github.event_name == 'pull_request'
         shell: bash # with pipefail
         run: |

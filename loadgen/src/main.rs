@@ -8,7 +8,8 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use loadgen::compare::ratio::{FailIf, Word, compare};
 use loadgen::compare::{
-    CompareArgs, FAILED, Output, Stop, check_stored, primary_of, read_result, run_compare, write,
+    CompareArgs, FAILED, Output, Stop, check_stored, primary_of, read_result, run_compare,
+    run_default_compare, write,
 };
 use loadgen::drive::server::default_target;
 use loadgen::find_max::{FindMaxArgs, find_max};
@@ -66,7 +67,8 @@ enum Command {
     },
     /// Compare two servers, or stored results, and say which one is faster
     ///
-    /// Runs are short unless you give --warmup and --duration: 1s and 2s.
+    /// Runs are short unless you give --warmup and --duration: 1s and 2s. Without --scenario, --rate and
+    /// --primary, each round has a closed loop for CPU time and rate, and an open loop for the p99.
     Compare(Box<CompareArgs>),
     /// Find the highest rate of route reads at which a server meets a latency objective
     ///
@@ -158,7 +160,11 @@ fn execute() -> Result<i32, Box<dyn Error>> {
             if !is_given("rounds") {
                 args.time_limit.get_or_insert(COMPARE_TIME_LIMIT);
             }
-            run_compare(&args)
+            // `is_given` cannot tell, because the default scenario was inserted as if it was given.
+            match std::env::args().any(|word| word.split('=').next() == Some("--scenario")) {
+                true => run_compare(&args),
+                false => run_default_compare(&args),
+            }
         }
         Some(Command::FindMax(mut args)) => {
             choose_server(&mut args.options)?;

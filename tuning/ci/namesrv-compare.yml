@@ -39,7 +39,8 @@ jobs:
           sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
           cargo bench --bench icount --no-default-features --locked
 
-      # Fails when the change needs at least 5 % more CPU time per request, and that is no accident.
+      # Fails when the change needs 5 % more CPU time per request, responds to 5 % fewer reads, or raises the
+      # p99 of an open loop by 50 %, and that is no accident.
       - name: Compare
         if: always() && steps.build.outcome == 'success'
         run: |

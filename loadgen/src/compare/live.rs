@@ -8,8 +8,8 @@
 
 use std::error::Error;
 
-use crate::compare::ratio::{ERROR, FailIf, Round, Word, compare, compare_with_error};
-use crate::compare::{CompareArgs, check_verdict, primary, write};
+use crate::compare::ratio::{ERROR, FailIf, Round, Word, compare};
+use crate::compare::{CompareArgs, Runs, check_verdict, open_loop, primary, write};
 use crate::host;
 use crate::judge::verdict::Verdict;
 use crate::options::Options;
@@ -20,14 +20,24 @@ use crate::run::{Target, run};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loop {
+    /// The load that the options describe.
+    Given,
+    AddedOpen,
+}
+
 struct Side {
     options: Options,
     /// With `--keep-servers`.
     kept: Option<Target>,
 }
 
-/// Returns the rounds, and the probability of error that is left for their verdict.
-pub(super) fn rounds(args: &CompareArgs, [a, b]: [&String; 2]) -> Outcome<(Vec<Round>, f64)> {
+pub(super) fn runs(
+    args: &CompareArgs,
+    [a, b]: [&String; 2],
+    adds_open_loop: bool,
+) -> Outcome<Runs> {
     if let Some(folder) = &args.out {
         std::fs::create_dir_all(folder)?;
     }
@@ -48,7 +58,7 @@ pub(super) fn rounds(args: &CompareArgs, [a, b]: [&String; 2]) -> Outcome<(Vec<R
     for number in 1..=args.warm_rounds as usize {
         for side in order(number) {
             // A cold server may be saturated, but never wrong.
-            let result = sides[side].run()?;
+            let result = sides[side].run(Loop::Given)?;
             if result.verdict == Verdict::WrongAnswers {
                 check_verdict(&result, format!("warm-up: {}", verdict(&result)))?;
             }
@@ -58,7 +68,11 @@ pub(super) fn rounds(args: &CompareArgs, [a, b]: [&String; 2]) -> Outcome<(Vec<R
     until_decided(
         args,
         || host::now() < deadline,
-        |number| round(args, &mut sides, number),
+        |number| {
+            let given = round(args, &mut sides, number, Loop::Given)?;
+            let open = adds_open_loop.then(|| round(args, &mut sides, number, Loop::AddedOpen));
+            Ok((given, open.transpose()?))
+        },
     )
 }
 
@@ -67,35 +81,39 @@ pub(super) fn rounds(args: &CompareArgs, [a, b]: [&String; 2]) -> Outcome<(Vec<R
 fn until_decided(
     args: &CompareArgs,
     has_time: impl Fn() -> bool,
-    mut measure: impl FnMut(usize) -> Outcome<Round>,
-) -> Outcome<(Vec<Round>, f64)> {
+    mut measure: impl FnMut(usize) -> Outcome<(Round, Option<Round>)>,
+) -> Outcome<Runs> {
     let primary = primary(&args.primary, &args.options);
-    let mut rounds = (1..=args.rounds as usize)
-        .map(&mut measure)
-        .collect::<Outcome<Vec<_>>>()?;
-    let (mut error, mut look_at) = (ERROR, rounds.len());
-    while has_time() {
-        if rounds.len() == look_at {
-            (error, look_at) = (error / 2.0, look_at * 2);
-            if compare_with_error(&rounds, &primary, args.min_effect, error)?.0 != Word::CannotTell
-            {
+    let mut runs = Runs {
+        rounds: Vec::new(),
+        open_rounds: Vec::new(),
+        error: ERROR,
+    };
+    let mut look_at = args.rounds as usize;
+    while runs.rounds.len() < args.rounds as usize || has_time() {
+        if runs.rounds.len() == look_at {
+            (runs.error, look_at) = (runs.error / 2.0, look_at * 2);
+            if runs.compare(&primary, args.min_effect)?.0 != Word::CannotTell {
                 break;
             }
         }
-        rounds.push(measure(rounds.len() + 1)?);
+        let (given, open) = measure(runs.rounds.len() + 1)?;
+        runs.rounds.push(given);
+        runs.open_rounds.extend(open);
     }
-    Ok((rounds, error))
+    Ok(runs)
 }
 
 const fn order(number: usize) -> [usize; 4] {
     [[1, 0, 0, 1], [0, 1, 1, 0]][number % 2]
 }
 
-fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize) -> Outcome<Round> {
+fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize, load: Loop) -> Outcome<Round> {
     let mut round = Round::default();
     for (index, side) in order(number).into_iter().enumerate() {
-        let name = format!("round{number}-{}{}", index + 1, ["a", "b"][side]);
-        let result = sides[side].measure(args, &name)?;
+        let prefix = if load == Loop::Given { "" } else { "open-" };
+        let name = format!("{prefix}round{number}-{}{}", index + 1, ["a", "b"][side]);
+        let result = sides[side].measure(args, &name, load)?;
         // Fails now, and not after all runs, if the run has no metric that can decide.
         let alike = [[vec![result.clone()], vec![result.clone()]]];
         compare(&alike, &primary(&args.primary, &args.options), 0.0)?;
@@ -111,20 +129,25 @@ fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize) -> Outcome<Ro
 }
 
 impl Side {
-    fn run(&mut self) -> Outcome<RunResult> {
+    fn run(&mut self, load: Loop) -> Outcome<RunResult> {
+        let options = match load {
+            Loop::Given => self.options.clone(),
+            Loop::AddedOpen => open_loop::options(&self.options),
+        };
         match &mut self.kept {
-            Some(target) => target.run(self.options.clone(), true, None),
-            None => run(self.options.clone(), true),
+            Some(target) => target.run(options, true, None),
+            None => run(options, true),
         }
     }
 
     /// Repeats a run until it has a verdict.
-    fn measure(&mut self, args: &CompareArgs, name: &str) -> Outcome<RunResult> {
+    fn measure(&mut self, args: &CompareArgs, name: &str, load: Loop) -> Outcome<RunResult> {
         let needed = args.primary.iter().map(String::as_str);
-        let mut needed = needed.chain(args.output.fail_if.iter().filter_map(FailIf::metric));
+        let needed = needed.chain(args.output.fail_if.iter().filter_map(FailIf::metric));
+        let mut needed = needed.filter(|_| load == Loop::Given);
         let mut retries = 0..args.retries;
         loop {
-            let result = self.run()?;
+            let result = self.run(load)?;
             let why = format!("{name}: {}", verdict(&result));
             if !args.output.quiet {
                 eprintln!("{why}");
@@ -150,6 +173,7 @@ mod tests {
     use clap::{Args, Command, FromArgMatches};
 
     use super::*;
+    use crate::plan::request::Op;
     use crate::report::metric::example;
 
     /// B needs `noise` times as much CPU time as A in every second round, and A in the others.
@@ -163,20 +187,40 @@ mod tests {
         let done = Cell::new(0);
         let measure = |number: usize| {
             done.set(number);
-            Ok([number, number + 1].map(|turn| {
+            let round = [number, number + 1].map(|turn| {
                 let mut run = example();
                 run.server.as_mut().unwrap().cpu_per_request_us = Some([1.0, noise][turn % 2]);
                 vec![run]
-            }))
+            });
+            Ok((round, None))
         };
-        let (rounds, error) =
-            until_decided(&args, || done.get() < time_for_rounds, measure).unwrap();
+        let runs = until_decided(&args, || done.get() < time_for_rounds, measure).unwrap();
         (
-            rounds.len(),
-            compare_with_error(&rounds, &args.primary, 0.05, error)
-                .unwrap()
-                .0,
+            runs.rounds.len(),
+            runs.compare(&args.primary, 0.05).unwrap().0,
         )
+    }
+
+    #[test]
+    fn the_open_loop_decides_if_its_p99_differs_by_half() {
+        let of = |p99_of_b: u64| {
+            let open = [1000, p99_of_b].map(|p99_us| {
+                let mut run = example();
+                let route = run.requests.get_mut(&Op::Route).unwrap();
+                route.without_stalls.as_mut().unwrap().p99_us = p99_us;
+                vec![run]
+            });
+            let runs = Runs {
+                rounds: vec![[vec![example()], vec![example()]]; 3],
+                open_rounds: vec![open; 3],
+                error: ERROR,
+            };
+            runs.compare(&["cpu".to_owned()], 0.05).unwrap().0
+        };
+        assert_eq!(
+            [600, 1400, 1600].map(of),
+            [Word::Faster, Word::NoDifference, Word::Slower]
+        );
     }
 
     #[test]

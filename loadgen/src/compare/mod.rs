@@ -2,6 +2,7 @@
 
 pub(crate) mod limit;
 mod live;
+mod open_loop;
 pub mod ratio;
 
 use std::error::Error;
@@ -13,7 +14,9 @@ use namesrv::settings::text::decode_strictly;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::compare::ratio::{Checked, ERROR, FailIf, Round, Row, Word, compare_with_error};
+use crate::compare::ratio::{
+    Checked, ERROR, FailIf, Round, Row, Word, compare_with_error, word_for,
+};
 use crate::judge::verdict::Verdict;
 use crate::options::Options;
 use crate::report::metric::{check_path, metrics, text, value};
@@ -70,7 +73,7 @@ pub struct CompareArgs {
     #[arg(long, hide = true)]
     pub md: Option<PathBuf>,
     /// Metrics that decide the verdict [default: CPU time per request, and p50 and p99 of route reads,
-    /// or with --closed their number per second]
+    /// or with --closed their number per second; without --scenario also the p99 of an open loop]
     #[arg(long, value_delimiter = ',')]
     pub primary: Vec<String>,
     /// Smallest difference that matters
@@ -148,7 +151,7 @@ pub struct Comparison {
     /// Primary metrics first.
     pub rows: Vec<Row>,
     pub checked: Vec<Checked>,
-    /// What a reader must know about stored results of older versions.
+    /// What a reader must know about the added open loop, and about stored results of older versions.
     #[serde(default)]
     pub notes: Vec<String>,
 }
@@ -166,24 +169,61 @@ pub struct Stop {
 /// # Errors
 /// There is no comparison, or it could not be written.
 pub fn run_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
+    compare_and_write(args, false)
+}
+
+/// [`run_compare`] for a command line without `--scenario`. Unless the options choose an open loop or the
+/// metrics, each round is followed by one in an open loop, whose p99 decides too.
+///
+/// # Errors
+/// There is no comparison, or it could not be written.
+#[doc(hidden)]
+pub fn run_default_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
+    compare_and_write(args, args.options.closed && args.primary.is_empty())
+}
+
+/// The runs of a comparison.
+struct Runs {
+    rounds: Vec<Round>,
+    /// The same rounds in the added open loop; empty without one.
+    open_rounds: Vec<Round>,
+    /// The probability of error that is left for the verdict.
+    error: f64,
+}
+
+impl Runs {
+    fn compare(&self, primary: &[String], min_effect: f64) -> Result<(Word, Vec<Row>), String> {
+        compare_with_error(
+            &self.rounds,
+            &self.open_rounds,
+            primary,
+            min_effect,
+            self.error,
+        )
+    }
+}
+
+fn compare_and_write(args: &CompareArgs, adds_open_loop: bool) -> Result<i32, Box<dyn Error>> {
     args.primary.iter().try_for_each(|path| check_path(path))?;
-    let (a, b, (rounds, error)) = match (&args.results[..], &args.a, &args.b) {
-        ([a, b], ..) => (a, b, (stored_rounds(a, b)?, ERROR)),
-        (_, Some(a), Some(b)) => (a, b, live::rounds(args, [a, b])?),
+    let (a, b, all) = match (&args.results[..], &args.a, &args.b) {
+        ([a, b], ..) => (a, b, stored_runs(a, b)?),
+        (_, Some(a), Some(b)) => (a, b, live::runs(args, [a, b], adds_open_loop)?),
         _ => return Err("give two result files, or --a and --b".into()),
     };
+    let rounds = &all.rounds;
     let [first_a, first_b] = [&rounds[0][0][0], &rounds[0][1][0]];
     let primary = primary_of(&args.primary, first_a);
-    let (verdict, rows) = compare_with_error(&rounds, &primary, args.min_effect, error)?;
+    let (verdict, rows) = all.compare(&primary, args.min_effect)?;
     let conditions = args.output.fail_if.iter();
-    let checked = conditions.map(|fail_if| fail_if.check(&rounds, verdict, &rows));
+    let checked = conditions.map(|fail_if| fail_if.check(rounds, verdict, &rows));
     let checked = checked.collect::<Result<_, _>>()?;
     let runs = [("A", first_a), ("B", first_b)];
     let notes = runs
         .iter()
         .filter_map(|(name, run)| Some(format!("{name} is {}", run.caveat()?)));
+    let open_loop = open_loop::note(&all.open_rounds, args.min_effect);
     let comparison = Comparison {
-        notes: notes.collect(),
+        notes: notes.chain(open_loop).collect(),
         a: a.clone(),
         b: b.clone(),
         tool: first_a.tool.clone(),
@@ -274,7 +314,7 @@ pub fn check_stored(stored: &RunResult, options: &Options, host: &str) -> Result
     is_same.then_some(()).ok_or(Stop { exit_code, why })
 }
 
-fn stored_rounds(a: &str, b: &str) -> Result<Vec<Round>, Box<dyn Error>> {
+fn stored_runs(a: &str, b: &str) -> Result<Runs, Box<dyn Error>> {
     let read = |list: &str| -> Result<Vec<_>, _> {
         let paths = list.split(',').map(Path::new);
         paths.map(read_result).collect()
@@ -286,20 +326,24 @@ fn stored_rounds(a: &str, b: &str) -> Result<Vec<Round>, Box<dyn Error>> {
     let mut all = a.iter().chain(&b);
     all.try_for_each(|result| check_stored(result, &a[0].options, &a[0].host))?;
     let pairs = a.into_iter().zip(b);
-    Ok(pairs.map(|(a, b)| [vec![a], vec![b]]).collect())
+    Ok(Runs {
+        rounds: pairs.map(|(a, b)| [vec![a], vec![b]]).collect(),
+        open_rounds: Vec::new(),
+        error: ERROR,
+    })
 }
 
 impl Comparison {
     /// The comparison as Markdown, which is easy to read in a terminal as well.
     pub fn markdown(&self) -> String {
+        let word = word_for(self.verdict, self.rows.iter().filter(|row| row.is_primary));
         let sentence = match self.verdict {
-            Word::Faster => "B is **faster** than A",
-            Word::Slower => "B is **slower** than A",
+            Word::Faster | Word::Slower => &format!("B is **{word}** than A"),
             Word::NoDifference => "**No difference** between A and B",
             Word::CannotTell => {
                 "These runs **cannot tell** whether A and B differ: more rounds would help"
             }
-            Word::Mixed => "B is **faster and slower** than A, depending on the metric",
+            Word::Mixed => "B is **better and worse** than A, depending on the metric",
         };
         let mut out = format!("### {sentence}\n\nA: `{}`  \nB: `{}`\n\n", self.a, self.b);
         // Writing into a string cannot fail.
@@ -321,13 +365,13 @@ impl Comparison {
                 &text(&row.metric, row.b),
                 &format!("{:.3}", row.ratio),
                 &row.interval.map(interval).unwrap_or_default(),
-                row.verdict.text(),
+                word_for(row.verdict, [row]),
             ]);
         }
         let _ = writeln!(
             out,
             "\nThe metrics in bold decide. Ratios are means of {} rounds; an interval contains the true \
-             ratio with a probability of 95 % or more. Faster and slower mean that the interval excludes 1 \
+             ratio with a probability of 95 % or more. Faster and slower, or smaller and larger, mean that the interval excludes 1 \
              and that the difference matters (--min-effect); no difference means that no ratio in the \
              interval matters.\n",
             self.rounds,

@@ -16,6 +16,7 @@ use statrs::distribution::{ContinuousCDF, StudentsT};
 use statrs::statistics::{Data, OrderStatistics, Statistics};
 
 use crate::compare::limit::Limit;
+use crate::compare::open_loop;
 use crate::report::metric::{is_gain, metrics, resolve, text, value};
 use crate::report::result::RunResult;
 
@@ -116,6 +117,20 @@ impl Row {
     }
 }
 
+/// The word for a verdict. Memory is smaller or larger, not faster or slower. `rows` are those that the
+/// verdict sums up.
+pub(super) fn word_for<'a>(verdict: Word, rows: impl IntoIterator<Item = &'a Row>) -> &'static str {
+    let differs = |row: &&Row| matches!(row.verdict, Word::Faster | Word::Slower);
+    let mut different = rows.into_iter().filter(differs).peekable();
+    let is_memory =
+        different.peek().is_some() && different.all(|row| resolve(&row.metric).ends_with("_bytes"));
+    match verdict {
+        Word::Faster if is_memory => "smaller",
+        Word::Slower if is_memory => "larger",
+        _ => verdict.text(),
+    }
+}
+
 fn median(values: Vec<f64>) -> f64 {
     Data::new(values).median()
 }
@@ -129,19 +144,23 @@ pub fn compare(
     primary: &[String],
     min_effect: f64,
 ) -> Result<(Word, Vec<Row>), String> {
-    compare_with_error(rounds, primary, min_effect, ERROR)
+    compare_with_error(rounds, &[], primary, min_effect, ERROR)
 }
 
-/// [`compare`], with `error` as the probability that equal servers are called different.
+/// [`compare`], with `error` as the probability that equal servers are called different. If there are
+/// `open_rounds`, their p99 decides too.
 pub(super) fn compare_with_error(
     rounds: &[Round],
+    open_rounds: &[Round],
     primary: &[String],
     min_effect: f64,
     error: f64,
 ) -> Result<(Word, Vec<Row>), String> {
-    let error = error / primary.len().max(1) as f64;
+    let deciding = primary.len() + usize::from(!open_rounds.is_empty());
+    let error = error / deciding.max(1) as f64;
     let rows = primary.iter();
     let rows = rows.filter_map(|metric| Row::new(metric, rounds, error, min_effect));
+    let rows = rows.chain(open_loop::row(open_rounds, error, min_effect));
     let is_primary = true;
     let mut rows: Vec<Row> = rows.map(|row| Row { is_primary, ..row }).collect();
     if rows.is_empty() {
@@ -215,12 +234,9 @@ impl FailIf {
         let (failed, found) = match &self.limit {
             None => {
                 let primary = rows.iter().filter(|row| row.is_primary);
+                let word = word_for(verdict, primary.clone());
                 let ratios = primary.map(|row| format!("{} {:.2}x", row.metric, row.ratio));
-                let found = format!(
-                    "{} ({})",
-                    ratios.collect::<Vec<_>>().join(", "),
-                    verdict.text()
-                );
+                let found = format!("{} ({word})", ratios.collect::<Vec<_>>().join(", "));
                 (matches!(verdict, Word::Slower | Word::Mixed), found)
             }
             Some(limit) => limit

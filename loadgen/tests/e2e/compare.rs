@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use loadgen::compare::Comparison;
+use loadgen::compare::{Comparison, read_result};
+use loadgen::report::result::RunResult;
 use serde_json::Value;
 
 use crate::faulty::{Fault, serve};
-use testkit::harness::{PATIENCE, binary, wait_until};
+use crate::tool::server_with;
+use testkit::harness::{Home, PATIENCE, binary, wait_until};
 
 /// Short runs of a small cluster, whatever the machine of the test is busy with.
 pub(crate) const QUICK: [&str; 7] = [
@@ -179,6 +181,69 @@ fn a_server_that_waits_is_slower() {
     assert_eq!(code, Some(6), "{output}");
     let row = output.lines().find(|line| line.contains("answered_per_s"));
     assert!(row.is_some_and(|row| row.contains("slower")), "{output}");
+}
+
+#[test]
+#[ignore = "heavy: a closed loop"]
+fn only_the_default_scenario_gets_an_open_loop() {
+    for (words, has_open_loop) in [(&[][..], true), (&["--scenario=reads"], false)] {
+        let folder = fresh_folder("compare-open-loop");
+        let mut tool = with_itself(&folder);
+        tool.args(["--rounds=1", "--duration=200ms"]).args(words);
+        let (code, all) = code_and_output(&tool.output().unwrap());
+        assert_eq!(code, Some(0), "{all}");
+        assert_eq!(
+            all.contains("**open_loop.route.p99_us**"),
+            has_open_loop,
+            "{all}"
+        );
+        let open = read_result(&folder.join("open-round1-1a.json"));
+        assert_eq!(open.is_ok_and(|run| !run.options.closed), has_open_loop);
+    }
+}
+
+#[test]
+#[ignore = "manual: a minute, and an optimized build"]
+fn a_pause_that_costs_no_cpu_time_fails_the_gate() {
+    let home = Home::new();
+    let sleeper = server_with(
+        &home,
+        "sleeps.c",
+        &["-DSLEEP_US=20000", "-DPERIOD_US=1000000"],
+    );
+    let mut tool = tool();
+    tool.args(["--a", &binary().to_string(), "--b", &sleeper]);
+    tool.args(["--warmup=200ms", "--duration=500ms", "--fail-if=slower"]);
+    let (code, all) = code_and_output(&tool.output().unwrap());
+    assert_eq!(code, Some(6), "{all}");
+    let row = all.lines().find(|line| line.contains("**open_loop"));
+    assert!(row.is_some_and(|row| row.contains("slower")), "{all}");
+}
+
+#[test]
+fn less_memory_is_not_called_faster() {
+    let home = Home::new();
+    let mut run = RunResult::parse(include_str!("../released/run-version-3.json")).unwrap();
+    for (name, memory_bytes) in [("large.json", 9 << 20), ("small.json", 3 << 20)] {
+        run.server.get_or_insert_default().memory_bytes = memory_bytes;
+        std::fs::write(home.path(name), serde_json::to_string(&run).unwrap()).unwrap();
+    }
+    for (files, word) in [
+        (["large.json", "small.json"], "smaller"),
+        (["small.json", "large.json"], "larger"),
+    ] {
+        let mut tool = tool();
+        tool.current_dir(home.path("")).args(files);
+        tool.args(["--primary=server.memory_bytes", "--fail-if=slower"]);
+        let (_, all) = code_and_output(&tool.output().unwrap());
+        for part in [
+            format!("B is **{word}**"),
+            format!("| {word} "),
+            format!("({word})"),
+        ] {
+            assert!(all.contains(&part), "{part} is missing in\n{all}");
+        }
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::{Condvar, Mutex};
 use std::thread::available_parallelism;
 
 use loadgen::report::result::RunResult;
-use testkit::harness::Home;
+use testkit::harness::{Home, binary};
 
 /// A small cluster that makes all kinds of requests within a few seconds. No answer is called slow,
 /// because the machine may be busy with other tests.
@@ -37,6 +37,20 @@ pub(crate) fn output(command: &mut Command) -> (i32, String) {
     let output = command.output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat());
     (output.status.code().unwrap(), text.unwrap())
+}
+
+/// The command of a server into which this C file is preloaded.
+pub(crate) fn server_with(home: &Home, source: &str, macros: &[&str]) -> String {
+    let library = home.path("preloaded.so");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", &format!("tests/e2e/{source}")]);
+    let compiled = output(compiler.args(macros).arg("-o").arg(&library));
+    assert_eq!(compiled.0, 0, "{compiled:?}");
+    format!(
+        "env LD_PRELOAD={} {} -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}}",
+        library.display(),
+        binary()
+    )
 }
 
 static RUNS: Mutex<usize> = Mutex::new(0);

@@ -1,0 +1,77 @@
+//! The open loop that `compare` adds to its default closed loop.
+//!
+//! A closed loop stops sending while the server pauses, so a pause delays one read of each client and
+//! hardly moves the p99. An open loop keeps sending, so a pause of 2 % of the time delays 2 % of the
+//! reads.
+
+use crate::compare::ratio::{Round, Row};
+use crate::options::Options;
+use crate::report::metric::value;
+use crate::units::{MILLISECOND, Nanos, SECOND, Time};
+
+const ROW_NAME: &str = "open_loop.route.p99_us";
+/// Route reads per second: enough for a p99 in a short run, and a small load for any server.
+const RATE: f64 = 2000.0;
+/// A p99 varies much more between runs than CPU time does.
+const MIN_EFFECT: f64 = 0.5;
+const LONGEST_WARMUP: Nanos = 250 * MILLISECOND;
+
+/// The options of the open loop that goes with this closed loop.
+pub(super) fn options(closed: &Options) -> Options {
+    Options {
+        closed: false,
+        rate: Some(RATE),
+        warmup: Time(closed.warmup.0.min(LONGEST_WARMUP)),
+        duration: Time(closed.duration.0.max(SECOND)),
+        // The ratio judges the latencies, so a busy machine must not leave a run without a verdict.
+        slow: Time(closed.slow.0.max(closed.timeout.0)),
+        ..closed.clone()
+    }
+}
+
+/// Other programs on a CI machine can delay reads for as long as the pauses that this must find. So the
+/// p99 leaves out stalls, unless they delayed every read of a run.
+fn metric(rounds: &[Round]) -> &'static str {
+    let without_stalls = "requests.route.without_stalls.p99_us";
+    let mut runs = rounds.iter().flatten().flatten();
+    match runs.all(|run| value(run, without_stalls).is_some()) {
+        true => without_stalls,
+        false => "requests.route.p99_us",
+    }
+}
+
+/// Compares the runs of the open loop; `None` if there are none.
+pub(super) fn row(rounds: &[Round], error: f64, min_effect: f64) -> Option<Row> {
+    rounds.first()?;
+    let row = Row::new(metric(rounds), rounds, error, min_effect.max(MIN_EFFECT))?;
+    Some(Row {
+        metric: ROW_NAME.to_owned(),
+        ..row
+    })
+}
+
+/// Explains that row to a reader of the comparison.
+pub(super) fn note(rounds: &[Round], min_effect: f64) -> Option<String> {
+    let command = rounds.first()?[0].first()?.options.portable().command();
+    let metric = metric(rounds);
+    let percent = min_effect.max(MIN_EFFECT) * 100.0;
+    Some(format!(
+        "`{ROW_NAME}` is `{metric}` of `{command}`. Differences from {percent:.0} % matter there."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::metric::example;
+
+    #[test]
+    fn a_run_without_an_undisturbed_read_does_not_remove_the_row() {
+        let mut disturbed = example();
+        for requests in disturbed.requests.values_mut() {
+            requests.without_stalls = None;
+        }
+        let rounds = [[vec![example()], vec![disturbed]]];
+        assert_eq!(row(&rounds, 0.05, 0.05).map(|row| row.ratio), Some(1.0));
+    }
+}
