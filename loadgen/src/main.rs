@@ -105,8 +105,8 @@ Verdicts and exit codes:
   3  NO VERDICT        the machine stood still, or the tool was busy, nearly all the time; the result
                        names a command that helps
   4  WRONG ANSWERS     the server showed something else than the brokers registered, or went away
-  5  SLOW SERVER       more than 1 in 200 answers or route reads took longer than --slow, or a mass
-                       start longer than --visible-within
+  5  SLOW SERVER       more than 1 in 200 answers or route reads took longer than --slow, a mass
+                       start longer than --visible-within, or a herd longer than its limit (--poll-sync)
      SATURATED SERVER  more than 1 in 1,000 requests were refused or late, or one was never answered
   6                    a --fail-if holds, or find-max found no rate
 

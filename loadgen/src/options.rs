@@ -135,7 +135,8 @@ pub struct Options {
     /// Time between two reads of the same route by a client
     #[arg(long, default_value = "30s")]
     pub poll: Time,
-    /// All clients poll at the same instant
+    /// All clients poll at the same instant. The last one must have its routes within --slow for every
+    /// 500 reads of that instant
     #[arg(long)]
     pub poll_sync: bool,
     /// Clients read topics that every broker has

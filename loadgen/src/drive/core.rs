@@ -17,7 +17,7 @@ use crate::host;
 use crate::judge::lists::KnownEntries;
 use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
 use crate::judge::run::Run;
-use crate::judge::{Fault, JudgeQueue, KnownAnswers};
+use crate::judge::{Fault, JudgeQueue, KnownAnswers, herd};
 use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer, Schedule, peers};
 use crate::units::{Nanos, SECOND};
@@ -322,16 +322,31 @@ impl Core {
 
     fn send_due(&mut self, now: Nanos, start: Nanos) {
         let run = Arc::clone(&self.run);
+        // A client of a herd sends its reads with one system call. With one for each read, the tool would
+        // need longer for a herd than the server does.
+        let is_herd = herd::limit(&run.plan.options).is_some() && !run.is_server_away();
+        let mut unflushed = None;
         for _ in 0..EVENTS_PER_TURN {
             let elapsed = now.checked_sub(start);
             let due = elapsed.and_then(|elapsed| self.schedule.pop_due(&run.plan, elapsed));
             let Some(event) = due else {
                 break;
             };
-            match event.action {
-                Action::Start => self.due_starts.push_back((event.peer, start + event.at)),
-                action => self.act(event.peer, action, start + event.at, event.count),
+            match (event.peer, event.action) {
+                (peer, Action::Start) => self.due_starts.push_back((peer, start + event.at)),
+                (peer @ Peer::Client(client), Action::Read) if is_herd => {
+                    let slot = self.slots[&peer];
+                    if let Some(other) = unflushed.replace(slot).filter(|other| *other != slot) {
+                        self.flush(other);
+                    }
+                    self.connect(slot);
+                    self.read(slot, client, event.count, start + event.at);
+                }
+                (peer, action) => self.act(peer, action, start + event.at, event.count),
             }
+        }
+        if let Some(slot) = unflushed {
+            self.flush(slot);
         }
         self.start_brokers(now);
     }
@@ -387,7 +402,12 @@ impl Core {
     fn read(&mut self, slot: usize, client: u32, count: u32, due: Nanos) {
         let index = count % self.run.plan.options.client_topics;
         let request = self.run.plan.client_request(client, index);
-        self.submit(slot, Op::Route, request, due, None);
+        let sent = self.recorder.send(Op::Route, request, due, None);
+        let timing = Timing {
+            is_mass_start: herd::limit(&self.run.plan.options).is_some(),
+            held: 0,
+        };
+        self.conns[slot].submit(sent, timing);
     }
 
     /// In a closed loop each response sends the next request.

@@ -13,7 +13,7 @@ use crate::host;
 use crate::judge::answers::refused;
 use crate::judge::measure::{End, Sent, Timing};
 use crate::judge::state::Presence;
-use crate::judge::{Case, Fault, Finding};
+use crate::judge::{Case, Fault, Finding, herd};
 use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer};
 use crate::plan::topology::{broker_addr, parse_addr};
@@ -21,7 +21,9 @@ use crate::units::Nanos;
 
 impl Core {
     pub(super) fn answered(&mut self, slot: usize, answer: Answer) {
-        let Some(InFlight { sent, timing, .. }) = self.conns[slot].take_request(answer.opaque)
+        let Some(InFlight {
+            sent, mut timing, ..
+        }) = self.conns[slot].take_request(answer.opaque)
         else {
             let text = format!(
                 "an answer to request {}, which was never sent",
@@ -41,6 +43,12 @@ impl Core {
         } else {
             End::Answered
         };
+        if let Some(limit) = herd::limit(&self.run.plan.options).filter(|_| sent.is_measured) {
+            match peer {
+                Peer::Client(_) => self.run.herds.note_response(sent.due, now),
+                _ => timing.is_mass_start = self.run.herds.covers(sent.due, now, limit),
+            }
+        }
         self.recorder.finish_timed(sent, timing, now, end);
         if self.run.plan.options.closed {
             self.read_next(slot, answer.opaque);

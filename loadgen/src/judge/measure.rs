@@ -88,7 +88,7 @@ pub struct Measured {
     pub slow_by_tool: u64,
     /// Requests that were fast once they were sent, but slow from their due time, without a stall.
     pub sent_late: u64,
-    /// Slow registrations of a mass start, which `--visible-within` judges.
+    /// Slow registrations of a mass start and slow requests of a herd, which have limits of their own.
     pub slow_in_mass_start: u64,
     /// Latencies of undisturbed requests.
     pub latency: Latencies,
@@ -267,7 +267,7 @@ impl Sent {
 pub(crate) struct Timing {
     /// How long the request waited unsent for the response to an earlier one.
     pub(crate) held: Nanos,
-    /// Whether it is a registration of one of many brokers that start at once.
+    /// Whether it is a registration of one of many brokers that start at once, or part of a herd.
     pub(crate) is_mass_start: bool,
 }
 

@@ -6,6 +6,7 @@
 //! (`lists.rs`), and counts any other response as unread.
 
 pub mod answers;
+pub(crate) mod herd;
 pub(crate) mod lists;
 pub mod measure;
 pub mod run;

@@ -8,6 +8,7 @@ use crate::access::Access;
 use crate::host;
 use crate::judge::Finding;
 use crate::judge::answers::Truth;
+use crate::judge::herd::Herds;
 use crate::judge::stalls::Stalls;
 use crate::judge::state::ClusterState;
 use crate::plan::{Phases, Plan};
@@ -25,6 +26,7 @@ pub struct Run {
     pub phases: Phases,
     pub state: ClusterState,
     pub stalls: Arc<Stalls>,
+    pub(crate) herds: Herds,
     /// When the plan starts; 0 until all brokers and clients are connected.
     start: AtomicU64,
     /// When the NameServer was last stopped; 0 if it never was.
@@ -46,6 +48,7 @@ impl Run {
             state: ClusterState::new(&plan.topology),
             plan,
             stalls: Arc::default(),
+            herds: Herds::default(),
             start: AtomicU64::new(0),
             stopped_at: AtomicU64::new(0),
             back_at: AtomicU64::new(0),

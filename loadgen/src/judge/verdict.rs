@@ -9,9 +9,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::judge::Fault;
 use crate::judge::measure::{Findings, Interval, Measured, Milestone};
 use crate::judge::stalls::Stalled;
+use crate::judge::{Fault, herd};
 use crate::options::Options;
 use crate::plan::request::Op;
 use crate::units::{count_text, latency_text, meaning};
@@ -71,7 +71,8 @@ pub struct Machine {
     pub server_cpus: Vec<usize>,
     /// Times in which the host or other programs kept the server or the tool from running.
     pub stalls: Stalled,
-    /// The part of these times between a mass start and its last visible broker.
+    /// The part of these times between a mass start and its last visible broker, or the part by
+    /// which they made the longest herd longer.
     #[serde(default)]
     pub stalled_in_mass_start_ms: f64,
     /// Share of the CPU time that the host of the virtual machine took away.
@@ -132,7 +133,9 @@ pub fn decide(
         );
         reasons.push((Verdict::Slow, slow));
     }
-    if let Some(why) = late_mass_start(options, findings, machine) {
+    if let Some(why) =
+        late_mass_start(options, findings, machine).or_else(|| late_herd(options, total, machine))
+    {
         reasons.push((
             if is_busy {
                 Verdict::Unclear
@@ -197,6 +200,17 @@ fn late_mass_start(options: &Options, findings: &Findings, machine: &Machine) ->
     let last = latency_text(last_us);
     (options.has_mass_start() && is_late).then(|| {
         format!("the last starting broker was visible after {last}; --visible-within is {limit}")
+    })
+}
+
+/// The reason, if the last client of a herd had its routes too late.
+fn late_herd(options: &Options, total: &Interval, machine: &Machine) -> Option<String> {
+    let limit = herd::limit(options)?;
+    let last_us = total.ops.get(&Op::Route)?.from_due.0.max() as f64;
+    let is_late = last_us - machine.stalled_in_mass_start_ms * 1e3 > limit.0 as f64 / 1e3;
+    let last = latency_text(last_us);
+    is_late.then(|| {
+        format!("the last client of a herd had its routes after {last}; the limit is {limit}")
     })
 }
 
@@ -301,6 +315,25 @@ mod tests {
                 .unwrap()
                 .has_mass_start()
         );
+    }
+
+    #[test]
+    fn a_herd_is_judged_by_its_last_client() {
+        let of = |last_ms: u64, stalled_in_mass_start_ms: f64| {
+            let mut total = requests(0, 0, 0);
+            let route = total.ops.entry(Op::Route).or_default();
+            route.from_due.record(last_ms * 1_000_000);
+            route.slow_in_mass_start = 900;
+            let machine = Machine {
+                stalled_in_mass_start_ms,
+                ..Machine::default()
+            };
+            let options = Options::parse(["--scenario=thundering-herd"]).unwrap();
+            decide(&options, &total, &Findings::default(), &machine).0
+        };
+        assert_eq!(of(190, 0.0), Verdict::Ok);
+        assert_eq!(of(210, 0.0), Verdict::Slow);
+        assert_eq!(of(210, 20.0), Verdict::Ok);
     }
 
     #[test]

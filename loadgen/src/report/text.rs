@@ -1,5 +1,6 @@
 //! The result of a run as text.
 
+use crate::judge::herd;
 use crate::judge::measure::Milestone;
 use crate::judge::verdict::Verdict;
 use crate::plan::request::Op;
@@ -52,6 +53,7 @@ pub(super) fn reasons(result: &RunResult) -> String {
         route_reads(result),
         excuses(result),
         mass_start(result),
+        last_of_herd(result),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     let mut out = if parts.is_empty() {
@@ -108,7 +110,10 @@ fn excuses(result: &RunResult) -> Option<String> {
         (of.slow_by_tool_share, "while the tool was late"),
         (
             of.slow_in_mass_start_share,
-            "as registrations of a mass start",
+            match herd::limit(&result.options) {
+                Some(_) => "as part of a herd",
+                None => "as registrations of a mass start",
+            },
         ),
     ];
     let causes = causes.iter().filter(|(share, _)| *share > 0.0);
@@ -131,6 +136,16 @@ fn mass_start(result: &RunResult) -> Option<String> {
     (result.options.has_mass_start() && result.upgraded_from.is_none()).then(|| {
         format!("the last broker was visible after {last} ({calm} without stalls, limit {limit})")
     })
+}
+
+fn last_of_herd(result: &RunResult) -> Option<String> {
+    let limit = herd::limit(&result.options).filter(|_| result.upgraded_from.is_none())?;
+    let last_us = result.requests.get(&Op::Route)?.from_due.as_ref()?.max_us;
+    let calm_us = last_us.saturating_sub((result.machine.stalled_in_mass_start_ms * 1e3) as u64);
+    let (last, calm) = (us(last_us), us(calm_us));
+    Some(format!(
+        "the last client of a herd had its routes after {last} ({calm} without stalls, limit {limit})"
+    ))
 }
 
 fn us(us: u64) -> String {

@@ -11,10 +11,10 @@ use std::time::Duration;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap};
 use crate::host::{self, CpuTimes, ProcessSample};
-use crate::judge::Finding;
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::run::Run;
 use crate::judge::verdict::{Machine, decide};
+use crate::judge::{Finding, herd};
 use crate::options::Restart;
 use crate::plan::schedule::peers;
 use crate::report::hlog::HistogramLog;
@@ -328,6 +328,10 @@ impl<'a> Collector<'a> {
             let from = disturbed_at + away;
             let stalled = self.run.stalls.between(from, from + visible.0.max() * 1000);
             self.machine.stalled_in_mass_start_ms = round(stalled.total_ms);
+        }
+        if herd::limit(&plan.options).is_some() {
+            let stalled_ms = self.run.herds.stalled_ms(&self.run.stalls);
+            self.machine.stalled_in_mass_start_ms = round(stalled_ms);
         }
         let within_s = |at: Nanos| round((at as f64 - self.run.measured_from() as f64) / 1e9);
         let listed = self.findings.listed.iter();

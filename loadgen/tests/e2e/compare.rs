@@ -12,7 +12,7 @@ use loadgen::report::result::RunResult;
 use serde_json::Value;
 
 use crate::faulty::{Fault, serve};
-use crate::tool::server_with;
+use crate::tool::{preload, server_behind};
 use testkit::harness::{Home, PATIENCE, binary, wait_until};
 
 /// Short runs of a small cluster, whatever the machine of the test is busy with.
@@ -206,11 +206,11 @@ fn only_the_default_scenario_gets_an_open_loop() {
 #[ignore = "manual: a minute, and an optimized build"]
 fn a_pause_that_costs_no_cpu_time_fails_the_gate() {
     let home = Home::new();
-    let sleeper = server_with(
+    let sleeper = server_behind(&preload(
         &home,
         "sleeps.c",
         &["-DSLEEP_US=20000", "-DPERIOD_US=1000000"],
-    );
+    ));
     let mut tool = tool();
     tool.args(["--a", &binary().to_string(), "--b", &sleeper]);
     tool.args(["--warmup=200ms", "--duration=500ms", "--fail-if=slower"]);

@@ -1,6 +1,7 @@
 //! Every scenario against the real server, small: it must pass, and must have done what it says.
 
 use std::process::Command;
+use std::time::Duration;
 
 use crate::faulty::{self, serve};
 use crate::tool::run;
@@ -11,11 +12,15 @@ use loadgen::report::metric::value;
 use loadgen::report::result::RunResult;
 use testkit::harness::{Server, binary};
 
+/// With the limits of `SMALL`, this leaves only wrong, refused and missing responses to fail a scenario.
+/// `benches/scenarios-all` judges the times.
+const NO_TIMEOUT: &str = "--timeout=60s";
+
 /// Runs a scenario, and checks that it passes.
 fn passes(scenario: &str, words: &[&str]) -> RunResult {
     let server = Server::start();
     let name = format!("--scenario={scenario}");
-    let mut all = vec![name.as_str()];
+    let mut all = vec![name.as_str(), NO_TIMEOUT];
     all.extend_from_slice(words);
     let (code, text, result) = run(server.address, &all);
     assert_eq!((code, result.verdict), (0, Verdict::Ok), "{text}");
@@ -77,6 +82,7 @@ fn slaves_act_for_lost_masters() {
             server.address,
             &[
                 "--scenario=acting-master",
+                NO_TIMEOUT,
                 "--lose=30%",
                 "--return-after=600ms",
             ],
@@ -180,6 +186,7 @@ fn restart(server: &str, how: &str) -> (String, RunResult) {
         "--lose=0",
         "--heartbeat-timeout=0",
         "--duration=8s",
+        NO_TIMEOUT,
         &server,
         &how,
     ];
@@ -263,10 +270,27 @@ fn every_change_of_a_topic_is_visible_after_its_acknowledgement() {
 #[test]
 #[ignore = "waits: a run takes seconds"]
 fn herds_wide_topics_and_slow_readers_pass() {
-    passes("thundering-herd", &["--poll=1s"]);
+    let herd = passes("thundering-herd", &["--poll=1s", "--client-topics=60"]);
+    assert_eq!(sent(&herd, "route"), 2 * 20 * 60);
     passes("wide-topic", &["--clients=10", "--poll=500ms"]);
     let slow = passes("slow-readers", &["--slow-readers=5"]);
     assert_eq!(slow.answers.closed_slow_readers, 0);
+}
+
+#[test]
+#[ignore = "alone: other programs would be an excuse"]
+fn a_herd_beyond_its_limit_is_slow() {
+    let addr = serve(faulty::Fault::Late(Duration::from_millis(600)));
+    let words = [
+        "--scenario=thundering-herd",
+        "--poll=2s",
+        "--client-topics=60",
+        "--slow=50ms",
+    ];
+    let (code, text, result) = run(addr, &words);
+    let is_named = |reason: &String| reason.starts_with("the last client of a herd");
+    assert!(code == 5 && result.reasons.iter().any(is_named), "{text}");
+    assert!(result.answers.slow_in_mass_start_share > 0.0, "{text}");
 }
 
 #[test]
@@ -284,7 +308,7 @@ fn a_closed_loop_sends_as_answers_come() {
         "--heartbeat=0",
         "--cluster-poll=0",
     ];
-    let result = passes("steady", &words);
+    let result = passes("reads", &words);
     let answered = value(&result, "requests.route.answered").unwrap();
     assert!(answered > 20.0 * 4.0, "more than one for each in flight");
 }

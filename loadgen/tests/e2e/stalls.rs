@@ -1,6 +1,5 @@
 //! Only time that went to neither the server nor the tool is excused.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
@@ -8,16 +7,13 @@ use std::time::Duration;
 use loadgen::report::metric::value;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use testkit::harness::{Home, Server, binary};
+use testkit::harness::{Home, Server};
 
-use crate::tool::{Finished, output, run, start};
+use crate::tool::{Finished, preload, run, server_behind, start};
 
 /// Runs against a server that the tool starts behind this command.
 fn behind(prefix: &str, slow: &str) -> Finished {
-    let server = format!(
-        "--server={prefix} {} -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}}",
-        binary()
-    );
+    let server = format!("--server={}", server_behind(prefix));
     run(
         ([127, 0, 0, 1], 1).into(),
         &[&server, slow, "--duration=4s", "--rate=1000"],
@@ -28,17 +24,7 @@ fn behind(prefix: &str, slow: &str) -> Finished {
 #[ignore = "alone: other programs would be an excuse"]
 fn pauses_by_the_servers_own_threads_make_it_slow() {
     let home = Home::new();
-    let library = home.path("pauses.so");
-    let compiled = output(
-        Command::new("cc")
-            .args(["-shared", "-fPIC", "tests/e2e/pauses.c", "-o"])
-            .arg(&library),
-    );
-    assert_eq!(compiled.0, 0, "{compiled:?}");
-    let (code, text, result) = behind(
-        &format!("env LD_PRELOAD={}", library.display()),
-        "--slow=10ms",
-    );
+    let (code, text, result) = behind(&preload(&home, "pauses.c", &[]), "--slow=10ms");
     assert!(code == 5 && text.contains("SLOW SERVER"), "{text}");
     let of = |name: &str| value(&result, &format!("requests.route.{name}")).unwrap();
     assert_eq!(of("count"), of("sent"), "{text}");

@@ -39,18 +39,20 @@ pub(crate) fn output(command: &mut Command) -> (i32, String) {
     (output.status.code().unwrap(), text.unwrap())
 }
 
-/// The command of a server into which this C file is preloaded.
-pub(crate) fn server_with(home: &Home, source: &str, macros: &[&str]) -> String {
+/// The command of a server behind another command.
+pub(crate) fn server_behind(prefix: &str) -> String {
+    let arguments = "-DbindAddress=127.0.0.1 -DlistenPort={port} -Duser.home={dir}";
+    format!("{prefix} {} {arguments}", binary())
+}
+
+/// Compiles a C file. Returns a command that preloads it into the program that follows.
+pub(crate) fn preload(home: &Home, source: &str, macros: &[&str]) -> String {
     let library = home.path("preloaded.so");
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", &format!("tests/e2e/{source}")]);
     let compiled = output(compiler.args(macros).arg("-o").arg(&library));
     assert_eq!(compiled.0, 0, "{compiled:?}");
-    format!(
-        "env LD_PRELOAD={} {} -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}}",
-        library.display(),
-        binary()
-    )
+    format!("env LD_PRELOAD={}", library.display())
 }
 
 static RUNS: Mutex<usize> = Mutex::new(0);

@@ -1,0 +1,105 @@
+//! Judges herds: thousands of route reads that are due at the same instant.
+//!
+//! No server responds to all of them within `--slow`. So a herd is judged as a mass start is, by the
+//! time from its instant until its last response.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::judge::stalls::Stalls;
+use crate::options::Options;
+use crate::units::{Nanos, Time};
+
+/// A herd may take `--slow` for every so many reads. Fewer reads than this are no herd.
+const READS_PER_SLOW: u64 = 500;
+
+/// The time within which the last client of a herd must have its routes; `None` if the run has no herds.
+/// Beside a mass start, which has its own limit, reads are judged one by one.
+pub(crate) fn limit(options: &Options) -> Option<Time> {
+    let reads = u64::from(options.clients) * u64::from(options.client_topics);
+    let is_polling = !options.closed && options.rate.is_none_or(|rate| rate == 0.0);
+    let has_herds =
+        options.poll_sync && is_polling && reads > READS_PER_SLOW && !options.has_mass_start();
+    has_herds.then(|| Time(options.slow.0.saturating_mul(reads) / READS_PER_SLOW))
+}
+
+/// When each herd of the measured time had its last response, by its instant.
+#[derive(Debug, Default)]
+pub(crate) struct Herds(Mutex<BTreeMap<Nanos, Nanos>>);
+
+impl Herds {
+    pub(crate) fn note_response(&self, due: Nanos, now: Nanos) {
+        let mut ends = self.ends();
+        let end = ends.entry(due).or_default();
+        *end = now.max(*end);
+    }
+
+    /// Whether another request counts as part of a herd: it was due while the herd was being served, and
+    /// has its response within the herd's limit.
+    pub(crate) fn covers(&self, due: Nanos, now: Nanos, limit: Time) -> bool {
+        let ends = self.ends();
+        let last = ends.range(..=due).next_back();
+        last.is_some_and(|(began, end)| due <= *end && now <= began + limit.0)
+    }
+
+    /// By how much stalls made the longest herd longer. A stall shortens only the herd in which it fell.
+    pub(crate) fn stalled_ms(&self, stalls: &Stalls) -> f64 {
+        let (mut longest_ms, mut calm_ms) = (0.0_f64, 0.0_f64);
+        for (due, end) in self.ends().iter() {
+            let length_ms = end.saturating_sub(*due) as f64 / 1e6;
+            longest_ms = longest_ms.max(length_ms);
+            calm_ms = calm_ms.max(length_ms - stalls.between(*due, *end).total_ms);
+        }
+        longest_ms - calm_ms
+    }
+
+    fn ends(&self) -> MutexGuard<'_, BTreeMap<Nanos, Nanos>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use super::*;
+    use crate::judge::stalls::Stall;
+    use crate::units::MILLISECOND as MS;
+
+    #[test]
+    fn only_many_reads_of_one_instant_have_a_limit() {
+        for (words, expected_ms) in [
+            ("--scenario=thundering-herd", Some(200)),
+            ("--poll-sync --clients=2000 --slow=20ms", Some(800)),
+            ("--poll-sync --clients=50", None),
+            ("--poll-sync --rate=100", None),
+            ("--poll-sync --cold-start", None),
+            ("--scenario=old-producers", None),
+        ] {
+            let options = Options::parse(words.split(' ')).unwrap();
+            assert_eq!(limit(&options).map(|of| of.0 / MS), expected_ms, "{words}");
+        }
+    }
+
+    #[test]
+    fn a_herd_covers_only_requests_of_its_own_time_and_only_until_its_limit() {
+        let herds = Herds::default();
+        herds.note_response(1000, 1080);
+        let requests = [(1050, 1200), (999, 1100), (1081, 1100), (1050, 1201)];
+        let covered = requests.map(|(due, now)| herds.covers(due, now, Time(200)));
+        assert_eq!(covered, [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_stall_in_one_herd_does_not_excuse_another() {
+        let (herds, stalls) = (Herds::default(), Stalls::default());
+        for (due, now) in [(1000, 1500), (1000, 1010), (2000, 2300)] {
+            herds.note_response(due * MS, now * MS);
+        }
+        stalls.add(Stall {
+            from: 1000 * MS,
+            until: 1450 * MS,
+        });
+        assert_eq!(herds.stalled_ms(&stalls), 200.0);
+    }
+}
