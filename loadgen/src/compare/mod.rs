@@ -193,13 +193,9 @@ struct Runs {
 
 impl Runs {
     fn compare(&self, primary: &[String], min_effect: f64) -> Result<(Word, Vec<Row>), String> {
-        compare_with_error(
-            &self.rounds,
-            &self.open_rounds,
-            primary,
-            min_effect,
-            self.error,
-        )
+        let row = |error| open_loop::row(&self.open_rounds, error, min_effect);
+        let added = (!self.open_rounds.is_empty()).then_some(&row as _);
+        compare_with_error(&self.rounds, added, primary, min_effect, self.error)
     }
 }
 

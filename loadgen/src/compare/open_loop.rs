@@ -40,9 +40,8 @@ fn metric(rounds: &[Round]) -> &'static str {
     }
 }
 
-/// Compares the runs of the open loop; `None` if there are none.
+/// Compares the runs of the open loop.
 pub(super) fn row(rounds: &[Round], error: f64, min_effect: f64) -> Option<Row> {
-    rounds.first()?;
     let row = Row::new(metric(rounds), rounds, error, min_effect.max(MIN_EFFECT))?;
     Some(Row {
         metric: ROW_NAME.to_owned(),

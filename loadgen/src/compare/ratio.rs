@@ -16,7 +16,6 @@ use statrs::distribution::{ContinuousCDF, StudentsT};
 use statrs::statistics::{Data, OrderStatistics, Statistics};
 
 use crate::compare::limit::Limit;
-use crate::compare::open_loop;
 use crate::report::metric::{is_gain, metrics, resolve, text, value};
 use crate::report::result::RunResult;
 
@@ -144,23 +143,23 @@ pub fn compare(
     primary: &[String],
     min_effect: f64,
 ) -> Result<(Word, Vec<Row>), String> {
-    compare_with_error(rounds, &[], primary, min_effect, ERROR)
+    compare_with_error(rounds, None, primary, min_effect, ERROR)
 }
 
-/// [`compare`], with `error` as the probability that equal servers are called different. If there are
-/// `open_rounds`, their p99 decides too.
+/// [`compare`], with `error` as the probability that equal servers are called different. `added` makes
+/// another deciding row from its share of that error.
 pub(super) fn compare_with_error(
     rounds: &[Round],
-    open_rounds: &[Round],
+    added: Option<&dyn Fn(f64) -> Option<Row>>,
     primary: &[String],
     min_effect: f64,
     error: f64,
 ) -> Result<(Word, Vec<Row>), String> {
-    let deciding = primary.len() + usize::from(!open_rounds.is_empty());
+    let deciding = primary.len() + usize::from(added.is_some());
     let error = error / deciding.max(1) as f64;
     let rows = primary.iter();
     let rows = rows.filter_map(|metric| Row::new(metric, rounds, error, min_effect));
-    let rows = rows.chain(open_loop::row(open_rounds, error, min_effect));
+    let rows = rows.chain(added.and_then(|row| row(error)));
     let is_primary = true;
     let mut rows: Vec<Row> = rows.map(|row| Row { is_primary, ..row }).collect();
     if rows.is_empty() {

@@ -212,7 +212,7 @@ fn a_pause_that_costs_no_cpu_time_fails_the_gate() {
         &["-DSLEEP_US=20000", "-DPERIOD_US=1000000"],
     ));
     let mut tool = tool();
-    tool.args(["--a", &binary().to_string(), "--b", &sleeper]);
+    tool.args(["--a", binary(), "--b", &sleeper]);
     tool.args(["--warmup=200ms", "--duration=500ms", "--fail-if=slower"]);
     let (code, all) = code_and_output(&tool.output().unwrap());
     assert_eq!(code, Some(6), "{all}");
