@@ -7,7 +7,7 @@ use super::access::needed_role;
 use super::admin::{get_config, get_kv, kv_list};
 use super::audience::wants_raw_tables;
 use super::inventory::{list_namespaces, list_times, list_unconfirmed, wants_times};
-use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job};
+use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job, OLD_CLIENTS_OF};
 use super::reply::Reply;
 use super::upstream::no_route;
 use super::{Body, Env, Next, Session};
@@ -68,6 +68,12 @@ impl Session {
                 if !env.snapshot.settings.enable_all_topic_list {
                     reply.error(out, remark::DISABLED);
                     return None;
+                }
+                if let Some(name) = header.ext.get(OLD_CLIENTS_OF)
+                    && !header.is_oneway()
+                {
+                    let job = BodyJob::of_old_clients(header.opaque, name, env);
+                    return Some(Next::Run(Job::Body(job)));
                 }
                 if header.ext.boolean(COPY_TABLES) == Some(true) && !header.is_oneway() {
                     let job = BodyJob::of_tables(header.opaque, env.snapshot.clone(), env.now);

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use twox_hash::xxhash3_128::Hasher;
 
 use super::access::{SIGNATURE, VerifyJob};
+use super::census::OldClientsQuery;
 use super::reply::Reply;
 use super::tally::Audited;
 use super::{Env, Next, Session};
@@ -27,6 +28,10 @@ use crate::wire::reply::{Output, ReplyExt};
 /// Ext field of a request for the topic list (206) that asks for the whole tables, in the form of
 /// their file.
 pub(crate) const COPY_TABLES: &str = "copyTables";
+
+/// Ext field of a request for the topic list (206) that asks for the clients that may ignore a drain
+/// of this broker name.
+pub(crate) const OLD_CLIENTS_OF: &str = "oldClientsOf";
 
 pub(super) const BODY_CRC32: &str = "bodyCrc32";
 
@@ -90,6 +95,8 @@ pub struct BodyJob {
     most_bytes: usize,
     /// Set for [`COPY_TABLES`]: the time of the request.
     copy_at: Option<Now>,
+    /// Set for [`OLD_CLIENTS_OF`].
+    old_clients: Option<Box<OldClientsQuery>>,
 }
 
 /// The kind of a large response.
@@ -225,6 +232,7 @@ impl BodyJob {
             snapshot,
             most_bytes: limits.frame.frame_bytes.max(MAX_LENGTH),
             copy_at: None,
+            old_clients: None,
         }
     }
 
@@ -235,6 +243,26 @@ impl BodyJob {
             snapshot,
             most_bytes: MAX_FRAME_BYTES,
             copy_at: Some(now),
+            old_clients: None,
+        }
+    }
+
+    pub(super) fn of_old_clients(opaque: i32, broker_name: &str, env: &Env<'_>) -> Self {
+        let query = OldClientsQuery {
+            broker_name: broker_name.to_owned(),
+            censuses: env
+                .tally
+                .map_or_else(Vec::new, |t| t.counter.all_censuses()),
+            now_ms: env.now.mono_ms,
+        };
+        Self {
+            old_clients: Some(Box::new(query)),
+            ..Self::new(
+                opaque,
+                BodyKind::TopicList,
+                env.snapshot.clone(),
+                env.limits,
+            )
         }
     }
 
@@ -245,7 +273,8 @@ impl BodyJob {
 
     /// Whether both jobs make the same kind of response.
     pub fn asks_for_same(&self, other: &Self) -> bool {
-        self.kind == other.kind && self.copy_at == other.copy_at
+        let [own, others] = [self, other].map(|job| Some(&job.old_clients.as_ref()?.broker_name));
+        self.kind == other.kind && self.copy_at == other.copy_at && own == others
     }
 
     /// Finishes the job with `body`, which this job or an equal one has made.
@@ -259,6 +288,9 @@ impl BodyJob {
         let snapshot = &*self.snapshot;
         if let Some(now) = self.copy_at {
             return file::encode(snapshot, now, pace).await.into();
+        }
+        if let Some(query) = &self.old_clients {
+            return query.body(snapshot, pace).await.into();
         }
         // Another request may have made it while this one waited for its turn.
         let shared = self.kind.shared(snapshot);

@@ -79,6 +79,11 @@ impl<'a> Audience<'a> {
         }
     }
 
+    /// How a registered group with this mark appears to the audience.
+    pub(crate) fn effect_of(&self, mark: Drain) -> Option<Drain> {
+        (!self.drains.is_empty()).then_some(if self.hides { mark } else { Drain::ReadOnly })
+    }
+
     #[inline]
     pub(super) fn drain(&self, group: u32) -> Option<Drain> {
         *self.drains.get(group as usize)?

@@ -3,4 +3,5 @@
 pub(crate) mod audience;
 pub mod lists;
 pub mod overview;
+pub(crate) mod purpose;
 pub mod route;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::absent::brokers::AbsentBroker;
 use super::recorder::Present;
-use super::writable::unwritable_topics;
+use super::writable::failing_topics;
 use crate::server::log::phrases::{count, few};
 use crate::wire::pace::Pace;
 
@@ -15,7 +15,9 @@ pub(crate) struct Outage<'a> {
     /// Names with a missing broker and no live one.
     pub(crate) lost_broker_names: Vec<&'a str>,
     pub(crate) lost_topics: Vec<&'a str>,
+    /// The topics of applications come first.
     pub(crate) unwritable_topics: Vec<&'a str>,
+    partly_writable_topics: Vec<&'a str>,
 }
 
 impl<'a> Outage<'a> {
@@ -28,12 +30,18 @@ impl<'a> Outage<'a> {
         names.retain(|name| snapshot.group_named(name).is_none());
         missing_brokers.sort_by_key(|broker| Reverse(broker.time));
         let lost = absent.topics.iter().filter(|topic| topic.is_lost());
+        let mut failing = failing_topics(snapshot, &Pace::default()).await;
+        let mut lost_topics: Vec<_> = lost.map(|topic| &*topic.name).collect();
+        for topics in [&mut lost_topics, &mut failing.unwritable] {
+            topics.sort_by_cached_key(|topic| snapshot.purpose_of(topic));
+        }
         Self {
             present,
             missing_brokers,
             lost_broker_names: names,
-            lost_topics: lost.map(|topic| &*topic.name).collect(),
-            unwritable_topics: unwritable_topics(snapshot, &Pace::default()).await,
+            lost_topics,
+            unwritable_topics: failing.unwritable,
+            partly_writable_topics: failing.partly_writable,
         }
     }
 
@@ -85,6 +93,15 @@ impl<'a> Outage<'a> {
                 "topics have no writable queue",
             ],
             "#topics/unwritable",
+        );
+        add(
+            "",
+            &self.partly_writable_topics,
+            [
+                "ordered or static topic has queues to which sends fail",
+                "ordered or static topics have queues to which sends fail",
+            ],
+            "#topics",
         );
         problems
     }

@@ -186,7 +186,8 @@ async fn explain(
     json::in_pieces(async move |pieces| {
         let (present, events) = (recorder.present(), lock(&history).events());
         let not_ready = readiness::not_ready(&shared);
-        pieces.object(&why::explain(&present, &query, &events, not_ready).await)
+        let census = shared.census();
+        pieces.object(&why::explain(&present, &query, &events, &census, not_ready).await)
     })
 }
 

@@ -10,12 +10,15 @@ use super::history::Report;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::ClusterSize;
 use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::group::Group;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
+use crate::server::health::writable::fallback_warning;
 use crate::server::health::{readiness, usage};
 use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
+use crate::session::census::OldClients;
 use crate::wire::pace::Pace;
 
 /// From this share of a limit on, the page warns.
@@ -65,7 +68,8 @@ pub(super) async fn status<'a>(
     let mut linked = outage.problems();
     linked.extend(without_master(&sizes));
     let problems = problems(shared, &linked, &report);
-    let notices = notices(snapshot);
+    let mut notices = notices(snapshot);
+    notices.extend(old_clients(shared, snapshot).await);
     Status {
         version: env!("CARGO_PKG_VERSION"),
         io: shared
@@ -132,6 +136,11 @@ fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
             notices.push((text, "#brokers/drained"));
         }
     }
+    if (snapshot.kv.drained_brokers()).any(|(_, drain)| drain == Drain::Hidden) {
+        let text = "A hidden broker can lose its open transactions, and mqadmin consumerProgress \
+                    leaves out its backlog. namesrv drain --wait empties a broker safely.";
+        notices.push((text.to_owned(), "#brokers/drained"));
+    }
     for view in snapshot.views() {
         let unmapped = snapshot.unmapped_brokers(view);
         let addrs: Vec<_> = unmapped.iter().map(|(_, member)| &member.addr).collect();
@@ -146,6 +155,15 @@ fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
         }
     }
     notices
+}
+
+async fn old_clients(shared: &Shared, snapshot: &Snapshot) -> Option<(String, &'static str)> {
+    snapshot.kv.drained_brokers().next()?;
+    let is_drained = |group: &Group| snapshot.kv.drain_of(&group.name) == Some(Drain::ReadOnly);
+    let (censuses, now_ms) = (shared.censuses(), shared.clock.mono_ms());
+    let old = OldClients::reading(is_drained, &censuses, snapshot, now_ms, &Pace::default()).await;
+    let text = fallback_warning("a drained broker", &old.hosts_by_release())?;
+    Some((text, "#clients"))
 }
 
 fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<String> {

@@ -93,7 +93,8 @@ pub(crate) struct Core {
 impl Core {
     pub(crate) fn new(index: usize, shared: SharedRef, upstream: Option<QuerySender>) -> Self {
         let snapshot = RefCell::new(Cache::new(Arc::clone(&shared.published)));
-        let counter = Counter::new(Capacity::of_one_in(shared.cores.len()));
+        let all = shared.cores.iter().map(|core| Arc::clone(&core.census));
+        let counter = Counter::new(Capacity::of_one_in(shared.cores.len())).among(all.collect());
         let census = &shared.cores[index].census;
         census.get_or_init(|| Arc::clone(counter.census()));
         Self {

@@ -24,7 +24,7 @@ use super::process::clock::Clock;
 use super::process::progress::ProgressCounter;
 use crate::route::command::{Event, Origin, Outcome};
 use crate::route::snapshot::Snapshot;
-use crate::session::census::{Census, Report};
+use crate::session::census::{Census, Report, SharedCensus};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::limits::Limits;
@@ -97,7 +97,7 @@ pub(super) struct CoreShared {
     pub(super) beat: ProgressCounter,
     pub(super) numbers: CachePadded<CoreNumbers>,
     /// Set when the core starts.
-    pub(super) census: OnceLock<Arc<Census>>,
+    pub(super) census: SharedCensus,
     /// How the core moves its bytes, as a value of `namesrv.io`. Set when the core has started.
     pub(super) io: OnceLock<&'static str>,
 }
@@ -118,7 +118,7 @@ impl Default for CoreShared {
             frames_waiting: AtomicUsize::new(0),
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
-            census: OnceLock::new(),
+            census: SharedCensus::default(),
             io: OnceLock::new(),
         }
     }
@@ -163,6 +163,11 @@ impl Shared {
     pub(super) fn census(&self) -> Report<'_> {
         let cores = self.cores.iter().filter_map(|core| core.census.get());
         Report::new(cores.map(|census| &**census), self.clock.mono_ms())
+    }
+
+    pub(super) fn censuses(&self) -> Vec<Arc<Census>> {
+        let started = self.cores.iter().filter_map(|core| core.census.get());
+        started.cloned().collect()
     }
 
     /// Bytes that all connections keep between turns.

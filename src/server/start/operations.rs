@@ -2,6 +2,7 @@
 //! enum of their own, because a further variant would break code that matches on the released one.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
@@ -10,27 +11,17 @@ use super::cli::Cli;
 use super::inputs::Review;
 use super::pages;
 use crate::route::kv::drain::Drain;
+use crate::server::commands::drain::wait::{Wait, parse_time};
 use crate::server::commands::drain::{self, Order};
 use crate::server::commands::why;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
-use crate::settings::Settings;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Operation {
     /// Keep all queues of a broker read-only, until `undrain`. Exits with 1 if it refuses and
-    /// changes nothing, and with 2 if a server could not be changed
-    Drain {
-        #[command(flatten)]
-        target: Target,
-        /// Leave the broker out of clients' routes. Its messages are then not consumed
-        #[arg(long)]
-        hide: bool,
-        /// Drain even if a topic is left without a writable queue, or no server lists its topics or
-        /// knows the broker
-        #[arg(long)]
-        force: bool,
-    },
+    /// changes nothing, with 2 if a server could not be changed, and with 3 if --wait ends early
+    Drain(DrainOptions),
 
     /// Let producers send to a drained broker again. Exits like `drain`
     Undrain {
@@ -62,6 +53,41 @@ pub(super) struct Target {
     servers: Vec<String>,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct DrainOptions {
+    /// The brokerName of a master and its slaves
+    #[arg(value_parser = NonEmptyStringValueParser::new(), required = true)]
+    broker: Option<String>,
+    /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
+    #[arg(value_name = "HOST:PORT")]
+    servers: Vec<String>,
+    /// Then wait until the broker gets no messages and its consumers have caught up
+    #[arg(long, conflicts_with = "hide")]
+    wait: bool,
+    /// Stop waiting after this time, such as 90s or 10m. The drain stays
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "wait")]
+    timeout: Option<Duration>,
+    /// The time without new messages that --wait needs: the clients' pollNameServerInterval
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "wait")]
+    #[arg(default_value = "30s")]
+    client_poll: Duration,
+    /// Do not wait for this consumer group. May be repeated
+    #[arg(long, value_name = "GROUP", requires = "wait")]
+    ignore_group: Vec<String>,
+    /// Leave the broker out of clients' routes. Its messages are then not consumed, mqadmin does not
+    /// show its backlog, and its open transactions can be lost
+    #[arg(long)]
+    hide: bool,
+    /// Drain even if a topic is left without a writable queue, or no server lists its topics or
+    /// knows the broker
+    #[arg(long)]
+    force: bool,
+    /// Print the drains of these servers, and change nothing. Exits with 1 if they differ
+    #[arg(long, value_name = "HOST:PORT", num_args = 0..)]
+    #[arg(conflicts_with_all = ["broker", "wait", "timeout", "client_poll", "ignore_group", "hide", "force"])]
+    list: Option<Vec<String>>,
+}
+
 /// Reads the command line.
 pub(super) fn parse(
     args: impl Iterator<Item = OsString>,
@@ -83,19 +109,17 @@ impl Operation {
     /// Returns the status of the process.
     pub(super) fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
         match self {
-            Self::Drain {
-                target,
-                hide,
-                force,
-            } => {
-                let drain = if *hide {
-                    Drain::Hidden
-                } else {
-                    Drain::ReadOnly
+            Self::Drain(drain) => drain.run(options, review),
+            Self::Undrain { target } => {
+                let (servers, identity) = reach(&target.servers, options, review)?;
+                let order = Order {
+                    broker: &target.broker,
+                    drain: None,
+                    force: false,
+                    wait: None,
                 };
-                target.change(Some(drain), *force, options, review)
+                Ok(drain::run(order, &servers, &identity))
             }
-            Self::Undrain { target } => target.change(None, false, options, review),
             Self::Why { topic, zone, pages } => {
                 let settings = review.into_settings()?;
                 let pages = pages::choose(pages, options, &settings).map_err(|e| vec![e])?;
@@ -105,41 +129,51 @@ impl Operation {
     }
 }
 
-impl Target {
-    /// The settings say how the servers are reached, with TLS and signatures.
-    fn change(
-        &self,
-        drain: Option<Drain>,
-        force: bool,
-        options: &Cli,
-        review: Review,
-    ) -> Result<i32, Vec<String>> {
-        if options.check || options.print {
-            let problem = "nothing was changed: --check and -p cannot try this command out";
-            return Err(vec![problem.to_owned()]);
-        }
-        let settings = review.with_credentials().into_settings()?;
-        let servers = self.servers(options, &settings).map_err(|e| vec![e])?;
-        let identity = Identity {
-            tls: client_tls(&settings).map_err(|problem| vec![problem])?,
-            account: settings.accounts.most(),
-            own_addr: None,
+impl DrainOptions {
+    fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
+        let Some(broker) = &self.broker else {
+            let addresses = self.list.as_deref().unwrap_or_default();
+            let (servers, identity) = reach(addresses, options, review)?;
+            return Ok(drain::list::run(&servers, &identity));
         };
+        let (servers, identity) = reach(&self.servers, options, review)?;
         let order = Order {
-            broker: &self.broker,
-            drain,
-            force,
+            broker,
+            drain: Some(match self.hide {
+                true => Drain::Hidden,
+                false => Drain::ReadOnly,
+            }),
+            force: self.force,
+            wait: self.wait.then_some(Wait {
+                client_poll: self.client_poll,
+                timeout: self.timeout,
+                ignored_groups: &self.ignore_group,
+            }),
         };
         Ok(drain::run(order, &servers, &identity))
     }
+}
 
-    fn servers(&self, options: &Cli, settings: &Settings) -> Result<Vec<String>, String> {
-        let all = options.servers(&self.servers, settings)?;
-        if all.is_empty() {
-            let problem =
-                "name all NameServers after the broker, as host:port, or set NAMESRV_ADDR";
-            return Err(problem.to_owned());
-        }
-        Ok(all)
+/// The servers of a drain. The settings say how they are reached, with TLS and signatures.
+fn reach(
+    addresses: &[String],
+    options: &Cli,
+    review: Review,
+) -> Result<(Vec<String>, Identity), Vec<String>> {
+    if options.check || options.print {
+        let problem = "nothing was changed: --check and -p cannot try this command out";
+        return Err(vec![problem.to_owned()]);
     }
+    let settings = review.with_credentials().into_settings()?;
+    let servers = options.servers(addresses, &settings).map_err(|e| vec![e])?;
+    if servers.is_empty() {
+        let problem = "name all NameServers at the end, as host:port, or set NAMESRV_ADDR";
+        return Err(vec![problem.to_owned()]);
+    }
+    let identity = Identity {
+        tls: client_tls(&settings).map_err(|problem| vec![problem])?,
+        account: settings.accounts.most(),
+        own_addr: None,
+    };
+    Ok((servers, identity))
 }

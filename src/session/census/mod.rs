@@ -7,6 +7,7 @@
 //! say that they are estimates.
 
 mod clients;
+mod fallback;
 mod identity;
 mod names;
 mod report;
@@ -15,10 +16,12 @@ mod table;
 mod tests;
 
 use std::cell::RefCell;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub(super) use clients::Connected;
 use clients::{Directory, Records};
+pub(crate) use fallback::OldClients;
+pub(super) use fallback::OldClientsQuery;
 pub(super) use identity::Identity;
 use names::Names;
 pub(crate) use report::{Client, Listed, Program, Reader, Report};
@@ -68,7 +71,12 @@ pub(crate) struct Census {
 pub(crate) struct Counter {
     census: Arc<Census>,
     directory: RefCell<Directory>,
+    /// Those of all cores, including this one.
+    all: Vec<SharedCensus>,
 }
+
+/// A core's census for other threads. It is set when the core starts.
+pub(crate) type SharedCensus = Arc<OnceLock<Arc<Census>>>;
 
 impl Default for Counter {
     fn default() -> Self {
@@ -88,7 +96,17 @@ impl Counter {
         Self {
             census: Arc::new(census),
             directory: RefCell::default(),
+            all: Vec::new(),
         }
+    }
+
+    /// Lets requests on this core read the censuses of all cores.
+    pub(crate) fn among(self, all: Vec<SharedCensus>) -> Self {
+        Self { all, ..self }
+    }
+
+    pub(super) fn all_censuses(&self) -> Vec<Arc<Census>> {
+        self.all.iter().filter_map(|c| c.get().cloned()).collect()
     }
 
     pub(crate) fn census(&self) -> &Arc<Census> {

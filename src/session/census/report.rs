@@ -261,11 +261,11 @@ impl<'a> Report<'a> {
 
 type TableOf = fn(&Census) -> &Table;
 
-fn topic_of(entry: Entry) -> u32 {
+pub(super) fn topic_of(entry: Entry) -> u32 {
     (entry.key >> 32) as u32
 }
 
-fn topic_key(snapshot: &Snapshot, topic: &str) -> u32 {
+pub(super) fn topic_key(snapshot: &Snapshot, topic: &str) -> u32 {
     snapshot.topic_hash(topic) as u32
 }
 

@@ -277,6 +277,7 @@ fn drained_and_unmapped_brokers_are_notices() {
     send(&site, [put_kv("NAMESRV_DRAIN", "mapped", "hide")]);
     let notices = serde_json::json!([
         "1 broker name is drained and hidden from consumers: mapped.",
+        "A hidden broker can lose its open transactions, and mqadmin consumerProgress leaves out its backlog. namesrv drain --wait empties a broker safely.",
         "View outside does not map 1 broker, so its clients get the registered address: \
          forgotten-0.example:10911.",
     ]);

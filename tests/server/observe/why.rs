@@ -304,3 +304,64 @@ fn sender_of_a_wipe_is_found_by_the_whole_broker_name() {
         });
     }
 }
+
+#[test]
+fn ordered_topic_is_judged_by_the_brokers_that_its_configuration_names() {
+    let site = Site::with(&[("orderMessageEnable", "true")]);
+    let _alive = master(&site, "alive", &["t"]);
+    drop(master(&site, "dead", &["t"]));
+    wait_for_missing(&site, 1);
+    let gone = "not in the route, so sends fail: dead.";
+    for (conf, verdict, part, problem) in [
+        ("dead:8", "unwritable", gone, "no writable queue: t."),
+        (
+            "alive",
+            "unwritable",
+            "not of the form",
+            "no writable queue: t.",
+        ),
+        ("alive:8;dead:8", "partly_writable", gone, "sends fail: t."),
+        (
+            "alive:10",
+            "partly_writable",
+            "2 of its 10",
+            "sends fail: t.",
+        ),
+    ] {
+        send(&site, [put_kv("ORDER_TOPIC_CONFIG", "t", conf)]);
+        assert_says(&why(&site, "t"), verdict, &[part]);
+        assert_eq!(Home::new().run(&["why", "t", &site.url]).code, Some(1));
+        assert!(problems(&site).concat().contains(problem), "{conf}");
+        let unwritable = u8::from(verdict == "unwritable");
+        let metric = format!("\nrocketmq_nameserver_unwritable_topics {unwritable}\n");
+        assert!(site.get("/metrics").1.contains(&metric), "{conf}");
+        assert_eq!(site.json("/topics?health=unwritable")["total"], unwritable);
+    }
+}
+
+#[test]
+fn drain_is_not_the_only_reason_if_the_other_broker_has_died() {
+    let site = Site::start();
+    let _drained = master(&site, "a", &["t"]);
+    let killed = master(&site, "b", &["t"]);
+    send(&site, [put_kv("NAMESRV_DRAIN", "a", "readonly")]);
+    drop(killed);
+    wait_for_missing(&site, 1);
+    let parts = ["Drained: a.", "of this topic: b.", "its connection closed"];
+    assert_says(&why(&site, "t"), "unwritable", &parts);
+    send(&site, [Request::new(205).with("brokerName", "a")]);
+    let parts = ["Drained: a.", "No write permission: a."];
+    assert_says(&why(&site, "t"), "unwritable", &parts);
+}
+
+#[test]
+fn light_queues_and_queues_without_readers_are_explained() {
+    let site = Site::start();
+    let uneven = registration_with("a", 0, 1, &["t"], |t| (t.read, t.write) = (3, 6));
+    let _brokers = [send(&site, [uneven]), master(&site, "b", &["t", "u"])];
+    let unread = "no consumer reads: a (3 read, 6 write).";
+    assert_says(&why(&site, "t"), "ok", &[unread]);
+    assert_eq!(why(&site, "u")["reasons"], json!([]));
+    let parts = ["never has one", "parent topic"];
+    assert_says(&why(&site, "%LMQ%device-7"), "never_seen", &parts);
+}

@@ -139,14 +139,15 @@ async function topics({ part, search }, pager, counts) {
     !page.total && !part && question];
 }
 
-const OBSTACLES = { hidden: "hidden", drained: "drained", no_master: "no master", read_only: "read-only", no_write_queues: "no write queues" };
+const OBSTACLES = { hidden: "hidden", drained: "drained", no_master: "no master", read_only: "read-only", no_write_queues: "no write queues",
+  not_chosen: "not chosen by producers", unmapped: "not in the static mapping", too_few_queues: "too few queues" };
 const addresses = row => Object.entries(row.brokerAddrs).map(([id, address]) => make("div", {}, word(address), tag(role(id))));
 const QUEUE_COLUMNS = [
   ["Broker", row => [link("broker", row.brokerName), row.obstacle && tag(OBSTACLES[row.obstacle], "bad"),
     row.isInZone === false && tag("not in the zone", "bad"), row.zoneName && note("zone ", row.zoneName)]],
   ["Addresses", addresses, "wide-only"],
   ["Read", row => row.perm & 4 && row.obstacle !== "hidden" ? number(row.readQueues) : "no", "number"],
-  ["Write", row => row.obstacle ? "no" : number(row.writeQueues), "number"],
+  ["Write", row => row.obstacle && row.obstacle !== "too_few_queues" ? "no" : number(row.writeQueues), "number"],
 ];
 
 async function topic({ part: name, search: zone }, pager) {

@@ -8,7 +8,17 @@ use crate::server::health::recorder::Present;
 use crate::server::http::topics::Absence;
 use crate::server::log::phrases::time;
 
+/// Brokers do not register queues with this prefix (`MixAll.LMQ_PREFIX`).
+const LMQ_PREFIX: &str = "%LMQ%";
+
 pub(super) async fn never_seen<'a>(present: &'a Present, topic: &'a str) -> Explanation<'a> {
+    if topic.starts_with(LMQ_PREFIX) {
+        let summary = format!("{topic} has no route: a light message queue (LMQ) never has one.");
+        let mut explanation = Explanation::new(topic, Verdict::NeverSeen, summary);
+        let advice = "Its clients use the route of its parent topic, so ask about that topic.";
+        explanation.reasons.push(advice.to_owned());
+        return explanation;
+    }
     let since = time(present.absent.complete_since(present.now.wall_ms));
     let summary = format!("{topic} has no route: no broker has registered it here since {since}.");
     let mut explanation = Explanation::new(topic, Verdict::NeverSeen, summary);

@@ -2,6 +2,7 @@
 //! its sentences.
 
 mod absent;
+mod causes;
 mod nearest;
 mod routed;
 
@@ -11,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::Absence;
 use crate::server::health::recorder::Present;
-use crate::server::health::writable::Obstacle;
+use crate::server::health::writable::choice::{Obstacle, Target};
 use crate::server::log::recent::LogEvent;
+use crate::session::census::Report;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -20,7 +22,7 @@ pub(super) struct Query {
     pub(super) topic: String,
     /// Explains the route that a client in zone mode gets.
     zone: Option<String>,
-    /// Most rows of [`Explanation::queues`].
+    /// Most rows of [`Explanation::queues`] and [`Explanation::targets`].
     limit: Option<usize>,
 }
 
@@ -35,6 +37,8 @@ enum Verdict {
     /// Its last broker has unregistered, or no longer registers it.
     Removed,
     Unwritable,
+    /// Producers of an ordered or static topic also choose queues to which sends fail.
+    PartlyWritable,
     HiddenByZone,
     HiddenByDrain,
 }
@@ -54,6 +58,8 @@ pub(super) struct Explanation<'a> {
     brokers: usize,
     /// Those that producers cannot use come first.
     queues: Vec<Queues<'a>>,
+    /// The queues that producers choose, by broker name.
+    targets: BTreeMap<&'a str, Target>,
 }
 
 /// The queues of a topic at one broker name, as they are registered.
@@ -85,6 +91,7 @@ impl<'a> Explanation<'a> {
             absence: None,
             brokers: 0,
             queues: Vec::new(),
+            targets: BTreeMap::new(),
         }
     }
 }
@@ -94,11 +101,12 @@ pub(super) async fn explain<'a>(
     present: &'a Present,
     query: &'a Query,
     events: &[LogEvent],
+    census: &Report<'_>,
     not_ready: Option<&str>,
 ) -> Explanation<'a> {
     let topic = &*query.topic;
     let mut explanation = if let Some(id) = present.snapshot.topic_id(topic) {
-        routed::explain(present, query, id, events)
+        routed::explain(present, query, id, events, census)
     } else if let Some(vanished) = present.absent.topics.get(topic) {
         absent::vanished(present, vanished)
     } else {

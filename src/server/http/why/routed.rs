@@ -1,35 +1,38 @@
 //! Explains a topic that is in the tables: which of its queues clients get, and can write to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use super::causes::{departed_brokers, obstacles};
 use super::{Explanation, Query, Queues, Verdict};
+use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
 use crate::server::health::recorder::Present;
-use crate::server::health::writable::{Obstacle, is_internal, obstacle, order_conf};
+use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
+use crate::server::health::writable::{fallback_warning, route_of};
 use crate::server::http::json;
-use crate::server::log::phrases::{count, few, time};
-use crate::server::log::recent::{LogEvent, SentAction};
-use crate::session::tally::AdminAction;
+use crate::server::log::phrases::{count, few};
+use crate::server::log::recent::LogEvent;
+use crate::session::census::{OldClients, Report};
 use crate::wire::answers::RouteData;
-use crate::wire::model::{MASTER_ID, PERM_READ};
-
-/// For each obstacle, the explanation gives the history of this many broker names.
-const DETAILS: usize = 2;
+use crate::wire::model::PERM_READ;
 
 pub(super) fn explain<'a>(
     present: &'a Present,
     query: &'a Query,
     id: u32,
     events: &[LogEvent],
+    census: &Report<'_>,
 ) -> Explanation<'a> {
     let (snapshot, topic) = (&*present.snapshot, &*query.topic);
     // As on the wire, a blank zone is none.
     let zone = query.zone.as_deref().filter(|zone| !zone.trim().is_empty());
     let in_zone = zone.map(|zone| names_in_route(snapshot, topic, zone));
+    let route = route_of(snapshot, topic, id);
+    let (choice, without_zone) = (route.choice(zone), route.choice(None));
     let row = |(group, shape): (&'a Group, &Shape)| {
-        let obstacle = obstacle(snapshot, group, shape);
+        let obstacle = without_zone.at(&group.name).obstacle;
         // A hidden broker is in no route, so a route says nothing about its zone.
         let in_zone = in_zone
             .as_ref()
@@ -46,18 +49,28 @@ pub(super) fn explain<'a>(
         }
     };
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
-    let (verdict, summary) = judge(snapshot, topic, zone, &rows);
+    let (verdict, summary) = judge(topic, zone, &route, &choice, &rows);
     let mut explanation = Explanation::new(topic, verdict, summary);
-    explanation.reasons = obstacles(present, &rows, events);
-    explanation.reasons.extend(zones(zone, &rows));
-    explanation
-        .reasons
-        .extend(notes(snapshot, topic, verdict, &rows));
-    explanation.reasons.extend(unconfirmed(snapshot, id));
+    let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
+    let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect();
+    let is_in_zone = |name: &str| !elsewhere.contains(name);
+    let reasons = &mut explanation.reasons;
+    reasons.extend(obstacles(present, &route, &choice, is_in_zone, events));
+    if verdict != Verdict::Ok && choice.rule != Rule::Order {
+        reasons.extend(departed_brokers(present, &choice));
+    }
+    reasons.extend(zones(zone, &rows));
+    reasons.extend(notes(snapshot, topic, verdict, &rows));
+    reasons.extend(unread_queues(&route, &choice));
+    reasons.extend(old_clients(snapshot, topic, &rows, census));
+    reasons.extend(unconfirmed(snapshot, id));
     explanation.brokers = rows.len();
+    let limit = query.limit.unwrap_or(json::ROWS);
     rows.sort_by_key(|row| row.is_writable());
-    rows.truncate(query.limit.unwrap_or(json::ROWS));
+    rows.truncate(limit);
     explanation.queues = rows;
+    let chosen = choice.targets.into_iter().filter(|(_, t)| t.chosen > 0);
+    explanation.targets = chosen.take(limit).collect();
     explanation
 }
 
@@ -83,13 +96,13 @@ impl Queues<'_> {
 }
 
 fn judge(
-    snapshot: &Snapshot,
     topic: &str,
     zone: Option<&str>,
+    route: &Route<'_>,
+    choice: &Choice<'_>,
     rows: &[Queues<'_>],
 ) -> (Verdict, String) {
     let place = zone.map_or_else(String::new, |zone| format!(" in zone {zone}"));
-    let writable = || rows.iter().filter(|row| row.is_writable());
     let is_empty = !rows.iter().any(Queues::is_shown);
     if is_empty && rows.iter().any(Queues::is_in_other_zone) {
         let summary = format!("{topic} has an empty route{place}: the zone hides all its brokers.");
@@ -97,94 +110,90 @@ fn judge(
     } else if is_empty {
         let summary = format!("{topic} has an empty route: a drain hides all its brokers.");
         (Verdict::HiddenByDrain, summary)
-    } else if let Some(conf) = order_conf(snapshot, topic) {
-        let summary = format!(
-            "{topic} has a route{place}. Producers write to the queues of its orderTopicConf, \
-             whatever their permissions: {conf}"
-        );
-        (Verdict::Ok, summary)
-    } else if writable().next().is_some() {
-        let queues: usize = writable().map(|row| row.write_queues as usize).sum();
-        let queues = count(queues, "writable queue", "writable queues");
-        let brokers = count(writable().count(), "broker name", "broker names");
-        let summary = format!("{topic} has a route{place}, with {queues} on {brokers}.");
-        (Verdict::Ok, summary)
     } else {
-        let summary = format!("{topic} has a route{place}, but no writable queue.");
-        (Verdict::Unwritable, summary)
+        let (verdict, queues) = judge_queues(choice);
+        let source = source(route, choice.rule);
+        (
+            verdict,
+            format!("{topic} has a route{place}, {queues}.{source}"),
+        )
     }
 }
 
-/// One sentence for each kind of obstacle, followed by what is known of its cause.
-fn obstacles(present: &Present, rows: &[Queues<'_>], events: &[LogEvent]) -> Vec<String> {
-    let mut by_obstacle = BTreeMap::<Obstacle, Vec<&str>>::new();
-    for row in rows.iter().filter(|row| !row.is_in_other_zone()) {
-        if let Some(obstacle) = row.obstacle {
-            let names = by_obstacle.entry(obstacle).or_default();
-            names.push(row.broker_name);
+/// A sentence to follow the summary, unless producers simply go by permissions.
+fn source(route: &Route<'_>, rule: Rule) -> String {
+    let conf = route.order.unwrap_or_default();
+    match rule {
+        Rule::Permissions => String::new(),
+        Rule::Order => format!(
+            " Producers choose the queues of its orderTopicConf, whatever their permissions: {conf}"
+        ),
+        Rule::Mapping => {
+            " Producers choose the queues of its static mapping, whatever their permissions.".into()
+        }
+        Rule::Unreadable if route.mappings.is_empty() => format!(
+            " Java clients drop the route, because its orderTopicConf is not of the form \
+             broker-a:8;broker-b:8: {conf}"
+        ),
+        Rule::Unreadable => {
+            " Java clients cannot read its static mapping or orderTopicConf, and drop the route."
+                .into()
         }
     }
-    let mut reasons = Vec::new();
-    for (obstacle, names) in by_obstacle {
-        let list = few(&names);
-        reasons.push(match obstacle {
-            Obstacle::Hidden => format!(
-                "Hidden by namesrv drain --hide, so consumers do not read there either: {list}. \
-                 namesrv undrain ends that."
-            ),
-            Obstacle::Drained => format!("Drained: {list}. namesrv undrain ends that."),
-            Obstacle::NoMaster => format!("No master: {list}."),
-            Obstacle::ReadOnly => format!(
-                "No write permission: {list}. The broker's brokerPermission, the topic's perm or \
-                 mqadmin wipeWritePerm removes it."
-            ),
-            Obstacle::NoWriteQueues => format!("writeQueueNums is 0: {list}."),
-        });
-        let detail = |name: &&str| match obstacle {
-            Obstacle::Hidden | Obstacle::Drained => last_drain(events, name),
-            Obstacle::NoMaster => absent_master(present, name),
-            Obstacle::ReadOnly => last_wipe(events, name),
-            Obstacle::NoWriteQueues => None,
-        };
-        reasons.extend(names.iter().take(DETAILS).filter_map(detail));
+}
+
+fn judge_queues(choice: &Choice<'_>) -> (Verdict, String) {
+    let (writable, failing) = (choice.writable_queues(), choice.failing_queues());
+    if writable == 0 {
+        return (Verdict::Unwritable, "but no writable queue".to_owned());
     }
-    reasons
+    if failing > 0 {
+        let text = format!(
+            "but sends to {failing} of its {} queues fail",
+            writable + failing
+        );
+        return (Verdict::PartlyWritable, text);
+    }
+    let brokers = choice.targets.values().filter(|t| t.writable > 0).count();
+    let queues = count(writable as usize, "writable queue", "writable queues");
+    let brokers = count(brokers, "broker name", "broker names");
+    (Verdict::Ok, format!("with {queues} on {brokers}"))
 }
 
-fn absent_master(present: &Present, name: &str) -> Option<String> {
-    let mut absent = present.absent.brokers.named(name);
-    let master = absent.find(|broker| broker.id == MASTER_ID)?;
-    let (addr, at, reason) = (&master.addr, time(master.time), master.departure.phrase());
-    Some(format!(
-        "The master of {name}, {addr}, was removed at {at} because {reason}."
-    ))
-}
-
-/// The last wipeWritePerm among the recent events, unless addWritePerm has followed it.
-fn last_wipe(events: &[LogEvent], name: &str) -> Option<String> {
-    let (wipe, undo) = (
-        AdminAction::WipeWritePerm(name.into()),
-        AdminAction::AddWritePerm(name.into()),
-    );
-    let (sent, at) = last_action(events, |action| *action == wipe || *action == undo)?;
-    (sent.action == wipe).then(|| format!("{} sent wipeWritePerm for {name} at {at}.", sent.sender))
-}
-
-fn last_drain(events: &[LogEvent], name: &str) -> Option<String> {
-    let drains = [AdminAction::Drain, AdminAction::Hide].map(|kind| kind(name.into()));
-    let (sent, at) = last_action(events, |action| drains.contains(action))?;
-    Some(format!("{} drained {name} at {at}.", sent.sender))
-}
-
-/// The newest action that `is_wanted` accepts, with its formatted time.
-fn last_action(
-    events: &[LogEvent],
-    is_wanted: impl Fn(&AdminAction) -> bool,
-) -> Option<(&SentAction, String)> {
-    events.iter().find_map(|event| {
-        let sent = event.sent_action.as_ref()?;
-        is_wanted(&sent.action).then(|| (sent, time(event.time)))
+/// Consumers take only the first `readQueueNums` queues of a broker, and none without the permission
+/// (`MQClientInstance.topicRouteData2TopicSubscribeInfo`). A static topic has one list for both sides.
+fn unread_queues(route: &Route<'_>, choice: &Choice<'_>) -> Option<String> {
+    let unread = route.holders.iter().filter_map(|holder| {
+        let is_readable = holder.queues.perm & PERM_READ != 0;
+        let read = u64::try_from(holder.queues.read_queues).unwrap_or(0) * u64::from(is_readable);
+        let write = choice.at(holder.name).writable;
+        (write > read).then(|| format!("{} ({read} read, {write} write)", holder.name))
+    });
+    let unread: Vec<_> = unread.collect();
+    (choice.rule != Rule::Mapping && !unread.is_empty()).then(|| {
+        format!(
+            "Producers write to queues that no consumer reads: {}. Set readQueueNums and perm with \
+             mqadmin updateTopic.",
+            few(&unread)
+        )
     })
+}
+
+fn old_clients(
+    snapshot: &Snapshot,
+    topic: &str,
+    rows: &[Queues<'_>],
+    census: &Report<'_>,
+) -> Option<String> {
+    let read_only = rows.iter().filter(|row| {
+        let is_read_only = matches!(row.obstacle, Some(Obstacle::Drained | Obstacle::ReadOnly));
+        is_read_only && row.write_queues > 0 && row.is_shown()
+    });
+    let names: Vec<_> = read_only.map(|row| row.broker_name).collect();
+    names.first()?;
+    let readers = census.readers(snapshot, topic).items;
+    let old = OldClients::among(readers.iter().map(|reader| &reader.program));
+    fallback_warning(&few(&names), &old.hosts_by_release())
 }
 
 /// Names the broker names whose queues may be out of date.
@@ -230,7 +239,7 @@ fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
 
 fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, rows: &[Queues<'_>]) -> Vec<String> {
     let mut notes = Vec::new();
-    if verdict == Verdict::Unwritable && is_internal(snapshot, topic) {
+    if verdict == Verdict::Unwritable && snapshot.purpose_of(topic) == Purpose::Directory {
         notes.push("Brokers create this topic for their own use, so that is no problem.");
     }
     let is_readable = |row: &Queues<'_>| row.perm & PERM_READ != 0 && row.read_queues > 0;

@@ -1,5 +1,8 @@
 //! The commands `drain`, `undrain` and `why`.
 
+mod checks;
+mod wait;
+
 use std::fs;
 
 use serde_json::Value;

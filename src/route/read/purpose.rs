@@ -1,0 +1,71 @@
+//! Tells the topics of applications from those that RocketMQ creates (`TopicValidator`,
+//! `TopicConfigManager`).
+
+use super::audience::SYNC_BROKER_MEMBER_GROUP_PREFIX;
+use crate::route::snapshot::Snapshot;
+
+const BROKER_FILLED_PREFIXES: [&str; 4] = ["%RETRY%", "%DLQ%", "rmq_sys_", "RMQ_SYS_"];
+const BROKER_FILLED: [&str; 5] = [
+    "CHECKPOINT_TOPIC",
+    "OFFSET_MOVED_EVENT",
+    "SCHEDULE_TOPIC_XXXX",
+    "SELF_TEST_TOPIC",
+    "TRANS_CHECK_MAX_TIME_TOPIC",
+];
+const BUILT_IN: [&str; 4] = [
+    "BenchmarkTest",
+    "DefaultHeartBeatSyncerTopic",
+    "RMQ_SYS_TRACE_TOPIC",
+    "TBW102",
+];
+
+/// In the order in which messages list topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Purpose {
+    Application,
+    /// RocketMQ creates it, and clients or proxies write to it by its route.
+    BuiltIn,
+    /// Each broker writes to its own queues, whatever the route says.
+    FilledByBrokers,
+    /// It stands for a broker or a cluster, so that programs can look up addresses.
+    Directory,
+}
+
+impl Purpose {
+    pub(crate) fn of(
+        topic: &str,
+        is_broker_name: impl Fn(&str) -> bool,
+        is_cluster: impl Fn(&str) -> bool,
+    ) -> Self {
+        let has_prefix = |prefix: &&str| topic.starts_with(prefix);
+        if is_broker_name(owner_of(topic)) || is_cluster(topic) {
+            Self::Directory
+        } else if BUILT_IN.contains(&topic)
+            || topic.strip_suffix("_REPLY_TOPIC").is_some_and(is_cluster)
+        {
+            Self::BuiltIn
+        } else if BROKER_FILLED.contains(&topic) || BROKER_FILLED_PREFIXES.iter().any(has_prefix) {
+            Self::FilledByBrokers
+        } else {
+            Self::Application
+        }
+    }
+
+    /// Whether a drain can leave the topic's writers without a queue.
+    pub(crate) fn has_producers(self) -> bool {
+        matches!(self, Self::Application | Self::BuiltIn)
+    }
+}
+
+/// Each broker creates topics that are named after it. Returns the broker name if `topic` is one.
+pub(crate) fn owner_of(topic: &str) -> &str {
+    let owner = topic.strip_prefix(SYNC_BROKER_MEMBER_GROUP_PREFIX);
+    owner.unwrap_or(topic)
+}
+
+impl Snapshot {
+    pub(crate) fn purpose_of(&self, topic: &str) -> Purpose {
+        let is_broker_name = |name: &str| self.group_named(name).is_some();
+        Purpose::of(topic, is_broker_name, |name| self.has_cluster(name))
+    }
+}

@@ -1,0 +1,190 @@
+//! Asks a broker what it has stored and what its consumers have read, with the requests of mqadmin
+//! (`AdminBrokerProcessor`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+
+use crate::server::remote::client::{Client, Request};
+use crate::wire::answers;
+use crate::wire::codes::response;
+use crate::wire::json::{self, Member, Value};
+
+const GET_BROKER_RUNTIME_INFO: i32 = 28;
+const GET_ALL_CONSUMER_OFFSET: i32 = 43;
+const GET_TOPIC_STATS_INFO: i32 = 202;
+
+/// The broker's own groups, which check transactions and revive popped messages
+/// (`MixAll.isSysConsumerGroup`).
+const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
+
+/// The offsets of the stored messages, by queue id.
+type Queues = BTreeMap<i32, Range<i64>>;
+
+/// The part of `mqadmin brokerStatus` that a drain needs.
+pub(super) struct Status {
+    /// The end of the commit log. Every stored message moves it.
+    pub(super) log_end: u64,
+    /// Some stored messages are not yet in their queues.
+    pub(super) is_dispatching: bool,
+    /// The broker may hold more: it reports only some kinds.
+    pub(super) delayed_messages: u64,
+}
+
+/// Messages that a consumer group has not read, by group and topic. A topic that the group has read
+/// to its end has 0.
+pub(super) type Backlog = BTreeMap<String, BTreeMap<String, u64>>;
+
+pub(super) fn status(broker: &mut Client) -> io::Result<Status> {
+    let table = answers::kv_table(&ask(broker, GET_BROKER_RUNTIME_INFO)?);
+    let table = table.map_err(io::Error::other)?;
+    let number = |key: &str| table.get(key)?.parse::<u64>().ok();
+    // The value of a delay level is "DELIVERED,STORED".
+    let levels = table.iter().filter_map(|(key, value)| {
+        key.strip_prefix("scheduleMessageOffset_")?;
+        let (delivered, stored) = value.split_once(',')?;
+        stored
+            .parse::<u64>()
+            .ok()?
+            .checked_sub(delivered.parse().ok()?)
+    });
+    Ok(Status {
+        log_end: number("commitLogMaxOffset").ok_or_else(|| unreadable("its status"))?,
+        is_dispatching: number("dispatchBehindBytes").is_some_and(|bytes| bytes > 0),
+        delayed_messages: sum(levels.chain(number("timerCongestNum"))),
+    })
+}
+
+/// Unlike `mqadmin consumerProgress`, this needs no route, and leaves out expired messages.
+pub(super) fn backlog(broker: &mut Client) -> io::Result<Backlog> {
+    let offsets = consumer_offsets(&ask(broker, GET_ALL_CONSUMER_OFFSET)?);
+    let mut offsets = offsets.ok_or_else(|| unreadable("its consumer offsets"))?;
+    offsets.retain(|read| !read.group.starts_with(SYSTEM_GROUP_PREFIX));
+    let stored = queues(broker, offsets.iter().map(|read| &*read.topic).collect())?;
+    let mut backlog = Backlog::new();
+    for read in &offsets {
+        // The offsets of a deleted topic can stay.
+        if let Some(queues) = stored.get(&*read.topic) {
+            let topics = backlog.entry(read.group.clone()).or_default();
+            topics.insert(read.topic.clone(), unread(queues, &read.next));
+        }
+    }
+    Ok(backlog)
+}
+
+/// The number of stored messages of each topic that exists.
+pub(super) fn stored_messages<'a>(
+    broker: &mut Client,
+    topics: BTreeSet<&'a str>,
+) -> io::Result<BTreeMap<&'a str, u64>> {
+    let stored = queues(broker, topics)?.into_iter();
+    let count = |(topic, queues)| (topic, unread(&queues, &BTreeMap::new()));
+    Ok(stored.map(count).collect())
+}
+
+pub(super) fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
+    counts.into_iter().fold(0, u64::saturating_add)
+}
+
+/// A group that has no offset for a queue has read nothing of it.
+fn unread(queues: &Queues, next: &BTreeMap<i32, i64>) -> u64 {
+    sum(queues.iter().map(|(id, stored)| {
+        let first = next
+            .get(id)
+            .map_or(stored.start, |next| stored.start.max(*next));
+        u64::try_from(stored.end.saturating_sub(first)).unwrap_or(0)
+    }))
+}
+
+fn ask(broker: &mut Client, code: i32) -> io::Result<String> {
+    let mut body = String::new();
+    broker.ask_all(&[Request { code, ext: &[] }], |_, response| {
+        response.success()?.clone_into(&mut body);
+        Ok(())
+    })?;
+    Ok(body)
+}
+
+fn queues<'a>(
+    broker: &mut Client,
+    topics: BTreeSet<&'a str>,
+) -> io::Result<BTreeMap<&'a str, Queues>> {
+    let ext: Vec<_> = topics.into_iter().map(|topic| [("topic", topic)]).collect();
+    let code = GET_TOPIC_STATS_INFO;
+    let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
+    let mut stored = BTreeMap::new();
+    broker.ask_all(&requests, |at, response| {
+        if response.code != response::TOPIC_NOT_EXIST {
+            let topic = ext[at][0].1;
+            let queues = topic_stats(response.success()?);
+            let what = || unreadable(&format!("the offsets of {topic}"));
+            stored.insert(topic, queues.ok_or_else(what)?);
+        }
+        Ok(())
+    })?;
+    Ok(stored)
+}
+
+/// An unknown form must never pass for an empty broker.
+fn unreadable(what: &str) -> io::Error {
+    io::Error::other(format!("the response with {what} has an unknown form"))
+}
+
+/// The progress of one group in one topic.
+struct Progress {
+    topic: String,
+    group: String,
+    /// The offset of the next message, by queue id.
+    next: BTreeMap<i32, i64>,
+}
+
+/// Reads `{"offsetTable":{"TOPIC@GROUP":{0:17}}}`.
+fn consumer_offsets(body: &str) -> Option<Vec<Progress>> {
+    fn members<'v, 'a>(value: &'v Value<'a>) -> Option<&'v [Member<'a>]> {
+        match value {
+            Value::Object(members) => Some(members),
+            _ => None,
+        }
+    }
+    let offset =
+        |queue: &Member<'_>| Some((queue.key.parse().ok()?, json::int64(&queue.value).ok()??));
+    let progress = |member: &Member<'_>| {
+        let (topic, group) = member.key.split_once('@')?;
+        Some(Progress {
+            topic: topic.to_owned(),
+            group: group.to_owned(),
+            next: members(&member.value)?
+                .iter()
+                .map(offset)
+                .collect::<Option<_>>()?,
+        })
+    };
+    let body = json::parse(body).ok()?;
+    members(body.field("offsetTable")?)?
+        .iter()
+        .map(progress)
+        .collect()
+}
+
+/// Reads `{"offsetTable":{{"queueId":0,…}:{"maxOffset":9,"minOffset":2,…},…}}`. Its keys are
+/// objects, which no JSON parser takes. A name in quotes cannot occur inside a string, so this
+/// searches for the names.
+fn topic_stats(body: &str) -> Option<Queues> {
+    let numbers = |name: &str| -> Option<Vec<i64>> {
+        let key = format!("\"{name}\":");
+        let values = body.split(&key).skip(1);
+        let number = |rest: &str| rest.split([',', '}']).next()?.trim().parse().ok();
+        values.map(number).collect()
+    };
+    let (ids, starts, ends) = (
+        numbers("queueId")?,
+        numbers("minOffset")?,
+        numbers("maxOffset")?,
+    );
+    if !body.contains("\"offsetTable\":") || ids.len() != starts.len() || ids.len() != ends.len() {
+        return None;
+    }
+    let queue = |(id, (start, end))| Some((i32::try_from(id).ok()?, start..end));
+    let ranges = starts.into_iter().zip(ends);
+    ids.into_iter().zip(ranges).map(queue).collect()
+}

@@ -1,0 +1,48 @@
+//! `namesrv drain --list`: prints the drains of each server.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Instant;
+
+use super::survey::{Marks, read_marks, require_drains};
+use super::{INCOMPLETE, RESPONSE_LIMIT, describe, print};
+use crate::route::kv::drain::Drain;
+use crate::server::process::threads::on_each;
+use crate::server::remote::client::{Client, Identity, read_info};
+use crate::wire::answers::ClusterInfo;
+
+/// Exit status: the servers have different drains.
+const DIFFERENT: i32 = 1;
+
+/// Runs the command; returns the status of the process.
+pub(crate) fn run(servers: &[String], identity: &Identity) -> i32 {
+    let results = on_each(servers, |server| read(server, identity));
+    for (server, result) in servers.iter().zip(&results) {
+        match result {
+            Err(error) => print(&format!("{server}: FAILED: {error}")),
+            Ok((marks, _)) if marks.is_empty() => print(&format!("{server}: no broker is drained")),
+            Ok((marks, cluster)) => {
+                for (broker, mark) in marks {
+                    let state = describe(Drain::of_mark(mark));
+                    let absence = super::absence(cluster, broker);
+                    print(&format!("{server}: {broker} {state}{absence}"));
+                }
+            }
+        }
+    }
+    let distinct: BTreeSet<_> = results.iter().flatten().map(|(marks, _)| marks).collect();
+    if distinct.len() > 1 {
+        print("warning: the servers differ; repeat the last drain or undrain with all of them");
+    }
+    match (results.iter().all(Result::is_ok), distinct.len()) {
+        (false, _) => INCOMPLETE,
+        (true, 2..) => DIFFERENT,
+        (true, _) => 0,
+    }
+}
+
+fn read(server: &str, identity: &Identity) -> io::Result<(Marks, ClusterInfo)> {
+    let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
+    require_drains(&mut client)?;
+    Ok((read_marks(&mut client)?, read_info(&mut client)?))
+}

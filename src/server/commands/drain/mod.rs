@@ -1,0 +1,240 @@
+//! `namesrv drain` and `namesrv undrain`: set or delete a broker's mark on several NameServers.
+//!
+//! All servers are read first, and none is changed if one of them gives a reason to refuse. A server
+//! that does not respond stops nothing: the others are changed, and the status says that one was
+//! not.
+
+mod broker;
+pub(crate) mod list;
+mod survey;
+pub(crate) mod wait;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::{Duration, Instant};
+
+use self::survey::{Survey, TopicSet, Topics, check_drained};
+use self::wait::{Wait, Waiter};
+use super::diff::printable;
+use crate::route::kv::drain::{Drain, NAMESPACE};
+use crate::server::health::writable::fallback_warning;
+use crate::server::log::phrases;
+use crate::server::process::threads::on_each;
+use crate::server::remote::client::{Client, Identity, Request};
+use crate::server::{complain, say};
+use crate::wire::answers::ClusterInfo;
+use crate::wire::codes::request;
+
+/// Time limit for the first response of a server, and for a change.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+/// Names that one message lists.
+const SHOWN: usize = 20;
+
+/// Exit status: nothing was changed.
+const REFUSED: i32 = 1;
+/// Exit status: at least one server was not changed.
+const INCOMPLETE: i32 = 2;
+
+/// The operator's command line.
+#[derive(Clone, Copy)]
+pub(crate) struct Order<'a> {
+    pub(crate) broker: &'a str,
+    /// `None` undrains.
+    pub(crate) drain: Option<Drain>,
+    pub(crate) force: bool,
+    pub(crate) wait: Option<Wait<'a>>,
+}
+
+/// Runs the command; returns the status of the process.
+pub(crate) fn run(order: Order<'_>, servers: &[String], identity: &Identity) -> i32 {
+    let surveys = on_each(servers, |server| Survey::read(order, server, identity));
+    let reached: Vec<_> = surveys.iter().flatten().collect();
+    if let Some(reason) = refusal(order, &reached) {
+        for (server, survey) in servers.iter().zip(&surveys) {
+            if let Err(error) = survey {
+                complain(&printable(&format!("{server} cannot be read: {error}")));
+            }
+        }
+        complain(&printable(&format!("nothing was changed: {reason}")));
+        return REFUSED;
+    }
+    let results = on_each(servers.iter().zip(&surveys), |(server, survey)| {
+        let survey = survey.as_ref().map_err(ToString::to_string)?;
+        change(order, server, survey, identity).map_err(|error| error.to_string())
+    });
+    for (server, result) in servers.iter().zip(&results) {
+        print(&match result {
+            Ok(state) => format!("{server}: {} {state}", order.broker),
+            Err(error) => format!("{server}: FAILED: {error}"),
+        });
+    }
+    if results.iter().any(Result::is_ok) {
+        for warning in warnings(order, &reached) {
+            print(&format!("warning: {warning}"));
+        }
+    }
+    let failed = results.iter().filter(|result| result.is_err()).count();
+    if failed == 0 {
+        return order.wait.map_or(0, |options| {
+            let waiter = Waiter {
+                options,
+                broker: order.broker,
+                topics: &union(&reached, |topics| &topics.held),
+                servers,
+                identity,
+            };
+            waiter.run()
+        });
+    }
+    complain(&format!(
+        "{failed} of {} servers failed, and their clients may still get the old routes; run this \
+         command again when they work",
+        servers.len()
+    ));
+    INCOMPLETE
+}
+
+/// Names come from peers, so they must not control the terminal.
+fn print(line: &str) {
+    say(&printable(line));
+}
+
+fn refusal(order: Order<'_>, surveys: &[&Survey]) -> Option<String> {
+    if order.force || surveys.is_empty() {
+        return None;
+    }
+    let broker = order.broker;
+    let names = surveys
+        .iter()
+        .flat_map(|s| s.cluster.brokers.keys().chain(s.marks.keys()));
+    let names: BTreeSet<_> = names.map(String::as_str).collect();
+    if !names.contains(broker) {
+        let distance = |name: &&str| strsim::osa_distance(name, broker);
+        let nearest = names.into_iter().min_by_key(distance);
+        let nearest = nearest.filter(|name| distance(name) <= broker.len().div_ceil(3));
+        let hint = match (nearest, order.drain) {
+            (Some(name), None) => format!("; did you mean {name}?"),
+            (Some(name), Some(_)) => format!("; did you mean {name}? If it is down, add --force"),
+            (None, Some(_)) => "; give its brokerName, or add --force if it is down".to_owned(),
+            (None, None) => String::new(),
+        };
+        return Some(format!("no server knows a broker named {broker}{hint}"));
+    }
+    if order.drain.is_some() && surveys.iter().all(|survey| survey.topics.is_none()) {
+        let reason = "no server lists its topics (enableAllTopicList=false), so one might be left \
+                      without a writable queue; add --force to drain anyway";
+        return Some(reason.to_owned());
+    }
+    let stranded = stranded(order, surveys, "would have no writable queue");
+    (!stranded.is_empty()).then(|| {
+        let stranded = stranded.join("; ");
+        format!("{stranded}. Create them on another broker, or add --force")
+    })
+}
+
+/// Names the topics that lose their last writable queue, for all producers and for those of a zone.
+fn stranded(order: Order<'_>, surveys: &[&Survey], state: &str) -> Vec<String> {
+    let for_all = list(surveys, |topics| &topics.stranded)
+        .map(|topics| format!("these topics {state}: {topics}"));
+    let zone = surveys.iter().find_map(|s| s.zone_of(order.broker));
+    let in_zone = zone.zip(list(surveys, |topics| &topics.stranded_in_zone));
+    let in_zone = in_zone.map(|(zone, topics)| {
+        format!("for producers in zone {zone}, these topics {state}: {topics}")
+    });
+    for_all.into_iter().chain(in_zone).collect()
+}
+
+fn warnings(order: Order<'_>, surveys: &[&Survey]) -> Vec<String> {
+    let is_hidden = order.drain == Some(Drain::Hidden);
+    let broker = order.broker;
+    let mut warnings = stranded(order, surveys, "have no writable queue now");
+    warnings.extend(list(surveys, |topics| &topics.undrainable).map(|topics| {
+        let effect = if is_hidden { ", and fail" } else { "" };
+        format!(
+            "these topics are not drained: {topics}. Their orderTopicConf or static mapping names \
+             {broker}, so producers still choose it{effect}"
+        )
+    }));
+    if is_hidden {
+        warnings.extend([
+            format!(
+                "consumers do not see {broker} either, and mqadmin consumerProgress leaves out its \
+                 backlog: a total of 0 does not mean that its messages were read"
+            ),
+            format!(
+                "open transactions on {broker} can be lost: producers stop sending heartbeats to \
+                 it, so its checks fail, and it discards a transaction after 15 checks by default"
+            ),
+            format!("to empty the broker safely, run: namesrv drain {broker} --wait"),
+        ]);
+    } else {
+        warnings.extend(fallback_warning(broker, &old_clients(surveys)));
+    }
+    warnings
+}
+
+/// A client may have asked several servers, so this takes the highest count of each release.
+fn old_clients(surveys: &[&Survey]) -> BTreeMap<String, usize> {
+    let mut all = BTreeMap::new();
+    let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+    for (release, hosts) in topics.flat_map(|topics| &topics.old_clients) {
+        let most = all.entry(release.clone()).or_default();
+        *most = *hosts.max(most);
+    }
+    all
+}
+
+/// These topics of all servers.
+fn union(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> TopicSet {
+    let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+    topics.flat_map(of).cloned().collect()
+}
+
+/// The first of these topics of all servers, as text; `None` if there are none.
+fn list(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> Option<String> {
+    let topics = union(surveys, of);
+    let names = topics.iter().map(|(_, name)| name);
+    (!topics.is_empty()).then(|| phrases::list(names.take(SHOWN), topics.len()))
+}
+
+/// Sets or deletes the mark. Returns the new state of the broker, to follow its name.
+fn change(
+    order: Order<'_>,
+    server: &str,
+    survey: &Survey,
+    identity: &Identity,
+) -> io::Result<String> {
+    let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
+    let mut ext = vec![("namespace", NAMESPACE), ("key", order.broker)];
+    ext.extend(order.drain.map(|drain| ("value", drain.mark())));
+    let code = match order.drain {
+        Some(_) => request::PUT_KV_CONFIG,
+        None => request::DELETE_KV_CONFIG,
+    };
+    client.ask_all(&[Request { code, ext: &ext }], |_, response| {
+        response.success().map(drop)
+    })?;
+    if let Some(topic) = survey.topics.as_ref().and_then(|t| t.witness.as_deref()) {
+        check_drained(&mut client, topic, order.broker)?;
+    }
+    let state = match order.drain {
+        Some(drain) => describe(drain),
+        None if survey.marks.contains_key(order.broker) => "is no longer drained",
+        None => "was not drained",
+    };
+    Ok([state, absence(&survey.cluster, order.broker)].concat())
+}
+
+fn describe(drain: Drain) -> &'static str {
+    match drain {
+        Drain::ReadOnly => "is drained: its queues are read-only",
+        Drain::Hidden => "is drained and hidden from clients",
+    }
+}
+
+fn absence(cluster: &ClusterInfo, broker: &str) -> &'static str {
+    match cluster.brokers.contains_key(broker) {
+        true => "",
+        false => " (it is not registered there)",
+    }
+}

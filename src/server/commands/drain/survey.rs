@@ -1,0 +1,202 @@
+//! Reads a NameServer before a drain, and works out what the drain would do to each topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+
+use super::{Order, RESPONSE_LIMIT};
+use crate::route::kv::drain::{Drain, NAMESPACE};
+use crate::route::read::purpose::Purpose;
+use crate::server::commands::diff::order_in_route;
+use crate::server::health::writable::choice::{Holder, Route, Rule};
+use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
+use crate::server::remote::kv;
+use crate::session::jobs::OLD_CLIENTS_OF;
+use crate::wire::answers::{ClusterInfo, RouteData};
+use crate::wire::codes::{request, response};
+use crate::wire::model::{MASTER_ID, PERM_WRITE};
+
+/// Time limit for reading all routes of a server.
+const ROUTES_LIMIT: Duration = Duration::from_secs(60);
+
+/// Values of the namespace `NAMESRV_DRAIN`, by broker name.
+pub(super) type Marks = BTreeMap<String, String>;
+
+/// Sorted as messages list them: the topics of applications come first.
+pub(super) type TopicSet = BTreeSet<(Purpose, String)>;
+
+/// A server's state before the change.
+pub(super) struct Survey {
+    pub(super) cluster: ClusterInfo,
+    pub(super) marks: Marks,
+    /// `None` if the server does not list its topics.
+    pub(super) topics: Option<Topics>,
+}
+
+/// The topics that a drain concerns.
+#[derive(Default)]
+pub(super) struct Topics {
+    /// All that have queues on the broker.
+    pub(super) held: TopicSet,
+    /// Topics that would lose their last writable queue.
+    pub(super) stranded: TopicSet,
+    /// Topics that would lose it only for producers in the broker's zone.
+    pub(super) stranded_in_zone: TopicSet,
+    /// Producers choose their queues from `orderTopicConf` or a static mapping, without regard to
+    /// permissions.
+    pub(super) undrainable: TopicSet,
+    /// A topic that is writable on the broker. Its route shows whether the drain works.
+    pub(super) witness: Option<String>,
+    /// Hosts with Java clients that may ignore the drain, by release.
+    pub(super) old_clients: BTreeMap<String, usize>,
+}
+
+impl Survey {
+    pub(super) fn read(order: Order<'_>, server: &str, identity: &Identity) -> io::Result<Self> {
+        let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
+        let cluster = read_info(&mut client)?;
+        // A mark on Java's server has no effect, but comes with its file to ours. So it can be
+        // deleted.
+        if order.drain.is_some() {
+            require_drains(&mut client)?;
+        }
+        let mut survey = Self {
+            cluster,
+            marks: read_marks(&mut client)?,
+            topics: None,
+        };
+        client.until = Instant::now() + ROUTES_LIMIT;
+        if order.drain.is_some() {
+            survey.topics = survey.read_topics(&mut client, order)?;
+        }
+        Ok(survey)
+    }
+
+    pub(super) fn zone_of(&self, broker: &str) -> Option<&str> {
+        self.cluster.brokers.get(broker)?.zone_name.as_deref()
+    }
+
+    fn read_topics(&self, client: &mut Client, order: Order<'_>) -> io::Result<Option<Topics>> {
+        let Some(names) = read_topics(client)? else {
+            return Ok(None);
+        };
+        let mut topics = Topics::default();
+        client.ask_routes(&names, |topic, response| {
+            if response.code != response::TOPIC_NOT_EXIST {
+                let data = RouteData::parse(response.success()?).map_err(io::Error::other)?;
+                let conf = order_in_route(response.body).map_err(io::Error::other)?;
+                self.judge(
+                    order,
+                    topic,
+                    self.route(&data, conf.as_deref()),
+                    &mut topics,
+                );
+            }
+            Ok(())
+        })?;
+        topics.old_clients = read_old_clients(client, order.broker)?;
+        Ok(Some(topics))
+    }
+
+    /// Masters and zones come from the broker list, because a route shows an acting slave as master.
+    fn route<'a>(&'a self, data: &'a RouteData, order: Option<&'a str>) -> Route<'a> {
+        let holders = data.queues.iter().map(|(name, queues)| {
+            let group = self.cluster.brokers.get(name);
+            Holder {
+                name,
+                queues: *queues,
+                has_master: group.is_some_and(|group| group.addrs.contains_key(&MASTER_ID)),
+                zone: self.zone_of(name),
+                drain: self.marks.get(name).map(|mark| Drain::of_mark(mark)),
+            }
+        });
+        Route {
+            holders: holders.collect(),
+            order,
+            mappings: data.mappings.values().collect(),
+        }
+    }
+
+    /// Compares the producers' queues before and after the drain.
+    fn judge(&self, order: Order<'_>, topic: &str, before: Route<'_>, topics: &mut Topics) {
+        let ClusterInfo { brokers, clusters } = &self.cluster;
+        let is_broker_name = |name: &str| brokers.contains_key(name);
+        let purpose = Purpose::of(topic, is_broker_name, |name| clusters.contains_key(name));
+        let entry = || (purpose, topic.to_owned());
+        let mut after = before.clone();
+        if let Some(holder) = after.holders.iter_mut().find(|h| h.name == order.broker) {
+            holder.drain = order.drain;
+            topics.held.insert(entry());
+        }
+        let choice = before.choice(None);
+        let is_chosen = choice.at(order.broker).chosen > 0;
+        if is_chosen && choice.rule != Rule::Permissions {
+            topics.undrainable.insert(entry());
+        } else if is_chosen && purpose != Purpose::Directory {
+            topics.witness.get_or_insert_with(|| topic.to_owned());
+        }
+        let is_stranded = |zone| {
+            before.choice(zone).writable_queues() > 0 && after.choice(zone).writable_queues() == 0
+        };
+        if !is_chosen || !purpose.has_producers() {
+            return;
+        }
+        if is_stranded(None) {
+            topics.stranded.insert(entry());
+        } else if self
+            .zone_of(order.broker)
+            .is_some_and(|zone| is_stranded(Some(zone)))
+        {
+            topics.stranded_in_zone.insert(entry());
+        }
+    }
+}
+
+pub(super) fn require_drains(client: &mut Client) -> io::Result<()> {
+    if kv::list(client)?.has_inventory {
+        return Ok(());
+    }
+    let reason = "Java's NameServer cannot drain; use mqadmin wipeWritePerm there";
+    Err(io::Error::other(reason))
+}
+
+pub(super) fn read_marks(client: &mut Client) -> io::Result<Marks> {
+    let mut tables = kv::read(client, &[NAMESPACE.to_owned()].into())?;
+    Ok(tables.remove(NAMESPACE).unwrap_or_default())
+}
+
+/// Release 0.1.1 ignores the ext field, and so reports no client.
+fn read_old_clients(client: &mut Client, broker: &str) -> io::Result<BTreeMap<String, usize>> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "camelCase")]
+    struct Body {
+        old_clients: BTreeMap<String, usize>,
+    }
+    let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
+    let ext = &[(OLD_CLIENTS_OF, broker)];
+    let mut body = Body::default();
+    client.ask_all(&[Request { code, ext }], |_, response| {
+        body = serde_json::from_str(response.success()?).unwrap_or_default();
+        Ok(())
+    })?;
+    Ok(body.old_clients)
+}
+
+/// A release without drains stores the mark too, but its routes keep the permission.
+pub(super) fn check_drained(client: &mut Client, topic: &str, broker: &str) -> io::Result<()> {
+    let (code, ext) = (request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)]);
+    client.ask_all(&[Request { code, ext }], |_, response| {
+        let route = RouteData::parse(response.body).unwrap_or_default();
+        if route
+            .queues
+            .get(broker)
+            .is_some_and(|q| q.perm & PERM_WRITE != 0)
+        {
+            let reason = "it has stored the mark, but its routes ignore it; upgrade this server";
+            return Err(io::Error::other(reason));
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,318 @@
+//! `namesrv drain --wait`: waits until a drained broker gets no messages, and its consumers have
+//! caught up.
+//!
+//! Each round asks a NameServer for the master's address, and then the master for its backlog and
+//! for the end of its log. The backlog is final only if the log has not grown since before the round.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::broker::{self, Backlog, Status, sum};
+use super::survey::{TopicSet, read_marks};
+use super::{RESPONSE_LIMIT, SHOWN, print};
+use crate::route::read::purpose::Purpose;
+use crate::server::commands::diff::printable;
+use crate::server::complain;
+use crate::server::log::phrases::{self, count};
+use crate::server::remote::client::{Client, Identity, Request};
+use crate::wire::answers::ClusterInfo;
+use crate::wire::codes::request;
+use crate::wire::model::MASTER_ID;
+
+/// Exit status: the broker is drained, but may still get or hold messages.
+const UNFINISHED: i32 = 3;
+/// Time limit for the requests of one round. A broker may have thousands of topics.
+const ROUND_LIMIT: Duration = Duration::from_secs(60);
+/// Rounds within one client poll, and the limits of the pause between two.
+const ROUNDS_PER_POLL: u32 = 6;
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The command gives up after this many failed rounds in a row.
+const MAX_FAILURES: u32 = 6;
+
+/// The options of `--wait`.
+#[derive(Clone, Copy)]
+pub(crate) struct Wait<'a> {
+    /// The longest time in which a client reads its routes again.
+    pub(crate) client_poll: Duration,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) ignored_groups: &'a [String],
+}
+
+pub(super) struct Waiter<'a> {
+    pub(super) options: Wait<'a>,
+    pub(super) broker: &'a str,
+    /// The topics of the broker, as far as the servers list them.
+    pub(super) topics: &'a TopicSet,
+    pub(super) servers: &'a [String],
+    pub(super) identity: &'a Identity,
+}
+
+/// The state of the master in one round.
+struct Round {
+    client: Client,
+    addr: String,
+    backlog: Backlog,
+    status: Status,
+}
+
+/// The end of a master's log, and the time from which it is known not to have moved.
+struct Quiet {
+    addr: String,
+    log_end: u64,
+    since: Instant,
+}
+
+impl Waiter<'_> {
+    /// Returns the status of the process.
+    pub(super) fn run(&self) -> i32 {
+        let Err(reason) = self.wait() else {
+            return 0;
+        };
+        complain(&printable(&format!(
+            "{reason}. Do not stop {} yet: run this command again, or undrain it",
+            self.broker
+        )));
+        UNFINISHED
+    }
+
+    fn wait(&self) -> Result<(), String> {
+        let (broker, poll) = (self.broker, self.options.client_poll);
+        let pause = (poll / ROUNDS_PER_POLL).clamp(MIN_PAUSE, MAX_PAUSE);
+        let timeout = self.options.timeout;
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let time_left = || deadline.map_or(Duration::MAX, |end| end - Instant::now());
+        print(&format!(
+            "waiting until {broker} has stored no message for {}, and its consumers have caught up",
+            seconds(poll)
+        ));
+        let (mut quiet, mut failures, mut shown) = (None, 0, Vec::new());
+        loop {
+            let limit = time_left().clamp(RESPONSE_LIMIT, ROUND_LIMIT);
+            let result = self.check(Instant::now() + limit, &mut quiet);
+            failures = if result.is_ok() { 0 } else { failures + 1 };
+            let (lines, state) = match result {
+                Ok(Outcome::Finished(lines)) => {
+                    lines.iter().for_each(|line| print(line));
+                    return Ok(());
+                }
+                Ok(Outcome::Undrained(server)) => {
+                    return Err(format!("{server} no longer has the drain"));
+                }
+                Ok(Outcome::Pending(lines, state)) => (lines, state.to_owned()),
+                Err(error) => (vec![error.to_string()], error.to_string()),
+            };
+            if lines != shown {
+                lines.iter().for_each(|line| print(&format!("  {line}")));
+                shown = lines;
+            }
+            if time_left().is_zero() {
+                return Err(format!("timed out, and the drain stays: {state}"));
+            }
+            if failures == MAX_FAILURES {
+                return Err(format!("gave up, and the drain stays: {state}"));
+            }
+            sleep(pause.min(time_left()));
+        }
+    }
+
+    fn check(&self, until: Instant, quiet: &mut Option<Quiet>) -> io::Result<Outcome> {
+        let began = Instant::now();
+        let mut round = self.ask_master(until)?;
+        let is_same = |quiet: &Quiet| {
+            let has_moved = quiet.log_end != round.status.log_end || round.status.is_dispatching;
+            quiet.addr == round.addr && !has_moved
+        };
+        let has_grown = quiet.as_ref().is_some_and(|quiet| !is_same(quiet));
+        quiet.take_if(|_| has_grown);
+        let quiet = quiet.get_or_insert_with(|| Quiet {
+            addr: round.addr.clone(),
+            log_end: round.status.log_end,
+            since: Instant::now(),
+        });
+        let waited = began.checked_duration_since(quiet.since);
+        let is_quiet = waited.is_some_and(|waited| waited >= self.options.client_poll);
+        let is_awaited = |group: &str| !self.options.ignored_groups.iter().any(|g| g == group);
+        let mut lines = left_by_group(&round.backlog, is_awaited);
+        let state = match (lines.is_empty(), is_quiet) {
+            (true, true) => return self.finish(&mut round),
+            (true, false) => "the broker has not been without new messages for a client poll",
+            (false, _) => "consumers have messages left (--ignore-group skips an abandoned group)",
+        };
+        if lines.is_empty() {
+            lines.push("no consumer group has messages left".to_owned());
+        }
+        if has_grown {
+            lines.insert(0, "new messages have arrived".to_owned());
+        }
+        Ok(Outcome::Pending(lines, state))
+    }
+
+    fn ask_master(&self, until: Instant) -> io::Result<Round> {
+        let addr = self.master_addr()?;
+        let ask = || {
+            let mut client = Client::connect(&addr, until, self.identity)?;
+            Ok(Round {
+                backlog: broker::backlog(&mut client)?,
+                status: broker::status(&mut client)?,
+                addr: addr.clone(),
+                client,
+            })
+        };
+        ask().map_err(|error: io::Error| {
+            io::Error::other(format!(
+                "{} at {addr} cannot be asked: {error}",
+                self.broker
+            ))
+        })
+    }
+
+    /// The address that mqadmin would use here, so a view applies. A slave is no substitute: it may
+    /// lack the master's last messages.
+    fn master_addr(&self) -> io::Result<String> {
+        let mut problem = io::Error::other("no server is named");
+        for server in self.servers {
+            let no_master = || format!("{} has no master at {server}", self.broker);
+            let addr = self.broker_list(server).and_then(|mut list| {
+                let group = list.brokers.remove(self.broker);
+                let addr = group.and_then(|mut group| group.addrs.remove(&MASTER_ID));
+                addr.ok_or_else(|| io::Error::other(no_master()))
+            });
+            match addr {
+                Ok(addr) => return Ok(addr),
+                Err(error) => problem = error,
+            }
+        }
+        Err(problem)
+    }
+
+    fn broker_list(&self, server: &str) -> io::Result<ClusterInfo> {
+        self.ask_server(server, |client| {
+            let code = request::GET_BROKER_CLUSTER_INFO;
+            let mut list = ClusterInfo::default();
+            client.ask_all(&[Request { code, ext: &[] }], |_, response| {
+                list = ClusterInfo::parse(response.success()?).map_err(io::Error::other)?;
+                Ok(())
+            })?;
+            Ok(list)
+        })
+    }
+
+    fn ask_server<T>(
+        &self,
+        server: &str,
+        ask: impl FnOnce(&mut Client) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, self.identity);
+        let result = client.and_then(|mut client| ask(&mut client));
+        result.map_err(|error| io::Error::other(format!("{server} cannot be read: {error}")))
+    }
+
+    /// Checks that nobody has undrained the broker meanwhile, and makes the report.
+    fn finish(&self, round: &mut Round) -> io::Result<Outcome> {
+        for server in self.servers {
+            if !self
+                .ask_server(server, read_marks)?
+                .contains_key(self.broker)
+            {
+                return Ok(Outcome::Undrained(server.clone()));
+            }
+        }
+        let caught_up = round.backlog.iter();
+        let caught_up = caught_up.filter(|(_, topics)| topics.values().all(|left| *left == 0));
+        let groups: Vec<_> = caught_up.map(|(group, _)| group).collect();
+        let mut lines = vec![format!(
+            "{} has stored no message for {}, and {}",
+            self.broker,
+            seconds(self.options.client_poll),
+            match groups.len() {
+                0 => "no consumer group is awaited".to_owned(),
+                all => format!(
+                    "{} caught up: {}",
+                    count(all, "consumer group has", "consumer groups have"),
+                    phrases::list(groups.iter().take(SHOWN), all)
+                ),
+            }
+        )];
+        let ignored = left_by_group(&round.backlog, |_| true).into_iter();
+        lines.extend(ignored.map(|line| format!("warning: ignored: {line}")));
+        lines.extend(self.without_consumers(round)?);
+        if let delayed @ 1.. = round.status.delayed_messages {
+            let delayed = count(delayed as usize, "delayed message", "delayed messages");
+            lines.push(format!("warning: the broker still holds {delayed} or more"));
+        }
+        lines.push(
+            "note: this command cannot see all delayed messages and retries, open transactions, \
+             popped messages without an acknowledgement, or the progress of broadcasting consumers. \
+             Keep the broker's store if you use them"
+                .to_owned(),
+        );
+        Ok(Outcome::Finished(lines))
+    }
+
+    /// Warns of stored messages in topics for which no group has an offset.
+    fn without_consumers(&self, round: &mut Round) -> io::Result<Option<String>> {
+        let consumed: BTreeSet<_> = round.backlog.values().flat_map(|t| t.keys()).collect();
+        let unconsumed = self.topics.iter().filter(|(purpose, topic)| {
+            let is_for_users = *purpose == Purpose::Application || topic.starts_with('%');
+            is_for_users && !consumed.contains(topic)
+        });
+        let unconsumed = unconsumed.map(|(_, topic)| &**topic).collect();
+        let stored = broker::stored_messages(&mut round.client, unconsumed)?;
+        let topics = with_counts(stored.into_iter());
+        Ok(topics
+            .map(|topics| format!("warning: no consumer group has read these topics: {topics}")))
+    }
+}
+
+enum Outcome {
+    /// With the lines of the report.
+    Finished(Vec<String>),
+    /// With the lines that show the progress, and the reason why the wait goes on.
+    Pending(Vec<String>, &'static str),
+    /// By somebody else, at this server.
+    Undrained(String),
+}
+
+/// A line for each group that has messages left, the largest backlog first.
+fn left_by_group(backlog: &Backlog, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let groups = backlog.iter().filter(|(group, _)| is_wanted(group));
+    let lines = groups.filter_map(|(group, topics)| {
+        let left = sum(topics.values().copied());
+        let topics = with_counts(topics.iter().map(|(topic, left)| (&**topic, *left)))?;
+        let messages = count(left as usize, "message", "messages");
+        Some((left, format!("group {group} has {messages} left: {topics}")))
+    });
+    let mut lines: Vec<_> = lines.collect();
+    lines.sort_by_key(|(left, _)| std::cmp::Reverse(*left));
+    lines.into_iter().map(|(_, line)| line).collect()
+}
+
+/// `orders (20), refunds (3)`; `None` if no topic has a message.
+fn with_counts<'a>(topics: impl Iterator<Item = (&'a str, u64)>) -> Option<String> {
+    let topics = topics.filter(|(_, messages)| *messages > 0);
+    let topics: Vec<_> = topics.map(|(topic, n)| format!("{topic} ({n})")).collect();
+    (!topics.is_empty()).then(|| phrases::list(topics.iter().take(SHOWN), topics.len()))
+}
+
+fn seconds(duration: Duration) -> String {
+    format!("{} s", duration.as_secs_f64())
+}
+
+/// Reads a time of the command line.
+pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, unit) = text.split_at(digits);
+    let unit_ms = match unit {
+        "ms" => Some(1),
+        "" | "s" => Some(1000),
+        "m" => Some(60_000),
+        "h" => Some(3_600_000),
+        _ => None,
+    };
+    let ms = unit_ms.and_then(|unit_ms| number.parse::<u64>().ok()?.checked_mul(unit_ms));
+    ms.map(Duration::from_millis)
+        .ok_or("write a whole number and a unit, such as 90s, 10m or 2h")
+}

@@ -1,0 +1,125 @@
+//! Whether producers can write to the topics of a snapshot.
+
+pub(crate) mod choice;
+
+use std::collections::BTreeMap;
+
+use self::choice::{Holder, Route};
+use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::kv::drain::Drain;
+use crate::route::read::audience::Audience;
+use crate::route::read::purpose::{Purpose, owner_of};
+use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::group::Group;
+use crate::route::topics::entry::Shape;
+use crate::server::log::phrases::{count, few};
+use crate::wire::pace::Pace;
+
+/// Work for one holder of a route, in the units of [`Pace`].
+const HOLDER_UNITS: usize = 200;
+
+fn holder<'a>(group: &'a Group, shape: &Shape, drain: Option<Drain>) -> Holder<'a> {
+    Holder {
+        name: &group.name,
+        queues: shape.queues,
+        has_master: group.has_master(),
+        zone: group.zone_name.as_deref(),
+        drain,
+    }
+}
+
+/// The route of a topic, with the drains that clients see in it.
+pub(crate) fn route_of<'a>(snapshot: &'a Snapshot, topic: &str, id: u32) -> Route<'a> {
+    let audience = Audience::client(snapshot, None).of_topic(snapshot, topic);
+    let holders = snapshot
+        .resolved(snapshot.entries(id))
+        .map(|(group, shape)| {
+            let mark = snapshot.kv.drain_of(&group.name);
+            holder(group, shape, mark.and_then(|mark| audience.effect_of(mark)))
+        });
+    let mappings = snapshot.mappings(topic).into_iter();
+    let mappings = mappings.flat_map(|mappings| mappings.by_broker.values());
+    Route {
+        holders: holders.collect(),
+        order: order_conf(snapshot, topic),
+        mappings: mappings.map(|mapping| &*mapping.info).collect(),
+    }
+}
+
+/// The `orderTopicConf` in the route of a topic.
+fn order_conf<'a>(snapshot: &'a Snapshot, topic: &str) -> Option<&'a str> {
+    let settings = &snapshot.settings;
+    let is_sent = settings.order_message_enable || settings.cluster_test;
+    let conf = is_sent.then(|| snapshot.kv.get(ORDER_TOPIC_CONFIG, topic))??;
+    Some(conf)
+}
+
+/// Whether a broker creates this topic for its own use. Such a topic comes and goes with the broker,
+/// and may have no permissions, so it is never a problem of its own.
+pub(super) fn is_private_to(topic: &str, broker_name: &str) -> bool {
+    owner_of(topic) == broker_name
+}
+
+/// The topics to which sends fail, each list by name.
+#[derive(Default)]
+pub(crate) struct FailingTopics<'a> {
+    /// They have no writable queue.
+    pub(crate) unwritable: Vec<&'a str>,
+    /// Ordered and static topics whose producers also choose queues that fail.
+    pub(crate) partly_writable: Vec<&'a str>,
+}
+
+pub(crate) async fn failing_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> FailingTopics<'a> {
+    // Most topics follow permissions alone, and one writable holder settles them.
+    let mut doubtful = Vec::new();
+    let visit = |id, name, has_writable_holder: bool| {
+        let is_listed =
+            || order_conf(snapshot, name).is_some() || snapshot.mappings(name).is_some();
+        if !has_writable_holder || is_listed() {
+            doubtful.push((name, id));
+        }
+    };
+    let is_writable = |group: &Group, shape: &Shape| {
+        let drain = snapshot.kv.drain_of(&group.name);
+        holder(group, shape, drain).obstacle().is_none()
+    };
+    snapshot.visit_topics(is_writable, visit, pace).await;
+    doubtful.sort_unstable();
+    let mut failing = FailingTopics::default();
+    for (name, id) in doubtful {
+        let purpose = snapshot.purpose_of(name);
+        if purpose == Purpose::Directory {
+            continue;
+        }
+        let mut route = route_of(snapshot, name, id);
+        if !purpose.has_producers() {
+            route.holders.iter_mut().for_each(|h| h.drain = None);
+        }
+        let choice = route.choice(None);
+        if choice.writable_queues() == 0 {
+            failing.unwritable.push(name);
+        } else if choice.failing_queues() > 0 {
+            failing.partly_writable.push(name);
+        }
+        pace.step(HOLDER_UNITS * choice.targets.len()).await;
+    }
+    failing
+}
+
+pub(crate) async fn unwritable_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
+    failing_topics(snapshot, pace).await.unwritable
+}
+
+/// The warning about clients that may send to a read-only broker. `hosts` counts them by release.
+pub(crate) fn fallback_warning(brokers: &str, hosts: &BTreeMap<String, usize>) -> Option<String> {
+    let of_release =
+        |(release, n): (_, &usize)| format!("{release} on {}", count(*n, "host", "hosts"));
+    let releases: Vec<_> = hosts.iter().map(of_release).collect();
+    (!releases.is_empty()).then(|| {
+        format!(
+            "Old Java clients ({}) may keep sending to {brokers} if they are producers with \
+             sendLatencyFaultEnable. Turn that setting off, or upgrade them to 4.9.8 or 5.1.4.",
+            few(&releases)
+        )
+    })
+}

@@ -1,0 +1,119 @@
+//! Finds the clients that may send to a read-only broker.
+//!
+//! With `sendLatencyFaultEnable`, a producer avoids slow brokers. If it avoids all writable ones, some
+//! releases fall back on any broker of the route that has write queues, whatever its permission
+//! (`MQFaultStrategy.selectOneMessageQueue`). A request shows the release, but neither that setting
+//! nor whether its sender is a producer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::Census;
+use super::identity::release_name;
+use super::report::{Program, topic_key, topic_of};
+use crate::route::read::purpose::Purpose;
+use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::group::Group;
+use crate::wire::codes::version::V5_0_0;
+use crate::wire::pace::Pace;
+
+/// The first numbers of `MQVersion` without the fallback. Each release follows its snapshot.
+const V4_9_8: i32 = 409;
+const V5_1_4: i32 = 441;
+/// Work for one record or table entry, in the units of [`Pace`].
+const ENTRY_UNITS: usize = 50;
+
+/// Hosts with such clients, each with the client's version.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OldClients(BTreeSet<(i32, Option<IpAddr>)>);
+
+fn can_fall_back(language: Option<&str>, version: i32) -> bool {
+    language == Some("JAVA") && (version < V4_9_8 || (V5_0_0 - 1..V5_1_4).contains(&version))
+}
+
+impl OldClients {
+    pub(crate) fn among<'a>(programs: impl Iterator<Item = &'a Program>) -> Self {
+        let old = programs.filter(|program| can_fall_back(program.language, program.version));
+        Self(
+            old.map(|program| (program.version, program.address))
+                .collect(),
+        )
+    }
+
+    /// Those that have read the route of an application's topic on one of these brokers. Every
+    /// client reads RocketMQ's own topics, so those do not count.
+    pub(crate) async fn reading(
+        is_wanted: impl Fn(&Group) -> bool,
+        censuses: &[Arc<Census>],
+        snapshot: &Snapshot,
+        now_ms: u64,
+        pace: &Pace,
+    ) -> Self {
+        let mut by_topic = BTreeMap::<u32, Vec<_>>::new();
+        for census in censuses {
+            let mut old = BTreeMap::new();
+            for record in census.clients.all() {
+                let identity = &record.identity;
+                if can_fall_back(identity.language, identity.version) {
+                    old.insert(record.id, (identity.version, identity.address));
+                }
+                pace.step(ENTRY_UNITS).await;
+            }
+            for (entry, ()) in census.readers.entries(now_ms, |_| ()) {
+                if let Some(client) = old.get(&(entry.key as u32)) {
+                    by_topic.entry(topic_of(entry)).or_default().push(*client);
+                }
+                pace.step(ENTRY_UNITS).await;
+            }
+        }
+        let mut read = Vec::new();
+        if !by_topic.is_empty() {
+            let visit = |_, topic, is_on_broker: bool| {
+                if is_on_broker
+                    && let Some(clients) = by_topic.get(&topic_key(snapshot, topic))
+                    && snapshot.purpose_of(topic) == Purpose::Application
+                {
+                    read.push(clients);
+                }
+            };
+            let is_wanted = |group: &Group, _: &_| is_wanted(group);
+            snapshot.visit_topics(is_wanted, visit, pace).await;
+        }
+        let mut found = Self::default();
+        for client in read.into_iter().flatten() {
+            found.0.insert(*client);
+            pace.step(ENTRY_UNITS).await;
+        }
+        found
+    }
+
+    /// The number of hosts by release. A number that is no release says nothing about its client.
+    pub(crate) fn hosts_by_release(&self) -> BTreeMap<String, usize> {
+        let mut by_version = BTreeMap::<i32, usize>::new();
+        for (version, _) in &self.0 {
+            *by_version.entry(*version).or_default() += 1;
+        }
+        let named = |(version, hosts)| Some((release_name(version)?, hosts));
+        by_version.into_iter().filter_map(named).collect()
+    }
+}
+
+/// The request of `namesrv drain` for the old clients of one broker name.
+#[derive(Debug)]
+pub(in crate::session) struct OldClientsQuery {
+    pub(in crate::session) broker_name: String,
+    pub(in crate::session) censuses: Vec<Arc<Census>>,
+    pub(in crate::session) now_ms: u64,
+}
+
+impl OldClientsQuery {
+    /// `{"oldClients":{"4.9.4":2}}`. Anyone may ask, so the response has no addresses.
+    pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
+        let is_wanted = |group: &Group| *group.name == *self.broker_name;
+        let old = OldClients::reading(is_wanted, &self.censuses, snapshot, self.now_ms, pace).await;
+        let hosts = old.hosts_by_release().into_iter();
+        let members: Vec<_> = hosts.map(|(name, n)| format!("\"{name}\":{n}")).collect();
+        format!("{{\"oldClients\":{{{}}}}}", members.join(",")).into_bytes()
+    }
+}

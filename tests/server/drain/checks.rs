@@ -1,0 +1,138 @@
+//! The reasons for which `drain` refuses or warns, and `drain --list`.
+
+use super::{MARKS, assert_ended, perms, register_both, run};
+use crate::observe::site::Site;
+use crate::views::register;
+use testkit::harness::Server;
+use testkit::peer::Peer;
+use testkit::ports::refusing_address;
+use testkit::requests::{BROKER, Broker, SECOND_BROKER, put_kv, route};
+
+#[test]
+fn hiding_warns_of_transactions_and_of_mqadmin() {
+    let site = Site::start();
+    let _both = register_both(&site.server);
+    let warnings = ["transactions", "mqadmin consumerProgress", "--wait"];
+    let hidden = run("drain ba --hide", &[&site.server]);
+    assert_ended(&hidden, 0, &warnings);
+    let notices = || site.json("/status")["notices"].to_string();
+    assert!(warnings.iter().all(|part| notices().contains(part)));
+    let read_only = run("drain ba", &[&site.server]);
+    assert!(!read_only.stdout.contains("warning"), "{read_only:?}");
+    assert!(!notices().contains("transactions"));
+}
+
+#[test]
+fn last_broker_of_a_zone_needs_force() {
+    let server = Server::start();
+    let mut peer = server.connect();
+    let third = Broker {
+        name: "bc",
+        addr: "10.0.0.3:10911",
+    };
+    for (broker, zone) in [(BROKER, "east"), (SECOND_BROKER, "west"), (third, "WEST")] {
+        let request = broker.register(1, &["t", broker.name]);
+        assert_eq!(peer.ask(&request.with("__ZONE_NAME", zone)).code, 0);
+    }
+    let reason = "for producers in zone east, these topics would have no writable queue: t.";
+    assert_ended(&run("drain ba", &[&server]), 1, &[reason]);
+    assert_ended(&run("drain bb", &[&server]), 0, &[]);
+    assert_ended(&run("drain bc", &[&server]), 1, &["in zone WEST"]);
+    let warning = "warning: for producers in zone east, these topics have no writable queue now: t";
+    assert_ended(&run("drain ba --force", &[&server]), 0, &[warning]);
+}
+
+#[test]
+fn command_and_page_agree_on_the_topics_that_count_and_name_those_of_users_first() {
+    let site = Site::start();
+    let filled = ["TRANS_CHECK_MAX_TIME_TOPIC", "OFFSET_MOVED_EVENT", "%DLQ%g"];
+    let mut broker = register(site.server.connect(), BROKER, &filled);
+    assert_ended(&run("drain ba", &[&site.server]), 0, &[]);
+    assert_eq!(site.json("/status")["unwritableTopics"], 0);
+    assert_ended(&run("undrain ba", &[&site.server]), 0, &[]);
+
+    let written = [
+        "BenchmarkTest",
+        "RMQ_SYS_TRACE_TOPIC",
+        "TBW102",
+        "c",
+        "orders",
+    ];
+    broker.ask(&BROKER.register(2, &written));
+    let list = ": orders, BenchmarkTest, RMQ_SYS_TRACE_TOPIC";
+    let refused = run("drain ba", &[&site.server]);
+    assert_ended(&refused, 1, &[&format!("{list}, TBW102.")]);
+    broker.ask(&put_kv(MARKS, "ba", "readonly"));
+    let problems = site.json("/status")["problems"].to_string();
+    assert!(
+        problems.contains(&format!("{list} and 1 more.")),
+        "{problems}"
+    );
+}
+
+#[test]
+fn hiding_the_only_broker_of_an_ordered_topic_needs_force() {
+    let server = Server::with(&[("orderMessageEnable", "true")]);
+    let [mut first, _second] = register_both(&server);
+    first.ask(&put_kv("ORDER_TOPIC_CONFIG", "t", "ba:8"));
+    assert_ended(&run("drain ba", &[&server]), 0, &["not drained: t."]);
+    assert_ended(&run("drain ba --hide", &[&server]), 1, &["queue: t."]);
+}
+
+#[test]
+fn old_java_clients_of_the_brokers_topics_get_a_warning() {
+    let site = Site::start();
+    let server = &site.server;
+    let _first = register(server.connect(), BROKER, &["t", "TBW102"]);
+    let _second = register(server.connect(), SECOND_BROKER, &["t", "TBW102", "other"]);
+    let read = |host, version, topic| -> Peer {
+        let (mut client, mut request) = (site.connect_from(host), route(topic));
+        request.version = version;
+        assert_eq!(client.ask(&request).code, 0);
+        client
+    };
+    let texts = || {
+        let command = run("drain ba", &[server]);
+        assert_ended(&command, 0, &[]);
+        let page = site.json("/status")["notices"].to_string();
+        [command.stdout, page, site.get("/why?topic=t").1]
+    };
+    // 4.9.8 and 5.1.4, and 4.9.4 with no application's topic on the broker.
+    let harmless = [(409, "t"), (441, "t"), (401, "other"), (401, "TBW102")];
+    let _harmless = harmless.map(|(version, topic)| read(2, version, topic));
+    for text in texts() {
+        assert!(!text.contains("sendLatencyFaultEnable"), "{text}");
+    }
+    let old = [(2, 407), (3, 407), (3, 407), (2, 413), (2, 439)];
+    let _old = old.map(|(host, version)| read(host, version, "t"));
+    for text in texts() {
+        let releases = "(4.9.7 on 2 hosts, 5.0.0 on 1 host, 5.1.3 on 1 host)";
+        assert!(text.contains(releases), "{text}");
+        assert!(text.contains("sendLatencyFaultEnable"), "{text}");
+    }
+    // `mqadmin updateTopicPerm` would copy a count of 0 into the broker.
+    let body = crate::views::body(&mut server.connect(), &route("t"));
+    assert_eq!(body.matches("\"writeQueueNums\":8").count(), 2, "{body}");
+    assert_eq!(perms(&mut server.connect(), "t"), "ba=4 bb=6");
+}
+
+#[test]
+fn list_shows_the_drains_of_each_server() {
+    let servers = [Server::start(), Server::start()];
+    let both = servers.each_ref();
+    let [first, second] = both.map(|server| server.address);
+    let _brokers = register_both(&servers[0]);
+    let none = format!("{first}: no broker is drained\n{second}: no broker is drained\n");
+    assert_ended(&run("drain --list", &both), 0, &[&none]);
+    servers[0].connect().ask(&put_kv(MARKS, "ba", "readonly"));
+    servers[0].connect().ask(&put_kv(MARKS, "gone", "hide"));
+    let lines = format!(
+        "{first}: ba is drained: its queues are read-only\n\
+         {first}: gone is drained and hidden from clients (it is not registered there)\n"
+    );
+    assert_ended(&run("drain --list", &both), 1, &[&lines, "servers differ"]);
+    assert_ended(&run(&format!("drain --list -n {first}"), &[]), 0, &[&lines]);
+    let down = format!("drain --list {}", refusing_address());
+    assert_ended(&run(&down, &both[..1]), 2, &["FAILED", &lines]);
+    assert_ended(&run("drain --list --hide", &both), 2, &["cannot be used"]);
+}
