@@ -187,7 +187,20 @@ impl Client {
         self.shell.ask("queues", LIMIT)
     }
 
-    fn progress(&mut self) -> u32 {
+    /// The body of each delivery to that consumer.
+    pub(crate) fn consumed(&mut self) -> Vec<String> {
+        self.shell.ask("consumed", LIMIT)
+    }
+
+    /// The numbers of the running stream's messages among them.
+    pub(crate) fn consumed_of_stream(&mut self) -> BTreeSet<usize> {
+        let prefix = format!("{}-{}-", self.topic, self.runs);
+        let number = |body: String| body.strip_prefix(&prefix)?.parse().ok();
+        self.consumed().into_iter().filter_map(number).collect()
+    }
+
+    /// The number of messages that the stream has sent.
+    pub(crate) fn progress(&mut self) -> u32 {
         sent_of(&self.shell.ask("progress", LIMIT)[0])
     }
 }

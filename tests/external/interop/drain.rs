@@ -4,7 +4,9 @@
 //! producer that runs throughout. The brokers' own offsets say where messages went. The drained broker
 //! gets a new topic, which undoes `wipeWritePerm`, and the server restarts.
 
+pub(super) mod choice;
 pub(super) mod hidden;
+pub(super) mod wait;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -119,6 +121,9 @@ pub(super) fn create_topics(server: &Server, admin: &mut Admin, on: &[Broker], t
 
 /// The size of all messages that a broker has stored.
 fn stored_bytes(admin: &mut Admin, broker: SocketAddr) -> u64 {
-    let status = admin.broker_status(broker);
-    status["commitLogMaxOffset"].parse().unwrap()
+    // On a busy machine, the broker can need longer than mqadmin waits.
+    wait_for("the broker reports its status", 4 * REGISTER_LIMIT, || {
+        let status = admin.broker_status(broker);
+        Some(status.get("commitLogMaxOffset")?.parse().unwrap())
+    })
 }

@@ -9,7 +9,9 @@
 //! - peers that sign their requests, and a server that refuses all others (`signed.rs`);
 //! - two of our servers that restart while brokers and clients work (`restarts.rs`);
 //! - TLS with certificates on both sides (`secure.rs`);
-//! - a drained broker (`drain.rs`), and clients in another network (`views.rs`), only if asked for;
+//! - the queues that a producer chooses, compared with `why` (`drain/choice.rs`);
+//! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
+//!   clients in another network (`views.rs`), only if asked for;
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
 //! - failover by a controller and by DLedger (`controller.rs`, only in the full matrix);
@@ -147,6 +149,18 @@ fn drained_broker_gets_no_message_until_it_is_undrained() {
 #[ignore = "manual: needs Java and two minutes"]
 fn drain_hides_a_master_that_restarts_and_no_message_repeats() {
     with_ours(|_, peers, directory| drain::hidden::run(newest(peers), directory));
+}
+
+#[test]
+#[ignore = "manual: needs Java and two minutes"]
+fn drain_waits_under_load_and_no_send_fails() {
+    with_ours(|_, peers, directory| drain::wait::run(newest(peers), directory));
+}
+
+#[test]
+#[ignore = "manual: needs Java and half a minute"]
+fn why_names_the_queues_that_a_real_producer_chooses() {
+    with_ours(|_, peers, directory| drain::choice::run(newest(peers), directory));
 }
 
 #[test]

@@ -28,11 +28,13 @@ import org.apache.rocketmq.remoting.exception.RemotingTimeoutException;
 /** Producers and consumers of the release that this JVM was started with. */
 final class Clients {
     /** Sends of a slow machine are repeated by the client itself, at another queue. */
-    private static final int SEND_RETRIES = 5;
+    private static final int SEND_RETRIES = Integer.getInteger("send.retries", 5);
     private static final int SEND_TIMEOUT_MS = 5_000;
     /** How often a client asks the name server again: the smallest useful value. */
     private static final int POLL_MS = 1_000;
     private static final int STREAM_PAUSE_MS = Integer.getInteger("stream.pause", 20);
+    /** Off by default, because a consumer may run for a day. */
+    private static final boolean KEEPS_BODIES = Boolean.getBoolean("listen.keep");
     /** After the last expected message: time for one that should not come to come. */
     private static final int SURPLUS_MS = 300;
 
@@ -43,6 +45,7 @@ final class Clients {
 
     private Stream stream;
     private Queues queues;
+    private final BlockingQueue<String> consumed = new LinkedBlockingQueue<>();
 
     List<String> send(String ns, String topic, String group, int count, String prefix)
         throws Exception {
@@ -125,10 +128,20 @@ final class Clients {
         queues = new Queues(topic);
         DefaultMQPushConsumer consumer = consumer(ns, topic, group);
         consumer.setAllocateMessageQueueStrategy(queues);
-        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) ->
-            ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
+        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            for (MessageExt message : messages) {
+                if (KEEPS_BODIES) {
+                    consumed.add(new String(message.getBody(), StandardCharsets.UTF_8));
+                }
+            }
+            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
         consumer.start();
         return Collections.emptyList();
+    }
+
+    List<String> consumed() {
+        return new ArrayList<>(consumed);
     }
 
     List<String> queues() {

@@ -21,6 +21,7 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
  *   stop                                 "SENT FAILED", then a line for each failed send
  *   listen NS TOPIC GROUP                starts a consumer that runs until the JVM ends
  *   queues                               its queues, a line for each time that they changed
+ *   consumed                             the body of each delivery to it, with -Dlisten.keep=true
  *   starts NS TOPIC                      starts new producers and consumers until the JVM ends
  *   started                              their number, then a line for each that failed
  * </pre>
@@ -85,6 +86,8 @@ public final class Shell {
                 return clients.listen(words[1], words[2], words[3]);
             case "queues":
                 return clients.queues();
+            case "consumed":
+                return clients.consumed();
             case "starts":
                 return STARTS.begin(words[1], words[2]);
             case "started":
