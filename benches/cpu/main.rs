@@ -20,6 +20,7 @@ mod ring_load;
 mod secure;
 mod servers;
 mod uring;
+mod wide;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -177,6 +178,7 @@ fn main() {
     }
     let base = args.iter().position(|arg| arg == "--base");
     paths::print(word, rounds, time, &home, base.map(|at| &*args[at + 1]));
+    wide::print(word, rounds, time, &home, base.map(|at| &*args[at + 1]));
     engines::print(word, rounds, time, &home);
     if "TLS : plain".contains(word) {
         print_cost_of_tls(rounds, time, &home);

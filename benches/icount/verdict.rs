@@ -68,14 +68,16 @@ pub(crate) fn judge(counts: &[Count], only_some: bool) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// A route read must neither lock nor allocate, whatever count is accepted.
+/// A route read must neither lock nor allocate, whatever count is accepted. That of a shared body has
+/// atomic instructions, because it counts a reference.
 fn fault_of_route_read(count: &Count) -> Option<&'static str> {
+    let is_shared = count.gate.starts_with("shared-route/");
     match count {
-        _ if !count.gate.starts_with("route/") => None,
+        _ if !count.gate.starts_with("route/") && !is_shared => None,
         Count {
             allocates: true, ..
         } => Some("it allocates"),
-        Count { atomics: 1.., .. } => Some("it locks, or changes a shared counter"),
+        Count { atomics: 1.., .. } if !is_shared => Some("it locks, or changes a shared counter"),
         _ => None,
     }
 }

@@ -6,6 +6,7 @@
 mod bodies;
 mod routes;
 mod tables;
+mod wide_routes;
 
 use std::hint::black_box;
 
@@ -18,7 +19,7 @@ use crate::measured;
 pub(crate) const TABLE_BROKERS: [usize; 3] = [100, 1000, 5000];
 
 /// All worlds, the longest first.
-pub(crate) const WORLDS: [(&str, fn()); 9] = [
+pub(crate) const WORLDS: [(&str, fn()); 10] = [
     ("table-5000", || tables::gates(5000)),
     ("dense-1500", || tables::dense_gates(1500)),
     ("restart", tables::restart_gate),
@@ -26,6 +27,7 @@ pub(crate) const WORLDS: [(&str, fn()); 9] = [
     ("table-100", || tables::gates(100)),
     ("dense-30", || tables::dense_gates(30)),
     ("routes", routes::gates),
+    ("wide-routes", wide_routes::gates),
     ("bodies", bodies::gates),
     ("index", tables::index_gates),
 ];

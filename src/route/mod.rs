@@ -11,8 +11,8 @@
 //!   an existing group; a cluster has at least one broker name;
 //! - the cost of a command is that of what it changes, never that of the tables.
 //!
-//! Deliberately absent: stored route responses (each read joins fragments, so no response can be out of
-//! date) and the times of heartbeats (see [`liveness`]).
+//! Deliberately absent: stored responses of narrow routes (each read joins fragments) and the times of
+//! heartbeats (see [`liveness`]).
 
 pub mod collections;
 pub mod command;

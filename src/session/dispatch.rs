@@ -15,6 +15,7 @@ use crate::route::JsonFormat;
 use crate::route::command::{Command, Unregistration};
 use crate::route::read::lists;
 use crate::route::read::route::{RouteQuery, write_entries_for};
+use crate::route::snapshot::shared_routes::RouteKey;
 use crate::settings::accounts::Role;
 use crate::wire::answers;
 use crate::wire::codes::{remark, request, response, version};
@@ -176,9 +177,31 @@ impl Session {
             order_conf: env.cluster_test || settings.order_message_enable,
         };
         let audience = self.audience(env.snapshot, is_raw);
+        // A route in zone mode is always joined, because clients can name any number of zones.
+        let key = || {
+            query.zone.is_none().then_some(RouteKey {
+                topic: id,
+                audience: audience.id,
+                format: query.format,
+                has_order_conf: query.order_conf,
+            })
+        };
+        let shared = &env.snapshot.shared_routes;
+        if shared.may_have(id)
+            && let Some(body) = key().and_then(|key| shared.read(key, env.now.mono_ms))
+        {
+            reply.shared(out, ReplyExt::None, [body]);
+            return None;
+        }
         reply.write(out, response::SUCCESS, None, ReplyExt::None, |body| {
-            let entries = env.snapshot.entries(id);
+            let (start, entries) = (body.len(), env.snapshot.entries(id));
             write_entries_for(env.snapshot, &audience, topic, entries, query, body);
+            if let Some(tally) = env.tally
+                && tally.demand.is_wide(body.len() - start)
+                && let Some(key) = key()
+            {
+                tally.demand.count(key, body.len() - start);
+            }
         });
         None
     }

@@ -16,6 +16,7 @@ use crate::route::command::{BodyFormat, Registration, RegistrationDigest};
 use crate::route::read::lists::{self, Selection};
 use crate::route::recovery::file;
 use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::shared_routes::AudienceId;
 use crate::route::{JsonFormat, Now, SharedBody};
 use crate::settings::limits::{Limits, MAX_FRAME_BYTES};
 use crate::wire::codes::{remark, request};
@@ -350,9 +351,13 @@ impl Session {
         out: &mut Output,
     ) {
         let snapshot = reply.env.snapshot;
-        let is_mapped = *kind == BodyKind::SystemTopicList && !self.registered;
-        let view = is_mapped.then(|| snapshot.views().get(self.peer.view(snapshot)?));
-        match (view.flatten()).and_then(|view| lists::mapped_system_topic_list(&body, view)) {
+        let view = match (kind, self.audience(snapshot, false).id) {
+            (BodyKind::SystemTopicList, AudienceId::Client(Some(view))) => {
+                snapshot.views().get(usize::from(view))
+            }
+            _ => None,
+        };
+        match view.and_then(|view| lists::mapped_system_topic_list(&body, view)) {
             Some(parts) => reply.shared(out, ReplyExt::None, parts),
             None => reply.made(out, body),
         }

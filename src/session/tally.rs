@@ -7,6 +7,8 @@ use smallvec::SmallVec;
 
 use super::census::Counter;
 use crate::route::Name;
+use crate::route::read::demand::Demand;
+use crate::route::snapshot::Snapshot;
 
 /// Records of the connections of one core.
 #[derive(Debug, Default)]
@@ -19,6 +21,7 @@ pub struct Tally {
     too_large: Cell<u64>,
     audit: RefCell<Vec<Audited>>,
     pub(super) counter: Counter,
+    pub(crate) demand: Demand,
     /// A buffer for the remark of "no route", so that this response needs no allocation.
     pub(super) spare_remark: RefCell<String>,
 }
@@ -104,6 +107,22 @@ impl Tally {
             counter,
             ..Self::default()
         }
+    }
+
+    /// For tests: every route counts as wide, and is due for sharing after its first read.
+    #[doc(hidden)]
+    pub fn sharing_every_route() -> Self {
+        Self {
+            demand: Demand::new(1, 1),
+            ..Self::default()
+        }
+    }
+
+    /// Builds the body of one wide route that this core has joined often. Returns whether a body was
+    /// added, or `None` if no route is due.
+    #[doc(hidden)]
+    pub fn share_route(&self, snapshot: &Snapshot, now_ms: u64) -> Option<bool> {
+        Some(snapshot.share_route(self.demand.take_due()?, now_ms))
     }
 
     #[inline]

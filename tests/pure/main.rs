@@ -11,3 +11,4 @@ mod model;
 mod released;
 mod sim;
 mod tidy;
+mod wide_routes;

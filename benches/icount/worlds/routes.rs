@@ -82,7 +82,7 @@ fn first_request(node: &Node) {
     assert_eq!(fed.used, frame.len());
 }
 
-fn request(brokers: usize, version: i32) -> Request {
+pub(super) fn request(brokers: usize, version: i32) -> Request {
     let mut request = Request::new(ROUTE).with("topic", &wide_topic(brokers));
     request.version = version;
     request.opaque = 123_456;

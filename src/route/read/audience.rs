@@ -8,6 +8,7 @@ use crate::route::collections::index::Slots;
 use crate::route::kv::drain::Drain;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::{Group, Member};
+use crate::route::snapshot::shared_routes::AudienceId;
 use crate::settings::views::View;
 
 /// Topics that the members of a group use to find each other. Their routes never show an acting
@@ -16,6 +17,7 @@ pub(crate) const SYNC_BROKER_MEMBER_GROUP_PREFIX: &str = "rmq_sys_SYNC_BROKER_ME
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Audience<'a> {
+    pub(crate) id: AudienceId,
     pub(super) groups: &'a Slots<Group>,
     /// The view's part of the broker list (106).
     listed: Option<&'a Chunks>,
@@ -30,6 +32,7 @@ impl<'a> Audience<'a> {
     #[inline]
     pub(crate) fn raw(snapshot: &'a Snapshot) -> Self {
         Self {
+            id: AudienceId::Raw,
             groups: &snapshot.groups,
             listed: None,
             drains: &[],
@@ -41,6 +44,7 @@ impl<'a> Audience<'a> {
     #[inline]
     pub(crate) fn broker(snapshot: &'a Snapshot) -> Self {
         Self {
+            id: AudienceId::Broker,
             drains: snapshot.overlay.as_ref().map_or(&[], |o| &o.drains),
             ..Self::raw(snapshot)
         }
@@ -51,6 +55,7 @@ impl<'a> Audience<'a> {
     pub(crate) fn client(snapshot: &'a Snapshot, view: Option<usize>) -> Self {
         let mapped = view.and_then(|view| snapshot.overlay.as_ref()?.mapped.get(view));
         Self {
+            id: AudienceId::Client(view.map(|index| index as u8)),
             groups: mapped.map_or(&snapshot.groups, |mapped| &mapped.groups),
             listed: mapped.map(|mapped| &mapped.listed),
             hides: snapshot.overlay.as_ref().is_some_and(|o| o.has_hidden),
@@ -82,6 +87,14 @@ impl<'a> Audience<'a> {
     /// How a registered group with this mark appears to the audience.
     pub(crate) fn effect_of(&self, mark: Drain) -> Option<Drain> {
         (!self.drains.is_empty()).then_some(if self.hides { mark } else { Drain::ReadOnly })
+    }
+
+    pub(super) fn of(snapshot: &'a Snapshot, id: AudienceId) -> Self {
+        match id {
+            AudienceId::Raw => Self::raw(snapshot),
+            AudienceId::Broker => Self::broker(snapshot),
+            AudienceId::Client(view) => Self::client(snapshot, view.map(usize::from)),
+        }
     }
 
     #[inline]

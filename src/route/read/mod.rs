@@ -1,7 +1,9 @@
 //! Writes the bodies of responses, and the lists of the status page, from a snapshot.
 
 pub(crate) mod audience;
+pub(crate) mod demand;
 pub mod lists;
 pub mod overview;
 pub(crate) mod purpose;
 pub mod route;
+mod sharing;

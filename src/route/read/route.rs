@@ -1,8 +1,10 @@
 //! Writes the body of a route response (`TopicRouteData`) from prepared fragments.
 //!
-//! No responses are stored, so none can be out of date. Order topics, acting
-//! masters and zones are handled here (`RouteInfoManager.pickupTopicRouteData`,
+//! Order topics, acting masters and zones are handled here (`RouteInfoManager.pickupTopicRouteData`,
 //! `ClientRequestProcessor`, `ZoneRouteRPCHook`). Arrays and maps are sorted by name.
+//!
+//! The body of a wide route outlives its snapshot. So `sharing::is_same_route` must compare all that
+//! this module reads from one.
 
 use std::collections::BTreeMap;
 

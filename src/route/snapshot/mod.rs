@@ -4,6 +4,7 @@ pub(super) mod broker_list;
 pub mod group;
 pub(super) mod memory;
 pub(super) mod overlay;
+pub(crate) mod shared_routes;
 pub(super) mod unconfirmed;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use broker_list::BrokerList;
 use group::{Group, PermMark};
 use memory::Size;
 use overlay::Overlay;
+use shared_routes::SharedRoutes;
 use unconfirmed::UnconfirmedTopics;
 
 /// [`Pace`] units for reading one item of a table.
@@ -68,6 +70,7 @@ pub struct Snapshot {
     pub(super) hasher: RandomState,
     pub(crate) broker_list: BrokerList,
     pub(crate) overlay: Option<Arc<Overlay>>,
+    pub(crate) shared_routes: SharedRoutes,
     pub(crate) size: Size,
     pub(super) topics: Topics,
     topic_copies: TopicCopies,
@@ -144,6 +147,7 @@ impl Snapshot {
             hasher,
             broker_list: BrokerList::default(),
             overlay: None,
+            shared_routes: SharedRoutes::default(),
             size: Size::default(),
             topics: Topics::default(),
             topic_copies: TopicCopies::default(),

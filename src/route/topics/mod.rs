@@ -48,6 +48,12 @@ impl Topics {
         }
     }
 
+    /// Whether both versions keep a topic's entries in the same list, so that the entries are equal.
+    pub(super) fn shares_list(&self, other: &Self, id: u32) -> bool {
+        let [own, other] = [self, other].map(|topics| topics.page(page_of(id)).list_of(bit_of(id)));
+        own.zip(other).is_some_and(|(own, other)| own.ptr_eq(other))
+    }
+
     /// Loads the memory that changes of these pages need first. A change updates reference counts,
     /// and the CPU waits for each of them alone; here it waits for many at once.
     pub(super) fn prefetch(&self, pages: impl Iterator<Item = u32> + Clone) {

@@ -9,7 +9,7 @@ mod persist;
 pub mod staging;
 
 use std::mem::take;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::Now;
 use super::command::{Command, Effects, Envelope, Origin, Outcome};
@@ -40,6 +40,8 @@ pub struct Writer {
     effects: Option<Effects>,
     /// The time of the last [`Writer::note_running`].
     running_at_ms: Option<u64>,
+    /// The last snapshot, whose shared routes the next one inherits.
+    published: Weak<Snapshot>,
 }
 
 /// Commands that are applied, but not published.
@@ -84,6 +86,7 @@ impl Writer {
             responses: Vec::new(),
             effects: None,
             running_at_ms: None,
+            published: Weak::new(),
         }
     }
 
@@ -198,7 +201,12 @@ impl Writer {
     pub async fn next_action(&mut self, pace: &Pace) -> Option<Action> {
         self.batch = None;
         if let Some(snapshot) = self.table.publish() {
-            return Some(Action::Publish(snapshot.into()));
+            let snapshot = Arc::new(snapshot);
+            if let Some(old) = self.published.upgrade() {
+                snapshot.inherit_routes(&old, pace).await;
+            }
+            self.published = Arc::downgrade(&snapshot);
+            return Some(Action::Publish(snapshot));
         }
         if let Some(responses) = self.take_responses() {
             return Some(responses);

@@ -210,6 +210,10 @@ impl Page {
             budgets().map(|(name, (_, total))| (name, total)),
         );
         self.gauge(
+            &families::SHARED_ROUTES_BYTES,
+            single(shared.published.load().shared_routes.bytes() as f64),
+        );
+        self.gauge(
             &families::WRITER_QUEUE_LENGTH,
             single(shared.writer_inbox.waiting_commands() as f64),
         );

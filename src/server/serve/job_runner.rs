@@ -1,11 +1,14 @@
-//! Runs the jobs of a core's connections in slices. Two tasks do this: one parses registrations,
-//! the other makes large responses.
+//! Runs the jobs of a core's connections in slices. One task parses registrations, one makes large
+//! responses, and one builds the bodies of wide routes.
 
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 
 use super::core::Core;
 use super::link::Mail;
+use crate::rt;
 use crate::server::process::slices::in_slices;
 use crate::wire::pace::Pace;
 
@@ -19,6 +22,25 @@ impl Core {
             let wall_ms = self.now().wall_ms;
             let done = in_slices(job.run(&shared.keys, &shared.limits, wall_ms, &pace)).await;
             connection.send(Mail::JobDone(done));
+        }
+    }
+
+    /// Builds the bodies of wide routes. No request waits for that, and each takes as long as one read
+    /// that joins its route.
+    pub(crate) async fn share_routes(self: Rc<Self>) {
+        loop {
+            poll_fn(|cx| {
+                let now_ms = self.shared.clock.mono_ms();
+                if (self.with_snapshot(|snapshot| self.tally.share_route(snapshot, now_ms)))
+                    .is_some()
+                {
+                    return Poll::Ready(());
+                }
+                self.tally.demand.builder.set(Some(cx.waker().clone()));
+                Poll::Pending
+            })
+            .await;
+            rt::yield_to_io().await;
         }
     }
 

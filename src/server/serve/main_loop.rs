@@ -64,6 +64,12 @@ impl Core {
         let core = Rc::clone(&self);
         rt::spawn(
             Queue::Background,
+            core.share_routes(),
+            die("the task that builds wide routes"),
+        );
+        let core = Rc::clone(&self);
+        rt::spawn(
+            Queue::Background,
             core.shake_hands(),
             die("the task that computes TLS handshakes"),
         );

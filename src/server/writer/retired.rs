@@ -32,6 +32,7 @@ pub(crate) struct RetiredSnapshots {
 
 impl RetiredSnapshots {
     pub(super) fn add(&mut self, snapshot: Arc<Snapshot>) {
+        snapshot.shared_routes.clear();
         self.snapshots.push(snapshot);
     }
 

@@ -387,3 +387,28 @@ fn cluster_names_stay_text_and_stay_apart() {
         assert_eq!(brokers as u64, 1, "{label}");
     }
 }
+
+#[test]
+fn wide_route_is_shared_until_it_changes() {
+    let site = Site::start();
+    let shared_bytes = || site.metric("rocketmq_nameserver_shared_routes_bytes", &[]) as usize;
+    let mut peer = site.server.connect();
+    // With such long names, few brokers make a route wide.
+    let names = Vec::from_iter((0..20).map(|number| format!("{number:x<1000}")));
+    for (port, name) in (1..).zip(&names) {
+        let addr = &format!("10.0.0.1:{port}");
+        peer.ask(&Broker { name, addr }.register(1, &["wide", "other"]));
+    }
+    let joined = peer.ask(&route("wide"));
+    let bytes = joined.body.as_ref().unwrap().len();
+    for _ in 0..3 {
+        assert_eq!(peer.ask(&route("wide")), joined);
+    }
+    wait_until("the body is built", PATIENCE, || shared_bytes() == bytes);
+    peer.ask(&BROKER.register(1, &["t", "other"]));
+    assert_eq!(shared_bytes(), bytes);
+    assert_eq!(peer.ask(&route("wide")), joined);
+    peer.ask(&BROKER.register(2, &["t", "wide"]));
+    assert_eq!(shared_bytes(), 0);
+    assert!(peer.ask(&route("wide")).body.unwrap().len() > bytes);
+}

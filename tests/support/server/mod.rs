@@ -32,6 +32,7 @@ use namesrv::route::snapshot::Snapshot;
 use namesrv::route::table::Table;
 use namesrv::route::writer::{Action, Phase, Writer};
 use namesrv::session::jobs::{DigestKeys, Job};
+use namesrv::session::tally::Tally;
 use namesrv::session::upstream::{UpstreamQuery, UpstreamReply};
 use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;
@@ -54,6 +55,8 @@ pub struct Server {
     pub most_kept_bytes: usize,
     /// The most memory that was reserved for a large frame beyond its received bytes.
     pub most_reserved_bytes: usize,
+    /// Bodies of routes that were built for sharing.
+    pub built_routes: usize,
     pub frame_memory: Budget,
     pub disk: Disk,
     /// The file with the tables.
@@ -88,6 +91,7 @@ struct Core {
     /// Ends of connections that the writer's queue had no room for.
     gone: VecDeque<Envelope>,
     frames: FrameMemory,
+    tally: Option<Tally>,
 }
 
 struct Conn {
@@ -113,6 +117,7 @@ impl Server {
             inbox: VecDeque::new(),
             gone: VecDeque::new(),
             frames: FrameMemory::default(),
+            tally: setup.shares_routes.then(Tally::sharing_every_route),
         };
         Self {
             now_ms: 0,
@@ -123,6 +128,7 @@ impl Server {
             production: HashMap::new(),
             most_kept_bytes: 0,
             most_reserved_bytes: 0,
+            built_routes: 0,
             frame_memory: Budget::new(setup.limits.large_frames_total_bytes),
             keys: DigestKeys::new([setup.keys; 8]),
             cores: (0..setup.cores).map(core).collect(),

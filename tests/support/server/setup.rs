@@ -65,6 +65,8 @@ pub struct Setup {
     pub keys: u64,
     /// Otherwise the tables are saved only for a restart.
     pub saves_each_change: bool,
+    /// Whether every route counts as wide, so that its second read gets a shared body.
+    pub shares_routes: bool,
     pub fault: Option<Fault>,
 }
 
@@ -100,6 +102,7 @@ impl Default for Setup {
             receive_bytes: 64 * 1024,
             keys: 1,
             saves_each_change: false,
+            shares_routes: true,
             fault: None,
         }
     }

@@ -195,8 +195,9 @@ impl Server {
     ) -> T {
         let now = self.now();
         let c = self.conns.get_mut(&conn).expect("the connection is open");
+        let core = &self.cores[c.core];
         let env = Env {
-            snapshot: &self.cores[c.core].snapshot.0,
+            snapshot: &core.snapshot.0,
             limits: &self.setup.limits,
             keys: &self.keys,
             now,
@@ -204,8 +205,16 @@ impl Server {
             cluster_test: self.setup.settings.cluster_test,
             refuses_polls: false,
             skips_unchanged: self.setup.rule,
-            tally: None,
+            tally: core.tally.as_ref(),
         };
-        call(&mut c.connection, &env)
+        let result = call(&mut c.connection, &env);
+        if let Some(tally) = &core.tally {
+            // Nobody reads these records, and they must not pile up.
+            drop((tally.take_answered(), tally.take_audit()));
+            while let Some(is_built) = tally.share_route(env.snapshot, now.mono_ms) {
+                self.built_routes += usize::from(is_built);
+            }
+        }
+        result
     }
 }

@@ -103,6 +103,8 @@ families! {
          between requests. tables: an upper estimate, if the memory has a limit.";
     MEMORY_LIMIT_BYTES: GAUGE, "rocketmq_nameserver_memory_limit_bytes", &["budget"],
         "Size of each budget.";
+    SHARED_ROUTES_BYTES: GAUGE, "rocketmq_nameserver_shared_routes_bytes", &[],
+        "Memory of the bodies of wide routes that connections share.";
     WRITER_QUEUE_LENGTH: GAUGE, "rocketmq_nameserver_writer_queue_length", &[],
         "Changes that wait for the writer.";
     WRITER_QUEUE_LIMIT: GAUGE, "rocketmq_nameserver_writer_queue_limit", &[],
