@@ -32,7 +32,7 @@ pub(crate) struct View {
     pub(crate) except: AddressRanges,
     /// Advertised addresses by registered ones. Either both have a port or neither has.
     rules: BTreeMap<Address, Address>,
-    /// The same by [`Address::canonical`], for spellings without a rule of their own.
+    /// The rules that may have another spelling than [`Address::canonical`], by that one.
     canonical_rules: BTreeMap<Address, Address>,
 }
 
@@ -82,8 +82,11 @@ impl View {
         let candidates = [(host, port), (host, None), (ANY_HOST, None)];
         let rule = |(host, port)| {
             let address = Address::new(host, port);
-            let canonical = || self.canonical_rules.get(&address.canonical());
-            self.rules.get(&address).or_else(canonical)
+            self.rules.get(&address).or_else(|| {
+                let canonical = address.canonical();
+                let rule = self.rules.get(&canonical);
+                rule.or_else(|| self.canonical_rules.get(&canonical))
+            })
         };
         let mut advertised = candidates.into_iter().find_map(rule)?.clone();
         advertised.port = advertised.port.or(port);

@@ -1,5 +1,6 @@
 //! Reads the file of the views, and finds what overlaps in it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -39,7 +40,12 @@ pub(super) fn parse(text: &str) -> Result<Vec<View>, Vec<String>> {
 }
 
 /// The line without its comment, and with ASCII for the punctuation of a Chinese keyboard.
-fn code_of(line: &str) -> String {
+fn code_of(line: &str) -> Cow<'_, str> {
+    // A file can have thousands of rules, and a reload reads them without a pause.
+    let is_plain = |byte: u8| byte.is_ascii() && !matches!(byte, b';' | b'#' | b'/' | b'!');
+    if line.bytes().all(is_plain) {
+        return line.trim_matches(is_blank).into();
+    }
     let narrow = |c| match c {
         '＝' => '=',
         '：' => ':',
@@ -59,7 +65,7 @@ fn code_of(line: &str) -> String {
         None => before.chars().next_back().is_none_or(is_blank) && begins_comment(rest.as_bytes()),
     });
     let code = comment.map_or(&*line, |(before, _)| before);
-    code.trim_matches(is_blank).to_owned()
+    code.trim_matches(is_blank).to_owned().into()
 }
 
 /// A range with a typing error must be reported, and not pass as a comment.
@@ -139,8 +145,11 @@ fn add_rule(view: &mut View, from: &str, to: &str) -> Result<(), String> {
     if from.port.is_some() != to.port.is_some() {
         return Err("give a port on both sides, or on neither to keep the port".to_owned());
     }
-    let canonical = view.canonical_rules.entry(from.canonical());
-    canonical.or_insert_with(|| to.clone());
+    // All other hosts that `address` accepts are canonical.
+    if from.host.ends_with([']', '.']) {
+        let canonical = view.canonical_rules.entry(from.canonical());
+        canonical.or_insert_with(|| to.clone());
+    }
     let problem = format!("this view maps {from} already");
     view.rules.insert(from, to).map_or(Ok(()), |_| Err(problem))
 }
