@@ -59,9 +59,11 @@ impl Twins {
     }
 
     fn reload(&mut self, rules: &str, support_acting_master: bool) {
-        let mut settings = Settings::default();
-        settings.order_message_enable = true;
-        settings.support_acting_master = support_acting_master;
+        let mut settings = Settings {
+            order_message_enable: true,
+            support_acting_master,
+            ..Settings::default()
+        };
         let views = format!("[v]\nclients=::/0\n{rules}");
         settings.set_views(views.as_bytes()).unwrap();
         for node in &mut self.0 {
