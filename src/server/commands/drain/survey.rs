@@ -90,7 +90,7 @@ impl Survey {
                 self.judge(
                     order,
                     topic,
-                    self.route(&data, conf.as_deref()),
+                    &self.route(&data, conf.as_deref()),
                     &mut topics,
                 );
             }
@@ -120,7 +120,7 @@ impl Survey {
     }
 
     /// Compares the producers' queues before and after the drain.
-    fn judge(&self, order: Order<'_>, topic: &str, before: Route<'_>, topics: &mut Topics) {
+    fn judge(&self, order: Order<'_>, topic: &str, before: &Route<'_>, topics: &mut Topics) {
         let ClusterInfo { brokers, clusters } = &self.cluster;
         let is_broker_name = |name: &str| brokers.contains_key(name);
         let purpose = Purpose::of(topic, is_broker_name, |name| clusters.contains_key(name));

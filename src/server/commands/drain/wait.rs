@@ -88,7 +88,7 @@ impl Waiter<'_> {
             "waiting until {broker} has stored no message for {}, and its consumers have caught up",
             seconds(poll)
         ));
-        let (mut quiet, mut failures, mut shown) = (None, 0, Vec::new());
+        let (mut quiet, mut failures, mut shown) = (None, 0, BTreeSet::<String>::new());
         loop {
             let limit = time_left().clamp(RESPONSE_LIMIT, ROUND_LIMIT);
             let result = self.check(Instant::now() + limit, &mut quiet);
@@ -104,10 +104,10 @@ impl Waiter<'_> {
                 Ok(Outcome::Pending(lines, state)) => (lines, state.to_owned()),
                 Err(error) => (vec![error.to_string()], error.to_string()),
             };
-            if lines != shown {
-                lines.iter().for_each(|line| print(&format!("  {line}")));
-                shown = lines;
+            for line in lines.iter().filter(|line| !shown.contains(*line)) {
+                print(&format!("  {line}"));
             }
+            shown = BTreeSet::from_iter(lines);
             if time_left().is_zero() {
                 return Err(format!("timed out, and the drain stays: {state}"));
             }

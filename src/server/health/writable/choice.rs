@@ -145,7 +145,10 @@ impl<'a> Route<'a> {
     fn choose_permitted(&self, zone: Option<&str>) -> Choice<'a> {
         let target = |holder: &Holder<'a>| {
             let obstacle = holder.obstacle().or_else(|| holder.lacks_address(zone));
-            let queues = obstacle.map_or(at_least_0(holder.queues.write_queues), |_| 0);
+            let queues = match obstacle {
+                None => at_least_0(holder.queues.write_queues),
+                Some(_) => 0,
+            };
             let target = Target {
                 chosen: queues,
                 writable: queues,
@@ -186,7 +189,7 @@ impl<'a> Route<'a> {
         }
         for holder in &self.holders {
             let is_hidden = holder.drain == Some(Drain::Hidden);
-            targets.entry(holder.name).or_insert(Target {
+            targets.entry(holder.name).or_insert_with(|| Target {
                 obstacle: Some(match is_hidden {
                     true => Obstacle::Hidden,
                     false => Obstacle::NotChosen,
