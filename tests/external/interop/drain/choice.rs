@@ -41,6 +41,7 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     let server = Server::with(&[
         ("orderMessageEnable", "true"),
         ("supportActingMaster", "true"),
+        ("serverChannelMaxIdleTimeSeconds", "3600"),
         ("namesrv.adminAddress", &page),
     ]);
     server.wait_for_log(&["status page"]);

@@ -21,6 +21,13 @@ use testkit::process::wait_for;
 
 const MESSAGES: u32 = 40;
 const GROUP: &str = "readers";
+/// Only a broker with replicas looks for them before it registers. It takes the slave's offsets if
+/// their version is not older, and by default that version grows only with every 500th commit.
+const ACTING: [&str; 3] = [
+    "enableSlaveActingMaster=true",
+    "totalReplicas=2",
+    "consumerOffsetUpdateVersionStep=1",
+];
 /// A slave learns its master's address with its next registration, and then copies the log.
 const REPLICATE_LIMIT: Duration = Duration::from_secs(60);
 
@@ -35,7 +42,7 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     let [mut master, mut slave] =
         [("master", master_port), ("slave", slave_port)].map(|(home, port)| {
             let broker = Broker::new(peers, &directory.join(home), port, address);
-            broker.configure(&["enableSlaveActingMaster=true"]);
+            broker.configure(&ACTING);
             broker.store_topic(&topic);
             broker
         });

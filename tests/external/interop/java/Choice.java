@@ -14,6 +14,11 @@ public final class Choice {
 
     @SuppressWarnings("deprecation")
     public static void main(String[] args) throws Exception {
+        // The client's threads would keep the JVM alive.
+        Thread.currentThread().setUncaughtExceptionHandler((thread, failure) -> {
+            failure.printStackTrace();
+            System.exit(1);
+        });
         DefaultMQProducer producer = new DefaultMQProducer("choice");
         producer.setNamesrvAddr(args[0]);
         producer.setMqClientApiTimeout(30_000);
