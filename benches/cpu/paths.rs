@@ -25,7 +25,7 @@ const SHORTER: u32 = 5;
 
 const BUSY: Pace = Pace::Busy { depth: 1 };
 
-/// Names, connections and pace.
+/// Each case has a name, a number of connections, and their pace.
 const CASES: [(&str, usize, Pace); 4] = [
     ("paths: 64 busy connections", 64, BUSY),
     ("paths: 1,024 busy connections", 1024, BUSY),
