@@ -54,6 +54,16 @@ pub fn target() -> PathBuf {
     Path::new(binary()).ancestors().nth(2).unwrap().to_owned()
 }
 
+/// The cores and the engine that the environment asks for.
+pub fn engine_settings() -> impl Iterator<Item = (&'static str, String)> {
+    let cores = match env::var(CORES) {
+        Ok(count) => cores(count.parse().unwrap()),
+        Err(_) => "all".to_owned(),
+    };
+    let io = env::var(IO).map(|io| ("namesrv.io", io));
+    [("namesrv.cores", cores)].into_iter().chain(io)
+}
+
 /// A value of `namesrv.cores` with `count` cores, spread over the CPUs of this machine.
 pub fn cores(count: usize) -> String {
     let usable = sched_getaffinity(None).unwrap();
@@ -127,13 +137,8 @@ impl Home {
     /// directory, unless `more` sets them.
     pub fn write_settings(&self, more: &[(&str, &str)]) -> PathBuf {
         let own = |name| self.path(name).display().to_string();
-        let cores = match env::var(CORES) {
-            Ok(count) => cores(count.parse().unwrap()),
-            Err(_) => "all".to_owned(),
-        };
         let mut text = String::new();
         for (key, value) in [
-            ("namesrv.cores", cores),
             ("listenPort", "0".to_owned()),
             ("bindAddress", "127.0.0.1".to_owned()),
             ("kvConfigPath", own("kv/kvConfig.json")),
@@ -141,7 +146,7 @@ impl Home {
             ("namesrv.adminAddress", "off".to_owned()),
         ]
         .into_iter()
-        .chain(env::var(IO).map(|io| ("namesrv.io", io)))
+        .chain(engine_settings())
         {
             if more.iter().all(|(other, _)| *other != key) {
                 writeln!(text, "{key}={value}").unwrap();

@@ -148,7 +148,8 @@ fn drained_broker_gets_no_message_until_it_is_undrained() {
 #[test]
 #[ignore = "manual: needs Java and two minutes"]
 fn drain_hides_a_master_that_restarts_and_no_message_repeats() {
-    with_ours(|_, peers, directory| drain::hidden::run(newest(peers), directory));
+    // A master of 5.5.0 finds its slave too, but cannot parse the offsets that it gets from there.
+    with_ours(|_, peers, directory| drain::hidden::run(&peers[0], directory));
 }
 
 #[test]

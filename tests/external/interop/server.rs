@@ -127,10 +127,13 @@ fn write_files(kind: Kind, peers: &[Peers], home: &Path, port: u16) {
     if let Kind::Java(release) = kind {
         jars(peers, release).make_home(home);
     }
-    let settings = format!(
+    let mut settings = format!(
         "listenPort={port}\nbindAddress=127.0.0.1\nkvConfigPath={}\n",
         home.join("kvConfig.json").display()
     );
+    if kind == Kind::Ours {
+        settings.extend(harness::engine_settings().map(|(key, value)| format!("{key}={value}\n")));
+    }
     fs::write(home.join("namesrv.properties"), settings).unwrap();
 }
 
