@@ -49,6 +49,8 @@ pub(crate) struct Response<'a> {
     pub(crate) code: i32,
     /// Empty after a success.
     pub(crate) remark: &'a str,
+    /// The ext field `offset`, in which a broker reports an end of a queue.
+    pub(crate) offset: Option<i64>,
     pub(crate) body: &'a str,
     /// The body, instead of `body`, if it is tables in the form of their file.
     pub(crate) tables: Option<&'a [u8]>,
@@ -286,6 +288,7 @@ impl Client {
                 request: requests[position].code,
                 code: header.code,
                 remark: &remark.unwrap_or_default(),
+                offset: header.ext.int64("offset"),
                 body,
                 tables,
             };

@@ -15,7 +15,7 @@ use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::requests::{Broker, SECOND_BROKER, delete_kv};
 
-const TOPICS: [&str; 3] = ["orders", "unread", "empty"];
+const TOPICS: [&str; 4] = ["orders", "unread", "empty", "%RETRY%flaky"];
 /// Queue 0 has the messages 10 to 29, and queue 1 has 0 to 4.
 const STATS: &str = r#"{"offsetTable":{{"brokerName":"ba","queueId":1,"topic":"t"}:{"lastUpdateTimestamp":9,"maxOffset":5,"minOffset":0},{"brokerName":"ba","queueId":0,"topic":"t"}:{"lastUpdateTimestamp":9,"maxOffset":30,"minOffset":10}},"topicPutTps":0.0}"#;
 const CAUGHT_UP: &str = r#""orders@billing":{0:30,1:5}"#;
@@ -80,12 +80,17 @@ fn serve(mut peer: Peer, state: &State) {
         let (code, body) = match (request["code"].as_i64().unwrap(), topic) {
             (28, _) => (0, table.to_string()),
             (43, _) => (0, format!("{{\"offsetTable\":{{{}}}}}", state.offsets)),
+            (30 | 31, _) => (0, String::new()),
             (202, Some("deleted")) => (17, String::new()),
             (202, Some("empty")) => (0, r#"{"offsetTable":{}}"#.to_owned()),
             (202, _) => (0, state.stats.to_owned()),
             _ => (3, String::new()),
         };
-        let header = json!({"code": code, "flag": 1, "opaque": request["opaque"]}).to_string();
+        // A queue that is not listed has the messages 1 to 8.
+        let ext = json!({"offset": if request["code"] == 30 { "9" } else { "1" }});
+        let header =
+            json!({"code": code, "flag": 1, "opaque": request["opaque"], "extFields": ext});
+        let header = header.to_string();
         let lengths = [4 + header.len() + body.len(), header.len()];
         let lengths = lengths.map(|length| (length as u32).to_be_bytes()).concat();
         peer.offer(&[&lengths, header.as_bytes(), body.as_bytes()].concat());
@@ -109,7 +114,7 @@ fn wait_ends_when_the_log_stands_still_and_each_group_has_caught_up() {
         "group audit has 25 messages left: orders (25)\n  group billing has 18 messages left",
         "new messages have arrived",
         "1 consumer group has caught up: billing\n",
-        "warning: no consumer group has read these topics: unread (25)\n",
+        "warning: no consumer group has read these topics: %RETRY%flaky (25), unread (25)\n",
         "still holds 3 delayed messages",
         "open transactions",
     ];
@@ -133,6 +138,21 @@ fn backlog_alone_keeps_the_wait_going() {
 }
 
 #[test]
+fn messages_in_a_removed_queue_and_unread_retries_keep_the_wait_going() {
+    let scene = Scene::new(Server::start(), |_| State {
+        offsets: r#""orders@billing":{0:30,1:5,3:2},"orders@flaky":{0:30,1:5,3:9}"#,
+        ..IDLE
+    });
+    let lines = [
+        "billing has 7 messages left: orders (7)",
+        "flaky has 25 messages left: %RETRY%flaky (25)",
+        "the ignored group biling has no offset",
+    ];
+    let ended = scene.wait("--client-poll 1ms --timeout 50ms --ignore-group biling");
+    assert_ended(&ended, 3, &lines);
+}
+
+#[test]
 fn timeout_ends_with_3_and_the_drain_stays() {
     let scene = Scene::new(Server::start(), |_| State {
         offsets: r#""orders@billing":{0:30,1:5},"orders@old\u001b":{0:10,1:5}"#,
@@ -150,13 +170,16 @@ fn timeout_ends_with_3_and_the_drain_stays() {
 
 #[test]
 fn undrain_during_the_wait_is_no_success() {
-    let server = Server::start();
-    let address = server.address;
-    let scene = Scene::new(server, move |_| {
-        Peer::connect(address).ask(&delete_kv(MARKS, "ba"));
-        IDLE
-    });
-    assert_ended(&scene.wait("--client-poll 1ms"), 3, &["no longer has"]);
+    for offsets in [CAUGHT_UP, r#""orders@billing":{0:0}"#] {
+        let server = Server::start();
+        let address = server.address;
+        let scene = Scene::new(server, move |_| {
+            Peer::connect(address).ask(&delete_kv(MARKS, "ba"));
+            State { offsets, ..IDLE }
+        });
+        let ended = scene.wait("--client-poll 1ms --timeout 10s");
+        assert_ended(&ended, 3, &["no longer has"]);
+    }
 }
 
 #[test]

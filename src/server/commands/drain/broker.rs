@@ -1,6 +1,7 @@
 //! Asks a broker what it has stored and what its consumers have read, with the requests of mqadmin
 //! (`AdminBrokerProcessor`).
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
@@ -11,6 +12,8 @@ use crate::wire::codes::response;
 use crate::wire::json::{self, Member, Value};
 
 const GET_BROKER_RUNTIME_INFO: i32 = 28;
+const GET_MAX_OFFSET: i32 = 30;
+const GET_MIN_OFFSET: i32 = 31;
 const GET_ALL_CONSUMER_OFFSET: i32 = 43;
 const GET_TOPIC_STATS_INFO: i32 = 202;
 
@@ -56,11 +59,16 @@ pub(super) fn status(broker: &mut Client) -> io::Result<Status> {
 }
 
 /// Unlike `mqadmin consumerProgress`, this needs no route, and leaves out expired messages.
-pub(super) fn backlog(broker: &mut Client) -> io::Result<Backlog> {
+pub(super) fn backlog(
+    broker: &mut Client,
+    has_topic: impl Fn(&str) -> bool,
+) -> io::Result<Backlog> {
     let offsets = consumer_offsets(&ask(broker, GET_ALL_CONSUMER_OFFSET)?);
     let mut offsets = offsets.ok_or_else(|| unreadable("its consumer offsets"))?;
     offsets.retain(|read| !read.group.starts_with(SYSTEM_GROUP_PREFIX));
-    let stored = queues(broker, offsets.iter().map(|read| &*read.topic).collect())?;
+    add_unread_retries(&mut offsets, has_topic);
+    let mut stored = queues(broker, offsets.iter().map(|read| &*read.topic).collect())?;
+    add_unlisted_queues(broker, &offsets, &mut stored)?;
     let mut backlog = Backlog::new();
     for read in &offsets {
         // The offsets of a deleted topic can stay.
@@ -70,6 +78,55 @@ pub(super) fn backlog(broker: &mut Client) -> io::Result<Backlog> {
         }
     }
     Ok(backlog)
+}
+
+/// A group must also read its retries, even if it has no offset for them yet.
+fn add_unread_retries(offsets: &mut Vec<Progress>, has_topic: impl Fn(&str) -> bool) {
+    let retries = |read: &Progress| (format!("%RETRY%{}", read.group), read.group.clone());
+    let mut unread: BTreeSet<_> = offsets.iter().map(retries).collect();
+    for read in &*offsets {
+        unread.remove(&(read.topic.clone(), read.group.clone()));
+    }
+    let unread = unread.into_iter().filter(|(topic, _)| has_topic(topic));
+    offsets.extend(unread.map(|(topic, group)| Progress {
+        topic,
+        group,
+        next: BTreeMap::new(),
+    }));
+}
+
+/// Adds the queues for which a group has an offset, but which the topic has lost by shrinking. Brokers
+/// of 4.x leave out even those that can still be read.
+fn add_unlisted_queues(
+    broker: &mut Client,
+    offsets: &[Progress],
+    stored: &mut BTreeMap<&str, Queues>,
+) -> io::Result<()> {
+    for read in offsets {
+        let Some(queues) = stored.get_mut(&*read.topic) else {
+            continue;
+        };
+        for id in read.next.keys() {
+            if let Entry::Vacant(unlisted) = queues.entry(*id) {
+                unlisted.insert(offsets_of_queue(broker, &read.topic, *id)?);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn offsets_of_queue(broker: &mut Client, topic: &str, id: i32) -> io::Result<Range<i64>> {
+    let id = id.to_string();
+    let ext = &[("topic", topic), ("queueId", &id)];
+    let requests = [GET_MIN_OFFSET, GET_MAX_OFFSET].map(|code| Request { code, ext });
+    let mut ends = [0; 2];
+    broker.ask_all(&requests, |at, response| {
+        response.success()?;
+        let what = || unreadable(&format!("an offset of {topic}"));
+        ends[at] = response.offset.ok_or_else(what)?;
+        Ok(())
+    })?;
+    Ok(ends[0]..ends[1])
 }
 
 /// The number of stored messages of each topic that exists.

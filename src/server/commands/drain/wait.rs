@@ -120,6 +120,11 @@ impl Waiter<'_> {
 
     fn check(&self, until: Instant, quiet: &mut Option<Quiet>) -> io::Result<Outcome> {
         let began = Instant::now();
+        // A server that cannot be read holds up only the last round.
+        let is_undrained = |server: &&String| self.has_drain(server).is_ok_and(|has| !has);
+        if let Some(server) = self.servers.iter().find(is_undrained) {
+            return Ok(Outcome::Undrained(server.clone()));
+        }
         let mut round = self.ask_master(until)?;
         let is_same = |quiet: &Quiet| {
             let has_moved = quiet.log_end != round.status.log_end || round.status.is_dispatching;
@@ -134,28 +139,51 @@ impl Waiter<'_> {
         });
         let waited = began.checked_duration_since(quiet.since);
         let is_quiet = waited.is_some_and(|waited| waited >= self.options.client_poll);
-        let is_awaited = |group: &str| !self.options.ignored_groups.iter().any(|g| g == group);
-        let mut lines = left_by_group(&round.backlog, is_awaited);
+        let mut lines = left_by_group(&round.backlog, |group| self.is_awaited(group));
         let state = match (lines.is_empty(), is_quiet) {
             (true, true) => return self.finish(&mut round),
             (true, false) => "the broker has not been without new messages for a client poll",
             (false, _) => "consumers have messages left (--ignore-group skips an abandoned group)",
         };
         if lines.is_empty() {
-            lines.push("no consumer group has messages left".to_owned());
+            let other = if self.options.ignored_groups.is_empty() {
+                ""
+            } else {
+                "other "
+            };
+            lines.push(format!("no {other}consumer group has messages left"));
         }
+        let ignored = self.options.ignored_groups.iter();
+        let unknown = ignored.filter(|group| !round.backlog.contains_key(*group));
+        lines.extend(
+            unknown.map(|group| format!("warning: the ignored group {group} has no offset here")),
+        );
         if has_grown {
             lines.insert(0, "new messages have arrived".to_owned());
         }
         Ok(Outcome::Pending(lines, state))
     }
 
+    fn is_awaited(&self, group: &str) -> bool {
+        !self.options.ignored_groups.iter().any(|g| g == group)
+    }
+
+    fn has_drain(&self, server: &str) -> io::Result<bool> {
+        Ok(self
+            .ask_server(server, read_marks)?
+            .contains_key(self.broker))
+    }
+
     fn ask_master(&self, until: Instant) -> io::Result<Round> {
         let addr = self.master_addr()?;
+        let has_retry_topic = |topic: &str| {
+            self.topics
+                .contains(&(Purpose::FilledByBrokers, topic.to_owned()))
+        };
         let ask = || {
             let mut client = Client::connect(&addr, until, self.identity)?;
             Ok(Round {
-                backlog: broker::backlog(&mut client)?,
+                backlog: broker::backlog(&mut client, has_retry_topic)?,
                 status: broker::status(&mut client)?,
                 addr: addr.clone(),
                 client,
@@ -213,16 +241,12 @@ impl Waiter<'_> {
     /// Checks that nobody has undrained the broker meanwhile, and makes the report.
     fn finish(&self, round: &mut Round) -> io::Result<Outcome> {
         for server in self.servers {
-            if !self
-                .ask_server(server, read_marks)?
-                .contains_key(self.broker)
-            {
+            if !self.has_drain(server)? {
                 return Ok(Outcome::Undrained(server.clone()));
             }
         }
-        let caught_up = round.backlog.iter();
-        let caught_up = caught_up.filter(|(_, topics)| topics.values().all(|left| *left == 0));
-        let groups: Vec<_> = caught_up.map(|(group, _)| group).collect();
+        let groups = round.backlog.keys();
+        let groups: Vec<_> = groups.filter(|group| self.is_awaited(group)).collect();
         let mut lines = vec![format!(
             "{} has stored no message for {}, and {}",
             self.broker,
