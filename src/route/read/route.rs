@@ -8,8 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use smallvec::SmallVec;
-
 use super::audience::{Audience, SYNC_BROKER_MEMBER_GROUP_PREFIX};
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
@@ -18,9 +16,6 @@ use crate::route::topics::entry::QueueEntry;
 use crate::route::{JsonFormat, Name};
 use crate::wire::fastjson;
 use crate::wire::model::PERM_WRITE;
-
-const BROKER_DATAS: &[u8] = b"{\"brokerDatas\":";
-const QUEUE_DATAS: &[u8] = b",\"queueDatas\":";
 
 /// How to write a route.
 #[derive(Clone, Copy, Debug)]
@@ -65,17 +60,7 @@ pub(crate) fn write_entries_for(
         query,
         acting,
     };
-    let mut found = Narrow::new();
-    let is_narrow = writer.find_narrow(entries.clone(), &mut found);
-    if is_narrow {
-        write_list(out, BROKER_DATAS, |out| {
-            found
-                .iter()
-                .for_each(|one| out.extend_from_slice(one.broker));
-        });
-    } else {
-        writer.write_broker_datas(entries.clone(), out);
-    }
+    writer.write_broker_datas(entries.clone(), out);
     writer.write_filter_servers(entries.clone(), out);
     if query.order_conf
         && let Some(conf) = snapshot.kv.get(ORDER_TOPIC_CONFIG, topic)
@@ -83,31 +68,10 @@ pub(crate) fn write_entries_for(
         out.extend_from_slice(b",\"orderTopicConf\":");
         query.format.write_string(out, conf);
     }
-    if is_narrow {
-        write_list(out, QUEUE_DATAS, |out| {
-            for one in &found {
-                out.extend_from_slice(one.queue_head);
-                out.extend_from_slice(one.queue_tail);
-            }
-        });
-    } else {
-        writer.write_queue_datas(entries, out);
-    }
+    writer.write_queue_datas(entries, out);
     write_static_mappings(snapshot, topic, query.format, out);
     out.push(b'}');
 }
-
-/// The fragments of one entry.
-struct Found<'a> {
-    broker: &'a [u8],
-    queue_head: &'a [u8],
-    queue_tail: &'a [u8],
-}
-
-/// Most routes have no more entries than this.
-const NARROW_ENTRIES: usize = 32;
-
-type Narrow<'a> = SmallVec<[Found<'a>; NARROW_ENTRIES]>;
 
 struct RouteWriter<'a> {
     snapshot: &'a Snapshot,
@@ -120,38 +84,6 @@ impl<'a> RouteWriter<'a> {
     /// Whether all entries are shown as they are, which is usual.
     fn is_plain(&self) -> bool {
         !self.acting && self.query.zone.is_none() && !self.audience.hides
-    }
-
-    /// Finds all fragments of a usual route before any is copied, so that the CPU can wait for many
-    /// groups at once. Returns false for any other route.
-    #[inline]
-    fn find_narrow(
-        &self,
-        entries: impl Iterator<Item = QueueEntry>,
-        found: &mut Narrow<'a>,
-    ) -> bool {
-        if !self.is_plain() || !self.audience.drains.is_empty() {
-            return false;
-        }
-        let (groups, format) = (self.audience.groups, self.query.format);
-        let (mut shape, mut queue_tail) = (u32::MAX, &[][..]);
-        for entry in entries {
-            if found.len() == NARROW_ENTRIES {
-                return false;
-            }
-            if entry.shape != shape {
-                shape = entry.shape;
-                queue_tail = self.snapshot.shapes.get(shape).map_or(&[], |s| &s.tail);
-            }
-            if let Some(group) = groups.get(entry.group) {
-                found.push(Found {
-                    broker: group.fragments.broker.get(format),
-                    queue_head: group.fragments.queue_head.get(format),
-                    queue_tail,
-                });
-            }
-        }
-        true
     }
 
     /// The group of an entry and the JSON of its broker, if the route shows the entry.
@@ -176,27 +108,33 @@ impl<'a> RouteWriter<'a> {
     }
 
     fn write_broker_datas(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"{\"brokerDatas\":");
+        let start = out.len();
         let (groups, format) = (self.audience.groups, self.query.format);
-        write_list(out, BROKER_DATAS, |out| {
-            if self.is_plain() {
-                let groups = entries.filter_map(|entry| groups.get(entry.group));
-                groups.for_each(|group| out.extend_from_slice(group.fragments.broker.get(format)));
-            } else {
-                let shown = entries.filter_map(|entry| self.shown(entry));
-                shown.for_each(|(_, fragment)| out.extend_from_slice(fragment));
-            }
-        });
+        if self.is_plain() {
+            let groups = entries.filter_map(|entry| groups.get(entry.group));
+            groups.for_each(|group| out.extend_from_slice(group.fragments.broker.get(format)));
+        } else {
+            let shown = entries.filter_map(|entry| self.shown(entry));
+            shown.for_each(|(_, fragment)| out.extend_from_slice(fragment));
+        }
+        end_list(out, start);
     }
 
     fn write_queue_datas(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
-        write_list(out, QUEUE_DATAS, |out| match self.query.zone {
+        out.extend_from_slice(b",\"queueDatas\":");
+        let start = out.len();
+        match self.query.zone {
             None if self.audience.drains.is_empty() => self.write_queues::<false>(entries, out),
             None => self.write_queues::<true>(entries, out),
             Some(_) => {
-                let shown = entries.filter(|entry| self.shown(*entry).is_some());
-                self.write_queues::<true>(shown, out);
+                self.write_queues::<true>(
+                    entries.filter(|entry| self.shown(*entry).is_some()),
+                    out,
+                );
             }
-        });
+        }
+        end_list(out, start);
     }
 
     fn write_queues<const MAY_BE_DRAINED: bool>(
@@ -256,13 +194,9 @@ impl<'a> RouteWriter<'a> {
     }
 }
 
-/// Writes `key` and a JSON list. Each element begins with a comma, and the first comma is replaced by the
+/// Ends a JSON list. Each element begins with a comma, and the first comma is replaced by the
 /// opening bracket.
-#[inline]
-fn write_list(out: &mut Vec<u8>, key: &[u8], elements: impl FnOnce(&mut Vec<u8>)) {
-    out.extend_from_slice(key);
-    let start = out.len();
-    elements(out);
+fn end_list(out: &mut Vec<u8>, start: usize) {
     match out.get_mut(start) {
         Some(comma) => *comma = b'[',
         None => out.push(b'['),
