@@ -306,10 +306,7 @@ fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &
         return;
     }
     if !is_over() {
-        tracing::warn!(
-            limit_ms = limit.as_millis(),
-            "the stop has timed out: unsent answers are lost"
-        );
+        tracing::warn!(?limit, "the stop has timed out: unsent answers are lost");
     }
     saver.stop();
     let is_recorded = recorder::flush();
