@@ -154,8 +154,11 @@ fn unread_answers_to_106_are_one_body_for_all() {
 fn unread_routes_beyond_512_mib_cost_the_oldest_connections() {
     let server = Server::with(&[("serverSocketSndBufSize", "65536")]);
     let mut broker = server.connect();
-    register_large_route(&mut broker, BROKER, 8 << 20);
-    let frame = route("t").json_frame();
+    let in_zone = |request: Request| request.with("__ZONE_MODE", "true").with("__ZONE_NAME", "z");
+    let registration = in_zone(with_filters(BROKER, 1, 8 << 20, "f"));
+    assert_eq!(broker.ask(&registration), accepted());
+    // Outside of zone mode, the connections would share one body.
+    let frame = in_zone(route("t")).json_frame();
     let _peers = send_and_do_not_read(&server, 75, |_| frame.clone());
     server.wait_for_log(&["connection closed", "the server was short of memory"]);
     assert!(
