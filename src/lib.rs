@@ -10,6 +10,8 @@ pub mod wire;
 #[doc(hidden)]
 pub mod connection;
 #[doc(hidden)]
+pub mod controller;
+#[doc(hidden)]
 #[cfg_attr(
     not(feature = "server"),
     expect(dead_code, reason = "only the server has files and a memory limit")

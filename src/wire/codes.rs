@@ -53,6 +53,46 @@ pub mod response {
     }
 }
 
+/// Codes of the controller's port, which also takes heartbeats (904).
+pub mod controller {
+    pub mod request {
+        named_codes! {
+            ALTER_SYNC_STATE_SET: i32 = 1001;
+            ELECT_MASTER: i32 = 1002;
+            REGISTER_BROKER: i32 = 1003;
+            GET_REPLICA_INFO: i32 = 1004;
+            GET_METADATA_INFO: i32 = 1005;
+            GET_SYNC_STATE_DATA: i32 = 1006;
+            NOTIFY_BROKER_ROLE_CHANGED: i32 = 1008;
+            UPDATE_CONTROLLER_CONFIG: i32 = 1009;
+            GET_CONTROLLER_CONFIG: i32 = 1010;
+            CLEAN_BROKER_DATA: i32 = 1011;
+            GET_NEXT_BROKER_ID: i32 = 1012;
+            APPLY_BROKER_ID: i32 = 1013;
+        }
+    }
+
+    pub mod response {
+        named_codes! {
+            FENCED_MASTER_EPOCH: i32 = 2000;
+            FENCED_SYNC_STATE_SET_EPOCH: i32 = 2001;
+            INVALID_MASTER: i32 = 2002;
+            INVALID_REPLICAS: i32 = 2003;
+            MASTER_NOT_AVAILABLE: i32 = 2004;
+            INVALID_REQUEST: i32 = 2005;
+            BROKER_NOT_ALIVE: i32 = 2006;
+            NOT_LEADER: i32 = 2007;
+            BROKER_METADATA_NOT_EXIST: i32 = 2008;
+            INVALID_CLEAN_BROKER_METADATA: i32 = 2009;
+            BROKER_NEED_TO_BE_REGISTERED: i32 = 2010;
+            MASTER_STILL_EXIST: i32 = 2011;
+            ELECT_MASTER_FAILED: i32 = 2012;
+            ALTER_SYNC_STATE_SET_FAILED: i32 = 2013;
+            BROKER_ID_INVALID: i32 = 2014;
+        }
+    }
+}
+
 /// Versions from which a response changes, as numbers of `MQVersion`.
 pub mod version {
     /// Since this version the body of a registration (103) is a `RegisterBrokerBody`.

@@ -15,9 +15,10 @@ const FOLDER_FILES: usize = 18;
 const COMPAT_EXPORT: &str = "pub use crate::compat::paths::";
 
 /// From the lowest to the highest layer.
-const PURE_LAYERS: [&str; 6] = [
+const PURE_LAYERS: [&str; 7] = [
     "wire",
     "settings",
+    "controller",
     "transport",
     "route",
     "session",

@@ -1,0 +1,424 @@
+//! Decides requests one after another, on a copy of the state that has the events so far.
+
+use std::collections::BTreeSet;
+
+use super::clock::Clock;
+use super::election::{Ballot, Election};
+use super::event::{Batch, BrokerId, Event};
+use super::groups::{FIRST_ID, Group, Groups};
+use super::liveness::{Health, Liveness};
+use super::options::Options;
+use super::report::Trouble;
+use super::request::Request;
+use super::response::{self, Notice, Response};
+use crate::wire::codes::controller::response as code;
+use crate::wire::codes::response::SYSTEM_BUSY;
+
+/// Nothing of a decision may leave the node before its batch is committed. A batch without events
+/// needs no commit. If the commit fails, drop the decision: its elections are due again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    pub batch: Batch,
+    /// One for each request, in their order.
+    pub responses: Vec<Response>,
+    pub notices: Vec<Notice>,
+    pub elections: Vec<Election>,
+}
+
+/// An error is a refusal. It is sent like any other response.
+type Outcome = Result<Response, Response>;
+
+fn refuse<T>(code: i32, remark: impl Into<String>) -> Result<T, Response> {
+    Err(Response::refusal(code, remark))
+}
+
+pub(super) struct Draft<'a> {
+    groups: Groups,
+    liveness: &'a mut Liveness,
+    clock: &'a Clock,
+    options: &'a Options,
+    response_bytes: usize,
+    pub(super) decision: Decision,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(
+        groups: &Groups,
+        liveness: &'a mut Liveness,
+        clock: &'a Clock,
+        options: &'a Options,
+    ) -> Self {
+        let mut decision = Decision::default();
+        decision.batch.base_version = groups.version();
+        Self {
+            groups: groups.clone(),
+            liveness,
+            clock,
+            options,
+            response_bytes: 0,
+            decision,
+        }
+    }
+
+    pub(super) fn elect_if_due(&mut self, name: &str) {
+        if let Some(ballot) = self.groups.get(name).map(|group| self.ballot(name, group))
+            && ballot.is_due()
+        {
+            self.install(name, ballot.successor());
+        }
+    }
+
+    pub(super) fn respond(&mut self, request: &Request) {
+        let either = |outcome: Outcome| outcome.unwrap_or_else(|refusal| refusal);
+        let named = |outcome, cluster: &String, group: &String| {
+            let response = either(outcome).with("clusterName", cluster);
+            response.with("brokerName", group)
+        };
+        let response = match request {
+            Request::ChangeSet {
+                group,
+                master,
+                master_epoch,
+                sync_state_set: set,
+                sync_state_set_epoch: set_epoch,
+            } => self
+                .change_set(group, *master, *master_epoch, set, *set_epoch)
+                .unwrap_or_else(|refusal| refusal.with("newSyncStateSetEpoch", &0)),
+            Request::Elect {
+                group,
+                id,
+                is_designated,
+            } => either(self.elect(group, *id, *is_designated)),
+            Request::Register {
+                cluster,
+                group,
+                id,
+                address,
+            } => named(self.register(group, *id, address), cluster, group),
+            Request::GetGroup { group } => either(self.get_group(group)),
+            Request::GetDetails { groups } => either(self.get_details(groups)),
+            Request::Clean {
+                group,
+                ids,
+                includes_living,
+            } => either(self.clean(group, ids, *includes_living)),
+            Request::NextId { cluster, group } => named(self.next_id(group), cluster, group),
+            Request::ClaimId {
+                cluster,
+                group,
+                id,
+                check_code,
+            } => named(self.claim(cluster, group, *id, check_code), cluster, group),
+        };
+        self.response_bytes += response.body.len();
+        self.decision.responses.push(response);
+    }
+
+    fn push(&mut self, event: Event) {
+        self.groups.apply(&event);
+        self.decision.batch.events.push(event);
+    }
+
+    fn ballot<'b>(&'b self, name: &str, group: &'b Group) -> Ballot<'b> {
+        Ballot {
+            group,
+            watch: self.liveness.watch(name),
+            clock: self.clock,
+            allows_unclean: self.options.elect_unclean_master,
+        }
+    }
+
+    /// The group, or a refusal with `code` if its brokers know a later epoch than the state.
+    fn trusted(&self, name: &str, code: i32) -> Result<Option<&Group>, Response> {
+        let group = self.groups.get(name);
+        match self.liveness.watch(name).unknown_epoch(group, self.clock) {
+            Some(epoch) => refuse(code, Trouble::of_unknown_epoch(epoch, group).to_string()),
+            None => Ok(group),
+        }
+    }
+
+    /// Like [`Self::trusted`], but also refuses an unknown group.
+    fn known(&self, name: &str, code: i32) -> Result<Ballot<'_>, Response> {
+        match self.trusted(name, code)? {
+            Some(group) => Ok(self.ballot(name, group)),
+            None => refuse(code, format!("the controller has no group {name}")),
+        }
+    }
+
+    fn check_length(&self, text: &str, code: i32) -> Result<(), Response> {
+        let limit = self.options.limits.name_bytes;
+        if text.len() > limit {
+            return refuse(code, format!("a name or address exceeds {limit} bytes"));
+        }
+        Ok(())
+    }
+
+    fn next_id(&self, name: &str) -> Outcome {
+        let group = self.trusted(name, code::BROKER_ID_INVALID)?;
+        let id = group.map_or(FIRST_ID, Group::next_id);
+        Ok(Response::success().with("nextBrokerId", &id))
+    }
+
+    fn claim(&mut self, cluster: &str, name: &str, id: BrokerId, check_code: &str) -> Outcome {
+        const CODE: i32 = code::BROKER_ID_INVALID;
+        let group = self.trusted(name, CODE)?;
+        match group.and_then(|group| group.members.get(&id)) {
+            Some(member) if member.check_code == check_code => return Ok(Response::success()),
+            Some(_) => return refuse(CODE, format!("another broker of {name} has id {id}")),
+            None if group.is_none() && id != FIRST_ID => {
+                return refuse(CODE, format!("the first id of {name} must be {FIRST_ID}"));
+            }
+            None if !(FIRST_ID..BrokerId::MAX).contains(&id) => {
+                return refuse(CODE, format!("the id {id} is out of range"));
+            }
+            None => {}
+        }
+        for text in [cluster, name, check_code] {
+            self.check_length(text, CODE)?;
+        }
+        self.check_room(group)?;
+        self.push(Event::IdClaimed {
+            group: name.to_owned(),
+            cluster: cluster.to_owned(),
+            id,
+            address: check_code.split(';').next().unwrap_or_default().to_owned(),
+            check_code: check_code.to_owned(),
+        });
+        Ok(Response::success())
+    }
+
+    fn check_room(&self, group: Option<&Group>) -> Result<(), Response> {
+        let limits = &self.options.limits;
+        let check = |count: usize, limit: usize, what: &str| {
+            if count < limit {
+                return Ok(());
+            }
+            let remark = format!("the controller has reached its limit of {limit} {what}");
+            refuse(code::BROKER_ID_INVALID, remark)
+        };
+        check(self.groups.member_count(), limits.members, "brokers")?;
+        if let Some(group) = group {
+            let members = group.members.len();
+            return check(members, limits.members_of_group, "brokers in one group");
+        }
+        check(self.groups.len(), limits.groups, "groups")?;
+        // A heartbeat that was not recorded may have shown that the group exists.
+        let senders = self.liveness.sender_count();
+        check(senders, limits.heartbeat_senders, "senders of heartbeats")
+    }
+
+    fn register(&mut self, name: &str, id: BrokerId, address: &str) -> Outcome {
+        const CODE: i32 = code::BROKER_NEED_TO_BE_REGISTERED;
+        let ballot = self.known(name, CODE)?;
+        let group = ballot.group;
+        let Some(known_address) = group.address(id) else {
+            return refuse(CODE, format!("{name} has no broker with id {id}"));
+        };
+        let has_master = ballot.master_health() == Some(Health::Alive);
+        if known_address != address {
+            self.check_length(address, code::INVALID_REQUEST)?;
+            self.push(Event::AddressChanged {
+                group: name.to_owned(),
+                cluster: group.cluster.clone(),
+                id,
+                address: address.to_owned(),
+            });
+        }
+        let group = self.known(name, CODE)?.group;
+        let mut response = match has_master {
+            true => with_master(Response::success(), group),
+            false => Response::success(),
+        };
+        response.body = response::set_body(&group.sync_state_set, group.sync_state_set_epoch);
+        Ok(response)
+    }
+
+    fn get_group(&self, name: &str) -> Outcome {
+        let group = self.known(name, code::BROKER_METADATA_NOT_EXIST)?.group;
+        Ok(Response {
+            ext: response::master_fields(group),
+            body: response::set_body(&group.sync_state_set, group.sync_state_set_epoch),
+            ..Response::success()
+        })
+    }
+
+    fn get_details(&self, names: &BTreeSet<String>) -> Outcome {
+        if self.response_bytes >= self.options.limits.response_bytes {
+            return refuse(SYSTEM_BUSY, "too many large responses at once; try again");
+        }
+        let groups = names.iter();
+        let groups = groups.filter_map(|name| Some((&**name, self.groups.get(name)?)));
+        let is_alive =
+            |name: &str, group: &Group, id| self.ballot(name, group).health(id) == Health::Alive;
+        Ok(Response {
+            body: response::details_body(groups, is_alive),
+            ..Response::success()
+        })
+    }
+
+    fn change_set(
+        &mut self,
+        name: &str,
+        master: BrokerId,
+        master_epoch: i32,
+        set: &BTreeSet<BrokerId>,
+        set_epoch: i32,
+    ) -> Outcome {
+        const FAILED: i32 = code::ALTER_SYNC_STATE_SET_FAILED;
+        let ballot = self.known(name, FAILED)?;
+        let group = ballot.group;
+        if *set == group.sync_state_set {
+            return refuse(FAILED, "the sync-state set already has these members");
+        }
+        if group.master != Some(master) {
+            let remark = format!("broker {master} is not the master of {name}");
+            return refuse(code::INVALID_MASTER, remark);
+        }
+        if master_epoch != group.master_epoch {
+            let remark = format!("the master epoch is {}", group.master_epoch);
+            return refuse(code::FENCED_MASTER_EPOCH, remark);
+        }
+        if set_epoch != group.sync_state_set_epoch {
+            let remark = format!("the epoch of the set is {}", group.sync_state_set_epoch);
+            return refuse(code::FENCED_SYNC_STATE_SET_EPOCH, remark);
+        }
+        for id in set {
+            if !group.members.contains_key(id) {
+                let remark = format!("{name} has no broker with id {id}");
+                return refuse(code::INVALID_REPLICAS, remark);
+            }
+            if ballot.health(*id) != Health::Alive {
+                let remark = format!("broker {id} of {name} sends no heartbeats");
+                return refuse(code::BROKER_NOT_ALIVE, remark);
+            }
+        }
+        if !set.contains(&master) {
+            return refuse(FAILED, "the sync-state set must contain the master");
+        }
+        self.push(Event::SetChanged {
+            group: name.to_owned(),
+            sync_state_set: set.clone(),
+        });
+        let epoch = set_epoch.saturating_add(1);
+        let mut response = Response::success().with("newSyncStateSetEpoch", &epoch);
+        response.body = response::set_body(set, epoch);
+        Ok(response)
+    }
+
+    fn elect(&mut self, name: &str, id: Option<BrokerId>, is_designated: bool) -> Outcome {
+        const UNKNOWN: i32 = code::BROKER_NEED_TO_BE_REGISTERED;
+        let ballot = self.known(name, UNKNOWN)?;
+        let group = ballot.group;
+        let is_first = group.master_epoch == 0;
+        let winner = match (id, ballot.master_health()) {
+            (Some(id), _) if is_first => group.members.contains_key(&id).then_some(id),
+            _ if is_designated => id.filter(|id| ballot.is_eligible(*id)),
+            (_, Some(Health::Alive)) | (None, Some(Health::Uncertain)) => group.master,
+            (_, Some(Health::Uncertain)) => ballot.successor().and(group.master),
+            (_, Some(Health::Dead) | None) => ballot.successor(),
+        };
+        if winner.is_none() {
+            if id.is_some() || is_designated {
+                let remark = format!("no such broker of {name} is both alive and in sync");
+                return refuse(code::ELECT_MASTER_FAILED, remark);
+            }
+            // After epoch 0, a group with an empty sync-state set could never get a master.
+            if !is_first {
+                self.install(name, None);
+            }
+            let remark = format!("{name} has no master, and no broker can take over");
+            return refuse(code::MASTER_NOT_AVAILABLE, remark);
+        }
+        if winner == group.master {
+            let kept = Response::refusal(code::MASTER_STILL_EXIST, "the master stays the same");
+            let mut response = with_master(kept, group);
+            response.body = response::kept_master_body(group);
+            return Ok(response);
+        }
+        if is_first {
+            self.liveness.note_first_election(name, self.clock);
+        }
+        self.install(name, winner);
+        let group = self.known(name, UNKNOWN)?.group;
+        let mut response = with_master(Response::success(), group);
+        response.body = response::new_master_body(name, group);
+        Ok(response)
+    }
+
+    /// Records the result of an election, and tells the living members about a new master.
+    fn install(&mut self, name: &str, master: Option<BrokerId>) {
+        let before = self.groups.clone();
+        self.push(Event::Elected {
+            group: name.to_owned(),
+            master,
+        });
+        let (Some(before), Some(group)) = (before.get(name), self.groups.get(name)) else {
+            return;
+        };
+        let is_outside = |id| !before.sync_state_set.contains(&id);
+        self.decision.elections.push(Election {
+            group: name.to_owned(),
+            previous: before.master,
+            master,
+            master_epoch: group.master_epoch,
+            is_unclean: before.master_epoch > 0 && master.is_some_and(is_outside),
+        });
+        let Some(master) = master.filter(|_| self.options.notify_brokers) else {
+            return;
+        };
+        let watch = self.liveness.watch(name);
+        for (id, member) in &group.members {
+            if watch.living(group, *id, self.clock).is_some() {
+                self.decision.notices.push(Notice {
+                    address: member.address.clone(),
+                    group: name.to_owned(),
+                    master,
+                    master_address: group.master_address().unwrap_or_default().to_owned(),
+                    master_epoch: group.master_epoch,
+                    sync_state_set_epoch: group.sync_state_set_epoch,
+                });
+            }
+        }
+    }
+
+    fn clean(&mut self, name: &str, ids: &BTreeSet<BrokerId>, includes_living: bool) -> Outcome {
+        const CODE: i32 = code::INVALID_CLEAN_BROKER_METADATA;
+        let Some(group) = self.groups.get(name) else {
+            return refuse(CODE, format!("the controller has no group {name}"));
+        };
+        let ballot = self.ballot(name, group);
+        let may_live = |id: BrokerId| match ballot.health(id) {
+            Health::Alive => true,
+            Health::Uncertain => group.master == Some(id),
+            Health::Dead => false,
+        };
+        let obstacle = match ids.is_empty() {
+            true => group.master,
+            false => ids.iter().copied().find(|id| may_live(*id)),
+        };
+        if let Some(id) = obstacle.filter(|_| !includes_living) {
+            let remark = format!("broker {id} of {name} may be alive; stop it first, or use -l");
+            return refuse(CODE, remark);
+        }
+        // Other ids have no effect, and would only fill the log.
+        let is_known = |id: &_| group.members.contains_key(id) || group.sync_state_set.contains(id);
+        let known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect();
+        if known.is_empty() && !ids.is_empty() {
+            return Ok(Response::success());
+        }
+        self.push(Event::Cleaned {
+            group: name.to_owned(),
+            ids: known,
+        });
+        if self.groups.get(name).is_none() {
+            self.liveness.forget_dead(name, self.clock);
+        }
+        self.elect_if_due(name);
+        Ok(Response::success())
+    }
+}
+
+fn with_master(mut response: Response, group: &Group) -> Response {
+    response.ext = response::master_fields(group);
+    response.with("syncStateSetEpoch", &group.sync_state_set_epoch)
+}

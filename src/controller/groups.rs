@@ -1,0 +1,271 @@
+//! The replicated state: members, master, sync-state set and epochs of each broker group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat_n;
+
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::event::{self, Batch, BrokerId, Event, FormatError};
+
+/// The id of a group's first broker.
+pub const FIRST_ID: BrokerId = 1;
+
+/// All groups by broker name. A clone shares the groups, and a change copies only one of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Groups {
+    by_name: RedBlackTreeMapSync<String, Group>,
+    members: usize,
+    version: u64,
+}
+
+/// The order of the fields is the stored format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    pub cluster: String,
+    pub members: BTreeMap<BrokerId, Member>,
+    /// After a clean, this can be an id that is no longer a member.
+    pub master: Option<BrokerId>,
+    pub master_epoch: i32,
+    pub sync_state_set: BTreeSet<BrokerId>,
+    pub sync_state_set_epoch: i32,
+    /// Members that were ever added. Java's next id is this number plus one.
+    claims: u32,
+    highest_id: BrokerId,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub address: String,
+    /// Lets a broker repeat a claim whose response was lost.
+    pub check_code: String,
+}
+
+/// A batch was decided on another state, and has changed nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("the batch was decided on version {base_version}, but the state has version {version}")]
+pub struct Outdated {
+    pub base_version: u64,
+    pub version: u64,
+}
+
+impl Groups {
+    /// The number of events that were applied.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Group> {
+        self.by_name.get(name)
+    }
+
+    /// The groups in the order of their names.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Group)> {
+        self.by_name.iter().map(|(name, group)| (&**name, group))
+    }
+
+    pub fn len(&self) -> usize {
+        self.by_name.size()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
+    /// The number of members of all groups.
+    pub fn member_count(&self) -> usize {
+        self.members
+    }
+
+    /// Equality apart from the version.
+    pub fn has_same_groups(&self, other: &Self) -> bool {
+        self.by_name == other.by_name
+    }
+
+    pub fn apply_batch(&mut self, batch: &Batch) -> Result<(), Outdated> {
+        if batch.base_version != self.version {
+            return Err(Outdated {
+                base_version: batch.base_version,
+                version: self.version,
+            });
+        }
+        batch.events.iter().for_each(|event| self.apply(event));
+        Ok(())
+    }
+
+    /// Applies any event as Java does. Only a claim has an effect on an unknown group.
+    pub fn apply(&mut self, event: &Event) {
+        self.version += 1;
+        let name = event.group();
+        if let Event::IdClaimed { cluster, id, .. } = event
+            && !self.by_name.contains_key(name)
+        {
+            let group = Group::new(cluster, *id);
+            self.by_name.insert_mut(name.to_owned(), group);
+        }
+        let Some(group) = self.by_name.get_mut(name) else {
+            return;
+        };
+        self.members -= group.members.len();
+        group.apply(event);
+        self.members += group.members.len();
+        if group.members.is_empty() {
+            self.by_name.remove_mut(name);
+        }
+    }
+
+    /// Events that lead from no groups to these, here and in Java. Java's log stores no epochs, so
+    /// there is one event for each step of an epoch.
+    pub fn events(&self) -> Vec<Event> {
+        let groups = self.iter();
+        groups
+            .flat_map(|(name, group)| group.events(name))
+            .collect()
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        event::encode(&(self.version, self.iter().collect::<Vec<_>>()))
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, FormatError> {
+        let (version, groups): (u64, Vec<(String, Group)>) = event::decode(bytes)?;
+        if !groups.is_sorted_by(|a, b| a.0 < b.0) {
+            return Err(FormatError::Damaged);
+        }
+        Ok(Self {
+            members: groups.iter().map(|(_, group)| group.members.len()).sum(),
+            by_name: groups.into_iter().collect(),
+            version,
+        })
+    }
+}
+
+impl Group {
+    fn new(cluster: &str, first_id: BrokerId) -> Self {
+        Self {
+            cluster: cluster.to_owned(),
+            members: BTreeMap::new(),
+            master: None,
+            master_epoch: 0,
+            sync_state_set: BTreeSet::new(),
+            sync_state_set_epoch: 0,
+            claims: 0,
+            highest_id: first_id,
+        }
+    }
+
+    /// An id above every id that the group has given out.
+    pub fn next_id(&self) -> BrokerId {
+        self.highest_id.max(self.claims.into()).saturating_add(1)
+    }
+
+    pub fn address(&self, id: BrokerId) -> Option<&str> {
+        self.members.get(&id).map(|member| &*member.address)
+    }
+
+    pub fn master_address(&self) -> Option<&str> {
+        self.address(self.master?)
+    }
+
+    /// False if the group was removed and created again since `earlier`. Check codes contain the
+    /// time of the claim, so the two then have none in common.
+    pub(super) fn continues(&self, earlier: &Self) -> bool {
+        self.members.iter().any(|(id, member)| {
+            let before = earlier.members.get(id);
+            before.is_some_and(|before| before.check_code == member.check_code)
+        })
+    }
+
+    /// Leaves no members if the group is to be removed.
+    fn apply(&mut self, event: &Event) {
+        match event {
+            Event::SetChanged { sync_state_set, .. } => self.replace_set(sync_state_set.clone()),
+            Event::IdClaimed { id, .. } if self.members.contains_key(id) => {}
+            Event::IdClaimed {
+                id,
+                address,
+                check_code,
+                ..
+            } => {
+                let member = Member {
+                    address: address.clone(),
+                    check_code: check_code.clone(),
+                };
+                self.members.insert(*id, member);
+                self.claims = self.claims.saturating_add(1);
+                self.highest_id = self.highest_id.max(*id);
+            }
+            Event::Elected { master, .. } => {
+                self.master = *master;
+                self.master_epoch = self.master_epoch.saturating_add(1);
+                if let Some(master) = master {
+                    self.replace_set(BTreeSet::from([*master]));
+                }
+            }
+            Event::Cleaned { ids, .. } => {
+                self.members.retain(|id, _| !ids.contains(id));
+                self.sync_state_set.retain(|id| !ids.contains(id));
+                if ids.is_empty() || self.sync_state_set.is_empty() {
+                    self.members.clear();
+                }
+            }
+            Event::AddressChanged { id, address, .. } => {
+                if let Some(member) = self.members.get_mut(id) {
+                    member.address.clone_from(address);
+                }
+            }
+        }
+    }
+
+    fn replace_set(&mut self, set: BTreeSet<BrokerId>) {
+        self.sync_state_set = set;
+        self.sync_state_set_epoch = self.sync_state_set_epoch.saturating_add(1);
+    }
+
+    fn events(&self, name: &str) -> Vec<Event> {
+        let claim = |id, address: &str, check_code: &str| Event::IdClaimed {
+            group: name.to_owned(),
+            cluster: self.cluster.clone(),
+            id,
+            address: address.to_owned(),
+            check_code: check_code.to_owned(),
+        };
+        let elect = |master| Event::Elected {
+            group: name.to_owned(),
+            master,
+        };
+        let change_set = Event::SetChanged {
+            group: name.to_owned(),
+            sync_state_set: self.sync_state_set.clone(),
+        };
+        // Each member that was cleaned has raised the next id, so a placeholder stands in for it.
+        let is_free = |id: &_| !self.members.contains_key(id) && !self.sync_state_set.contains(id);
+        let placeholders: BTreeSet<_> = (BrokerId::MIN..=self.highest_id)
+            .rev()
+            .filter(is_free)
+            .take((self.claims as usize).saturating_sub(self.members.len()))
+            .collect();
+
+        let mut events = Vec::new();
+        for (id, member) in &self.members {
+            events.push(claim(*id, &member.address, &member.check_code));
+        }
+        events.extend(placeholders.iter().map(|id| claim(*id, "", "")));
+        // The election of the present master accounts for one step of each epoch.
+        let other_steps = |epoch: i32| {
+            let steps = usize::try_from(epoch).unwrap_or(0);
+            steps.saturating_sub(self.master.is_some().into())
+        };
+        events.extend(repeat_n(elect(None), other_steps(self.master_epoch)));
+        events.extend(self.master.map(|master| elect(Some(master))));
+        events.extend(repeat_n(change_set, other_steps(self.sync_state_set_epoch)));
+        if !placeholders.is_empty() {
+            events.push(Event::Cleaned {
+                group: name.to_owned(),
+                ids: placeholders,
+            });
+        }
+        events
+    }
+}

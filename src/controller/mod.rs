@@ -1,0 +1,34 @@
+//! The rules of the controller, which elects the master of each broker group.
+//!
+//! [`Groups`] is the state that the controllers replicate. [`Rules`] is what one node knows from
+//! heartbeats. The leader turns both, and the waiting requests, into a [`Decision`], commits its
+//! [`Batch`], and only then sends its responses and notices. A batch names the version of the state
+//! on which it was decided, so the decision of a deposed leader has no effect on a later state.
+//!
+//! This module uses no clock, socket, file or thread.
+
+mod clock;
+mod draft;
+mod election;
+mod event;
+mod groups;
+mod liveness;
+mod options;
+mod report;
+mod request;
+mod response;
+mod rules;
+
+pub use clock::{PAUSE_MS, TICK_MS};
+pub use draft::Decision;
+pub use election::Election;
+pub use event::{Batch, BrokerId, Event, FormatError};
+pub use groups::{FIRST_ID, Group, Groups, Member, Outdated};
+pub use liveness::{ConnectionId, Health};
+pub use options::{Limits, Options};
+pub use report::{GroupReport, MemberReport, Trouble};
+pub use request::{
+    DEFAULT_HEARTBEAT_TIMEOUT_MS, Heartbeat, MAX_NAMES_BODY_BYTES, MAX_SET_BODY_BYTES, Request,
+};
+pub use response::{Notice, Response};
+pub use rules::{Rules, SCAN_MS};

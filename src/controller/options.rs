@@ -1,0 +1,60 @@
+//! The settings and limits of the rules.
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `enableElectUncleanMaster`: a broker outside the sync-state set may become master.
+    pub elect_unclean_master: bool,
+    /// `notifyBrokerRoleChanged`: brokers get a notice (1008) after an election.
+    pub notify_brokers: bool,
+    pub limits: Limits,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            elect_unclean_master: false,
+            notify_brokers: true,
+            limits: Limits::default(),
+        }
+    }
+}
+
+/// What peers can make the rules store or spend. A request beyond a limit changes nothing. An
+/// imported state may exceed the limits, and keeps working.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    pub groups: usize,
+    /// Members of all groups.
+    pub members: usize,
+    /// Members of one group, and brokers of one name that send heartbeats without being members.
+    pub members_of_group: usize,
+    /// Length of a name, an address or a check code.
+    pub name_bytes: usize,
+    /// With this many brokers on record, only members are added.
+    pub heartbeat_senders: usize,
+    /// Connections on record for one broker. A further one replaces the least recently used.
+    pub connections_of_broker: usize,
+    /// A longer `heartbeatTimeoutMills` counts as this one.
+    pub heartbeat_timeout_ms: u64,
+    /// Elections that the controller starts in one batch. The others follow in the next.
+    pub elections_in_batch: usize,
+    /// Once the responses of one decision have this size, further requests for the details of
+    /// groups (1006) get code 2.
+    pub response_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            groups: 20_000,
+            members: 50_000,
+            members_of_group: 64,
+            name_bytes: 255,
+            heartbeat_senders: 60_000,
+            connections_of_broker: 4,
+            heartbeat_timeout_ms: 3_600_000,
+            elections_in_batch: 1024,
+            response_bytes: 16 << 20,
+        }
+    }
+}

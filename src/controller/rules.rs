@@ -1,0 +1,208 @@
+//! The inputs of one controller node, and the elections that it starts by itself.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::clock::{Clock, PAUSE_MS};
+use super::draft::{Decision, Draft};
+use super::election::Ballot;
+use super::groups::{Group, Groups};
+use super::liveness::{ConnectionId, Liveness, OverLimit};
+use super::options::Options;
+use super::report::GroupReport;
+use super::request::{Heartbeat, Request};
+use super::response::Response;
+use crate::wire::codes::response::SYSTEM_ERROR;
+
+/// How often all groups are checked for a master whose heartbeats have stopped.
+pub const SCAN_MS: u64 = 500;
+
+/// The memory of one node. Every `now_ms` is from the same monotonic clock.
+#[derive(Clone, Debug)]
+pub struct Rules {
+    options: Options,
+    clock: Clock,
+    liveness: Liveness,
+    /// Groups in which an election may be due. A name stays until the state shows that none is, so
+    /// a failed commit loses no election.
+    suspects: BTreeSet<Arc<str>>,
+    scanned_at: u64,
+}
+
+impl Rules {
+    pub fn new(options: Options, now_ms: u64) -> Self {
+        Self {
+            options,
+            clock: Clock::new(now_ms),
+            liveness: Liveness::default(),
+            suspects: BTreeSet::new(),
+            scanned_at: 0,
+        }
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    pub fn set_options(&mut self, options: Options) {
+        self.options = options;
+    }
+
+    /// Records a heartbeat, on the leader and on followers. `groups` may lag behind the log.
+    pub fn heartbeat(
+        &mut self,
+        groups: &Groups,
+        beat: &Heartbeat<'_>,
+        connection: ConnectionId,
+        now_ms: u64,
+    ) -> Response {
+        self.clock.advance(now_ms);
+        let (group, limits) = (groups.get(beat.group), &self.options.limits);
+        match self
+            .liveness
+            .record(beat, connection, group, &self.clock, limits)
+        {
+            Ok(()) => Response::success(),
+            Err(OverLimit) => Response::refusal(
+                SYSTEM_ERROR,
+                "the broker is not a member, and its heartbeat exceeds a limit of the controller",
+            ),
+        }
+    }
+
+    /// The peer has closed a connection, so the brokers that have no other one are dead. Do not
+    /// report a connection that this node has closed: its brokers then have their timeout to return.
+    pub fn connection_closed(&mut self, connection: ConnectionId, now_ms: u64) {
+        self.clock.advance(now_ms);
+        let names = self.liveness.close(connection, &self.clock);
+        if self.is_leader() {
+            self.suspects.extend(names);
+        }
+    }
+
+    /// Call this every [`TICK_MS`](super::TICK_MS), also while a commit is in flight.
+    pub fn tick(&mut self, groups: &Groups, now_ms: u64) {
+        self.clock.advance(now_ms);
+        if self.clock.now - self.scanned_at < SCAN_MS {
+            return;
+        }
+        self.scanned_at = self.clock.now;
+        self.liveness.expire(groups, &self.clock);
+        if self.is_leader() {
+            let due = groups
+                .iter()
+                .filter(|(name, group)| self.ballot(name, group).is_due());
+            self.suspects = due.map(|(name, _)| Arc::from(name)).collect();
+        }
+    }
+
+    /// Reports how long a request has waited for its response, or is still waiting. A broker that
+    /// gives up closes its connection, which must not count as its death.
+    pub fn request_waited(&mut self, waited_ms: u64, now_ms: u64) {
+        self.clock.advance(now_ms);
+        if waited_ms >= PAUSE_MS {
+            self.clock.paused_at = Some(self.clock.now);
+        }
+    }
+
+    /// From now on, each master has one timeout in which to reach this node.
+    pub fn became_leader(&mut self, now_ms: u64) {
+        self.clock.advance(now_ms);
+        // The step tells earlier closes from later ones within the same millisecond.
+        self.clock.now += 1;
+        self.clock.leader_since = Some(self.clock.now);
+    }
+
+    pub fn lost_leadership(&mut self, now_ms: u64) {
+        self.clock.advance(now_ms);
+        self.clock.leader_since = None;
+        self.suspects.clear();
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.clock.leader_since.is_some()
+    }
+
+    /// Whether [`Self::decide`] would hold an election even without a request.
+    pub fn has_due_elections(&mut self, groups: &Groups, now_ms: u64) -> bool {
+        self.clock.advance(now_ms);
+        while let Some(name) = self.suspects.first() {
+            if self.is_due(groups, name) {
+                return true;
+            }
+            self.suspects.pop_first();
+        }
+        false
+    }
+
+    /// Holds the elections that are due, and then decides the requests in their order. `groups`
+    /// must have every batch that was committed before the requests arrived.
+    pub fn decide<'a>(
+        &mut self,
+        groups: &Groups,
+        requests: impl IntoIterator<Item = &'a Request>,
+        now_ms: u64,
+    ) -> Decision {
+        self.clock.advance(now_ms);
+        // A caller that decides is the leader, even if it has not said so yet.
+        if !self.is_leader() {
+            self.became_leader(now_ms);
+        }
+        let mut suspects = std::mem::take(&mut self.suspects);
+        suspects.retain(|name| self.is_due(groups, name));
+        self.suspects = suspects;
+        let mut draft = Draft::new(groups, &mut self.liveness, &self.clock, &self.options);
+        for name in self
+            .suspects
+            .iter()
+            .take(self.options.limits.elections_in_batch)
+        {
+            draft.elect_if_due(name);
+        }
+        for request in requests {
+            draft.respond(request);
+        }
+        draft.decision
+    }
+
+    /// All groups in the order of their names, as of the last input. This includes the groups that
+    /// only heartbeats show.
+    pub fn report(&self, groups: &Groups) -> Vec<GroupReport> {
+        let unknown = self
+            .liveness
+            .names()
+            .filter(|name| groups.get(name).is_none());
+        let names = groups.iter().map(|(name, _)| name).chain(unknown);
+        let mut reports: Vec<_> = names
+            .filter_map(|name| self.report_of(groups, name))
+            .collect();
+        reports.sort_by(|a, b| a.name.cmp(&b.name));
+        reports
+    }
+
+    pub fn report_of(&self, groups: &Groups, name: &str) -> Option<GroupReport> {
+        match groups.get(name) {
+            Some(group) => Some(GroupReport::of_known(name, &self.ballot(name, group))),
+            None => GroupReport::of_unknown(name, self.liveness.watch(name), &self.clock),
+        }
+    }
+
+    /// The number of brokers whose heartbeats are on record.
+    pub fn sender_count(&self) -> usize {
+        self.liveness.sender_count()
+    }
+
+    fn is_due(&self, groups: &Groups, name: &str) -> bool {
+        let group = groups.get(name);
+        group.is_some_and(|group| self.ballot(name, group).is_due())
+    }
+
+    fn ballot<'a>(&'a self, name: &str, group: &'a Group) -> Ballot<'a> {
+        Ballot {
+            group,
+            watch: self.liveness.watch(name),
+            clock: &self.clock,
+            allows_unclean: self.options.elect_unclean_master,
+        }
+    }
+}
