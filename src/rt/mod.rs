@@ -33,6 +33,8 @@ mod idle;
 mod inherited;
 mod kernel;
 mod net;
+// Unit tests that use the test kit link this crate twice, and the symbols may exist only once.
+#[cfg(not(test))]
 mod old_libc;
 mod sockets;
 mod stream;
