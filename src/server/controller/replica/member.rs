@@ -1,0 +1,231 @@
+//! A running Raft: who leads, reads and writes, and the leader's changes of the voters.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{
+    ChangeMembers, Config, Instant as _, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy,
+};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, timeout};
+
+use super::messages::{RaftCall, Response};
+use super::network::{Network, Peers, Poll, Raft, deliver};
+use super::options::ReplicaOptions;
+use super::record::Generation;
+use super::status::{CommitError, NotLeader};
+use super::store::{Disk, Log, Machine};
+use super::types::{Command, Membership, Outcome, Types, invalid};
+use crate::controller::Groups;
+
+/// The log holds at most about this many entries beyond the snapshot.
+pub(super) const SNAPSHOT_ENTRIES: u64 = if cfg!(test) { 20 } else { 1000 };
+
+pub(super) struct Member {
+    pub(super) raft: Raft,
+    pub(super) raft_id: u64,
+    pub(super) generation: Generation,
+    options: Arc<ReplicaOptions>,
+    machine: Machine,
+    /// With pre-vote, a follower keeps its leader's vote until another is elected. Only this time
+    /// shows that the leader is gone.
+    heard_leader_at: watch::Sender<Option<Instant>>,
+    /// Two changes of the voters must not interleave.
+    changing_voters: Mutex<()>,
+}
+
+impl Member {
+    pub(super) async fn start(
+        peers: &Peers,
+        raft_id: u64,
+        generation: Generation,
+        disk: &Disk,
+        machine: &Machine,
+    ) -> io::Result<Self> {
+        let config = Arc::new(config(&peers.options).validate().map_err(invalid)?);
+        let network = Network {
+            peers: peers.clone(),
+            generation: generation.id,
+        };
+        let raft = Raft::new(raft_id, config, network, Log(disk.clone()), machine.clone());
+        Ok(Self {
+            raft: raft.await.map_err(invalid)?,
+            raft_id,
+            generation,
+            options: peers.options.clone(),
+            machine: machine.clone(),
+            heard_leader_at: watch::Sender::new(None),
+            changing_voters: Mutex::new(()),
+        })
+    }
+
+    pub(super) fn metrics(&self) -> RaftMetrics<Types> {
+        self.raft.metrics().borrow_watched().clone()
+    }
+
+    pub(super) fn membership(&self) -> Membership {
+        self.metrics().membership_config.membership().clone()
+    }
+
+    /// openraft's leader keeps its state without a majority, so the time of the last response from
+    /// one decides.
+    pub(super) fn is_leader(&self) -> bool {
+        let metrics = self.metrics();
+        let is_only_voter = metrics.membership_config.voter_ids().eq([self.raft_id]);
+        let acknowledged = metrics.last_quorum_acked.map(|at| at.into_inner());
+        let has_lease = acknowledged.is_some_and(|at| at.elapsed() < self.options.lease());
+        metrics.state == ServerState::Leader
+            && (is_only_voter || has_lease)
+            && metrics.last_applied.map(|id| id.leader_id) == Some(metrics.vote.leader_id)
+    }
+
+    pub(super) fn leader(&self) -> Option<String> {
+        if self.is_leader() {
+            return Some(self.options.self_id.clone());
+        }
+        let heard_at = *self.heard_leader_at.borrow();
+        heard_at.filter(|at| at.elapsed() < self.options.lease())?;
+        let metrics = self.metrics();
+        let leader = metrics.current_leader.filter(|id| *id != self.raft_id)?;
+        metrics.membership_config.get_node(&leader).cloned()
+    }
+
+    pub(super) async fn deliver(&self, call: RaftCall) -> io::Result<Response> {
+        let response = deliver(&self.raft, call).await?;
+        if matches!(response, Response::Appended | Response::Conflict) {
+            self.heard_leader_at.send_replace(Some(Instant::now()));
+        }
+        Ok(response)
+    }
+
+    pub(super) async fn confirm(&self) -> Result<Groups, NotLeader> {
+        let confirmed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        let confirmed = timeout(self.options.commit_timeout(), confirmed).await;
+        let applied = self.machine.applied();
+        match confirmed {
+            Ok(Ok(_)) if !applied.is_exported => Ok(applied.groups.clone()),
+            _ => Err(NotLeader),
+        }
+    }
+
+    pub(super) async fn write(&self, command: Command) -> Result<(), CommitError> {
+        if !self.is_leader() {
+            return Err(CommitError::NotLeader);
+        }
+        let written = self.raft.client_write(command);
+        match timeout(self.options.commit_timeout(), written).await {
+            Ok(Ok(response)) => match response.data {
+                Outcome::Done => Ok(()),
+                Outcome::Outdated => Err(CommitError::Outdated),
+                Outcome::Exported => Err(CommitError::NotLeader),
+            },
+            // Even an entry that this node has dropped can be committed from another's log.
+            Ok(Err(_)) | Err(_) => Err(CommitError::Unknown),
+        }
+    }
+
+    /// Takes one step towards making a voter of each listed peer that has joined this generation.
+    /// A step that fails is taken again after the next poll.
+    pub(super) async fn admit(&self, poll: &Poll) {
+        let _changing = self.changing_voters.lock().await;
+        if self.is_leader()
+            && let Some(change) = self.next_admission(poll)
+        {
+            let _ = self.change(change).await;
+        }
+    }
+
+    fn next_admission(&self, poll: &Poll) -> Option<ChangeMembers<u64, String>> {
+        let metrics = self.metrics();
+        let membership = metrics.membership_config.membership();
+        if let [_, goal] = membership.get_joint_config().as_slice() {
+            // An earlier leader stopped halfway through a change.
+            return Some(ChangeMembers::ReplaceAllVoters(goal.clone()));
+        }
+        let voters: BTreeSet<_> = membership.voter_ids().collect();
+        poll.iter().find_map(|(peer, standing)| {
+            let standing = standing.as_ref().ok()?;
+            let id = standing.raft_id;
+            if standing.stage.generation() != Some(self.generation) || voters.contains(&id) {
+                return None;
+            }
+            let known = ids_of(membership, peer);
+            if !known.contains(&id) {
+                let abandoned = ChangeMembers::RemoveNodes(&known - &voters);
+                let learner = ChangeMembers::AddNodes([(id, peer.clone())].into());
+                return Some(ChangeMembers::Batch(vec![abandoned, learner]));
+            }
+            // The learner has caught up when it has the entry that added it, and nearly all since.
+            let matched = (*metrics.replication.as_ref()?.get(&id)?)?;
+            let is_close = matched.index + SNAPSHOT_ENTRIES / 10 >= metrics.last_log_index?;
+            (Some(matched) >= *metrics.membership_config.log_id() && is_close).then(|| {
+                let mut new = &voters - &known;
+                new.insert(id);
+                ChangeMembers::ReplaceAllVoters(new)
+            })
+        })
+    }
+
+    pub(super) async fn remove(&self, peer: &str) -> Result<(), String> {
+        let _changing = self.changing_voters.lock().await;
+        if !self.is_leader() {
+            return Err(NotLeader.to_string());
+        }
+        let membership = self.membership();
+        let voters: BTreeSet<_> = membership.voter_ids().collect();
+        let known = ids_of(&membership, peer);
+        if !known.is_subset(&voters) {
+            let learners = ChangeMembers::RemoveNodes(&known - &voters);
+            self.change(learners).await?;
+        }
+        if !known.is_disjoint(&voters) {
+            self.change(ChangeMembers::RemoveVoters(known)).await?;
+        }
+        Ok(())
+    }
+
+    async fn change(&self, change: ChangeMembers<u64, String>) -> Result<(), String> {
+        let changed = self.raft.change_membership(change, false);
+        match timeout(self.options.commit_timeout(), changed).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
+                Err(error.to_string())
+            }
+            Ok(Err(_)) | Err(_) => Err(CommitError::Unknown.to_string()),
+        }
+    }
+}
+
+/// The Raft ids of one node. It has two while a new store replaces a lost one.
+pub(super) fn ids_of(membership: &Membership, peer: &str) -> BTreeSet<u64> {
+    let nodes = membership.nodes().filter(|(_, name)| *name == peer);
+    nodes.map(|(id, _)| *id).collect()
+}
+
+fn config(options: &ReplicaOptions) -> Config {
+    let ms = |time: Duration| time.as_millis() as u64;
+    let (heartbeat, lease) = (ms(options.heartbeat_interval), ms(options.lease()));
+    Config {
+        cluster_name: options.group.clone(),
+        heartbeat_interval: heartbeat,
+        // A follower waits for the maximum, which is also the lease, and then for a random time.
+        election_timeout_min: lease / 2,
+        election_timeout_max: lease,
+        enable_pre_vote: Some(true),
+        // A leader without a majority pauses its heartbeats, so that its last followers can vote.
+        quorum_loss_probe_interval: Some(2 * lease),
+        // A restarted leader does not know what is committed, and must win an election.
+        enable_leader_restore: Some(false),
+        // Otherwise the leader panics when a follower's disk was restored from a backup.
+        allow_log_reversion: Some(true),
+        backoff: format!("{heartbeat}ms {heartbeat}ms {heartbeat}ms"),
+        install_snapshot_timeout: ms(options.transfer_timeout()),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
+        max_in_snapshot_log_to_keep: SNAPSHOT_ENTRIES / 5,
+        ..Config::default()
+    }
+}

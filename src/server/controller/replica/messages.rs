@@ -1,0 +1,120 @@
+//! The messages between controllers. The rules of `format` apply.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::format::{PlainEntry, PlainSnapshot, PlainVote, Position};
+use super::record::{Export, Generation, Offer};
+
+/// The response to an envelope is a `Result<Response, String>`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Envelope {
+    pub(super) group: String,
+    pub(super) from: String,
+    pub(super) to: String,
+    pub(super) request: Request,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    Standing,
+    /// Asks a member for a committed state to start from.
+    Snapshot {
+        generation: u64,
+    },
+    /// Asks for the state that the peer has exported.
+    Exported {
+        generation: u64,
+    },
+    /// Asks the leader to commit an export.
+    Export,
+    /// Asks the leader to remove a node.
+    Drop {
+        id: String,
+    },
+    /// Only the store with this Raft id may respond, never its successor on the same node.
+    Raft {
+        generation: u64,
+        target: u64,
+        call: RaftCall,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum RaftCall {
+    Append {
+        vote: PlainVote,
+        previous: Option<Position>,
+        entries: Vec<PlainEntry>,
+        committed: Option<Position>,
+    },
+    Vote {
+        vote: PlainVote,
+        last: Option<Position>,
+        is_pre_vote: bool,
+    },
+    Install {
+        vote: PlainVote,
+        snapshot: PlainSnapshot,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Response {
+    Standing(Standing),
+    Snapshot(PlainSnapshot),
+    Exported(Export),
+    Done,
+    Appended,
+    AppendedUpTo(Option<Position>),
+    Conflict,
+    HigherVote(PlainVote),
+    Voted {
+        vote: PlainVote,
+        last: Option<Position>,
+        is_granted: bool,
+    },
+    Installed(PlainVote),
+}
+
+/// What a node tells the peers that poll it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Standing {
+    pub(super) raft_id: u64,
+    pub(super) stage: Stage,
+    /// The ids in its peer list.
+    pub(super) peers: BTreeSet<String>,
+    /// As in its record.
+    pub(super) ended: BTreeSet<u64>,
+    /// The generation whose export it can hand to a node that missed it.
+    pub(super) exported: Option<u64>,
+    /// The nodes whose data the operator has declared gone, by a command to this node.
+    pub(super) gone: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Stage {
+    Free(Offer),
+    /// Java's store is fenced, so the offer can no longer change.
+    Ready(Offer),
+    Member(Generation),
+    /// The process has written Java's store, and forms no group until it is restarted.
+    Stopped,
+}
+
+impl Stage {
+    pub(super) fn offer(self) -> Option<Offer> {
+        match self {
+            Self::Free(offer) | Self::Ready(offer) => Some(offer),
+            Self::Member(_) | Self::Stopped => None,
+        }
+    }
+
+    pub(super) fn generation(self) -> Option<Generation> {
+        match self {
+            Self::Member(generation) => Some(generation),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! One node's replica of the controller's state: openraft on redb, and the forming of the group.
+//!
+//! Raft itself knows nothing of Java's stores or lost disks. `plan` decides from the standings of
+//! all nodes when a generation of the group begins or ends, `life` carries that out, and `member`
+//! runs Raft in between. `record` lists the phases of a node.
+
+mod format;
+mod life;
+mod member;
+mod messages;
+mod network;
+mod options;
+mod plan;
+mod record;
+mod requests;
+mod shared;
+mod status;
+mod store;
+#[cfg(test)]
+mod tests;
+mod trouble;
+mod types;
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::controller::{Batch, Groups};
+use network::Peers;
+pub(crate) use options::{HEARTBEAT_INTERVAL, MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions};
+use shared::Shared;
+pub(crate) use status::{CommitError, NotLeader, PeerStatus, Role, State, Status};
+use types::Command;
+
+/// The replica stops when its last handle is dropped.
+#[derive(Clone)]
+pub(crate) struct Replica {
+    shared: Arc<Shared>,
+    stop: watch::Sender<()>,
+}
+
+impl Replica {
+    /// Spawns the replica's task. Trouble with the store shows in the status.
+    ///
+    /// The caller must hold the controller's port, which proves that Java's controller is not
+    /// using its store.
+    pub(crate) fn start(options: ReplicaOptions, link: Arc<dyn PeerLink>) -> Self {
+        let options = Arc::new(options);
+        let shared = Arc::new(Shared::new(Peers { options, link }));
+        let (stop, stopped) = watch::channel(());
+        tokio::spawn(life::run(shared.clone(), stopped));
+        Self { shared, stop }
+    }
+
+    pub(crate) fn status(&self) -> watch::Receiver<Status> {
+        self.shared.status.subscribe()
+    }
+
+    /// The state that this node has applied. It may be outdated, so no decision may rest on it.
+    pub(crate) fn groups(&self) -> Groups {
+        let machine = self.shared.current().machine.clone();
+        machine.map_or_else(Groups::default, |machine| machine.applied().groups.clone())
+    }
+
+    /// Asks a majority whether this node still leads, and returns a state with every change that
+    /// was acknowledged before the call.
+    pub(crate) async fn confirm(&self) -> Result<Groups, NotLeader> {
+        self.shared.member().ok_or(NotLeader)?.confirm().await
+    }
+
+    /// Returns `Ok` when a majority has synced the batch and this node has applied it.
+    pub(crate) async fn commit(&self, batch: Batch) -> Result<(), CommitError> {
+        let member = self.shared.member().ok_or(CommitError::NotLeader)?;
+        member.write(Command::Batch(batch.to_bytes())).await
+    }
+
+    /// Responds to a message that another controller gave to its [`PeerLink`].
+    pub(crate) async fn handle(&self, message: &[u8]) -> Vec<u8> {
+        format::encode(&requests::respond(&self.shared, message).await)
+    }
+
+    /// Stops all controllers, and waits until this one has written Java's store. Both texts are for
+    /// the operator.
+    pub(crate) async fn stop_for_export(&self) -> Result<String, String> {
+        requests::export(&self.shared).await
+    }
+
+    /// Declares that the data of a node is gone for good. Both texts are for the operator.
+    pub(crate) async fn drop_peer(&self, id: &str) -> Result<String, String> {
+        requests::drop_peer(&self.shared, id).await
+    }
+
+    /// Returns when the store is closed.
+    pub(crate) async fn shutdown(&self) {
+        self.stop.send_replace(());
+        self.stop.closed().await;
+    }
+}

@@ -1,0 +1,255 @@
+//! Sends requests to peers, and carries openraft's calls in both directions.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
+
+use super::format::{PlainEntry, PlainSnapshot, decode, encode};
+use super::messages::{Envelope, RaftCall, Request, Response, Standing};
+use super::options::{PeerLink, ReplicaOptions};
+use super::store::Machine;
+use super::types::{Applied, Snapshot, Types, Vote, invalid};
+
+pub(super) type Raft = openraft::Raft<Types, Machine>;
+
+/// The standing of each other listed peer, or why it has none.
+pub(super) type Poll = BTreeMap<String, Result<Standing, String>>;
+
+const UNEXPECTED: &str = "its response does not fit the request";
+
+#[derive(Clone)]
+pub(super) struct Peers {
+    pub(super) options: Arc<ReplicaOptions>,
+    pub(super) link: Arc<dyn PeerLink>,
+}
+
+impl Peers {
+    pub(super) async fn call(
+        &self,
+        peer: &str,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, String> {
+        if peer == self.options.self_id || !self.options.peers.iter().any(|id| id == peer) {
+            return Err("it is not another node of controllerDLegerPeers".to_owned());
+        }
+        let message = encode(&Envelope {
+            group: self.options.group.clone(),
+            from: self.options.self_id.clone(),
+            to: peer.to_owned(),
+            request,
+        });
+        let response = self.link.call(peer, message, timeout).await;
+        let response = response.and_then(|bytes| decode(&bytes));
+        response.map_err(|error| error.to_string())?
+    }
+
+    pub(super) async fn poll(&self) -> Poll {
+        let others = self.options.peers.iter();
+        let others = others.filter(|id| **id != self.options.self_id);
+        let calls = others.map(|id| async move {
+            let standing = match self.call(id, Request::Standing, self.options.lease()).await {
+                Ok(Response::Standing(standing)) => Ok(standing),
+                Ok(_) => Err(UNEXPECTED.to_owned()),
+                Err(reason) => Err(reason),
+            };
+            (id.clone(), standing)
+        });
+        join_all(calls).await.into_iter().collect()
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Network {
+    pub(super) peers: Peers,
+    pub(super) generation: u64,
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Client;
+
+    async fn new_client(&mut self, target: u64, peer: &String) -> Client {
+        Client {
+            network: self.clone(),
+            peer: peer.clone(),
+            target,
+        }
+    }
+}
+
+pub(super) struct Client {
+    network: Network,
+    peer: String,
+    target: u64,
+}
+
+impl Client {
+    async fn call(&self, call: RaftCall) -> Result<Response, Unreachable<Types>> {
+        let peers = &self.network.peers;
+        // openraft proposes one heartbeat interval for an append, which is too short for a sync.
+        let timeout = match &call {
+            RaftCall::Install { .. } => peers.options.transfer_timeout(),
+            RaftCall::Append { entries, .. } if !entries.is_empty() => {
+                peers.options.commit_timeout()
+            }
+            RaftCall::Append { .. } | RaftCall::Vote { .. } => peers.options.lease(),
+        };
+        let request = Request::Raft {
+            generation: self.network.generation,
+            target: self.target,
+            call,
+        };
+        let response = peers.call(&self.peer, request, timeout).await;
+        response.map_err(|reason| unreachable(&reason))
+    }
+
+    async fn request_vote(
+        &self,
+        request: VoteRequest<Types>,
+        is_pre_vote: bool,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let call = RaftCall::Vote {
+            vote: request.vote.into(),
+            last: request.last_log_id.map(Into::into),
+            is_pre_vote,
+        };
+        match self.call(call).await? {
+            Response::Voted {
+                vote,
+                last,
+                is_granted,
+            } => Ok(VoteResponse::new(
+                Vote::from(vote),
+                last.map(Into::into),
+                is_granted,
+            )),
+            _ => Err(unreachable(UNEXPECTED).into()),
+        }
+    }
+}
+
+fn unreachable(reason: &str) -> Unreachable<Types> {
+    Unreachable::new(&io::Error::other(reason))
+}
+
+impl RaftNetworkV2<Types> for Client {
+    type SnapshotData = Applied;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let call = RaftCall::Append {
+            vote: request.vote.into(),
+            previous: request.prev_log_id.map(Into::into),
+            entries: request.entries.into_iter().map(PlainEntry::new).collect(),
+            committed: request.leader_commit.map(Into::into),
+        };
+        Ok(match self.call(call).await? {
+            Response::Appended => AppendEntriesResponse::Success,
+            Response::AppendedUpTo(last) => {
+                AppendEntriesResponse::PartialSuccess(last.map(Into::into))
+            }
+            Response::Conflict => AppendEntriesResponse::Conflict,
+            Response::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
+            _ => return Err(unreachable(UNEXPECTED).into()),
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.request_vote(request, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.request_vote(request, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let call = RaftCall::Install {
+            vote: vote.into(),
+            snapshot: PlainSnapshot::new(&snapshot.snapshot),
+        };
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            response = self.call(call) => match response? {
+                Response::Installed(vote) => Ok(SnapshotResponse::new(vote.into())),
+                _ => Err(unreachable(UNEXPECTED).into()),
+            },
+        }
+    }
+}
+
+/// Passes a peer's call to this node's Raft.
+pub(super) async fn deliver(raft: &Raft, call: RaftCall) -> io::Result<Response> {
+    match call {
+        RaftCall::Append {
+            vote,
+            previous,
+            entries,
+            committed,
+        } => {
+            let entries = entries.into_iter().map(PlainEntry::restore);
+            let request = AppendEntriesRequest {
+                vote: vote.into(),
+                prev_log_id: previous.map(Into::into),
+                entries: entries.collect::<io::Result<_>>()?,
+                leader_commit: committed.map(Into::into),
+            };
+            Ok(match raft.append_entries(request).await.map_err(invalid)? {
+                AppendEntriesResponse::Success => Response::Appended,
+                AppendEntriesResponse::PartialSuccess(last) => {
+                    Response::AppendedUpTo(last.map(Into::into))
+                }
+                AppendEntriesResponse::Conflict => Response::Conflict,
+                AppendEntriesResponse::HigherVote(vote) => Response::HigherVote(vote.into()),
+            })
+        }
+        RaftCall::Vote {
+            vote,
+            last,
+            is_pre_vote,
+        } => {
+            let request = VoteRequest::new(vote.into(), last.map(Into::into));
+            let response = if is_pre_vote {
+                raft.pre_vote(request).await
+            } else {
+                raft.vote(request).await
+            };
+            let response = response.map_err(invalid)?;
+            Ok(Response::Voted {
+                vote: response.vote.into(),
+                last: response.last_log_id.map(Into::into),
+                is_granted: response.vote_granted,
+            })
+        }
+        RaftCall::Install { vote, snapshot } => {
+            let snapshot = snapshot.restore()?.into_snapshot();
+            let response = raft.install_full_snapshot(vote.into(), snapshot).await;
+            Ok(Response::Installed(response.map_err(invalid)?.vote.into()))
+        }
+    }
+}

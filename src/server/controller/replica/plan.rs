@@ -1,0 +1,344 @@
+//! Decides from the standings of all nodes what this node does next. Nothing here does I/O.
+//!
+//! A generation is formed only when every listed node has responded or was declared gone. So an
+//! empty node never forms one while a peer has state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::messages::{Stage, Standing};
+use super::network::Poll;
+use super::options::ReplicaOptions;
+use super::record::{Generation, Offer};
+use super::types::Membership;
+
+const DROP_PEER: &str = "`namesrv controller drop-peer ID`";
+
+/// The next step of a node that is in no generation.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Forming {
+    Wait(String),
+    /// Store the offer and fence Java's store.
+    Prepare,
+    Join {
+        peer: String,
+        generation: Generation,
+    },
+    /// Begin a generation with these voters, from this node's offer.
+    Found(BTreeMap<u64, String>),
+}
+
+/// The next step of a member.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Duty {
+    Run,
+    /// Stay out of Raft.
+    Halt(String),
+    FetchExport {
+        peer: String,
+    },
+    /// The generation has ended without this node.
+    GiveUp,
+    /// Offer the log to a new generation.
+    Salvage,
+}
+
+pub(super) struct View<'a> {
+    pub(super) options: &'a ReplicaOptions,
+    pub(super) own: &'a Standing,
+    pub(super) poll: &'a Poll,
+}
+
+impl View<'_> {
+    /// This node and the peers that have responded.
+    fn nodes(&self) -> impl Iterator<Item = (&String, &Standing)> {
+        let peers = self.poll.iter();
+        let peers = peers.filter_map(|(id, standing)| Some((id, standing.as_ref().ok()?)));
+        peers.chain([(&self.options.self_id, self.own)])
+    }
+
+    pub(super) fn standing(&self, id: &str) -> Option<&Standing> {
+        self.nodes().find(|node| node.0 == id).map(|node| node.1)
+    }
+
+    fn ids_where(&self, test: impl Fn(&Standing) -> bool) -> BTreeSet<&String> {
+        let found = self.nodes().filter(|(_, standing)| test(standing));
+        found.map(|(id, _)| id).collect()
+    }
+
+    fn is_gone(&self, id: &str) -> bool {
+        self.nodes().any(|(_, node)| node.gone.contains(id))
+    }
+
+    pub(super) fn ended(&self) -> BTreeSet<u64> {
+        let ended = self.nodes().flat_map(|(_, node)| &node.ended);
+        ended.copied().collect()
+    }
+
+    /// The generation of a node, unless it is known to have ended.
+    fn living_generation(&self, node: &Standing) -> Option<Generation> {
+        let generation = node.stage.generation()?;
+        (!self.ended().contains(&generation.id)).then_some(generation)
+    }
+
+    pub(super) fn plan_forming(&self, offer: Offer) -> Forming {
+        let mut members = self
+            .nodes()
+            .filter_map(|(id, node)| Some((id, node, self.living_generation(node)?)));
+        let step = match members.next() {
+            None => self.plan_founding(),
+            Some((first, _, generation)) if members.any(|other| other.2 != generation) => {
+                Err(format!(
+                    "{first} and another peer belong to groups that were formed separately. Stop \
+                     the node whose state is wrong, and remove its folders namesrv-ID and \
+                     dledger-ID from controllerStorePath."
+                ))
+            }
+            Some((peer, member, generation)) => {
+                let is_unrelated =
+                    offer.salvaged.is_some() && !self.own.ended.is_subset(&member.ended);
+                if offer.java > generation.java || is_unrelated {
+                    Err(format!(
+                        "This node has state that the group of {peer} was not formed from. If this \
+                         node's state is right, as it is when Java's controller ran last, stop \
+                         {peer} and remove its folder namesrv-{peer}. Otherwise stop this node, \
+                         and move {} and {} away.",
+                        self.options.java_folder().display(),
+                        self.options.folder().display(),
+                    ))
+                } else {
+                    let peer = peer.clone();
+                    Ok(Forming::Join { peer, generation })
+                }
+            }
+        };
+        match step {
+            Err(advice) => Forming::Wait(advice),
+            Ok(_) if matches!(self.own.stage, Stage::Free(_)) => Forming::Prepare,
+            Ok(step) => step,
+        }
+    }
+
+    fn plan_founding(&self) -> Result<Forming, String> {
+        self.check_attendance()?;
+        self.check_offers()?;
+        let unready = self.ids_where(|node| !matches!(node.stage, Stage::Ready(_)));
+        let best = self
+            .nodes()
+            .max_by_key(|(id, node)| (node.stage.offer(), Reverse(*id)));
+        let founder = best.map_or(&self.options.self_id, |(id, _)| id);
+        if unready.is_empty() && *founder == self.options.self_id {
+            let voters = self.nodes().map(|(id, node)| (node.raft_id, id.clone()));
+            return Ok(Forming::Found(voters.collect()));
+        }
+        Ok(Forming::Wait(format!(
+            "The group is forming from the state of {founder}. If that takes more than a few \
+             seconds, look at the status of the other controllers."
+        )))
+    }
+
+    fn check_attendance(&self) -> Result<(), String> {
+        let silent = self.poll.iter().filter(|(id, _)| !self.is_gone(id));
+        let silent: Vec<_> = silent
+            .filter_map(|(id, standing)| Some(format!("{id} ({})", standing.as_ref().err()?)))
+            .collect();
+        if !silent.is_empty() {
+            return Err(format!(
+                "The controller waits for {}, because any peer may have the newest state. Start \
+                 namesrv on every node of controllerDLegerPeers. For a node that is gone for good, \
+                 run {DROP_PEER}.",
+                list(&silent)
+            ));
+        }
+        let differing = self.ids_where(|node| node.peers != self.own.peers);
+        if !differing.is_empty() {
+            return Err(format!(
+                "controllerDLegerPeers has other ids on {} than on this node. Give all nodes the \
+                 same list, and restart those that you changed.",
+                list(differing)
+            ));
+        }
+        let stopped = self.ids_where(|node| node.stage == Stage::Stopped);
+        if !stopped.is_empty() {
+            return Err(format!(
+                "An export has stopped {}. Start Java's controller on every node, or restart \
+                 namesrv there to go on with namesrv.",
+                list(stopped)
+            ));
+        }
+        let behind = self.ids_where(|node| node.stage.generation().is_some());
+        if !behind.is_empty() {
+            return Err(format!(
+                "The controller waits for {} to leave a group that has ended. If that takes more \
+                 than a few seconds, look at the status there.",
+                list(behind)
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that the best offer has every change that was ever committed.
+    fn check_offers(&self) -> Result<(), String> {
+        let offering = |test: fn(Offer) -> bool| {
+            self.ids_where(move |node| node.stage.offer().is_some_and(test))
+        };
+        let holders = offering(|offer| offer.has_state());
+        let lost = offering(|offer| offer.is_lost);
+        if holders.is_empty() && !lost.is_empty() {
+            return Err(format!(
+                "A controller has run on {}, but its folder namesrv-ID in controllerStorePath has \
+                 lost its state, and no peer has any. Put the folder back. To start with no state, \
+                 which ends failover for existing brokers, stop namesrv there and move both \
+                 namesrv-ID and dledger-ID away.",
+                list(lost)
+            ));
+        }
+        // A salvage has been confirmed by the operator.
+        if holders.is_empty() || !offering(|offer| offer.salvaged.is_some()).is_empty() {
+            return Ok(());
+        }
+        let others = self.own.peers.iter().filter(|id| !holders.contains(id));
+        let could_have_committed = others.clone().count() > self.own.peers.len() / 2;
+        let unconfirmed: Vec<_> = others.filter(|id| !self.is_gone(id)).collect();
+        if could_have_committed && !unconfirmed.is_empty() {
+            return Err(format!(
+                "Java's store was found only on {}, so it may lack the last changes. Check \
+                 controllerStorePath on {}, and restart namesrv there. If a node has no store any \
+                 more, or never had one, confirm that with {DROP_PEER}.",
+                list(holders),
+                list(unconfirmed)
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn plan_duty(
+        &self,
+        generation: Generation,
+        membership: &Membership,
+        has_java_store: bool,
+    ) -> Duty {
+        let exporters = self.ids_where(|node| node.exported == Some(generation.id));
+        if let Some(peer) = exporters.first() {
+            let peer = (*peer).clone();
+            return Duty::FetchExport { peer };
+        }
+        let is_salvaging = |node: &Standing| {
+            let offer = node.stage.offer();
+            offer.is_some_and(|offer| offer.salvaged.is_some())
+        };
+        let leavers = self.ids_where(|node| node.ended.contains(&generation.id));
+        let salvagers =
+            self.ids_where(|node| node.ended.contains(&generation.id) && is_salvaging(node));
+        if leavers != salvagers {
+            return Duty::GiveUp;
+        }
+        if has_java_store {
+            return Duty::Halt(two_stores(self.options));
+        }
+        let missing = self.missing_voters(membership);
+        let is_written_off = missing.iter().all(|id| self.is_gone(id));
+        if !salvagers.is_empty() || is_written_off && !self.has_majority(membership) {
+            return Duty::Salvage;
+        }
+        let strangers = self.strangers(generation);
+        if strangers.len() * 2 >= self.own.peers.len() {
+            return Duty::Halt(separate_groups(strangers));
+        }
+        Duty::Run
+    }
+
+    /// The members of other generations that go on.
+    fn strangers(&self, own: Generation) -> BTreeSet<&String> {
+        self.ids_where(|node| self.living_generation(node).is_some_and(|its| its != own))
+    }
+
+    fn is_present(&self, raft_id: u64) -> bool {
+        self.nodes().any(|(_, node)| node.raft_id == raft_id)
+    }
+
+    /// The nodes that do not respond, or no longer have the store with which they voted.
+    pub(super) fn missing_voters<'m>(&self, membership: &'m Membership) -> BTreeSet<&'m String> {
+        let missing = membership.voter_ids().filter(|id| !self.is_present(*id));
+        missing.filter_map(|id| membership.get_node(&id)).collect()
+    }
+
+    pub(super) fn has_majority(&self, membership: &Membership) -> bool {
+        membership.get_joint_config().iter().all(|voters| {
+            voters.iter().filter(|id| self.is_present(**id)).count() > voters.len() / 2
+        })
+    }
+
+    /// The advice of a member that takes part in Raft.
+    pub(super) fn advise(
+        &self,
+        generation: Generation,
+        membership: &Membership,
+        has_leader: bool,
+    ) -> Option<String> {
+        let missing = self.missing_voters(membership);
+        if !has_leader && !self.has_majority(membership) {
+            let with_reason = missing.iter().map(|id| match self.poll.get(*id) {
+                Some(Err(reason)) => format!("{id} ({reason})"),
+                _ if self.own.peers.contains(*id) => format!("{id} (it has lost its store)"),
+                _ => format!("{id} (it is not in controllerDLegerPeers)"),
+            });
+            return Some(format!(
+                "The controllers have no majority, so no master can be elected. These voters are \
+                 missing: {}. Start them, or repair the network. If they run Java's controller \
+                 after an export, remove namesrv-ID and dledger-ID here and start Java's too. Only \
+                 if the data of all of them is gone for good, run {DROP_PEER} for each: the group \
+                 then goes on from the remaining state, which may lack the last changes.",
+                list(with_reason)
+            ));
+        }
+        if !has_leader {
+            return Some(
+                "The controllers are electing a leader. If that takes more than a few seconds, \
+                 check their disks and the network between them."
+                    .to_owned(),
+            );
+        }
+        let strangers = self.strangers(generation);
+        if !strangers.is_empty() {
+            return Some(separate_groups(strangers));
+        }
+        let unlisted = missing.iter().filter(|id| !self.own.peers.contains(**id));
+        let unlisted: Vec<_> = unlisted.collect();
+        (!unlisted.is_empty()).then(|| {
+            format!(
+                "controllerDLegerPeers lacks the voter {}. Add it to the list, or remove it from \
+                 the group with {DROP_PEER}.",
+                list(unlisted)
+            )
+        })
+    }
+}
+
+pub(super) fn two_stores(options: &ReplicaOptions) -> String {
+    format!(
+        "Java's store is back in {}, so Java's controller may have run since namesrv did. Stop \
+         namesrv. To go on from Java's state, move {} away on every node. To go on from the state \
+         of namesrv, move Java's folder away.",
+        options.java_folder().display(),
+        options.folder().display(),
+    )
+}
+
+fn separate_groups(strangers: BTreeSet<&String>) -> String {
+    format!(
+        "This node and {} belong to groups that were formed separately. Stop each node whose state \
+         is wrong, remove its folders namesrv-ID and dledger-ID from controllerStorePath, and \
+         start it again.",
+        list(strangers)
+    )
+}
+
+pub(super) fn list(items: impl IntoIterator<Item: ToString>) -> String {
+    let mut items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
+    let last = items.pop().unwrap_or_default();
+    if items.is_empty() {
+        return last;
+    }
+    format!("{} and {last}", items.join(", "))
+}

@@ -1,0 +1,189 @@
+//! The state that the replica's task shares with its handles, and the status derived from it.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+use super::member::{Member, ids_of};
+use super::messages::{Stage, Standing};
+use super::network::{Peers, Poll};
+use super::options::ReplicaOptions;
+use super::plan::View;
+use super::record::{Export, Phase, Record};
+use super::status::{PeerStatus, Role, State, Status};
+use super::store::Machine;
+use super::types::Membership;
+
+const OPENING: &str = "The controller is opening its store. If that takes more than a few \
+                       seconds, check the disk of controllerStorePath.";
+
+pub(super) struct Shared {
+    pub(super) peers: Peers,
+    pub(super) status: watch::Sender<Status>,
+    current: Mutex<Current>,
+}
+
+#[derive(Default)]
+pub(super) struct Current {
+    /// `None` while the store is not usable. Its field `gone` is filled in by `standing()`.
+    standing: Option<Standing>,
+    /// The declarations of `drop-peer`. They last until this node is in a group with a leader.
+    pub(super) gone: BTreeSet<String>,
+    pub(super) poll: Poll,
+    pub(super) export: Option<Export>,
+    pub(super) machine: Option<Machine>,
+    pub(super) member: Option<Arc<Member>>,
+}
+
+impl Current {
+    pub(super) fn standing(&self) -> Option<Standing> {
+        let gone = self.gone.clone();
+        let standing = self.standing.clone()?;
+        Some(Standing { gone, ..standing })
+    }
+
+    /// Withdraws everything that was read from the store.
+    pub(super) fn withdraw(&mut self) {
+        self.standing = None;
+        self.export = None;
+        self.machine = None;
+        self.poll.clear();
+    }
+}
+
+impl Shared {
+    pub(super) fn new(peers: Peers) -> Self {
+        let status = Status {
+            advice: Some(OPENING.to_owned()),
+            peers: peer_statuses(&peers.options, &Poll::new(), &Membership::default()),
+            ..Status::default()
+        };
+        Self {
+            peers,
+            status: watch::Sender::new(status),
+            current: Mutex::default(),
+        }
+    }
+
+    pub(super) fn options(&self) -> &ReplicaOptions {
+        &self.peers.options
+    }
+
+    pub(super) fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn member(&self) -> Option<Arc<Member>> {
+        self.current().member.clone()
+    }
+
+    /// Sets what peers learn when they poll this node. The record must be stored already.
+    pub(super) fn announce(&self, record: &Record, stage: Stage) {
+        let export = match &record.phase {
+            Phase::Exported(export) => Some(export.clone()),
+            _ => None,
+        };
+        let mut current = self.current();
+        current.standing = Some(Standing {
+            raft_id: record.raft_id,
+            stage,
+            peers: self.options().peers.iter().cloned().collect(),
+            ended: record.ended.clone(),
+            exported: export.as_ref().map(|export| export.generation),
+            gone: BTreeSet::new(),
+        });
+        current.export = export;
+    }
+
+    pub(super) async fn poll(&self) -> Poll {
+        let poll = self.peers.poll().await;
+        self.current().poll = poll.clone();
+        poll
+    }
+
+    /// Returns `None` while the store is not usable.
+    pub(super) fn view<T>(&self, poll: &Poll, look: impl FnOnce(View<'_>) -> T) -> Option<T> {
+        let own = self.current().standing()?;
+        Some(look(View {
+            options: self.options(),
+            own: &own,
+            poll,
+        }))
+    }
+
+    /// Publishes the status of a node that does not take part in Raft.
+    pub(super) fn report(&self, state: State, advice: String) {
+        let peers = peer_statuses(self.options(), &self.current().poll, &Membership::default());
+        self.publish(Status {
+            state,
+            advice: Some(advice),
+            peers,
+            ..Status::default()
+        });
+    }
+
+    pub(super) fn report_running(&self, member: &Member) {
+        let (leader, membership) = (member.leader(), member.membership());
+        if leader.is_some() {
+            self.current().gone.clear();
+        }
+        let mut poll = self.current().poll.clone();
+        let advice = self.view(&poll, |view| {
+            view.advise(member.generation, &membership, leader.is_some())
+        });
+        let own = self.current().standing();
+        poll.extend(own.map(|own| (self.options().self_id.clone(), Ok(own))));
+        self.publish(Status {
+            state: State::Running,
+            advice: advice.flatten(),
+            is_leader: leader.as_ref() == Some(&self.options().self_id),
+            leader,
+            term: member.metrics().current_term,
+            peers: peer_statuses(self.options(), &poll, &membership),
+        });
+    }
+
+    fn publish(&self, new: Status) {
+        self.status.send_if_modified(|status| {
+            if let Some(leader) = new.leader.as_ref().filter(|_| new.leader != status.leader) {
+                tracing::info!(leader, term = new.term, "the controllers have a leader");
+            }
+            match &new.advice {
+                Some(advice) if new.advice != status.advice => match new.state {
+                    State::Failed => tracing::error!("{advice}"),
+                    _ => tracing::warn!("{advice}"),
+                },
+                _ => {}
+            }
+            let has_changed = *status != new;
+            *status = new;
+            has_changed
+        });
+    }
+}
+
+fn peer_statuses(options: &ReplicaOptions, poll: &Poll, members: &Membership) -> Vec<PeerStatus> {
+    let voters: BTreeSet<_> = members.voter_ids().collect();
+    let names = voters.iter().filter_map(|id| members.get_node(id));
+    let unlisted: BTreeSet<_> = names.filter(|id| !options.peers.contains(id)).collect();
+    let status = |id: &String| {
+        let standing = poll.get(id).and_then(|standing| standing.as_ref().ok());
+        let mut ids = ids_of(members, id);
+        // A node with a new store does not have the vote of its old one.
+        ids.retain(|id| standing.is_none_or(|standing| standing.raft_id == *id));
+        let role = if ids.is_empty() {
+            Role::Outside
+        } else if ids.is_subset(&voters) {
+            Role::Voter
+        } else {
+            Role::Learner
+        };
+        PeerStatus {
+            id: id.clone(),
+            role,
+            is_reachable: standing.is_some() || *id == options.self_id,
+        }
+    };
+    options.peers.iter().chain(unlisted).map(status).collect()
+}

@@ -1,0 +1,63 @@
+//! What a replica reports: its status, and why a read or a change failed.
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Status {
+    pub(crate) state: State,
+    /// Why this controller has no leader or needs attention, and what the operator can do.
+    pub(crate) advice: Option<String>,
+    /// The id of the leader, while it is known to have a majority.
+    pub(crate) leader: Option<String>,
+    /// This node leads, a majority has responded recently, and it has applied all earlier changes.
+    pub(crate) is_leader: bool,
+    /// Raft's term. It starts again at 0 when a group is formed anew.
+    pub(crate) term: u64,
+    /// The listed peers including this node, then the voters that are no longer listed.
+    pub(crate) peers: Vec<PeerStatus>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum State {
+    /// This node is not in a group yet, or must not use its state.
+    #[default]
+    Waiting,
+    /// This node takes part in Raft. The group may still lack a leader.
+    Running,
+    /// An export has stopped this controller, and Java's store is written.
+    Exported,
+    /// The store cannot be read or written. The replica keeps trying.
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PeerStatus {
+    pub(crate) id: String,
+    pub(crate) role: Role,
+    /// The peer responded to this node's last poll.
+    pub(crate) is_reachable: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Voter,
+    /// The peer is catching up, and votes afterwards.
+    Learner,
+    /// The peer is not in the group, or there is no group yet.
+    Outside,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this controller is not the leader")]
+pub(crate) struct NotLeader;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CommitError {
+    /// The batch has no effect.
+    #[error("this controller is not the leader")]
+    NotLeader,
+    /// The batch has no effect.
+    #[error("the state has changed since the decision")]
+    Outdated,
+    /// The batch may still take effect.
+    #[error("no majority of the controllers has stored the change in time")]
+    Unknown,
+}

@@ -1,0 +1,5 @@
+mod cluster;
+mod consensus;
+mod forming;
+mod store;
+mod switching;

@@ -1,0 +1,98 @@
+use std::fs;
+use std::io::Read as _;
+
+use openraft::StorageError;
+use openraft::testing::log::{StoreBuilder, Suite};
+
+use super::cluster::{Cluster, Scratch};
+use crate::server::controller::replica::State;
+use crate::server::controller::replica::format::decode;
+use crate::server::controller::replica::record::{Phase, Record};
+use crate::server::controller::replica::store::{Disk, Log, Machine};
+use crate::server::controller::replica::types::Types;
+
+struct NewStore;
+
+impl StoreBuilder<Types, Log, Machine, Scratch> for NewStore {
+    async fn build(&self) -> Result<(Scratch, Log, Machine), StorageError<Types>> {
+        let record = Record {
+            group: "g".to_owned(),
+            self_id: "n0".to_owned(),
+            raft_id: 0,
+            ended: [].into(),
+            phase: Phase::Free,
+        };
+        let (scratch, disk) = (Scratch::new(), Disk::default());
+        disk.open(&scratch.0, record).await.unwrap();
+        let machine = Machine::load(&disk).await.unwrap();
+        Ok((scratch, Log(disk), machine))
+    }
+}
+
+#[tokio::test]
+#[ignore = "waits: for some dozens of new stores"]
+async fn store_passes_the_suite_of_openraft() {
+    Suite::test_all(NewStore).await.unwrap();
+}
+
+/// The single node `n0` wrote this store. It imported the group `java` in term 7, and committed
+/// `g00` to `g29`, of which the first are in its snapshot and the last only in its log. Later
+/// releases must open it: never write it anew.
+#[tokio::test]
+async fn store_of_format_1_opens() {
+    let cluster = Cluster::new(&["n0"]);
+    let mut bytes = Vec::new();
+    let mut unzip = flate2::read::GzDecoder::new(&include_bytes!("format-1.redb.gz")[..]);
+    unzip.read_to_end(&mut bytes).unwrap();
+    let folder = cluster.options("n0").folder();
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("raft.redb"), bytes).unwrap();
+    cluster.start(&["n0"]);
+    let added: Vec<_> = (0..30).map(|number| format!("g{number:02}")).collect();
+    let expected: Vec<_> = added.iter().map(String::as_str).chain(["java"]).collect();
+    cluster.all_have(&expected).await;
+    cluster.export("n0").await;
+    assert_eq!(cluster.java_store("n0").unwrap().last_term, 1007);
+}
+
+/// The store above has only the record of a member.
+#[test]
+fn records_of_format_1_decode() {
+    let phase = |bytes: &[u8]| {
+        let bytes = [b"\x01\x01g\x02n0\x07\x01\x09", bytes].concat();
+        format!("{:?}", decode::<Record>(&bytes).unwrap().phase)
+    };
+    assert_eq!(phase(&[0]), "Free");
+    assert_eq!(
+        phase(&[1, 1, 2, 3, 1, 4, 5, 6, 7, 0, 1, 8]),
+        "Ready { offer: Offer { java: Some(JavaEnd { term: 2, index: 3 }), salvaged: \
+         Some(Salvaged { earlier_generations: 4, position: Position { term: 5, leader: 6, \
+         index: 7 } }), is_lost: false }, groups: [8] }"
+    );
+    assert_eq!(
+        phase(&[3, 4, 5, 1, 6]),
+        "Exported(Export { generation: 4, term: 5, groups: [6] })"
+    );
+    let later = decode::<Record>(&[2, 0]).unwrap_err();
+    assert!(later.to_string().contains("format 2"), "{later}");
+}
+
+#[tokio::test]
+async fn damaged_store_is_refused() {
+    let cluster = Cluster::running(&["n0"]).await;
+    cluster.stop(&["n0"]).await;
+    let file = cluster.options("n0").folder().join("raft.redb");
+    let whole = fs::read(&file).unwrap();
+    let mut changed = whole.clone();
+    for at in memchr::memmem::find_iter(&whole, b"first") {
+        changed[at] = b'w';
+    }
+    for bytes in [&changed, &whole[..whole.len() / 2], &[]] {
+        fs::write(&file, bytes).unwrap();
+        cluster.start(&["n0"]);
+        cluster
+            .advises("n0", State::Failed, "If the store is damaged")
+            .await;
+        cluster.stop(&["n0"]).await;
+    }
+}
