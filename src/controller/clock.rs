@@ -8,8 +8,9 @@ pub const TICK_MS: u64 = 100;
 const COUNTED_GAP_MS: u64 = 5 * TICK_MS;
 
 /// Brokers close a connection on which they have waited 3 seconds for a response. So after a gap or
-/// a response of this length, a closed connection does not prove that its broker is dead.
-pub const PAUSE_MS: u64 = 2000;
+/// a response of this length, a closed connection does not prove that its broker is dead. One
+/// request can wait through both, so this is less than half of the 3 seconds.
+pub const PAUSE_MS: u64 = 1400;
 
 #[derive(Clone, Debug)]
 pub(super) struct Clock {

@@ -74,7 +74,11 @@ impl<'a> Draft<'a> {
             let response = either(outcome).with("clusterName", cluster);
             response.with("brokerName", group)
         };
+        let is_full = self.decision.batch.events.len() >= self.options.limits.events_in_batch;
         let response = match request {
+            _ if is_full && !request.is_read() => {
+                Response::refusal(SYSTEM_BUSY, "too many changes at once; try again")
+            }
             Request::ChangeSet {
                 group,
                 master,
@@ -153,6 +157,17 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
+    fn check_state_size(&self, code: i32) -> Result<(), Response> {
+        let limit = self.options.limits.state_bytes;
+        if self.groups.size_bytes() >= limit {
+            return refuse(
+                code,
+                format!("the controller's state has reached {limit} bytes"),
+            );
+        }
+        Ok(())
+    }
+
     fn next_id(&self, name: &str) -> Outcome {
         let group = self.trusted(name, code::BROKER_ID_INVALID)?;
         let id = group.map_or(FIRST_ID, Group::next_id);
@@ -177,6 +192,7 @@ impl<'a> Draft<'a> {
             self.check_length(text, CODE)?;
         }
         self.check_room(group)?;
+        self.check_state_size(CODE)?;
         self.push(Event::IdClaimed {
             group: name.to_owned(),
             cluster: cluster.to_owned(),
@@ -214,9 +230,16 @@ impl<'a> Draft<'a> {
         let Some(known_address) = group.address(id) else {
             return refuse(CODE, format!("{name} has no broker with id {id}"));
         };
-        let has_master = ballot.master_health() == Some(Health::Alive);
+        let mut response = match ballot.master_health() {
+            Some(Health::Alive) => with_master(Response::success(), group),
+            _ => Response::success(),
+        };
+        response.body = response::set_body(&group.sync_state_set, group.sync_state_set_epoch);
         if known_address != address {
             self.check_length(address, code::INVALID_REQUEST)?;
+            if address.len() > known_address.len() {
+                self.check_state_size(code::INVALID_REQUEST)?;
+            }
             self.push(Event::AddressChanged {
                 group: name.to_owned(),
                 cluster: group.cluster.clone(),
@@ -224,12 +247,6 @@ impl<'a> Draft<'a> {
                 address: address.to_owned(),
             });
         }
-        let group = self.known(name, CODE)?.group;
-        let mut response = match has_master {
-            true => with_master(Response::success(), group),
-            false => Response::success(),
-        };
-        response.body = response::set_body(&group.sync_state_set, group.sync_state_set_epoch);
         Ok(response)
     }
 
@@ -387,10 +404,9 @@ impl<'a> Draft<'a> {
             return refuse(CODE, format!("the controller has no group {name}"));
         };
         let ballot = self.ballot(name, group);
-        let may_live = |id: BrokerId| match ballot.health(id) {
-            Health::Alive => true,
-            Health::Uncertain => group.master == Some(id),
-            Health::Dead => false,
+        let may_live = |id: BrokerId| {
+            ballot.watch.living(group, id, self.clock).is_some()
+                || group.master == Some(id) && ballot.health(id) == Health::Uncertain
         };
         let obstacle = match ids.is_empty() {
             true => group.master,

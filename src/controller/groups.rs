@@ -12,11 +12,15 @@ use super::event::{self, Batch, BrokerId, Event, FormatError};
 /// The id of a group's first broker.
 pub const FIRST_ID: BrokerId = 1;
 
+/// Room for the numbers and lengths of one group or one member in the stored format.
+const NUMBERS_BYTES: usize = 64;
+
 /// All groups by broker name. A clone shares the groups, and a change copies only one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Groups {
     by_name: RedBlackTreeMapSync<String, Group>,
     members: usize,
+    size_bytes: usize,
     version: u64,
 }
 
@@ -78,6 +82,11 @@ impl Groups {
         self.members
     }
 
+    /// An upper bound for the size of [`Self::to_bytes`], which only claims and addresses raise.
+    pub fn size_bytes(&self) -> usize {
+        NUMBERS_BYTES + self.size_bytes
+    }
+
     /// Equality apart from the version.
     pub fn has_same_groups(&self, other: &Self) -> bool {
         self.by_name == other.by_name
@@ -108,8 +117,10 @@ impl Groups {
             return;
         };
         self.members -= group.members.len();
+        self.size_bytes -= group.size_bytes(name);
         group.apply(event);
         self.members += group.members.len();
+        self.size_bytes += group.size_bytes(name);
         if group.members.is_empty() {
             self.by_name.remove_mut(name);
         }
@@ -135,6 +146,10 @@ impl Groups {
         }
         Ok(Self {
             members: groups.iter().map(|(_, group)| group.members.len()).sum(),
+            size_bytes: groups
+                .iter()
+                .map(|(name, group)| group.size_bytes(name))
+                .sum(),
             by_name: groups.into_iter().collect(),
             version,
         })
@@ -166,6 +181,14 @@ impl Group {
 
     pub fn master_address(&self) -> Option<&str> {
         self.address(self.master?)
+    }
+
+    fn size_bytes(&self, name: &str) -> usize {
+        let size = |member: &Member| NUMBERS_BYTES + member.address.len() + member.check_code.len();
+        match self.members.values().map(size).sum() {
+            0 => 0,
+            members => NUMBERS_BYTES + name.len() + self.cluster.len() + members,
+        }
     }
 
     /// False if the group was removed and created again since `earlier`. Check codes contain the

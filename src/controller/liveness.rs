@@ -10,7 +10,11 @@ use super::clock::Clock;
 use super::event::BrokerId;
 use super::groups::{Group, Groups};
 use super::options::Limits;
-use super::request::{DEFAULT_HEARTBEAT_TIMEOUT_MS, Heartbeat};
+use super::request::Heartbeat;
+
+/// The time that a broker without a connection gets to send a heartbeat, when this node may be the
+/// reason. Java's brokers look for reachable controllers every 3 seconds.
+const CONNECT_MS: u64 = 10_000;
 
 /// A number that the caller gives to one connection only.
 pub type ConnectionId = u64;
@@ -84,24 +88,19 @@ impl Watch {
     }
 
     pub(super) fn health(&self, group: &Group, id: BrokerId, clock: &Clock) -> Health {
+        let deaf_until = clock.leader_since.max(clock.paused_at);
         let is_uncertain = match self.sender(group, id) {
             _ if !group.members.contains_key(&id) => false,
             Some(sender) if sender.is_alive(clock) => return Health::Alive,
-            Some(sender) => {
+            Some(sender) => match sender.closed_at {
+                None => clock.is_within(sender.timeout_ms, deaf_until),
                 // A close that the leader has seen itself needs no second look.
-                let leader_since = clock.leader_since.filter(|since| {
-                    let closed_at = sender.closed_at;
-                    closed_at.is_none_or(|closed_at| closed_at < *since)
-                });
-                clock.is_within(sender.timeout_ms, leader_since.max(clock.paused_at))
-            }
-            None => {
-                let since = clock.leader_since.max(clock.paused_at);
-                clock.is_within(
-                    DEFAULT_HEARTBEAT_TIMEOUT_MS,
-                    since.max(self.first_election_at),
-                )
-            }
+                Some(at) if Some(at) >= clock.leader_since => {
+                    clock.is_within(CONNECT_MS, clock.paused_at)
+                }
+                Some(_) => clock.is_within(CONNECT_MS, deaf_until),
+            },
+            None => clock.is_within(CONNECT_MS, deaf_until.max(self.first_election_at)),
         };
         if is_uncertain {
             Health::Uncertain
@@ -267,7 +266,7 @@ impl Liveness {
             let group = groups.get(&name);
             self.edit(&name, |watch| {
                 watch.senders.retain(|sender| is_needed(sender, group));
-                if !clock.is_within(DEFAULT_HEARTBEAT_TIMEOUT_MS, watch.first_election_at) {
+                if !clock.is_within(CONNECT_MS, watch.first_election_at) {
                     watch.first_election_at = None;
                 }
                 if watch.remembered_epoch(group).is_none() {

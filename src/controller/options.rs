@@ -28,6 +28,9 @@ pub struct Limits {
     pub members: usize,
     /// Members of one group, and brokers of one name that send heartbeats without being members.
     pub members_of_group: usize,
+    /// From this size of the state on, no member is added and no address grows. Controllers send
+    /// each other the whole state in one frame.
+    pub state_bytes: usize,
     /// Length of a name, an address or a check code.
     pub name_bytes: usize,
     /// With this many brokers on record, only members are added.
@@ -38,6 +41,9 @@ pub struct Limits {
     pub heartbeat_timeout_ms: u64,
     /// Elections that the controller starts in one batch. The others follow in the next.
     pub elections_in_batch: usize,
+    /// Once a batch has this many events, further requests for a change get code 2. A batch also
+    /// travels in one frame.
+    pub events_in_batch: usize,
     /// Once the responses of one decision have this size, further requests for the details of
     /// groups (1006) get code 2.
     pub response_bytes: usize,
@@ -49,11 +55,13 @@ impl Default for Limits {
             groups: 20_000,
             members: 50_000,
             members_of_group: 64,
+            state_bytes: 12 << 20,
             name_bytes: 255,
             heartbeat_senders: 60_000,
             connections_of_broker: 4,
             heartbeat_timeout_ms: 3_600_000,
             elections_in_batch: 1024,
+            events_in_batch: 8192,
             response_bytes: 16 << 20,
         }
     }

@@ -105,7 +105,7 @@ impl Rules {
         }
     }
 
-    /// From now on, each master has one timeout in which to reach this node.
+    /// No master is replaced before it has had time to reach this node.
     pub fn became_leader(&mut self, now_ms: u64) {
         self.clock.advance(now_ms);
         // The step tells earlier closes from later ones within the same millisecond.
