@@ -164,7 +164,8 @@ fn every_fault_names_tests_that_exist() {
     let tests = test_names();
     let ledger = fs::read_to_string("tests/FIELD.md").unwrap();
     let mut wrong = Vec::new();
-    for line in ledger.lines().filter(|line| line.starts_with("| F")) {
+    let is_fault = |line: &&str| line.starts_with("| F") || line.starts_with("| C");
+    for line in ledger.lines().filter(is_fault) {
         let words: Vec<&str> = line.split('`').skip(1).step_by(2).collect();
         let looks_like_a_test = |word: &&&str| {
             let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';

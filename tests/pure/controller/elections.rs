@@ -1,0 +1,256 @@
+//! Who is elected, and when.
+
+use namesrv::controller::{
+    Groups, Heartbeat, Limits, Options, PAUSE_MS, Rules, SCAN_MS, TICK_MS, Trouble,
+};
+
+use super::node::{Node, TIMEOUT_MS, beat, claim, clean, designate, elect};
+
+/// Long enough for a timeout and the scan that finds it.
+const EXPIRY_MS: u64 = TIMEOUT_MS + SCAN_MS + TICK_MS;
+
+#[test]
+fn closed_master_is_replaced_at_once_and_the_living_get_a_notice() {
+    let mut node = Node::with_group(3);
+    assert_eq!(node.trouble(), None);
+    let decision = node.close(1);
+    assert_eq!(node.master(), (Some(2), 2));
+    let receivers: Vec<_> = decision.notices.iter().map(|n| &*n.address).collect();
+    assert_eq!(receivers, ["h:2", "h:3"]);
+    assert_eq!(node.trouble(), Some(Trouble::NoSlaveInSync));
+    assert!(!node.rules.has_due_elections(&node.groups, node.now_ms));
+}
+
+#[test]
+fn notices_can_be_switched_off() {
+    let mut node = Node::with_group(2);
+    node.rules.set_options(Options {
+        notify_brokers: false,
+        ..Options::default()
+    });
+    assert_eq!(node.close(1).notices, []);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn silent_master_is_replaced_after_its_timeout() {
+    let mut node = Node::with_group(2);
+    node.run(TIMEOUT_MS, &[2]);
+    assert_eq!(node.master(), (Some(1), 1));
+    node.run(SCAN_MS, &[2]);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn epoch_then_offset_then_priority_decide_however_far_apart() {
+    let cases = [
+        [(0, 900, 0), (1, 5, 9)],
+        [(1, 0, 0), (1, (1 << 31) + 1, 9)],
+        [(1, 0, 0), (1, 1 << 32, 9)],
+        [(1, 5, i32::MAX), (1, 5, -5)],
+    ];
+    for case in cases {
+        for (loser, winner) in [(2, 3), (3, 2)] {
+            let mut node = Node::with_group(3);
+            for (id, (epoch, max_offset, priority)) in [loser, winner].into_iter().zip(case) {
+                node.beat(&Heartbeat {
+                    epoch,
+                    max_offset,
+                    priority,
+                    ..beat("a", id)
+                });
+            }
+            node.close(1);
+            assert_eq!(node.group().master, Some(winner), "{case:?}");
+        }
+    }
+}
+
+#[test]
+fn restarted_broker_competes_with_its_present_offset() {
+    for (connection, winner) in [(2, 2), (12, 3)] {
+        let mut node = Node::with_group(3);
+        let at = |id, max_offset| Heartbeat {
+            max_offset,
+            ..beat("a", id)
+        };
+        node.beat(&at(2, 900));
+        node.beat(&at(3, 500));
+        node.beat_on(&at(2, 100), connection);
+        node.close(1);
+        assert_eq!(node.group().master, Some(winner));
+    }
+}
+
+#[test]
+fn master_lives_while_any_of_its_connections_is_open() {
+    for (first, second) in [(1, 11), (11, 1)] {
+        let mut node = Node::with_group(2);
+        node.beat_on(&beat("a", 1), 11);
+        node.close(first);
+        assert_eq!(node.master(), (Some(1), 1));
+        node.close(second);
+        assert_eq!(node.master(), (Some(2), 2));
+    }
+}
+
+#[test]
+fn closed_connection_ends_all_of_its_brokers() {
+    let mut node = Node::with_group(2);
+    node.add_group("b", 2, 0);
+    assert_eq!(node.close(1).elections.len(), 2);
+}
+
+#[test]
+fn failed_election_raises_the_epoch_once() {
+    let mut node = Node::with_group(2);
+    node.send(&node.change_set("a", &[1]));
+    assert_eq!(node.close(1).notices, []);
+    node.run(3 * TIMEOUT_MS, &[2]);
+    assert_eq!(node.master(), (None, 2));
+    let sync_state_set = vec![1];
+    assert_eq!(node.trouble(), Some(Trouble::NoMaster { sync_state_set }));
+    assert_eq!(node.send(&elect("a", 2)).code, 2012);
+    assert_eq!(node.send(&designate("a", 2)).code, 2012);
+    node.beat(&beat("a", 1));
+    assert_eq!(node.send(&elect("a", 2)).code, 0);
+    assert_eq!(node.master(), (Some(1), 3));
+}
+
+#[test]
+fn unclean_election_prefers_the_sync_state_set() {
+    let mut node = Node::with_group(3);
+    node.rules.set_options(Options {
+        elect_unclean_master: true,
+        ..Options::default()
+    });
+    node.send(&node.change_set("a", &[1, 3]));
+    node.beat(&Heartbeat {
+        max_offset: 900,
+        ..beat("a", 2)
+    });
+    let result = |node: &mut Node, id| {
+        let election = node.close(id).elections.remove(0);
+        (election.master, election.is_unclean)
+    };
+    assert_eq!(result(&mut node, 1), (Some(3), false));
+    assert_eq!(result(&mut node, 3), (Some(2), true));
+}
+
+#[test]
+fn election_whose_commit_failed_is_due_again() {
+    let mut node = Node::with_group(2);
+    node.rules.connection_closed(1, 0);
+    let lost = node.rules.decide(&node.groups, &[], 0);
+    assert!(node.rules.has_due_elections(&node.groups, 0));
+    assert_eq!(node.commit(&[]), lost);
+    assert!(node.groups.apply_batch(&lost.batch).is_err());
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn first_master_has_time_for_its_first_heartbeat() {
+    let mut node = Node::new();
+    node.run(2 * TIMEOUT_MS, &[]);
+    node.commit(&[claim("a", 1), claim("a", 2), elect("a", 1)]);
+    node.run(TIMEOUT_MS, &[2]);
+    assert_eq!(node.master(), (Some(1), 1));
+    node.run(SCAN_MS, &[2]);
+    assert_eq!(node.master(), (None, 2));
+}
+
+#[test]
+fn no_request_leaves_a_group_with_a_master_that_cannot_serve() {
+    let mut node = Node::new();
+    node.send(&claim("a", 1));
+    assert_eq!(node.trouble(), Some(Trouble::NeverElected));
+    assert_eq!(node.send(&elect("a", 7)).code, 2012);
+    assert_eq!(node.send(&elect("a", -1)).code, 2004);
+    assert_eq!(node.send(&elect("a", 1)).code, 0);
+    node.beat(&beat("a", 1));
+    assert_eq!(node.send(&designate("a", -1)).code, 2012);
+    assert_eq!(node.master(), (Some(1), 1));
+    assert_eq!(node.trouble(), Some(Trouble::NoSlave));
+}
+
+/// The master gets one timeout from now on, whoever asks for an election meanwhile.
+fn assert_master_gets_one_timeout(node: &mut Node) {
+    node.run(TIMEOUT_MS - TICK_MS, &[2]);
+    assert_eq!(node.send(&elect("a", 2)).code, 2011);
+    assert_eq!(node.send(&elect("a", -1)).code, 2011);
+    assert_eq!(node.send(&clean("a", &[1], false)).code, 2009);
+    let has_successor = true;
+    assert_eq!(
+        node.trouble(),
+        Some(Trouble::MasterSilent { has_successor })
+    );
+    node.run(SCAN_MS + TICK_MS, &[2]);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn new_leader_replaces_no_master_before_its_timeout() {
+    let groups = Node::with_group(2).groups;
+    assert_master_gets_one_timeout(&mut Node::with(Options::default(), groups));
+
+    let mut node = Node::with_group(2);
+    node.rules.lost_leadership(0);
+    node.rules.connection_closed(1, 0);
+    node.rules.became_leader(0);
+    assert_master_gets_one_timeout(&mut node);
+}
+
+#[test]
+fn own_pause_replaces_no_master_before_its_timeout() {
+    let mut node = Node::with_group(2);
+    node.now_ms += 60_000;
+    // The heartbeat has waited in the socket, and the broker has given up on the connection since.
+    node.beat(&beat("a", 1));
+    node.close(1);
+    assert_master_gets_one_timeout(&mut node);
+}
+
+#[test]
+fn slow_response_replaces_no_master_before_its_timeout() {
+    let mut node = Node::with_group(2);
+    node.rules.connection_closed(1, 0);
+    node.rules.request_waited(PAUSE_MS, 0);
+    assert_master_gets_one_timeout(&mut node);
+}
+
+#[test]
+fn leader_that_hears_no_broker_of_a_group_leaves_it_alone() {
+    let mut node = Node::with(Options::default(), Node::with_group(2).groups);
+    node.run(EXPIRY_MS, &[]);
+    assert_eq!(node.master(), (Some(1), 1));
+    node.run(SCAN_MS, &[2]);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn thousand_dead_masters_are_replaced_in_one_batch() {
+    let mut node = Node::new();
+    for index in 0..2500 {
+        node.add_group(&format!("g{index}"), 2, 2 * index);
+    }
+    let kill = |rules: &mut Rules| (0..1000).for_each(|i| rules.connection_closed(2 * i + 1, 0));
+    kill(&mut node.rules);
+    let batch_sizes = |mut rules: Rules, mut groups: Groups| {
+        let mut sizes = Vec::new();
+        while rules.has_due_elections(&groups, 0) {
+            let decision = rules.decide(&groups, &[], 0);
+            groups.apply_batch(&decision.batch).unwrap();
+            sizes.push(decision.notices.len());
+        }
+        sizes
+    };
+    assert_eq!(batch_sizes(node.rules.clone(), node.groups.clone()), [1000]);
+    node.rules.set_options(Options {
+        limits: Limits {
+            elections_in_batch: 400,
+            ..Limits::default()
+        },
+        ..Options::default()
+    });
+    assert_eq!(batch_sizes(node.rules, node.groups), [400, 400, 200]);
+}

@@ -1,0 +1,105 @@
+//! A state that is missing, or older than the one that the brokers know.
+
+use namesrv::controller::{Heartbeat, Options, SCAN_MS, Trouble};
+
+use super::node::{
+    Node, TIMEOUT_MS, beat, claim, claim_with, clean, designate, elect, get_group, next_id,
+    register,
+};
+
+fn in_epoch(epoch: i32, id: i64) -> Heartbeat<'static> {
+    Heartbeat {
+        epoch,
+        ..beat("a", id)
+    }
+}
+
+#[test]
+fn unknown_group_with_an_epoch_gets_no_id_and_no_election() {
+    let mut node = Node::new();
+    node.beat(&in_epoch(1, 2));
+    node.close(2);
+    let requests = [
+        next_id("a"),
+        claim("a", 1),
+        elect("a", 1),
+        designate("a", 2),
+    ];
+    let decision = node.commit(&requests);
+    let codes: Vec<_> = decision.responses.iter().map(|r| r.code).collect();
+    assert_eq!(codes, [2014, 2014, 2010, 2010]);
+    assert_eq!(decision.batch.events, []);
+    let remark = decision.responses[0].remark.as_ref().unwrap();
+    assert!(remark.contains("controllerStorePath"), "{remark}");
+
+    let report = node.rules.report(&node.groups).remove(0);
+    assert_eq!(
+        report.trouble,
+        Some(Trouble::UnknownGroup { broker_epoch: 1 })
+    );
+    assert_eq!((&*report.cluster, report.members[0].id), ("C", 2));
+    assert_eq!(node.send(&claim("b", 1)).code, 0);
+
+    node.run(TIMEOUT_MS + SCAN_MS, &[]);
+    assert_eq!(node.trouble(), None);
+    assert_eq!(node.send(&claim("a", 1)).code, 0);
+}
+
+#[test]
+fn unknown_group_without_an_epoch_starts_as_usual() {
+    let mut node = Node::new();
+    node.beat(&in_epoch(0, 1));
+    assert_eq!(node.rules.report(&node.groups), []);
+    assert_eq!(node.send(&claim("a", 1)).code, 0);
+}
+
+#[test]
+fn outdated_state_elects_nobody_until_the_group_is_removed() {
+    let mut node = Node::with_group(3);
+    node.beat(&in_epoch(4, 3));
+    node.close(3);
+    node.close(1);
+    node.run(5 * TIMEOUT_MS, &[2]);
+    let requests = [
+        claim("a", 4),
+        elect("a", 2),
+        designate("a", 2),
+        register("a", 1, "h:1"),
+        get_group("a"),
+        node.change_set("a", &[1]),
+    ];
+    let decision = node.commit(&requests);
+    let codes: Vec<_> = decision.responses.iter().map(|r| r.code).collect();
+    assert_eq!(codes, [2014, 2010, 2010, 2010, 2008, 2013]);
+    assert_eq!(node.master(), (Some(1), 1));
+    let outdated = Trouble::OutdatedState {
+        broker_epoch: 4,
+        state_epoch: 1,
+    };
+    assert_eq!(node.trouble(), Some(outdated));
+
+    let mut follower = Node::with(Options::default(), node.groups.clone());
+    follower.rules = node.rules.clone();
+    follower.now_ms = node.now_ms;
+    node.close(2);
+    let again = [
+        clean("a", &[], true),
+        claim_with("a", 1, "h:1;8"),
+        elect("a", 1),
+    ];
+    assert!(node.commit(&again).responses.iter().all(|r| r.code == 0));
+    // The follower has never seen the state without the group.
+    follower.groups = node.groups;
+    assert!(!follower.trouble().unwrap().is_held());
+}
+
+#[test]
+fn follower_that_catches_up_holds_no_group() {
+    let mut leader = Node::with_group(2);
+    let mut follower = Node::with(Options::default(), leader.groups.clone());
+    leader.close(1);
+    follower.beat(&in_epoch(2, 2));
+    assert!(follower.trouble().unwrap().is_held());
+    follower.groups = leader.groups;
+    assert_eq!(follower.trouble(), Some(Trouble::NoSlaveInSync));
+}

@@ -1,0 +1,221 @@
+//! The promises, checked against the log and against everything that brokers receive.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use namesrv::controller::{BrokerId, Event, Groups, Request};
+
+use super::super::node::TIMEOUT_MS;
+use super::broker::{Broker, News, Pending};
+use super::node::{Log, Plant, apply};
+
+/// A round, a scan, and the time that a new leader needs to learn of its office.
+const REACTION_MS: u64 = 2500;
+
+/// Shows that the runs have reached the interesting cases.
+#[derive(Debug, Default)]
+pub(super) struct Totals {
+    pub(super) failovers: u64,
+    pub(super) set_changes: u64,
+    pub(super) outdated_batches: u64,
+    pub(super) abandoned_requests: u64,
+}
+
+type Epoch = (String, i32);
+
+#[derive(Default)]
+pub(super) struct Checks {
+    pub(super) allows_unclean: bool,
+    pub(super) plant: Option<Plant>,
+    pub(super) violations: Vec<String>,
+    /// The state at the end of the log.
+    pub(super) groups: Groups,
+    applied: usize,
+    logged_masters: BTreeMap<Epoch, Option<BrokerId>>,
+    logged_sets: BTreeMap<Epoch, BTreeSet<BrokerId>>,
+    announced_masters: BTreeMap<Epoch, Option<BrokerId>>,
+    /// When a broker first received each master epoch and each epoch of the set.
+    announced_at: [BTreeMap<Epoch, u64>; 2],
+    /// When each group's master or sync-state set last changed.
+    changed_at: BTreeMap<String, u64>,
+}
+
+fn find<'a>(brokers: &'a [Broker], group: &str, id: BrokerId) -> Option<&'a Broker> {
+    brokers
+        .iter()
+        .find(|b| b.group == group && b.id == Some(id))
+}
+
+impl Checks {
+    fn fail(&mut self, now: u64, text: &str) {
+        self.violations.push(format!("{now} ms: {text}"));
+    }
+
+    pub(super) fn follow_log(
+        &mut self,
+        now: u64,
+        log: &Log,
+        brokers: &[Broker],
+        totals: &mut Totals,
+    ) {
+        for entry in &log.entries[self.applied..] {
+            let Some(batch) = apply(&mut self.groups.clone(), entry, self.plant) else {
+                totals.outdated_batches += 1;
+                continue;
+            };
+            for event in &batch.events {
+                self.check_election(event, entry.decided_at, brokers, totals);
+                totals.set_changes += u64::from(matches!(event, Event::SetChanged { .. }));
+                self.groups.apply(event);
+                let name = event.group().to_owned();
+                let group = self.groups.get(&name).unwrap();
+                let set = group.sync_state_set.clone();
+                let set_epoch = (name.clone(), group.sync_state_set_epoch);
+                let master_epoch = (name.clone(), group.master_epoch);
+                let is_same = *self
+                    .logged_sets
+                    .entry(set_epoch)
+                    .or_insert_with(|| set.clone())
+                    == set
+                    && *self
+                        .logged_masters
+                        .entry(master_epoch)
+                        .or_insert(group.master)
+                        == group.master;
+                if group.master.is_some_and(|master| !set.contains(&master)) {
+                    self.fail(now, &format!("after {event:?} the set lacks the master"));
+                }
+                if !is_same {
+                    self.fail(now, &format!("{event:?} uses an epoch again"));
+                }
+                self.changed_at.insert(name, now);
+            }
+        }
+        self.applied = log.entries.len();
+    }
+
+    fn check_election(
+        &mut self,
+        event: &Event,
+        decided_at: u64,
+        brokers: &[Broker],
+        totals: &mut Totals,
+    ) {
+        let Event::Elected {
+            group: name,
+            master,
+        } = event
+        else {
+            return;
+        };
+        let group = self.groups.get(name).unwrap().clone();
+        let is_free = self.allows_unclean || group.master_epoch == 0;
+        if master.is_some_and(|id| !is_free && !group.sync_state_set.contains(&id)) {
+            self.fail(
+                decided_at,
+                &format!("{event:?} is outside the sync-state set"),
+            );
+        }
+        let Some(previous) = group.master else {
+            return;
+        };
+        totals.failovers += u64::from(master.is_some());
+        let since = find(brokers, name, previous).and_then(|broker| broker.beating_since);
+        if since.is_some_and(|since| since + 200 < decided_at) {
+            self.fail(decided_at, &format!("{event:?} replaces a living master"));
+        }
+    }
+
+    /// `request` is `None` for a notice, which may be overtaken.
+    pub(super) fn check_news(
+        &mut self,
+        now: u64,
+        name: &str,
+        news: &News,
+        request: Option<&Pending>,
+    ) {
+        if let Some((epoch, master)) = news.master {
+            let key = (name.to_owned(), epoch);
+            if *self.announced_masters.entry(key.clone()).or_insert(master) != master {
+                self.fail(now, &format!("two masters in {key:?}"));
+            }
+            if self.logged_masters.get(&key) != Some(&master) {
+                self.fail(now, &format!("the master of {key:?} is not in the log"));
+            }
+        }
+        if let Some((epoch, set)) = &news.set
+            && self.logged_sets.get(&(name.to_owned(), *epoch)) != Some(set)
+        {
+            self.fail(now, &format!("set {epoch} of {name} is not in the log"));
+        }
+        let epochs = [news.master.map(|m| m.0), news.set.as_ref().map(|set| set.0)];
+        for (kind, epoch) in epochs.into_iter().enumerate() {
+            let Some(epoch) = epoch else { continue };
+            let announced = &mut self.announced_at[kind];
+            announced.entry((name.to_owned(), epoch)).or_insert(now);
+            let mut later =
+                announced.range((name.to_owned(), epoch + 1)..(name.to_owned(), i32::MAX));
+            if request.is_some_and(|request| later.any(|(_, at)| *at < request.sent_at)) {
+                self.fail(now, &format!("an epoch of {name} has fallen to {epoch}"));
+            }
+        }
+    }
+
+    pub(super) fn check_acknowledged(&mut self, now: u64, request: &Request) {
+        if let Request::ClaimId {
+            group,
+            id,
+            check_code,
+            ..
+        } = request
+        {
+            let member = self
+                .groups
+                .get(group)
+                .and_then(|group| group.members.get(id));
+            if member.is_none_or(|member| member.check_code != *check_code) {
+                self.fail(now, &format!("{request:?} is not in the log"));
+            }
+        }
+    }
+
+    /// The controllers have had no fault since `calm_since`.
+    pub(super) fn check_dead_masters(&mut self, now: u64, calm_since: u64, brokers: &[Broker]) {
+        let groups = self.groups.clone();
+        for (name, group) in groups.iter() {
+            let master = group.master.and_then(|id| find(brokers, name, id));
+            let Some(master) = master.filter(|master| now < master.down_until) else {
+                continue;
+            };
+            let set = group.sync_state_set.iter();
+            let slaves = set.filter_map(|id| find(brokers, name, *id)?.beating_since);
+            let Some(slave_since) = slaves.min() else {
+                continue;
+            };
+            let noticed_at = master.down_since + if master.has_closed { 0 } else { TIMEOUT_MS };
+            let due_at = [
+                noticed_at,
+                calm_since + TIMEOUT_MS,
+                slave_since,
+                self.changed_at[name],
+            ];
+            if now > due_at.into_iter().max().unwrap() + REACTION_MS {
+                self.fail(now, &format!("{name} still has a dead master"));
+            }
+        }
+    }
+
+    /// After a long time without faults, every group can fail over again.
+    pub(super) fn check_recovered(&mut self, now: u64, brokers: &[Broker]) {
+        for broker in brokers {
+            let group = self.groups.get(broker.group);
+            let is_well = group.zip(broker.id).is_some_and(|(group, id)| {
+                group.master.is_some()
+                    && group.sync_state_set.contains(&id)
+                    && group.address(id) == Some(&broker.address())
+            });
+            if !is_well {
+                self.fail(now, &format!("{} has not recovered", broker.address()));
+            }
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! A controller node with the server's loop: confirm, decide, commit, respond.
+
+use std::collections::VecDeque;
+
+use namesrv::controller::{
+    Batch, ConnectionId, Decision, Groups, Heartbeat, Notice, Options, Request, Response, Rules,
+    TICK_MS,
+};
+use testkit::rng::Rng;
+
+/// A fault in the way that a node uses the rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Plant {
+    RespondsBeforeCommit,
+    AnnouncesOldEpoch,
+    SkipsConfirmation,
+    IgnoresBaseVersion,
+    ElectsUnclean,
+    HidesPauses,
+    HidesSlowResponses,
+    IgnoresCloses,
+    NeverScans,
+}
+
+/// Identifies a request: its broker, and the number that the broker gave it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Ticket {
+    pub(super) broker: usize,
+    pub(super) number: u64,
+}
+
+pub(super) enum Input {
+    Heartbeat(Heartbeat<'static>, ConnectionId),
+    Closed(ConnectionId),
+    Request(Ticket, Request),
+}
+
+pub(super) enum Output {
+    Response(Ticket, Response),
+    Notice(Notice),
+}
+
+/// A batch on its way into the log.
+pub(super) struct Proposal {
+    pub(super) bytes: Vec<u8>,
+    pub(super) decided_at: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) leader: Option<usize>,
+    pub(super) term: u64,
+    /// Until this time, commits can be slow or fail.
+    pub(super) faulty_until: u64,
+    pub(super) entries: Vec<Proposal>,
+    /// Proposals that have timed out, and the times at which they are committed after all.
+    pub(super) late: Vec<(u64, Proposal)>,
+}
+
+struct Waiting {
+    ticket: Ticket,
+    request: Request,
+    received_at: u64,
+}
+
+enum Phase {
+    Confirming,
+    Deciding(Groups),
+    Committing(Decision, u64),
+}
+
+struct Round {
+    requests: Vec<Waiting>,
+    phase: Phase,
+    continues_at: u64,
+}
+
+pub(super) struct Node {
+    index: usize,
+    plant: Option<Plant>,
+    rules: Rules,
+    pub(super) groups: Groups,
+    applied: usize,
+    /// The term in which this node believes that it leads.
+    leads_in: Option<u64>,
+    pub(super) paused_until: u64,
+    /// Until this time, the node hears nothing of the log or of a new leader.
+    pub(super) cut_off_until: u64,
+    /// The bytes in the node's sockets.
+    pub(super) inbox: VecDeque<Input>,
+    waiting: Vec<Waiting>,
+    round: Option<Round>,
+    last_step_at: u64,
+}
+
+/// Applies an entry of the log, and returns its batch unless that was outdated.
+pub(super) fn apply(groups: &mut Groups, entry: &Proposal, plant: Option<Plant>) -> Option<Batch> {
+    let mut batch = Batch::from_bytes(&entry.bytes).unwrap();
+    if plant == Some(Plant::IgnoresBaseVersion) {
+        batch.base_version = groups.version();
+    }
+    groups.apply_batch(&batch).ok().map(|()| batch)
+}
+
+impl Node {
+    pub(super) fn new(index: usize, mut options: Options, plant: Option<Plant>) -> Self {
+        options.elect_unclean_master |= plant == Some(Plant::ElectsUnclean);
+        Self {
+            index,
+            plant,
+            rules: Rules::new(options, 0),
+            groups: Groups::default(),
+            applied: 0,
+            leads_in: None,
+            paused_until: 0,
+            cut_off_until: 0,
+            inbox: VecDeque::new(),
+            waiting: Vec::new(),
+            round: None,
+            last_step_at: 0,
+        }
+    }
+
+    /// Only the stored state survives.
+    pub(super) fn restart(&mut self) {
+        *self = Self {
+            groups: Groups::from_bytes(&self.groups.to_bytes()).unwrap(),
+            applied: self.applied,
+            last_step_at: self.last_step_at,
+            ..Self::new(self.index, self.rules.options().clone(), self.plant)
+        };
+    }
+
+    pub(super) fn catch_up(&mut self, log: &Log) {
+        for entry in &log.entries[self.applied..] {
+            apply(&mut self.groups, entry, self.plant);
+        }
+        self.applied = log.entries.len();
+    }
+
+    fn has(&self, plant: Plant) -> bool {
+        self.plant == Some(plant)
+    }
+
+    pub(super) fn step(&mut self, now: u64, log: &mut Log, rng: &mut Rng, out: &mut Vec<Output>) {
+        if now < self.paused_until {
+            return;
+        }
+        if self.has(Plant::HidesPauses) {
+            for missed in (self.last_step_at..now).step_by(TICK_MS as usize) {
+                self.rules.tick(&self.groups, missed);
+            }
+        }
+        self.last_step_at = now;
+        // News of the log arrives with a delay.
+        if now >= self.cut_off_until && rng.percent(20) {
+            self.catch_up(log);
+            let leads_in = (log.leader == Some(self.index)).then_some(log.term);
+            match leads_in {
+                _ if leads_in == self.leads_in => {}
+                Some(_) => self.rules.became_leader(now),
+                None => self.rules.lost_leadership(now),
+            }
+            self.leads_in = leads_in;
+        }
+        // After a pause, the timer and a round can run before the sockets are read.
+        let reads_first = rng.percent(50);
+        if reads_first {
+            self.read_sockets(now, out);
+        }
+        if !self.has(Plant::NeverScans) {
+            self.rules.tick(&self.groups, now);
+        }
+        self.continue_round(now, log, rng, out);
+        if !reads_first {
+            self.read_sockets(now, out);
+        }
+    }
+
+    fn read_sockets(&mut self, now: u64, out: &mut Vec<Output>) {
+        while let Some(input) = self.inbox.pop_front() {
+            match input {
+                Input::Heartbeat(beat, connection) => {
+                    self.rules.heartbeat(&self.groups, &beat, connection, now);
+                }
+                Input::Closed(_) if self.has(Plant::IgnoresCloses) => {}
+                Input::Closed(connection) => self.rules.connection_closed(connection, now),
+                Input::Request(ticket, _) if self.leads_in.is_none() => {
+                    out.push(Output::Response(ticket, Response::not_leader()));
+                }
+                Input::Request(ticket, request) => self.waiting.push(Waiting {
+                    ticket,
+                    request,
+                    received_at: now,
+                }),
+            }
+        }
+    }
+
+    fn continue_round(&mut self, now: u64, log: &mut Log, rng: &mut Rng, out: &mut Vec<Output>) {
+        let is_faulty = now < log.faulty_until;
+        let delay = |rng: &mut Rng| {
+            if is_faulty && rng.percent(30) {
+                rng.below(5000)
+            } else {
+                0
+            }
+        };
+        let has_work = !self.waiting.is_empty() || self.rules.has_due_elections(&self.groups, now);
+        if self.round.is_none() && has_work {
+            self.round = Some(Round {
+                requests: std::mem::take(&mut self.waiting),
+                phase: Phase::Confirming,
+                continues_at: now + delay(rng),
+            });
+            return;
+        }
+        let Some(mut round) = self.round.take_if(|round| round.continues_at <= now) else {
+            return;
+        };
+        let oldest = round.requests.iter().chain(&self.waiting).next();
+        if let Some(oldest) = oldest.filter(|_| !self.has(Plant::HidesSlowResponses)) {
+            self.rules.request_waited(now - oldest.received_at, now);
+        }
+        let leads = log.leader == Some(self.index) && self.leads_in == Some(log.term);
+        let result = match round.phase {
+            Phase::Confirming if leads || self.has(Plant::SkipsConfirmation) => {
+                if leads {
+                    self.catch_up(log);
+                }
+                round.phase = Phase::Deciding(self.groups.clone());
+                self.round = Some(round);
+                return;
+            }
+            Phase::Deciding(groups) if self.leads_in.is_some() => {
+                let requests = round.requests.iter().map(|waiting| &waiting.request);
+                let mut decision = self.rules.decide(&groups, requests, now);
+                for notice in &mut decision.notices {
+                    notice.master_epoch -= i32::from(self.has(Plant::AnnouncesOldEpoch));
+                }
+                if decision.batch.events.is_empty() {
+                    Some(decision)
+                } else {
+                    if self.has(Plant::RespondsBeforeCommit) {
+                        deliver(
+                            std::mem::take(&mut round.requests),
+                            Some(decision.clone()),
+                            out,
+                        );
+                    }
+                    round.phase = Phase::Committing(decision, now);
+                    round.continues_at = now + delay(rng);
+                    self.round = Some(round);
+                    return;
+                }
+            }
+            Phase::Committing(decision, decided_at) => {
+                let proposal = Proposal {
+                    bytes: decision.batch.to_bytes(),
+                    decided_at,
+                };
+                // A late batch would do most harm just after an election.
+                if !decision.elections.is_empty() {
+                    log.late.iter_mut().for_each(|(at, _)| *at = now);
+                }
+                self.commit(proposal, now, log, rng).then_some(decision)
+            }
+            Phase::Confirming | Phase::Deciding(_) => None,
+        };
+        deliver(round.requests, result, out);
+    }
+
+    /// Returns whether the node learns that its batch has taken effect. Unlike Raft, this log also
+    /// takes the batches of a deposed leader, so only their version protects the state.
+    fn commit(&mut self, proposal: Proposal, now: u64, log: &mut Log, rng: &mut Rng) -> bool {
+        let fate = if now < log.faulty_until {
+            rng.below(6)
+        } else {
+            5
+        };
+        match fate {
+            0 => {}
+            1 => log.entries.push(proposal),
+            2 | 3 => log.late.push((now + rng.below(60_000), proposal)),
+            _ => {
+                self.catch_up(log);
+                let has_effect = apply(&mut self.groups, &proposal, self.plant).is_some();
+                log.entries.push(proposal);
+                self.applied += 1;
+                return has_effect;
+            }
+        }
+        false
+    }
+}
+
+fn deliver(requests: Vec<Waiting>, decision: Option<Decision>, out: &mut Vec<Output>) {
+    let decision = decision.unwrap_or_default();
+    let mut responses = decision.responses.into_iter();
+    for waiting in requests {
+        let response = responses.next().unwrap_or_else(Response::not_leader);
+        out.push(Output::Response(waiting.ticket, response));
+    }
+    out.extend(decision.notices.into_iter().map(Output::Notice));
+}

@@ -1,0 +1,230 @@
+//! Moves the clock, injects the faults, and carries messages between nodes and brokers.
+
+use namesrv::controller::{Options, TICK_MS};
+use testkit::rng::Rng;
+
+use super::broker::{Broker, NODES, News};
+use super::checks::{Checks, Totals};
+use super::node::{Log, Node, Output, Plant};
+
+const GROUPS: [(&str, usize); 3] = [("a", 3), ("b", 2), ("c", 3)];
+const FAULTS_END_MS: u64 = 240_000;
+const END_MS: u64 = FAULTS_END_MS + 120_000;
+/// No pause, outage or delay is longer.
+const LONGEST_FAULT_MS: u64 = 25_000;
+
+pub(super) struct World {
+    rng: Rng,
+    now: u64,
+    log: Log,
+    nodes: Vec<Node>,
+    brokers: Vec<Broker>,
+    checks: Checks,
+    /// Faults of the controllers in 1,000 steps. Some runs are calm, so that deadlines apply.
+    fault_rate: u64,
+    next_leader_at: u64,
+    /// The end of the last fault of a controller or of the log.
+    calm_since: u64,
+}
+
+impl World {
+    pub(super) fn new(seed: u64, plant: Option<Plant>) -> Self {
+        let options = Options {
+            elect_unclean_master: seed % 4 == 3,
+            ..Options::default()
+        };
+        let start_faults_ms = seed % 2 * LONGEST_FAULT_MS;
+        let mut checks = Checks::default();
+        (checks.allows_unclean, checks.plant) = (options.elect_unclean_master, plant);
+        let names = GROUPS.iter().flat_map(|(name, size)| vec![*name; *size]);
+        Self {
+            rng: Rng::new(seed, 0),
+            now: 0,
+            log: Log {
+                faulty_until: start_faults_ms,
+                ..Log::default()
+            },
+            nodes: (0..NODES)
+                .map(|index| Node::new(index, options.clone(), plant))
+                .collect(),
+            brokers: names
+                .enumerate()
+                .map(|(index, name)| Broker::new(index, name))
+                .collect(),
+            checks,
+            fault_rate: [2, 6, 15][(seed % 3) as usize],
+            next_leader_at: 0,
+            calm_since: start_faults_ms + 10_000,
+        }
+    }
+
+    /// Returns the first violations.
+    pub(super) fn run(mut self, totals: &mut Totals) -> Result<(), Vec<String>> {
+        while self.now < END_MS && self.checks.violations.len() < 20 {
+            self.now += TICK_MS;
+            if self.now < FAULTS_END_MS {
+                self.disturb_controllers();
+                self.disturb_a_broker();
+            }
+            self.step_log();
+            self.step_brokers();
+            self.step_nodes(totals);
+            self.checks
+                .check_dead_masters(self.now, self.calm_since, &self.brokers);
+        }
+        self.checks.check_recovered(self.now, &self.brokers);
+        totals.abandoned_requests += self
+            .brokers
+            .iter()
+            .map(|b| b.abandoned_requests)
+            .sum::<u64>();
+        for node in &mut self.nodes {
+            node.catch_up(&self.log);
+            assert_eq!(node.groups, self.checks.groups);
+        }
+        match self.checks.violations.is_empty() {
+            true => Ok(()),
+            false => Err(self.checks.violations),
+        }
+    }
+
+    fn fault_end(&mut self) -> u64 {
+        let longest = if self.rng.percent(50) {
+            4000
+        } else {
+            LONGEST_FAULT_MS
+        };
+        self.now + self.rng.below(longest)
+    }
+
+    fn disturb_controllers(&mut self) {
+        if self.rng.below(1000) >= self.fault_rate {
+            return;
+        }
+        let any = self.rng.below(NODES as u64) as usize;
+        let index = self
+            .log
+            .leader
+            .filter(|_| self.rng.percent(60))
+            .unwrap_or(any);
+        let until = self.fault_end();
+        let deposes = match self.rng.below(6) {
+            0 => true,
+            5 => {
+                self.nodes[index].cut_off_until = until;
+                true
+            }
+            1 => {
+                for broker in &mut self.brokers {
+                    broker.close(index, &mut self.nodes);
+                }
+                self.nodes[index].restart();
+                true
+            }
+            2 => {
+                let node = &mut self.nodes[index];
+                node.paused_until = node.paused_until.max(until);
+                self.rng.percent(50)
+            }
+            _ => {
+                self.log.faulty_until = self.log.faulty_until.max(until);
+                false
+            }
+        };
+        if deposes && self.log.leader == Some(index) {
+            self.log.leader = None;
+            self.next_leader_at = self.now + self.rng.below(3000);
+        }
+        // The last slow round ends up to 10 seconds later.
+        self.calm_since = self.calm_since.max(until + 10_000);
+    }
+
+    fn disturb_a_broker(&mut self) {
+        let rate = if self.now < self.log.faulty_until {
+            40
+        } else {
+            12
+        };
+        if self.rng.below(1000) >= rate {
+            return;
+        }
+        let (now, until) = (self.now, self.fault_end());
+        let any = self.rng.below(self.brokers.len() as u64) as usize;
+        let name = self.brokers[any].group;
+        let group = self.checks.groups.get(name);
+        // Most faults hit a master that has a successor.
+        let master = group
+            .filter(|group| group.sync_state_set.len() > 1)
+            .and_then(|group| group.master);
+        let is_master = |broker: &Broker| broker.group == name && broker.id == master;
+        let index = match self.brokers.iter().position(is_master) {
+            Some(index) if master.is_some() && self.rng.percent(70) => index,
+            _ if self.rng.percent(50) => any,
+            _ => return,
+        };
+        let broker = &mut self.brokers[index];
+        match self.rng.below(4) {
+            _ if now < broker.down_until => {}
+            0 => broker.lags_until = until,
+            1 => broker.freeze(now, until),
+            _ => broker.kill(now, until, &mut self.nodes),
+        }
+    }
+
+    fn step_log(&mut self) {
+        let log = &mut self.log;
+        if log.leader.is_none() && self.now >= self.next_leader_at {
+            log.leader = Some(self.rng.below(NODES as u64) as usize);
+            log.term += 1;
+        }
+        let due = log.late.extract_if(.., |(at, _)| *at <= self.now);
+        log.entries.extend(due.map(|(_, proposal)| proposal));
+    }
+
+    fn step_brokers(&mut self) {
+        let (now, leader) = (self.now, self.log.leader.unwrap_or(0));
+        let keeps_up = |b: &&Broker| b.beating_since.is_some() && now >= b.lags_until;
+        let keeping_up = self.brokers.iter().filter(keeps_up);
+        let keeping_up: Vec<_> = keeping_up.map(|broker| (broker.group, broker.id)).collect();
+        for broker in &mut self.brokers {
+            let name = broker.group;
+            let of_group = keeping_up.iter().filter(|(group, _)| *group == name);
+            let in_sync = || of_group.filter_map(|(_, id)| *id).collect();
+            broker.step(now, leader, in_sync, &mut self.nodes, &mut self.rng);
+        }
+    }
+
+    fn step_nodes(&mut self, totals: &mut Totals) {
+        let (now, mut outputs) = (self.now, Vec::new());
+        for node in &mut self.nodes {
+            node.step(now, &mut self.log, &mut self.rng, &mut outputs);
+        }
+        self.checks
+            .follow_log(now, &self.log, &self.brokers, totals);
+        for output in outputs {
+            match output {
+                Output::Response(ticket, response) => {
+                    let broker = &mut self.brokers[ticket.broker];
+                    let request = broker.receive(ticket.number, &response, now);
+                    let news = News::parse(&response.ext, &response.body);
+                    self.checks
+                        .check_news(now, broker.group, &news, request.as_ref());
+                    let Some(pending) = request else { continue };
+                    if response.code == 0 {
+                        self.checks.check_acknowledged(now, &pending.request);
+                    }
+                    broker.learn(news);
+                }
+                Output::Notice(notice) => {
+                    let news = News::parse(&notice.ext(), &notice.body());
+                    self.checks.check_news(now, &notice.group, &news, None);
+                    let mut brokers = self.brokers.iter_mut();
+                    let broker = brokers.find(|b| b.address() == notice.address).unwrap();
+                    if now >= broker.down_until && self.rng.percent(80) {
+                        broker.learn(news);
+                    }
+                }
+            }
+        }
+    }
+}
