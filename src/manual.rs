@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::settings::Surroundings;
-use crate::settings::keys::{Effect, Group, JavaType, KEYS, Key, Kind};
+use crate::settings::keys::{CONTROLLER_KEYS, Effect, Group, JavaType, KEYS, Key, Kind};
 use crate::settings::limits::Limits;
 
 /// The text above this line of a page is written by hand.
@@ -60,12 +60,14 @@ fn manual_lists_the_settings() {
     ];
     let has_effect = |key: &&Key| key.effect != Effect::Never;
     let mut text = String::new();
+    let columns = ["key", "type", "default", "takes effect", "meaning"];
     for (heading, group) in sections {
         let keys = KEYS.iter().filter(|key| key.group == group);
-        let columns = ["key", "type", "default", "takes effect", "meaning"];
         let rows = keys.filter(has_effect).map(setting_row);
         text += &format!("## {heading}\n\n{}\n", table(columns, rows));
     }
+    let rows = CONTROLLER_KEYS.iter().filter(has_effect).map(setting_row);
+    text += &format!("## The controller\n\n{}\n", table(columns, rows));
     text += "## Accepted without effect\n\n";
     text += &table(["keys", "reason"], rows_without_effect());
     assert_page_has("docs/settings.md", &text);
@@ -111,7 +113,8 @@ fn type_of(key: &Key) -> String {
 /// One row for each reason, with all keys that share it.
 fn rows_without_effect() -> impl Iterator<Item = [String; 2]> {
     let mut reasons: Vec<(&str, Vec<&str>)> = Vec::new();
-    for key in KEYS.iter().filter(|key| key.effect == Effect::Never) {
+    let keys = KEYS.iter().chain(CONTROLLER_KEYS);
+    for key in keys.filter(|key| key.effect == Effect::Never) {
         match reasons.iter_mut().find(|(reason, _)| *reason == key.note) {
             Some((_, names)) if names.contains(&key.name) => {}
             Some((_, names)) => names.push(key.name),

@@ -2,10 +2,14 @@
 //! contain the rules of RocketMQ.
 
 mod commands;
+#[cfg(feature = "controller")]
+mod controller;
 mod files;
 mod health;
 mod http;
 mod log;
+#[cfg(not(feature = "controller"))]
+mod no_controller;
 mod outgoing;
 mod process;
 mod remote;
@@ -18,6 +22,9 @@ mod tls;
 mod writer;
 
 use std::io::{self, Write};
+
+#[cfg(not(feature = "controller"))]
+use no_controller as controller;
 
 pub use crate::compat::paths::server::*;
 pub use start::{cli, main};

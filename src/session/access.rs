@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -87,7 +88,7 @@ impl Session {
         env: &Env<'_>,
     ) -> Result<Option<Box<VerifyJob>>, Cow<'static, str>> {
         let settings = &*env.snapshot.settings;
-        self.check_address(role, settings)?;
+        check_address(role, self.peer.address(), settings)?;
         if !settings.require_signature.include(role) {
             return Ok(None);
         }
@@ -111,31 +112,65 @@ impl Session {
             Err(WRONG_SIGNATURE.into())
         }
     }
+}
 
-    fn check_address(&self, role: Role, settings: &Settings) -> Result<(), &'static str> {
-        let (allowed, remark) = match role {
-            Role::Client => return Ok(()),
-            Role::Broker => (
-                &settings.broker_allow,
-                "this address may not send requests of brokers (namesrv.brokerAllow)",
-            ),
-            Role::Admin => (
-                &settings.admin_allow,
-                "this address may not send administrative requests (namesrv.adminAllow)",
-            ),
-        };
-        let is_inside = |peer| allowed.contains(peer);
-        if allowed.0.is_empty() || self.peer.address().is_some_and(is_inside) {
-            Ok(())
-        } else {
-            Err(remark)
-        }
+pub(super) fn check_address(
+    role: Role,
+    address: Option<IpAddr>,
+    settings: &Settings,
+) -> Result<(), &'static str> {
+    let (allowed, remark) = match role {
+        Role::Client => return Ok(()),
+        Role::Broker => (
+            &settings.broker_allow,
+            "this address may not send requests of brokers (namesrv.brokerAllow)",
+        ),
+        Role::Admin => (
+            &settings.admin_allow,
+            "this address may not send administrative requests (namesrv.adminAllow)",
+        ),
+    };
+    let is_inside = |peer| allowed.contains(peer);
+    if allowed.0.is_empty() || address.is_some_and(is_inside) {
+        Ok(())
+    } else {
+        Err(remark)
     }
+}
+
+/// Checks the signature of a request without yielding.
+#[cfg(feature = "server")]
+pub(super) fn check_signature(
+    role: Role,
+    is_read: bool,
+    ext: &ExtFields<'_>,
+    body: &[u8],
+    accounts: &Accounts,
+) -> Result<(), Cow<'static, str>> {
+    let signature = Signature::read_for(role, is_read, ext, accounts)?;
+    let is_right = run_to_end(signature.fits(body, &Pace::default()));
+    is_right.then_some(()).ok_or(Cow::Borrowed(WRONG_SIGNATURE))
+}
+
+/// Whether `signature` is that of [`sign_with_body`]. The comparison takes constant time.
+#[cfg(feature = "controller")]
+pub(crate) fn is_signature_of(
+    signature: &str,
+    ext: &[(&str, &str)],
+    body: &[u8],
+    secret_key: &str,
+) -> bool {
+    let mac = authenticate(ext.iter().copied(), secret_key).chain_update(body);
+    (STANDARD.decode(signature)).is_ok_and(|expected| mac.verify_slice(&expected).is_ok())
 }
 
 /// The signature of a request with these ext fields and without a body.
 pub fn sign(ext: &[(&str, &str)], secret_key: &str) -> String {
-    let mac = authenticate(ext.iter().copied(), secret_key);
+    sign_with_body(ext, &[], secret_key)
+}
+
+pub(crate) fn sign_with_body(ext: &[(&str, &str)], body: &[u8], secret_key: &str) -> String {
+    let mac = authenticate(ext.iter().copied(), secret_key).chain_update(body);
     STANDARD.encode(mac.finalize().into_bytes())
 }
 
@@ -170,18 +205,27 @@ impl Signature {
         code: i32,
         accounts: &Accounts,
     ) -> Result<Self, Cow<'static, str>> {
+        let role = needed_role(code);
+        let is_read = role == Role::Client || code == request::GET_NAMESRV_CONFIG;
+        Self::read_for(role, is_read, ext, accounts)
+    }
+
+    fn read_for(
+        role: Role,
+        is_read: bool,
+        ext: &ExtFields<'_>,
+        accounts: &Accounts,
+    ) -> Result<Self, Cow<'static, str>> {
         let (Some(access_key), Some(signature)) = (ext.get(ACCESS_KEY), ext.get(SIGNATURE)) else {
             return Err(UNSIGNED.into());
         };
         let account = accounts.get(access_key).ok_or(UNKNOWN_ACCOUNT)?;
-        let role = needed_role(code);
         if account.role < role {
             return Err(format!("this request needs an account with the role {role}").into());
         }
         let expected = STANDARD.decode(signature).map_err(|_| WRONG_SIGNATURE)?;
         let signed = ext.fields.iter().filter(|(name, _)| name != SIGNATURE);
         let signed = signed.map(|(name, value)| (&**name, &**value));
-        let is_read = role == Role::Client || code == request::GET_NAMESRV_CONFIG;
         let is_zone = |(name, _): &(&str, &str)| ZONE_FIELDS.contains(name);
         let mac_without_zone =
             (is_read && signed.clone().any(|field| is_zone(&field))).then(|| {

@@ -33,24 +33,29 @@ impl Subject for ExtFields<'_> {
             "brokerName",
             "brokerAddr",
         ];
-        // Each field is shortened on its own, so that none can push another out.
-        let field = |name: &&str| {
-            let mut value = shorten(self.get(name)?, LOGGED_BYTES).to_owned();
-            if value.contains(char::is_whitespace) {
-                value = format!("{value:?}");
-            }
-            Some(format!("{name}={}", shorten(&value, LOGGED_BYTES)))
-        };
-        let fields: Vec<_> = FIELDS.iter().filter_map(field).collect();
         let record = AuditRecord {
             request,
             account: account_of(self),
-            subject: fields.join(" "),
+            subject: subject_of(self, &FIELDS),
             refusal: None,
         };
         let action = action_of(self, request);
         Audited { record, action }
     }
+}
+
+/// Those of `names` that the request has, with their values.
+pub(super) fn subject_of(ext: &ExtFields<'_>, names: &[&str]) -> String {
+    // Each field is shortened on its own, so that none can push another out.
+    let field = |name: &&str| {
+        let mut value = shorten(ext.get(name)?, LOGGED_BYTES).to_owned();
+        if value.contains(char::is_whitespace) {
+            value = format!("{value:?}");
+        }
+        Some(format!("{name}={}", shorten(&value, LOGGED_BYTES)))
+    };
+    let fields: Vec<_> = names.iter().filter_map(field).collect();
+    fields.join(" ")
 }
 
 fn action_of(ext: &ExtFields<'_>, request: i32) -> Option<AdminAction> {

@@ -22,6 +22,12 @@ mod audit;
     allow(dead_code, unused_imports, reason = "only the server reads the counts")
 )]
 pub(crate) mod census;
+#[cfg(feature = "server")]
+#[cfg_attr(
+    not(feature = "controller"),
+    allow(dead_code, reason = "the commands need only the codes")
+)]
+pub(crate) mod controller;
 mod dispatch;
 pub mod fields;
 mod heartbeat;

@@ -6,10 +6,12 @@
 //! [`Key::set`] accepts what [`Key::value`] returns. Deliberately absent: the defaults of keys that
 //! have an effect, which are only in [`Settings::default_with`].
 
+mod controller;
 mod table;
 
 use super::{Settings, Surroundings};
 
+pub(crate) use controller::CONTROLLER_KEYS;
 pub use table::KEYS;
 
 /// Longest text value in bytes. Linux allows no longer paths.
@@ -137,7 +139,12 @@ impl Syntax {
 /// Finds a key by name. `writeBufferHighWaterMark` and `writeBufferLowWaterMark` are in the table
 /// twice, as in Java, and share one value. This returns the key of the server.
 pub fn find(name: &str) -> Option<&'static Key> {
-    KEYS.iter().find(|key| key.name == name)
+    all().find(|key| key.name == name)
+}
+
+/// The keys of the NameServer, and then those of the controller.
+pub(super) fn all() -> impl Iterator<Item = &'static Key> {
+    KEYS.iter().chain(CONTROLLER_KEYS)
 }
 
 /// The key with the most similar name, if it is similar enough to be a typing error.
@@ -154,8 +161,7 @@ pub fn similar(name: &str) -> Option<&'static str> {
     let has_similar_length = |key: &&Key| {
         key.name.len().min(length) as f64 >= key.name.len().max(length) as f64 * ENOUGH
     };
-    let scored = KEYS
-        .iter()
+    let scored = all()
         .filter(has_similar_length)
         .map(|key| (likeness(&key), key.name));
     let best = scored.max_by(|(a, _), (b, _)| a.total_cmp(b));
@@ -172,7 +178,17 @@ pub fn with_value() -> impl Iterator<Item = &'static Key> {
     })
 }
 
+/// [`with_value`], and the keys of the controller if these settings run one.
+pub(crate) fn in_use(settings: &Settings) -> impl Iterator<Item = &'static Key> + use<> {
+    let has_controller = settings.has_controller();
+    with_value().chain(CONTROLLER_KEYS.iter().filter(move |_| has_controller))
+}
+
 impl Key {
+    pub(super) fn is_of_controller(&self) -> bool {
+        CONTROLLER_KEYS.iter().any(|key| key.name == self.name)
+    }
+
     /// The value for display: passwords are hidden, null is empty.
     pub fn shown_value(&self, settings: &Settings) -> String {
         let value = self.value(settings);
@@ -292,7 +308,8 @@ impl Key {
     /// Whether a request (318) to change this key is refused with code 16, whatever
     /// `configBlackList` says. This applies to four keys, as in Java. It also applies to JVM
     /// properties and to our own keys, because they decide which files are written and who may send
-    /// a settings update (318).
+    /// a settings update (318). And it applies to the keys that say where the controller's state is,
+    /// because a controller that loses it never fails over.
     pub fn refused_by_update(&self) -> bool {
         const JAVA: [&str; 4] = [
             "configBlackList",
@@ -300,7 +317,17 @@ impl Key {
             "kvConfigPath",
             "rocketmqHome",
         ];
-        JAVA.contains(&self.name) || matches!(self.group, Group::Jvm | Group::Own)
+        const CONTROLLER_STATE: [&str; 6] = [
+            "controllerType",
+            "controllerDLegerGroup",
+            "controllerDLegerPeers",
+            "controllerDLegerSelfId",
+            "controllerStorePath",
+            "mappedFileSize",
+        ];
+        JAVA.contains(&self.name)
+            || CONTROLLER_STATE.contains(&self.name)
+            || matches!(self.group, Group::Jvm | Group::Own)
     }
 
     /// Whether the value must never be shown.

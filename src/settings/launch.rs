@@ -40,7 +40,7 @@ impl Launch {
     /// that a reload does not undo it.
     pub(crate) fn keep_requested(&self, current: &Settings, read: &mut Settings) {
         let has_no_file = self.store == Store::NoFileIsRead;
-        for key in keys::with_value().filter(|key| !key.refused_by_update()) {
+        for key in keys::in_use(current).filter(|key| !key.refused_by_update()) {
             if has_no_file || self.defines(key.name) {
                 key.set(read, &key.value(current).unwrap_or_default());
             }

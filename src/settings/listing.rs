@@ -9,21 +9,41 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::Settings;
-use super::keys::{Group, KEYS, is_control};
+use super::keys::{self, Group, KEYS, Key, is_control};
 use super::properties::write_entry;
 
 /// Makes the body. If the file has a key with the same name as a Java field, the field wins.
 /// `mqadmin` parses the body as a properties text, so it has escapes. Java writes none.
 pub fn listing(settings: &Settings) -> String {
+    let is_field = |key: &&Key| matches!(key.group, Group::Namesrv | Group::NettyServer);
+    list(settings, KEYS.iter().filter(is_field))
+}
+
+/// The body of the controller's settings listing (1010).
+#[cfg_attr(not(feature = "controller"), allow(dead_code))]
+pub(crate) fn controller_listing(settings: &Settings) -> String {
+    const SHARED: [&str; 4] = [
+        "rocketmqHome",
+        "configStorePath",
+        "configBlackList",
+        "scanNotActiveBrokerInterval",
+    ];
+    let is_field = |key: &&Key| match key.group {
+        Group::Namesrv => SHARED.contains(&key.name) || !settings.is_controller_alone(),
+        Group::NettyServer => true,
+        Group::NettyClient => key.is_of_controller(),
+        Group::Jvm | Group::Own => false,
+    };
+    list(settings, keys::all().filter(is_field))
+}
+
+fn list(settings: &Settings, fields: impl Iterator<Item = &'static Key>) -> String {
     let mut lines: BTreeMap<&str, String> = settings
         .extra
         .iter()
         .map(|(key, value)| (key.as_str(), value.clone()))
         .collect();
-    for key in KEYS
-        .iter()
-        .filter(|key| matches!(key.group, Group::Namesrv | Group::NettyServer))
-    {
+    for key in fields {
         if let Some(value) = key.value(settings) {
             lines.insert(key.name, value);
         }

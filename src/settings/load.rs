@@ -17,6 +17,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 
+use super::controller::{ENABLE_KEY, Program};
 use super::keys::{self, Effect, Group, Kind, Syntax};
 use super::properties::{self, Line};
 use super::protection::{self, is_protective};
@@ -130,6 +131,15 @@ pub(crate) fn load(
     surroundings: &Surroundings,
     exists: &dyn Fn(&Path) -> bool,
 ) -> Loaded {
+    load_for(Program::NameServer, sources, surroundings, exists)
+}
+
+pub(crate) fn load_for(
+    program: Program,
+    sources: &Sources<'_>,
+    surroundings: &Surroundings,
+    exists: &dyn Fn(&Path) -> bool,
+) -> Loaded {
     let mut loaded = Loaded::default();
     let (path, file) = sources.file.unzip();
     let mut given = loaded.read(file, Origin::File, exists);
@@ -149,6 +159,9 @@ pub(crate) fn load(
         }
     }
     loaded.settings = Settings::default_with(&surroundings);
+    if program == Program::ControllerAlone {
+        loaded.settings.run_controller_alone();
+    }
     if let Some(value) = &surroundings.serialize_type {
         let entry = SourceEntry::new(Origin::Environment, "rocketmq.serialize.type", value);
         loaded.apply(&entry);
@@ -157,7 +170,11 @@ pub(crate) fn load(
         path.clone_into(&mut loaded.settings.config_store_path);
     }
     let (defaults, values): (Vec<_>, Vec<_>) = given.iter().partition(|g| sets_default(&g.key));
-    for entry in defaults.into_iter().chain(values) {
+    // Whether a controller runs decides whether its keys are checked.
+    let is_of_controller =
+        |entry: &&SourceEntry| keys::find(&entry.key).is_some_and(keys::Key::is_of_controller);
+    let (of_controller, values): (Vec<_>, Vec<_>) = values.into_iter().partition(is_of_controller);
+    for entry in defaults.into_iter().chain(values).chain(of_controller) {
         loaded.apply(entry);
     }
     let is_given = |name| given.iter().any(|entry| entry.key == name);
@@ -393,8 +410,8 @@ impl Loaded {
 
     fn set(&mut self, key: &'static keys::Key, given: &SourceEntry) {
         let before = key.value(&self.settings);
-        // The controller is not just a key without effect: brokers would wait for it in vain.
-        let is_inert = key.effect == Effect::Never && key.name != "enableControllerInNamesrv";
+        let is_unused = key.is_of_controller() && !self.settings.has_controller();
+        let is_inert = key.effect == Effect::Never || is_unused;
         if key.set(&mut self.settings, &given.value).is_none() {
             let problem = bad_value(key, &given.value);
             if is_inert {
@@ -409,9 +426,13 @@ impl Loaded {
             // Everybody sets `rocketmqHome`, and a file that Java has rewritten has all defaults.
             let has_comment = keys::trim(&given.whole) != keys::trim(&given.value);
             if has_comment || before != key.value(&self.settings) {
+                let reason = match is_unused {
+                    true => &format!("{ENABLE_KEY} is false"),
+                    false => key.note,
+                };
                 self.warn(
                     given.origin,
-                    format!("{} has no effect: {}", key.name, key.note),
+                    format!("{} has no effect: {reason}", key.name),
                 );
             }
         }

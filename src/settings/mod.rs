@@ -15,6 +15,11 @@
 //! `NettySystemConfig`, `TlsSystemConfig` of 5.3.3.
 
 pub mod accounts;
+#[cfg_attr(
+    not(feature = "controller"),
+    allow(dead_code, reason = "only the controller reads most of its settings")
+)]
+pub(crate) mod controller;
 pub(crate) mod host;
 pub mod keys;
 pub(crate) mod launch;
@@ -156,7 +161,7 @@ pub struct Settings {
     pub warm_from: Servers,
 
     /// Keys without a field that were set, with their values in Java's format: those without effect
-    /// here, `tls.protocols`, `tls.ciphers`, and `namesrv.views` with the content of its file.
+    /// here, the controller's, `tls.protocols`, `tls.ciphers`, and `namesrv.views` with the content of its file.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that the settings listing (319) shows: unknown
     /// ones, and known ones that are not fields of Java's classes. Values are not trimmed, as in
@@ -235,10 +240,7 @@ impl Settings {
     pub fn admin_host_port(&self) -> Option<String> {
         match &self.admin_address {
             AdminAddress::Off => None,
-            AdminAddress::Auto => {
-                let port = self.listen_port.checked_add(ADMIN_PORT_DISTANCE)?;
-                Some(format!("127.0.0.1:{port}"))
-            }
+            AdminAddress::Auto => Some(format!("127.0.0.1:{}", self.default_admin_port()?)),
             address @ AdminAddress::At(..) => Some(address.to_string()),
         }
     }

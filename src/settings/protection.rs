@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::Settings;
 use super::accounts::Role;
-use super::keys::{self, KEYS};
+use super::keys;
 use super::properties::SEPARATORS;
 use super::text::is_blank;
 use super::values::{AddressRanges, AdminAddress, ClientAuth, TlsMode};
@@ -17,7 +17,8 @@ const SHORTEST_ABBREVIATION: usize = 8;
 
 /// Whether the server is less protected if this known key is ignored.
 pub(super) fn is_protective(name: &str) -> bool {
-    const OTHERS: [&str; 8] = [
+    const OTHERS: [&str; 9] = [
+        "namesrv.controllerSecret",
         "namesrv.adminAllow",
         "namesrv.brokerAllow",
         "namesrv.requireSignature",
@@ -31,7 +32,7 @@ pub(super) fn is_protective(name: &str) -> bool {
 }
 
 fn protective_keys() -> impl Iterator<Item = &'static str> {
-    KEYS.iter()
+    keys::all()
         .map(|key| key.name)
         .filter(|name| is_protective(name))
 }
@@ -194,6 +195,14 @@ pub(crate) fn losses(old: &Settings, new: &Settings) -> Vec<String> {
                 .iter()
                 .any(|role| ends(&|s| s.require_signature.include(*role))),
         ),
+        (
+            "namesrv.controllerSecret",
+            ends(&|s| s.controller_secret().is_some()),
+        ),
+        (
+            "namesrv.controllerAllow",
+            !covers(&old.controller_allow(), &new.controller_allow()),
+        ),
         // A new proxy can claim any address. A proxy that is no longer trusted lends its own address
         // to all its clients.
         (
@@ -241,7 +250,9 @@ pub(crate) fn losses(old: &Settings, new: &Settings) -> Vec<String> {
     let weaker = weaker.into_iter().filter(|(_, is_weaker)| *is_weaker);
     let describe = |key: &keys::Key| {
         let [old, new] = [old, new].map(|settings| match &*key.shown_value(settings) {
-            "" if key.name.ends_with("Allow") => "empty (anyone)".to_owned(),
+            "" if key.name.ends_with("Allow") && !key.is_of_controller() => {
+                "empty (anyone)".to_owned()
+            }
             "" => "empty".to_owned(),
             value => value.escape_debug().to_string(),
         });

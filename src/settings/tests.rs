@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[cfg(feature = "controller")]
+mod controller;
 mod protection;
 mod saved;
 
@@ -195,7 +197,7 @@ fn every_key_refuses_a_bad_value_and_says_what_it_must_be() {
         }
         for value in bad(key) {
             let result = from_file(&format!("#\n{}={value}", key.name));
-            let is_inert = key.effect == Effect::Never && key.name != "enableControllerInNamesrv";
+            let is_inert = key.effect == Effect::Never;
             assert_eq!(result.is_ok(), is_inert, "{}={value}", key.name);
             let problems = result.map_or_else(|problems| problems, |(_, warnings)| warnings);
             assert_eq!(problems.len(), 1, "{}={value}", key.name);
@@ -233,7 +235,7 @@ fn a_file_that_java_has_spoilt_is_read_as_java_reads_it() {
 fn all_problems_of_a_file_come_at_once() {
     let long = "x".repeat(4097);
     let problems = from_file(&format!(
-        "listenPort=99999\norderMessageEnable=ja\nenableControllerInNamesrv=true\n\
+        "listenPort=99999\norderMessageEnable=ja\nenableControllerInNamesrv=on\n\
          tls.server.mode=PERMISSIVE\ntls.test.mode.enable=false\ntls.server.keyPassword={long}",
     ))
     .unwrap_err();
@@ -244,12 +246,7 @@ fn all_problems_of_a_file_come_at_once() {
         [
             "line 1: listenPort=99999: must be a whole number from 0 to 65535".to_owned(),
             "line 2: orderMessageEnable=ja: must be true or false".to_owned(),
-            "line 3: enableControllerInNamesrv=true: must be \
-             false: this server has no controller. Stop the Java NameServer, and run \
-             `mqcontroller -c` with its unchanged file, on its host and as the same user: a \
-             controller without its store never fails over. Then give this server a copy of the \
-             file with false (docs/replace-java.md)"
-                .to_owned(),
+            "line 3: enableControllerInNamesrv=on: must be true or false".to_owned(),
             "line 4: tls.server.mode=PERMISSIVE: must be disabled, permissive or enforcing"
                 .to_owned(),
             "line 6: tls.server.keyPassword=***: must be a text of at most 4096 bytes without \

@@ -140,7 +140,7 @@ pub struct Reload {
 pub fn reload(current: &Settings, read: &Settings) -> Reload {
     let mut settings = current.clone();
     let mut changes = Vec::new();
-    for key in keys::with_value() {
+    for key in keys::in_use(current) {
         let value = key.value(read);
         // With `listenPort=0` the system has chosen the port, so it has not changed.
         let is_same = match key.name {
@@ -167,7 +167,7 @@ pub fn reload(current: &Settings, read: &Settings) -> Reload {
 
 /// Changes one key. Returns the value to write to the file, or `None` if the key is dropped.
 fn change(next: &mut Settings, name: &str, value: &str) -> Result<Option<String>, String> {
-    let key = keys::find(name);
+    let key = keys::find(name).filter(|key| !key.is_of_controller() || next.has_controller());
     let listed = next.extra.contains_key(name);
     let protective = match key {
         Some(_) => hidden_key(value),
@@ -176,14 +176,17 @@ fn change(next: &mut Settings, name: &str, value: &str) -> Result<Option<String>
     if let Some(meant) = protective {
         return Err(format!("{}: did you mean {meant}?", name.escape_debug()));
     }
+    let is_field = |key: &keys::Key| {
+        matches!(key.group, Group::Namesrv | Group::NettyServer) || key.is_of_controller()
+    };
     match key {
-        Some(key) if listed || matches!(key.group, Group::Namesrv | Group::NettyServer) => {
+        Some(key) if listed || is_field(key) => {
             let plain = Some(value).filter(|value| is_plain_text(keys::trim(value)));
             plain
                 .and_then(|value| key.set(next, value))
                 .ok_or_else(|| bad_value(key, value))?;
             let value = key.value(next).unwrap_or_default();
-            if listed {
+            if listed || key.is_of_controller() {
                 next.extra.insert(name.to_owned(), value.clone());
             }
             Ok(Some(value))
@@ -196,7 +199,9 @@ fn change(next: &mut Settings, name: &str, value: &str) -> Result<Option<String>
             next.extra.insert(name.to_owned(), value.to_owned());
             Ok(Some(value.to_owned()))
         }
-        None if !listed && keys::similar(name).is_some() => Err(unknown_key(name)),
+        None if !listed && keys::similar(name).is_some_and(|meant| meant != name) => {
+            Err(unknown_key(name))
+        }
         None if !listed => Ok(None),
         _ => Err(format!(
             "{name} cannot be changed while the server runs, only in its file"

@@ -35,7 +35,7 @@ pub struct Header<'a> {
 impl<'a> Header<'a> {
     /// A header in which all fields are missing.
     #[inline]
-    pub(super) fn empty(serialize: SerializeType) -> Self {
+    pub(crate) fn empty(serialize: SerializeType) -> Self {
         Self {
             code: 0,
             version: 0,

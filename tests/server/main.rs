@@ -14,6 +14,8 @@ mod clients;
 mod cluster_test;
 mod codes;
 mod container;
+#[cfg(feature = "controller")]
+mod controller;
 mod current;
 mod cut_off;
 mod drain;

@@ -214,9 +214,12 @@ fn file_that_cannot_be_read_ends_with_255() {
 }
 
 #[test]
-fn embedded_controller_ends_with_255() {
+fn jraft_controller_ends_with_255() {
     let home = Home::new();
-    home.write_settings(&[("enableControllerInNamesrv", "true")]);
+    home.write_settings(&[
+        ("enableControllerInNamesrv", "true"),
+        ("controllerType", "jRaft"),
+    ]);
     let stderr = refusal(&home, PLAIN);
     // A controller without its old store would silently end failover.
     for part in [

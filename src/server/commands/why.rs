@@ -104,7 +104,7 @@ fn print(server: Option<&str>, explanation: &Explanation) -> i32 {
 }
 
 /// Names come from peers, so they must not move the cursor, begin a line or reverse the text.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     let mut printable = String::new();
     for c in text.chars() {
         let _ = match c {

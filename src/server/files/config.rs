@@ -150,13 +150,31 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
         ("configStorePath", &settings.config_store_path),
     ];
     let problem = |(key, path): (&str, &String)| {
-        let problem = atomic::check_writable(Path::new(path)).err()?;
+        let is_used = key != "kvConfigPath" || !settings.is_controller_alone();
+        let problem = atomic::check_writable(Path::new(path))
+            .err()
+            .filter(|_| is_used)?;
         Some(format!(
             "{key}={path} cannot be written, so changes by administrators will be refused: \
              {problem}"
         ))
     };
-    files.into_iter().filter_map(problem).collect()
+    let of_controller = settings
+        .has_controller()
+        .then(|| controller_warning(settings));
+    files
+        .into_iter()
+        .filter_map(problem)
+        .chain(of_controller.flatten())
+        .collect()
+}
+
+fn controller_warning(settings: &Settings) -> Option<String> {
+    let path = settings.controller_store_path();
+    let problem = atomic::check_writable(&Path::new(&path).join("file")).err()?;
+    Some(format!(
+        "controllerStorePath={path} cannot be written, so the controller cannot work: {problem}"
+    ))
 }
 
 /// Reads the key-value tables and their times, and returns them with a warning, if there is one.

@@ -1,6 +1,7 @@
 //! Whether this server is ready and has room, and which brokers and topics the cluster has lost.
 
 pub(super) mod absent;
+pub(super) mod controller;
 pub(super) mod outage;
 pub(super) mod periodic_log;
 pub(super) mod readiness;

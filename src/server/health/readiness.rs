@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::server::shared::Shared;
+use crate::server::shared::controller::{ControllerRef, NodeState};
 use crate::settings::Settings;
 
 /// How long `namesrv health` waits for a response.
@@ -17,6 +18,15 @@ pub(crate) fn not_ready(shared: &Shared) -> Option<&'static str> {
     let is_recent = |since_ms: u64| now_ms < since_ms + REGISTRATION_PERIOD_MS;
     if shared.lifecycle.is_leaving() {
         Some("the server is shutting down")
+    } else if snapshot.settings.is_controller_alone() {
+        // Not the leader's election: behind a Kubernetes service, peers reach only ready servers.
+        let has_failed =
+            |controller: &ControllerRef| controller.report.load().node.state == NodeState::Failed;
+        shared
+            .controller
+            .iter()
+            .any(has_failed)
+            .then_some("the controller has failed; /controller says why")
     } else if snapshot.is_ready(now_ms) {
         None
     } else if snapshot.waiting_since_ms.is_some_and(is_recent) {
@@ -38,7 +48,11 @@ pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
             "0.0.0.0" | "::" => "127.0.0.1",
             host => host,
         };
-        let found = (host, settings.listen_port).to_socket_addrs();
+        let port = match settings.is_controller_alone() {
+            true => settings.controller_members()?.own.port,
+            false => settings.listen_port,
+        };
+        let found = (host, port).to_socket_addrs();
         let address = found.ok().and_then(|mut found| found.next());
         let address = address.ok_or_else(|| format!("{host} has no address"))?;
         return TcpStream::connect_timeout(&address, RESPONSE_TIME)

@@ -60,7 +60,10 @@ pub(crate) fn flush() -> impl Fn() -> bool {
 }
 
 impl Recorder {
-    pub(crate) fn start(shared: &SharedRef, tables_path: TablesPath) -> io::Result<Arc<Self>> {
+    pub(crate) fn start(
+        shared: &SharedRef,
+        tables_path: Option<TablesPath>,
+    ) -> io::Result<Arc<Self>> {
         let recorder = Arc::new(Self {
             shared: Arc::clone(shared),
             state: Mutex::new(State {
@@ -68,6 +71,10 @@ impl Recorder {
                 searched: Weak::new(),
             }),
         });
+        // A controller alone has no tables.
+        let Some(tables_path) = tables_path else {
+            return Ok(recorder);
+        };
         let path = file::path(&tables_path.current());
         let (flush, flushes) = sync_channel(1);
         let own = Arc::clone(&recorder);

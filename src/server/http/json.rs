@@ -19,7 +19,7 @@ use crate::route::read::route::{RouteQuery, write_entries};
 use crate::route::snapshot::Snapshot;
 use crate::session::census::Listed;
 use crate::settings::Settings;
-use crate::settings::keys::{Effect, with_value};
+use crate::settings::keys::{Effect, in_use};
 use crate::wire::pace::Pace;
 
 /// Size after which a part of the page is sent.
@@ -193,7 +193,7 @@ pub(super) fn kv(snapshot: Arc<Snapshot>, window: Window) -> Response {
 pub(super) fn settings(snapshot: &Snapshot) -> Response {
     let settings = &snapshot.settings;
     let defaults = Settings::default_with(&settings.surroundings);
-    let rows = with_value().map(|key| SettingRow {
+    let rows = in_use(settings).map(|key| SettingRow {
         key: key.name,
         value: key.shown_value(settings),
         is_default: key.value(settings) == key.value(&defaults),

@@ -1,5 +1,6 @@
 //! `/metrics`: counters and table sizes in the format of Prometheus.
 
+mod controller;
 mod families;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,13 +34,17 @@ const JAVA_FIRST_BOUND_US: u64 = 1_000;
 /// The whole page.
 pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
     let mut page = Page::default();
-    page.requests(&shared);
-    page.connections(&shared);
-    page.tables(&shared).await;
-    page.outage(&Outage::of(&present).await);
-    page.changes(&shared);
-    page.queues(&shared);
-    page.server(&shared);
+    if !present.snapshot.settings.is_controller_alone() {
+        page.requests(&shared);
+        page.connections(&shared);
+        page.tables(&shared).await;
+        page.outage(&Outage::of(&present).await);
+        page.changes(&shared);
+        page.queues(&shared);
+        page.readiness(&shared);
+    }
+    page.controller(&shared);
+    page.process();
     let mut text = Vec::new();
     // Encoding fails only for a family without samples or name, and there is none.
     let _ = TextEncoder::new().encode(&page.0, &mut text);
@@ -181,10 +186,6 @@ impl Page {
             single(counters.upstream_queries.load(Ordering::Relaxed)),
         );
         self.counter_by(&families::REFUSED_TOTAL, counters.refused.all());
-        self.counter(
-            &families::LOG_LINES_DROPPED_TOTAL,
-            single(LOG_QUEUE.dropped_lines()),
-        );
     }
 
     fn queues(&mut self, shared: &Shared) {
@@ -223,9 +224,16 @@ impl Page {
         );
     }
 
-    fn server(&mut self, shared: &Shared) {
+    fn readiness(&mut self, shared: &Shared) {
         let is_ready = readiness::not_ready(shared).is_none();
         self.gauge(&families::UP, single(f64::from(u8::from(is_ready))));
+    }
+
+    fn process(&mut self) {
+        self.counter(
+            &families::LOG_LINES_DROPPED_TOTAL,
+            single(LOG_QUEUE.dropped_lines()),
+        );
         let names = families::BUILD_INFO.labels.iter().copied();
         let labels: Vec<_> = names.zip([env!("CARGO_PKG_VERSION"), "5.3.3"]).collect();
         self.gauge(&families::BUILD_INFO, [(&labels[..], 1.0)]);

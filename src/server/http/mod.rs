@@ -2,6 +2,7 @@
 
 mod brokers;
 mod clients;
+mod controller;
 mod evict;
 mod history;
 mod json;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use super::evict::evictable;
 use super::history::{History, lock};
 use super::json::{self, Window};
-use super::{brokers, clients, metrics, status, topics, why};
+use super::{brokers, clients, controller, metrics, status, topics, why};
 use crate::route::snapshot::Snapshot;
 use crate::server::health::readiness;
 use crate::server::health::recorder::Recorder;
@@ -48,6 +48,10 @@ pub(super) fn all(
     history: Arc<Mutex<History>>,
     recorder: &Arc<Recorder>,
 ) -> Router {
+    let of_tables = match shared.settings().is_controller_alone() {
+        true => Router::new(),
+        false => tables(),
+    };
     Router::new()
         .route("/", file("text/html", include_str!("assets/index.html")))
         .route(
@@ -59,6 +63,18 @@ pub(super) fn all(
         .route("/views.js", script(include_str!("assets/views.js")))
         .route("/page.js", script(include_str!("assets/page.js")))
         .route("/status", get(show_status))
+        .route("/controller", get(controller::summary))
+        .route("/controller-groups", get(controller::groups))
+        .merge(of_tables)
+        .route("/settings", get(settings))
+        .with_state(Arc::clone(&shared))
+        .layer(Extension(history))
+        .layer(Extension(Arc::clone(recorder)))
+        .merge(health_and_metrics(shared, recorder))
+}
+
+fn tables() -> Router<SharedRef> {
+    Router::new()
         .route("/clusters", get(clusters))
         .route("/brokers", get(list_brokers))
         .route("/topics", get(list_topics))
@@ -69,11 +85,6 @@ pub(super) fn all(
         .route("/reads", get(clients::reads))
         .route("/absent-topics", get(clients::absent_topics))
         .route("/kv", get(kv))
-        .route("/settings", get(settings))
-        .with_state(Arc::clone(&shared))
-        .layer(Extension(history))
-        .layer(Extension(Arc::clone(recorder)))
-        .merge(health_and_metrics(shared, recorder))
 }
 
 fn file(media_type: &str, text: &'static str) -> MethodRouter<SharedRef> {
@@ -187,7 +198,9 @@ async fn explain(
         let (present, events) = (recorder.present(), lock(&history).events());
         let not_ready = readiness::not_ready(&shared);
         let census = shared.census();
-        pieces.object(&why::explain(&present, &query, &events, &census, not_ready).await)
+        let mut explanation = why::explain(&present, &query, &events, &census, not_ready).await;
+        explanation.add_elections(&shared);
+        pieces.object(&explanation)
     })
 }
 

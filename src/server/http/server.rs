@@ -50,7 +50,10 @@ struct Site {
 
 /// Starts the HTTP server. Returns the address of the status page, if there is one. If a port is in
 /// use, the server starts without it and tries again later.
-pub(crate) fn start(shared: &SharedRef, tables_path: TablesPath) -> io::Result<Option<SocketAddr>> {
+pub(crate) fn start(
+    shared: &SharedRef,
+    tables_path: Option<TablesPath>,
+) -> io::Result<Option<SocketAddr>> {
     let settings = &shared.published.load().settings;
     if !settings.has_http() {
         return Ok(None);

@@ -11,6 +11,7 @@ use crate::route::kv::drain::Drain;
 use crate::route::read::overview::ClusterSize;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
+use crate::server::health::controller::Summary;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::fallback_warning;
@@ -51,6 +52,10 @@ pub(super) struct Status<'a> {
     topics: usize,
     clusters: usize,
     connections: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    controller: Option<Summary>,
+    /// Whether the process is `namesrv controller`, which has no routes.
+    is_controller_alone: bool,
     #[serde(flatten)]
     report: Report,
 }
@@ -67,6 +72,14 @@ pub(super) async fn status<'a>(
     let settings = &snapshot.settings;
     let mut linked = outage.problems();
     linked.extend(without_master(&sizes));
+    let controller = Summary::of(shared).map(|(summary, _)| summary);
+    let of_controller = controller.iter().flat_map(|summary| &summary.problems);
+    linked.extend(of_controller.map(|text| (text.clone(), "#controller")));
+    let is_controller_alone = settings.is_controller_alone();
+    let address = match controller.as_ref().filter(|_| is_controller_alone) {
+        Some(summary) => summary.node.address.clone(),
+        None => format!("{}:{}", settings.bind_address, settings.listen_port),
+    };
     let problems = problems(shared, &linked, &report);
     let mut notices = notices(snapshot);
     notices.extend(old_clients(shared, snapshot).await);
@@ -77,7 +90,7 @@ pub(super) async fn status<'a>(
             .iter()
             .filter_map(|core| core.io.get().copied())
             .collect(),
-        address: format!("{}:{}", settings.bind_address, settings.listen_port),
+        address,
         uptime_seconds: shared.clock.up_ms() / 1000,
         problems,
         notices: notices.iter().map(|(text, _)| text.clone()).collect(),
@@ -97,6 +110,8 @@ pub(super) async fn status<'a>(
         topics,
         clusters: sizes.len(),
         connections: shared.connections.load(Ordering::Relaxed),
+        controller,
+        is_controller_alone,
         report,
     }
 }

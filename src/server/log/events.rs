@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use tracing::{info, warn};
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -72,8 +72,12 @@ pub(crate) fn start(target: &LogTarget) -> io::Result<FlushGuard> {
         .with_writer(|| &*LOG_QUEUE)
         .with_ansi(false)
         .with_target(false);
+    // openraft logs an error for each missed heartbeat. The controller reports its state itself.
+    let filter = Targets::new()
+        .with_default(LevelFilter::INFO)
+        .with_target("openraft", LevelFilter::OFF);
     let _ = tracing_subscriber::registry()
-        .with(LevelFilter::INFO)
+        .with(filter)
         .with(lines)
         .with(KeepRecent)
         .try_init();
@@ -268,15 +272,19 @@ fn shown(peer: Option<SocketAddr>) -> String {
 
 /// Logs a request that has changed something, or was refused.
 pub(crate) fn audited(peer: Option<SocketAddr>, audited: Audited) {
+    let mut names = request::ALL.iter();
+    let name = names.find(|(known, _)| *known == audited.record.request);
+    audited_as(name.map_or("unknown", |(_, name)| name), peer, audited);
+}
+
+/// [`audited`] for a request with this name.
+pub(crate) fn audited_as(request: &str, peer: Option<SocketAddr>, audited: Audited) {
     let AuditRecord {
         request: code,
         account,
         subject,
         refusal,
     } = audited.record;
-    let mut names = request::ALL.iter();
-    let name = names.find(|(known, _)| *known == code);
-    let request = name.map_or("unknown", |(_, name)| *name);
     let peer = shown(peer);
     // The status page has these as "broker registered", "topics changed" and "broker removed".
     let has_own_event = matches!(code, request::REGISTER_BROKER | request::UNREGISTER_BROKER);

@@ -300,7 +300,7 @@ impl Client {
 }
 
 /// [`Header`] skips the remark, because a server never needs it.
-fn remark_of(frame: &Frame<'_>) -> Option<String> {
+pub(crate) fn remark_of(frame: &Frame<'_>) -> Option<String> {
     /// Position of the remark's length in a binary header.
     const LENGTH_AT: usize = 13;
     match frame.serialize {

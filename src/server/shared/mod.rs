@@ -3,6 +3,11 @@
 
 pub(super) mod backlog;
 pub(super) mod budgets;
+#[cfg_attr(
+    not(feature = "controller"),
+    allow(dead_code, reason = "only the controller reads all of it")
+)]
+pub(super) mod controller;
 pub(super) mod counters;
 pub(super) mod lifecycle;
 pub mod mailbox;
@@ -27,10 +32,12 @@ use crate::route::snapshot::Snapshot;
 use crate::session::census::{Census, Report, SharedCensus};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
+use crate::settings::Settings;
 use crate::settings::limits::Limits;
 use crate::transport::ServerConfigs;
 use backlog::Backlog;
 use budgets::Budgets;
+use controller::ControllerRef;
 use counters::{CoreNumbers, Latencies, NamedCounters};
 use lifecycle::Lifecycle;
 use mailbox::Mailbox;
@@ -70,6 +77,7 @@ pub(super) struct Shared {
     pub(super) counters: Counters,
     /// Brokers that joined and left, with the time, for the status page.
     pub(super) membership: SegQueue<(i64, Event)>,
+    pub(super) controller: Option<ControllerRef>,
 }
 
 /// How other threads reach a core.
@@ -125,6 +133,11 @@ impl Default for CoreShared {
 }
 
 impl Shared {
+    /// The settings in force. Not for serving cores, which have a snapshot.
+    pub(super) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&self.published.load().settings)
+    }
+
     /// Tells every core that the process is to stop.
     pub(super) fn stop(&self) {
         self.lifecycle.stop();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chrono::{TimeDelta, Utc};
 
+use super::alone;
 use super::checks::{self, Plan};
 use super::cli::{Cli, Command};
 use super::inputs::{Inputs, Review, is_empty};
@@ -20,6 +21,7 @@ use crate::server::log::events;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
 use crate::server::{complain, say};
+use crate::settings::controller::Program;
 use crate::settings::launch::Launch;
 use crate::settings::limits::{Limits, TableMemory};
 use crate::settings::print;
@@ -101,7 +103,15 @@ fn check(options: &Cli) -> i32 {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
                 plan.warnings.extend(events::check(&plan.settings.log));
-                if let Err(found) = checks::check(&plan) {
+                let controller_port = checks::controller_port_problem(&plan.settings);
+                let is_alone = plan.settings.is_controller_alone();
+                is_port_in_use = is_alone && controller_port.is_some();
+                plan.warnings.extend(controller_port);
+                let found = match is_alone {
+                    true => alone::check(&plan).err(),
+                    false => checks::check(&plan).err(),
+                };
+                if let Some(found) = found {
                     // A running server must stop first, but its new settings can be checked before.
                     is_port_in_use = found.port_in_use.is_some();
                     plan.warnings.extend(found.port_in_use);
@@ -151,9 +161,11 @@ fn start(options: &Cli, inherited: Inherited) -> Result<i32, Vec<String>> {
     if plan.settings.log != LogTarget::Stderr {
         warnings.for_each(|warning| complain(&warning));
     }
-    Ok(run::run(&plan, inherited, |current| {
-        rereader.reload(current)
-    }))
+    let reload = |current: &_| rereader.reload(current);
+    match plan.settings.is_controller_alone() {
+        true => alone::run(&plan, reload),
+        false => Ok(run::run(&plan, inherited, reload)),
+    }
 }
 
 struct Prepared {
@@ -176,9 +188,10 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
     warnings.extend(options.warnings());
     let memory_bytes = rt::memory_limit_bytes();
     let limits = Limits::with_settings(&settings).fit_into(memory_bytes);
-    match load_kv(&settings, &limits) {
-        Ok((_, warning)) => warnings.extend(warning),
-        Err(problem) => problems.push(problem),
+    match (!settings.is_controller_alone()).then(|| load_kv(&settings, &limits)) {
+        Some(Ok((_, warning))) => warnings.extend(warning),
+        Some(Err(problem)) => problems.push(problem),
+        None => {}
     }
     let launch = Launch::new(inputs.file.as_deref(), &inputs.defines, &settings);
     let rereader = Rereader {
@@ -218,5 +231,9 @@ fn inputs(options: &Cli) -> Inputs {
     Inputs {
         file: options.config_file.clone(),
         defines: options.defines(),
+        program: match options.is_of_controller {
+            true => Program::ControllerAlone,
+            false => Program::NameServer,
+        },
     }
 }

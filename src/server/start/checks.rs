@@ -12,6 +12,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::port::{Inherited, Port};
 use crate::rt;
+use crate::server::shared::controller::Descriptors;
 use crate::server::tls::Tls;
 use crate::settings::Settings;
 use crate::settings::launch::Launch;
@@ -24,7 +25,7 @@ const ENOUGH_CORES: usize = 8;
 /// Descriptors that each core needs: rings, their events, a listener, sockets to its thread for TLS.
 const CORE_DESCRIPTORS: usize = 10;
 /// Descriptors for everything else but clients: files, notices to brokers.
-const OTHER_DESCRIPTORS: usize = 256;
+pub(super) const OTHER_DESCRIPTORS: usize = 256;
 /// Without descriptors for at least this many connections, the server does not start.
 const MIN_CONNECTIONS: usize = 256;
 /// With at least this many CPUs, the writer gets a CPU of its own.
@@ -57,6 +58,7 @@ pub(crate) struct Checked {
     pub(crate) addr: SocketAddr,
     pub(super) port: Port,
     pub(super) max_connections: usize,
+    pub(super) controller_descriptors: Descriptors,
     pub(super) tls: Tls,
 }
 
@@ -128,6 +130,7 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     drop(inherited);
     let spare = |(_, kept): &(_, Inherited)| kept.len().saturating_sub(cpus.serving.len());
     let max_connections = max_connections.saturating_sub(wanted.iter().map(spare).sum());
+    let controller_descriptors = Descriptors::share_of(max_connections, &plan.settings);
     let mut ports = wanted.into_iter().map(|(addr, mut inherited)| {
         let reserved = reserve_port(addr, &mut inherited).map_err(|error| {
             let problem = cannot_listen(addr, &plan.settings, &error);
@@ -150,7 +153,8 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
             cpus,
             addr: SocketAddr::new(addr.ip(), port.port),
             port,
-            max_connections,
+            max_connections: max_connections - controller_descriptors.total(),
+            controller_descriptors,
             tls,
         }),
         _ => Err(Problems {
@@ -184,6 +188,19 @@ pub(super) fn check_address(settings: &Settings, problems: &mut Vec<String>) {
     {
         problems.push(cannot_listen(addr, settings, &error));
     }
+}
+
+/// Why the controller could not open its port now.
+pub(super) fn controller_port_problem(settings: &Settings) -> Option<String> {
+    let members = settings
+        .controller_members()
+        .ok()
+        .filter(|_| settings.has_controller())?;
+    let addr = SocketAddr::new(resolve(settings, &mut Vec::new())?.ip(), members.own.port);
+    let error = rt::listen_alone(addr).err()?;
+    Some(format!(
+        "the controller cannot listen on {addr} now: {error}"
+    ))
 }
 
 pub(super) fn is_loopback(settings: &Settings) -> bool {
@@ -264,7 +281,7 @@ fn assign_cpus(plan: &Plan, problems: &mut Vec<String>) -> Cpus {
 
 /// Number of connections that there are descriptors for, after `own` are subtracted, and at most
 /// `wanted`.
-fn check_descriptors(wanted: usize, own: usize, problems: &mut Vec<String>) -> usize {
+pub(super) fn check_descriptors(wanted: usize, own: usize, problems: &mut Vec<String>) -> usize {
     let (soft, hard) = rt::raise_descriptor_limit((wanted + own) as u64);
     let needed = own + MIN_CONNECTIONS;
     if soft < needed as u64 {
@@ -277,7 +294,7 @@ fn check_descriptors(wanted: usize, own: usize, problems: &mut Vec<String>) -> u
     wanted.min((soft as usize).saturating_sub(own))
 }
 
-fn resolve(settings: &Settings, problems: &mut Vec<String>) -> Option<SocketAddr> {
+pub(super) fn resolve(settings: &Settings, problems: &mut Vec<String>) -> Option<SocketAddr> {
     let host = settings.bind_address.trim_matches(['[', ']']);
     let port = settings.listen_port;
     if let Ok(ip) = host.parse::<IpAddr>() {

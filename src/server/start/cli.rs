@@ -48,7 +48,11 @@ pub struct Cli {
 
     /// Log file, or stderr
     #[arg(long, value_name = "FILE")]
-    log: Option<String>,
+    pub(super) log: Option<String>,
+
+    /// Whether the command line has `controller`
+    #[arg(skip)]
+    pub(super) is_of_controller: bool,
 
     /// The servers for a command. A server accepts it without effect, as Java's does
     #[arg(
@@ -136,7 +140,8 @@ impl Cli {
     }
 
     fn meant_by(&self, word: &str) -> Option<String> {
-        const COMMANDS: [&str; 8] = [
+        const COMMANDS: [&str; 9] = [
+            "controller",
             "health",
             "diff",
             "drain",

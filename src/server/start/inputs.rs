@@ -12,7 +12,8 @@ use nix::unistd::{Uid, User};
 use crate::server::files::config;
 use crate::server::tls::Tls;
 use crate::settings::accounts::{Accounts, SignedRequests};
-use crate::settings::load::{Finding, Sources, load};
+use crate::settings::controller::Program;
+use crate::settings::load::{Finding, Sources, load, load_for};
 use crate::settings::values::TlsMode;
 use crate::settings::{Settings, Surroundings, text};
 
@@ -22,6 +23,7 @@ pub(super) struct Inputs {
     /// The argument of `-c`.
     pub(super) file: Option<String>,
     pub(super) defines: Vec<(String, String)>,
+    pub(super) program: Program,
 }
 
 /// Settings, and all that is wrong with them. They may be used only if there are no problems.
@@ -75,7 +77,7 @@ impl Inputs {
             .config_file;
         let tls_file = fs::read(&tls_path);
         sources.tls_file = tls_file.as_deref().ok();
-        let loaded = load(&sources, &surroundings, &Path::exists);
+        let loaded = load_for(self.program, &sources, &surroundings, &Path::exists);
         let path = self.file.as_deref().unwrap_or_default();
         let describe = |finding: &Finding| finding.in_files(path, &tls_path);
         let mut problems: Vec<_> = loaded.problems.iter().map(describe).collect();

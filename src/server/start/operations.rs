@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Subcommand};
 
 use super::cli::Cli;
+use super::controller_cli::ControllerOptions;
 use super::inputs::Review;
 use super::pages;
 use crate::route::kv::drain::Drain;
@@ -41,6 +42,9 @@ pub(super) enum Operation {
         #[arg(value_name = "HOST:PORT")]
         pages: Vec<String>,
     },
+
+    /// Run the controller alone, as `mqcontroller` does, or send a command to running controllers
+    Controller(ControllerOptions),
 }
 
 #[derive(Debug, Args)]
@@ -101,7 +105,10 @@ pub(super) fn parse(
         operation = Some(Operation::from_arg_matches(&matches)?);
         matches.remove_subcommand();
     }
-    let options = Cli::from_arg_matches(&matches)?.check_spare_words()?;
+    let mut options = Cli::from_arg_matches(&matches)?.check_spare_words()?;
+    operation.take_if(
+        |operation| matches!(operation, Operation::Controller(own) if own.merge_into(&mut options)),
+    );
     Ok((options, operation))
 }
 
@@ -110,6 +117,7 @@ impl Operation {
     pub(super) fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
         match self {
             Self::Drain(drain) => drain.run(options, review),
+            Self::Controller(controller) => controller.run(options, review),
             Self::Undrain { target } => {
                 let (servers, identity) = reach(&target.servers, options, review)?;
                 let order = Order {

@@ -2,53 +2,42 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::iter;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use ahash::RandomState;
-use arc_swap::{ArcSwap, ArcSwapOption};
-use crossbeam::queue::SegQueue;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
+use super::assemble::{
+    Capacity, engine, random_hasher, share, spawn_writer, start_watchers, start_writer_core,
+    writer_task,
+};
 use super::checks::{Checked, Plan, STOP_LIMIT, check_with, cpu_list};
 use super::port::Inherited;
 use super::restore::fill;
 use crate::route::table::Table;
-use crate::route::writer::Writer;
-use crate::rt::{self, CoreHandle, Engine, IoPath, Queue};
-use crate::server::files::config::{Files, load_kv};
+use crate::rt::{self, CoreHandle, IoPath};
+use crate::server::controller::Controller;
+use crate::server::files::config::load_kv;
 use crate::server::files::tables_path::TablesPath;
 use crate::server::files::tables_save::Saver;
-use crate::server::health::{recorder, watchdog};
+use crate::server::health::recorder;
 use crate::server::http::server;
 use crate::server::log::{events, journal_queue, phrases};
 use crate::server::process::clock::Clock;
-use crate::server::process::progress::ProgressCounter;
 use crate::server::process::{systemd, threads};
 use crate::server::remote::client::Identity;
 use crate::server::remote::upstream;
 use crate::server::serve::core::Core;
-use crate::server::shared::backlog::Backlog;
-use crate::server::shared::budgets::Budgets;
-use crate::server::shared::lifecycle::Lifecycle;
-use crate::server::shared::mailbox::Mailbox;
-use crate::server::shared::save_status::Saving;
-use crate::server::shared::writer_inbox::WriterInbox;
-use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
-use crate::server::writer::notify::Notifier;
-use crate::server::writer::retired::RetiredSnapshots;
-use crate::server::writer::task::WriterTask;
+use crate::server::shared::{Shared, SharedRef};
 use crate::server::{complain, say};
-use crate::session::jobs::DigestKeys;
 use crate::settings::Settings;
-use crate::settings::values::Io;
 
 /// Exit status after a failed start, as in Java.
 pub(crate) const FAILED: i32 = 255;
@@ -105,12 +94,14 @@ pub(crate) fn run(
             shared,
             cores,
             saver,
+            controller,
             is_port_stored,
         }) => {
             reload_until_stop(&shared, &mut signals, read_settings);
             tracing::info!("received a signal, shutting down");
             systemd::notify(systemd::STOPPING);
             announce_stop(&shared, &mut signals);
+            controller.iter().for_each(Controller::stop);
             let limit = if is_port_stored {
                 hand_over(&shared, &mut signals);
                 HANDOVER_LIMIT
@@ -119,8 +110,9 @@ pub(crate) fn run(
             };
             shared.stop();
             // Cores notice the end only at their next sweep, for which new clients should not wait.
-            let is_over =
+            let are_cores_over =
                 || is_port_stored && shared.is_over() || cores.iter().all(CoreHandle::is_finished);
+            let is_over = || are_cores_over() && controller.iter().all(Controller::is_finished);
             finish(is_over, limit, &saver, &mut signals);
             0
         }
@@ -133,7 +125,7 @@ pub(crate) fn run(
 }
 
 /// Handles each SIGHUP, and returns at the first other signal.
-fn reload_until_stop(
+pub(super) fn reload_until_stop(
     shared: &Shared,
     signals: &mut Signals,
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
@@ -187,6 +179,7 @@ struct Running {
     shared: SharedRef,
     cores: Vec<CoreHandle>,
     saver: Saver,
+    controller: Option<Controller>,
     /// Whether systemd keeps the port open after this process.
     is_port_stored: bool,
 }
@@ -196,6 +189,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         Saver::start(&plan.settings, shared)
             .map_err(|error| format!("cannot start the thread that saves the tables: {error}"))
     })?;
+    let controller = Controller::start(&shared, checked.addr.ip(), checked.tls.client.clone())?;
     is_starting.store(false, Ordering::Relaxed);
     let is_port_stored = checked.port.store(&plan.settings);
     let serialize = plan.settings.serialize_type;
@@ -204,13 +198,12 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     let line =
         format!("The Name Server boot success. serializeType={serialize}, address {host}:{port}");
     say(&line);
-    match server::start(&shared, TablesPath::of(&plan.settings)) {
-        Ok(Some(page)) => say(&format!("Status page: http://{page}/")),
-        Ok(None) => {}
-        Err(error) => {
-            tracing::warn!(%error, "no status page and no metrics: the HTTP thread cannot start")
-        }
+    if controller.is_some() {
+        say(&format!(
+            "The ControllerManager boot success. serializeType={serialize}"
+        ));
     }
+    announce_page(server::start(&shared, Some(TablesPath::of(&plan.settings))));
     if !checked.addr.ip().is_loopback() {
         events::open_access(&plan.settings);
     }
@@ -232,14 +225,25 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         shared,
         cores,
         saver,
+        controller,
         is_port_stored,
     })
+}
+
+pub(super) fn announce_page(started: io::Result<Option<SocketAddr>>) {
+    match started {
+        Ok(Some(page)) => say(&format!("Status page: http://{page}/")),
+        Ok(None) => {}
+        Err(error) => {
+            tracing::warn!(%error, "no status page and no metrics: the HTTP thread cannot start")
+        }
+    }
 }
 
 /// The start may take a while, because it waits for the port or copies the tables of another server.
 /// Until it has ended, a signal to stop ends the process at once. The kernel alone would not do so in a
 /// container.
-fn handle_signals(is_starting: &Arc<AtomicBool>) -> io::Result<Signals> {
+pub(super) fn handle_signals(is_starting: &Arc<AtomicBool>) -> io::Result<Signals> {
     for signal in [SIGTERM, SIGINT] {
         flag::register_conditional_shutdown(signal, 0, Arc::clone(is_starting))?;
     }
@@ -250,7 +254,7 @@ fn handle_signals(is_starting: &Arc<AtomicBool>) -> io::Result<Signals> {
 
 /// `enableShutdownGracefully`: fails `/readyz`, and goes on serving for `shutdownWaitTimeSeconds`, so
 /// that load balancers can turn away first. A second signal ends this at once.
-fn announce_stop(shared: &Shared, signals: &mut Signals) {
+pub(super) fn announce_stop(shared: &Shared, signals: &mut Signals) {
     let settings = Arc::clone(&shared.published.load().settings);
     if !settings.enable_shutdown_gracefully {
         return;
@@ -282,7 +286,7 @@ fn hand_over(shared: &Shared, signals: &mut Signals) {
     }
 }
 
-fn has_stop_signal(signals: &mut Signals) -> bool {
+pub(super) fn has_stop_signal(signals: &mut Signals) -> bool {
     signals.pending().any(|signal| signal != SIGHUP)
 }
 
@@ -323,8 +327,7 @@ pub(crate) fn start<T>(
     before_serving: impl FnOnce(&SharedRef) -> Result<T, String>,
 ) -> Result<(SharedRef, Vec<CoreHandle>, T), String> {
     let (settings, limits) = (&plan.settings, &plan.limits);
-    let [a, b, c, d] = random_words()?;
-    let hasher = RandomState::with_seeds(a, b, c, d);
+    let hasher = random_hasher()?;
     let clock = Clock::start();
     let mut table = empty_table(plan, checked, &hasher)?;
     let mut identity = Identity::new(checked.tls.client.clone(), &settings.accounts);
@@ -332,30 +335,12 @@ pub(crate) fn start<T>(
     let follower = fill(settings, identity, &mut table, limits, clock);
     table.begin_service(clock.now());
     journal_queue::open(&mut table);
-    let cores = checked.cpus.serving.len();
-    let command_capacity = settings.default_thread_pool_queue_capacity as usize;
-    let shared = Arc::new(Shared {
-        clock,
-        published: Arc::new(ArcSwap::from_pointee(table.snapshot())),
-        writer_inbox: WriterInbox::new(command_capacity),
-        release_snapshots: Mailbox::new(1),
-        writer_beat: ProgressCounter::default(),
-        cores: iter::repeat_with(CoreShared::default).take(cores).collect(),
-        max_connections: checked.max_connections,
-        connections: AtomicUsize::new(0),
-        started_connections: AtomicU64::new(0),
-        saving: Saving::default(),
-        refused_reload: ArcSwapOption::empty(),
-        tls: checked.tls.server.clone().map(ArcSwap::new),
-        budgets: Budgets::new(limits, checked.max_connections),
-        backlog: Backlog::default(),
-        lifecycle: Lifecycle::default(),
-        counters: Counters::default(),
-        membership: SegQueue::new(),
-        keys: DigestKeys::new(random_words()?),
-        hasher,
-        limits: limits.clone(),
-    });
+    let capacity = Capacity {
+        cores: checked.cpus.serving.len(),
+        connections: checked.max_connections,
+        controller: checked.controller_descriptors,
+    };
+    let shared = share(plan, &table, capacity, &checked.tls, hasher, clock)?;
     let prepared = before_serving(&shared)?;
     let handles = start_cores(plan, checked, table, &shared)?;
     if let Some(follower) = follower {
@@ -364,12 +349,7 @@ pub(crate) fn start<T>(
         })?;
     }
     report_io_paths(&shared, &handles);
-    watchdog::start(&shared)
-        .map_err(|error| format!("cannot start the watchdog thread: {error}"))?;
-    let watched = checked.tls.watch(&plan.settings, &shared);
-    watched.map_err(|error| {
-        format!("cannot start the thread that checks the certificates: {error}")
-    })?;
+    start_watchers(plan, &checked.tls, &shared)?;
     Ok((shared, handles, prepared))
 }
 
@@ -415,11 +395,6 @@ fn start_cores(
     table: Table,
     shared: &SharedRef,
 ) -> Result<Vec<CoreHandle>, String> {
-    let vet = Arc::clone(&plan.vet);
-    let files = Files::start(shared, move |old, new| vet(old, new))
-        .map_err(|error| format!("cannot start the thread that writes files: {error}"))?;
-    let notifier = Notifier::start(&plan.settings, checked.tls.client.clone(), shared)
-        .map_err(|error| format!("cannot start the thread that notifies brokers: {error}"))?;
     let start_upstream = || {
         let capacity = shared.limits.upstream_queries;
         upstream::start(&plan.settings, checked.tls.client.clone(), capacity)
@@ -427,18 +402,7 @@ fn start_cores(
     let upstream = plan.settings.cluster_test.then(start_upstream).transpose();
     let upstream =
         upstream.map_err(|error| format!("cannot start the thread for clusterTest: {error}"))?;
-    let mut writer = Writer::with_launch(table, plan.launch.clone());
-    // Requests can wait out a stall that begins before the writer's thread has run.
-    writer.note_running(shared.clock.now(), 0);
-    let mut writer = Some(WriterTask {
-        shared: Arc::clone(shared),
-        writer,
-        notifier,
-        tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
-        files,
-        submitted_us: Vec::new(),
-        retired: RetiredSnapshots::default(),
-    });
+    let mut writer = Some(writer_task(plan, &checked.tls, table, shared)?);
     let cpus = &checked.cpus;
     if let Some(cpu) = cpus.writer
         && let Some(writer) = writer.take()
@@ -473,39 +437,4 @@ fn start_cores(
         handles.push(started.map_err(|e| format!("core {index} cannot start: {e}"))?);
     }
     Ok(handles)
-}
-
-fn spawn_writer(writer: WriterTask) {
-    rt::spawn(Queue::Urgent, writer.run(), |panic| {
-        threads::die("the writer", &panic)
-    });
-}
-
-fn engine(io: Io) -> Engine {
-    match io {
-        Io::Auto => Engine::Auto,
-        Io::IoUring => Engine::IoUring,
-        Io::Epoll => Engine::Epoll,
-    }
-}
-
-fn start_writer_core(cpu: Option<usize>, engine: Engine, writer: WriterTask) -> Result<(), String> {
-    let main = move || async move {
-        spawn_writer(writer);
-        std::future::pending::<()>().await;
-    };
-    // The writer's core never ends; the process waits only for the serving cores.
-    threads::spawn_core("namesrv-writer", cpu, engine, false, main)
-        .map(drop)
-        .map_err(|error| format!("the core of the writer cannot start: {error}"))
-}
-
-/// Random numbers that peers cannot guess, for hashes and digests.
-fn random_words<const N: usize>() -> Result<[u64; N], String> {
-    let mut words = [0; N];
-    for word in &mut words {
-        *word = getrandom::u64()
-            .map_err(|error| format!("the system has no random numbers: {error}"))?;
-    }
-    Ok(words)
 }

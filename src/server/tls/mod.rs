@@ -80,6 +80,7 @@ impl Tls {
 fn opens_connections(settings: &Settings) -> bool {
     settings.notify_min_broker_id_changed
         || settings.cluster_test
+        || settings.has_controller()
         || !settings.warm_from.0.is_empty()
 }
 

@@ -18,6 +18,7 @@ use crate::server::files::config::{Files, Written};
 use crate::server::log::{events, journal_queue, table_changed};
 use crate::server::process::progress::BEAT;
 use crate::server::process::slices::in_slices;
+use crate::server::shared::controller::CONTROLLER_CORE;
 use crate::server::shared::writer_inbox::{Message, Submitted};
 use crate::server::shared::{AddressedOutcome, SharedRef};
 use crate::wire::codes::response;
@@ -202,6 +203,12 @@ impl WriterTask {
                 }
                 Outcome::DoneWithRemark(remark) => events::settings_remark(remark),
                 _ => {}
+            }
+            if let Some(controller) = &self.shared.controller
+                && origin.core == CONTROLLER_CORE
+            {
+                let _ = controller.outcomes.push(outcome);
+                continue;
             }
             let core = &self.shared.cores[origin.core];
             core.outcomes.push((origin, outcome));

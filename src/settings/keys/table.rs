@@ -3,6 +3,7 @@
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
 use crate::settings::Settings;
+use crate::settings::controller::ENABLE_KEY;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
@@ -64,7 +65,7 @@ macro_rules! names {
     };
 }
 
-const fn key(
+pub(super) const fn key(
     name: &'static str,
     group: Group,
     kind: Kind,
@@ -81,7 +82,7 @@ const fn key(
 }
 
 /// A key without effect here.
-const fn ignored(
+pub(super) const fn ignored(
     name: &'static str,
     group: Group,
     java_type: JavaType,
@@ -113,9 +114,10 @@ const NO_SEMAPHORE: &str = "notifications to brokers have a bounded queue of the
 const OWN_LIMITS: &str = "unsent answers are limited per connection and in all";
 const NO_CLIENT: &str = "connections that this server opens do not use it";
 
-const RANGES: &str = "address ranges like 10.0.0.0/8,::1, without bits behind the prefix";
+pub(super) const RANGES: &str =
+    "address ranges like 10.0.0.0/8,::1, without bits behind the prefix";
 
-const INT_MAX: i64 = i32::MAX as i64;
+pub(super) const INT_MAX: i64 = i32::MAX as i64;
 const DAY_MS: i64 = 86_400_000;
 
 #[rustfmt::skip] // one row, one paragraph: a table that can be read down its columns
@@ -157,18 +159,17 @@ pub static KEYS: &[Key] = &[
     key("notifyMinBrokerIdChanged", Namesrv, Kind::Bool(field!(notify_min_broker_id_changed)),
         AtOnce, "notify brokers when the lowest id in their group changes (905)"),
     key(
-        "enableControllerInNamesrv",
+        ENABLE_KEY,
         Namesrv,
-        Kind::Formatted {
-            form: "false: this server has no controller. Stop the Java NameServer, and run \
-                   `mqcontroller -c` with its unchanged file, on its host and as the same user: a \
-                   controller without its store never fails over. Then give this server a copy of the \
-                   file with false (docs/replace-java.md)",
-            get: |_| "false".to_owned(),
-            set: |_, text| text.eq_ignore_ascii_case("false").then_some(()),
-        },
-        Never,
-        "there is no embedded controller",
+        Kind::Bool(Place {
+            get: |s| s.stored(ENABLE_KEY) == Some(true),
+            set: |s, is_on| match is_on {
+                true => drop(s.inert.insert(ENABLE_KEY, is_on.to_string())),
+                false => drop(s.inert.remove(ENABLE_KEY)),
+            },
+        }),
+        AtRestart,
+        "also run the controller, which elects the master of each broker name",
     ),
     key("needWaitForService", Namesrv, Kind::Bool(field!(need_wait_for_service)), AtOnce,
         "refuse route requests for waitSecondsForService after the start"),
@@ -327,7 +328,7 @@ pub static KEYS: &[Key] = &[
     key("namesrv.adminAddress", Own,
         form!("auto, off or host:port ([::1]:port for IPv6)", admin_address), AtRestart,
         "where the status page, JSON tables, health and metrics are served; auto is 127.0.0.1 at \
-         listenPort + 10"),
+         listenPort + 10, or for a controller alone at its port + 1000"),
     key(
         "namesrv.metricsAddress",
         Own,

@@ -14,6 +14,10 @@ impl Conflicts {
         let mut found = Self::default();
         found.check_http_addresses(settings);
         found.check_tls(settings);
+        if settings.has_controller() {
+            found.problems.extend(settings.controller_problem());
+            found.warnings.extend(settings.controller_warning());
+        }
         found
     }
 

@@ -29,7 +29,7 @@ use crate::controller::{Batch, Groups};
 use network::Peers;
 pub(crate) use options::{HEARTBEAT_INTERVAL, MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions};
 use shared::Shared;
-pub(crate) use status::{CommitError, NotLeader, PeerStatus, Role, State, Status};
+pub(crate) use status::{CommitError, NotLeader, Role, State, Status};
 use types::Command;
 
 /// The replica stops when its last handle is dropped.

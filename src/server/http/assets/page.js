@@ -16,6 +16,8 @@ const pager = {
 };
 /* The rows of each filter in the view that was shown last. */
 let counted = {};
+/* A controller alone has no other list. */
+let firstView = "brokers";
 let newestRequest = 0, silentSince = null, timer = null;
 
 /* An address that was typed by hand may have a bare %, as in %RETRY%group. */
@@ -30,7 +32,7 @@ function decoded(text) {
 function place() {
   const [, name, part = "", search = ""] = location.hash.match(/^#?([^/?]*)(?:\/([^?]*))?(?:\?(.*))?$/);
   const view = VIEWS.get(name);
-  if (!view || view.list && !part) return { name: view?.list ?? "brokers", part: "", search: "" };
+  if (!view || view.list && !part) return { name: view?.list ?? firstView, part: "", search: "" };
   const isPartKnown = view.list || Object.hasOwn(view.filters ?? {}, part);
   return { name, part: isPartKnown ? decoded(part) : "", search: decoded(search) };
 }
@@ -85,11 +87,22 @@ async function showView() {
   $("view").dataset.place = hashOf(here);
 }
 
+/* Shows only the links to what this server has. */
+function showLinks({ controller, isControllerAlone }) {
+  if (isControllerAlone) firstView = "controller";
+  for (const link of document.querySelectorAll("#tools a, footer a")) {
+    const name = link.getAttribute("href").replace("#", "");
+    link.hidden = name.startsWith("controller") ? !controller
+      : isControllerAlone && !["status", "settings", "metrics", "readyz"].includes(name);
+  }
+}
+
 async function refresh() {
   if (!document.hidden) {
     try {
       const status = await get("status");
       silentSince = null;
+      showLinks(status);
       // Selected text stays selected.
       if (getSelection().isCollapsed) {
         keepingFocus(() => showStatus(status));
@@ -129,5 +142,6 @@ addEventListener("keydown", event => {
 });
 addEventListener("hashchange", () => followAddress().then(scrollToView));
 document.addEventListener("visibilitychange", refresh);
-followAddress();
+// Without an address, the status decides which view comes first.
+if (location.hash) followAddress();
 refresh().then(scrollToView);

@@ -14,7 +14,7 @@ export function showStatus(status) {
   showVerdict(status);
   document.title = `${status.problems.length ? "⚠ " : ""}${status.address} – namesrv`;
   $("address").textContent = status.address;
-  $("uptime").textContent = `version ${status.version} on ${status.io.join(" and ")}, up ${duration(status.uptimeSeconds)}`;
+  $("uptime").textContent = `version ${status.version}${status.io.length ? " on " : ""}${status.io.join(" and ")}, up ${duration(status.uptimeSeconds)}`;
   showNumbers(status);
   const isCut = status.events.length >= KEPT_EVENTS;
   $("events").replaceChildren(...grouped(status.events).slice(0, GROUPS).map(group =>
@@ -34,14 +34,17 @@ function setVerdict(kind, ...children) {
   if (next.textContent !== verdict.textContent) verdict.replaceChildren(...next.childNodes);
 }
 
-function showVerdict({ problems, notices, links, brokers, unconfirmedBrokers }) {
+const groupCount = controller => Object.values(controller.groups).reduce((sum, groups) => sum + groups);
+
+function showVerdict({ problems, notices, links, brokers, unconfirmedBrokers, controller, isControllerAlone }) {
   const linked = text => [text, Object.hasOwn(links, text) && [" ", make("a", { href: links[text] }, "Show")]];
   const list = (texts, kind) => texts.length > 0 && make("ul", { class: kind }, texts.map(text => make("li", {}, linked(text))));
-  const well = !brokers ? "Ready, without any broker yet"
+  const well = isControllerAlone ? `All well: ${count(groupCount(controller), "broker name has", "broker names have")} a master`
+    : !brokers ? "Ready, without any broker yet"
     : unconfirmedBrokers ? `No problem so far: ${number(brokers - unconfirmedBrokers)} of ${count(brokers, "broker")} confirmed`
     : `All well: ${count(brokers, "broker is", "brokers are")} up`;
   const title = problems.length > 1 ? `${problems.length} things need attention` : problems.length ? linked(problems[0]) : well;
-  setVerdict(problems.length ? "bad" : brokers ? "good" : "",
+  setVerdict(problems.length ? "bad" : brokers || isControllerAlone ? "good" : "",
     make("strong", {}, title), problems.length > 1 && list(problems), list(notices, "quiet"));
 }
 
@@ -52,6 +55,15 @@ function showNumbers(status) {
     make("h2", { class: "quiet" }, name),
     make("div", { class: "chart" }, make("div", {}, make("b", {}, value), make("div", { class: "quiet" }, note)), line(values)));
   const alarm = (amount, word, href) => amount > 0 && make("a", { class: "bad", href }, `${number(amount)} ${word}`);
+  if (status.isControllerAlone) {
+    const { controller } = status, { groups } = controller;
+    return $("numbers").replaceChildren(
+      tile("Leader", controller.leader ?? "none", `this is ${controller.id}, ${controller.state}`),
+      tile("Voters that respond", `${controller.reachableVoters} of ${controller.voters}`, `a change needs ${controller.quorum}`),
+      tile("Broker names", number(groupCount(controller)), alarm(groups.unknown_epoch, "not in the store", "#controller/unknown_epoch")
+        || alarm(groups.no_master, "without a master", "#controller/no_master") || "none without a master"),
+      tile("Can fail over", number(groups.ok), alarm(groups.no_failover, "without a slave in sync", "#controller/no_failover") || `${number(groups.no_slave)} without a slave`));
+  }
   $("numbers").replaceChildren(
     tile("Brokers", number(status.brokers), alarm(status.lost.length, "missing", "#brokers/missing") || `in ${count(status.clusters, "cluster")}`),
     tile("Topics", number(status.topics), alarm(status.lostTopics, "lost", "#topics/lost")
@@ -113,6 +125,8 @@ function describe({ message, fields }) {
       ["added", "removed", "changed"].filter(kind => fields[kind]).map(kind => `${kind} ${fields[kind]}`).join("; ")];
     case "connection closed": return `${fields.peer}: ${fields.why}`;
     case "broker drained": case "broker undrained": return [name(), fields.summary.slice(fields.broker.length)];
+    case "master elected": case "master elected outside the sync-state set":
+      return `${fields.broker}: broker ${fields.master}, epoch ${fields.epoch}`;
     case "change made": return `${fields.request} ${fields.subject} by ${sender}`;
     case "request refused": return `${fields.reason}: ${fields.request} ${fields.subject} by ${sender}`;
     default: return Object.entries(fields).map(([field, value]) => `${field} ${value}`).join(", ");

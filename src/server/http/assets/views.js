@@ -204,6 +204,40 @@ async function client({ part: address }, pager) {
   ];
 }
 
+/* The controller. */
+
+const GROUP_HEALTH = { unknown_epoch: "not in the store", no_master: "no master", no_failover: "no failover", no_slave: "no slave" };
+const LIVENESS = { dead: "silent", uncertain: "not heard yet" };
+const isBrokenGroup = row => ["unknown_epoch", "no_master"].includes(row.health);
+const groupMember = row => member => make("div", {}, `${member.brokerId} `, word(member.brokerAddr),
+  member.brokerId === row.masterBrokerId ? tag("master") : row.syncStateSet.includes(member.brokerId) ? tag("in sync") : tag("not in sync", "warn"),
+  member.liveness !== "alive" && tag(LIVENESS[member.liveness], member.liveness === "dead" ? "bad" : "warn"));
+const GROUP_COLUMNS = [
+  ["Broker name", row => [word(row.brokerName), row.health !== "ok" && tag(GROUP_HEALTH[row.health], isBrokenGroup(row) ? "bad" : "warn"),
+    isBrokenGroup(row) && note(row.explanation)]],
+  ["Cluster", row => word(row.cluster), "wide-only"],
+  ["Members", row => row.members.map(groupMember(row)), "members"],
+  ["Epoch", row => number(row.masterEpoch), "number"],
+];
+
+function controllerState(node) {
+  const title = node.isLeader ? `This controller, ${node.id}, is the leader.`
+    : node.leader ? `This controller, ${node.id}, follows ${node.leader}.` : `This controller, ${node.id}, has no leader (${node.state}).`;
+  const peer = peer => make("li", {}, `${peer.id} `, word(peer.address ?? "not listed"),
+    tag(peer.id === node.leader ? "leader" : peer.role === "outside" ? "not in the group" : peer.role), !peer.isReachable && tag("no response", "bad"));
+  return make("div", { class: node.leader ? "answer" : "answer wrong" }, make("b", {}, title),
+    node.voters > 0 && ` Voters that respond: ${node.reachableVoters} of ${node.voters}. A change needs ${node.quorum}.`,
+    node.advice && make("div", {}, node.advice), make("ul", {}, node.peers.map(peer)));
+}
+
+async function controller({ part, search }, pager, counts) {
+  const [node, page] = await Promise.all([
+    get("controller"), load(pager, "controller-groups", "groups", { search, health: part, counts: true })]);
+  Object.assign(counts, page.counts, { all: Object.values(page.counts).reduce((sum, groups) => sum + groups) });
+  const empty = search || part ? "Nothing found" : node.state === "running" ? "No broker has an id yet" : "Broker names are listed while the controller runs";
+  return [controllerState(node), table(pager, "controller-groups", GROUP_COLUMNS, page, empty, isBrokenGroup)];
+}
+
 /* Key-value tables and settings. */
 
 async function kv({ search }, pager) {
@@ -240,6 +274,10 @@ export const VIEWS = new Map(Object.entries({
     filters: { "": "All", problem: "Problems", lost: "Lost", unwritable: "Not writable", ok: "OK", removed: "Removed", asked: "Requested, but absent" },
   },
   clients: { show: clients, field: "Search", filters: { "": "All", client: "Applications", broker: "Brokers" } },
+  controller: {
+    show: controller, field: "Search",
+    filters: { "": "All", unknown_epoch: "Not in the store", no_master: "No master", no_failover: "No failover", no_slave: "No slave", ok: "OK" },
+  },
   kv: { show: kv, field: "Search" },
   settings: { show: settings, field: "Search" },
   broker: { show: broker, list: "brokers", field: "Search its topics" },

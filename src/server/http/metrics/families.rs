@@ -113,6 +113,42 @@ families! {
         "1 if /readyz answers ready, otherwise 0.";
     BUILD_INFO: GAUGE, "rocketmq_nameserver_build_info", &["version", "compatible_with"],
         "Always 1. The labels have the version.";
+    CONTROLLER_STATE: GAUGE, "rocketmq_controller_state", &["state"],
+        "1 for the state of this controller: waiting, running, exported or failed.";
+    CONTROLLER_HAS_LEADER: GAUGE, "rocketmq_controller_has_leader", &[],
+        "1 if this controller knows a leader that has a majority, otherwise 0.";
+    CONTROLLER_IS_LEADER: GAUGE, "rocketmq_controller_is_leader", &[],
+        "1 if this controller leads and has a majority, otherwise 0.";
+    CONTROLLER_TERM: GAUGE, "rocketmq_controller_term", &[],
+        "Raft's term, which grows with each election of a leader.";
+    CONTROLLER_VOTERS: GAUGE, "rocketmq_controller_voters", &[],
+        "Controllers that vote.";
+    CONTROLLER_REACHABLE_VOTERS: GAUGE, "rocketmq_controller_reachable_voters", &[],
+        "Voters that respond to this controller, including itself.";
+    CONTROLLER_QUORUM: GAUGE, "rocketmq_controller_quorum", &[],
+        "Voters that a change needs.";
+    CONTROLLER_GROUPS: GAUGE, "rocketmq_controller_groups", &["health"],
+        "Broker names, by health. unknown_epoch: the store is missing or outdated. no_master: the \
+         master is gone or silent. no_failover: no living slave is in sync. no_slave: the master is \
+         alone. All others are ok.";
+    CONTROLLER_MASTER_ID: GAUGE, "rocketmq_controller_master_id", &["cluster", "broker_name"],
+        "Id of the master, or 0 without one. Only the first 5,000 broker names have a series.";
+    CONTROLLER_MASTER_EPOCH: GAUGE, "rocketmq_controller_master_epoch", &["cluster", "broker_name"],
+        "Master epoch of the same broker names.";
+    CONTROLLER_SYNC_STATE_SET_SIZE: GAUGE, "rocketmq_controller_sync_state_set_size", &["cluster", "broker_name"],
+        "Brokers in their sync-state set, including the master.";
+    CONTROLLER_ELECTIONS_TOTAL: COUNTER, "rocketmq_controller_elections_total", &["result"],
+        "Elections that this controller has committed. elected: a broker of the sync-state set won. \
+         unclean: another broker won. no_master: nobody could take over.";
+    CONTROLLER_REQUESTS_TOTAL: COUNTER, "rocketmq_controller_requests_total", &["request"],
+        "Requests to the controller's port.";
+    CONTROLLER_REFUSED_TOTAL: COUNTER, "rocketmq_controller_refused_total", &["what"],
+        "Requests, notices and connections that the controller refused or dropped, and commits \
+         that failed.";
+    CONTROLLER_CONNECTIONS: GAUGE, "rocketmq_controller_connections", &[],
+        "Open connections to the controller's port.";
+    CONTROLLER_CONNECTIONS_LIMIT: GAUGE, "rocketmq_controller_connections_limit", &[],
+        "Connections that may be open there at once.";
 }
 
 #[cfg(test)]

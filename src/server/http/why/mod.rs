@@ -3,6 +3,7 @@
 
 mod absent;
 mod causes;
+mod elections;
 mod nearest;
 mod routed;
 
@@ -11,9 +12,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::topics::Absence;
+use crate::server::health::absent::topics::Fate;
+use crate::server::health::controller::Summary;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Obstacle, Target};
 use crate::server::log::recent::LogEvent;
+use crate::server::shared::Shared;
 use crate::session::census::Report;
 
 #[derive(Deserialize)]
@@ -60,6 +64,9 @@ pub(super) struct Explanation<'a> {
     queues: Vec<Queues<'a>>,
     /// The queues that producers choose, by broker name.
     targets: BTreeMap<&'a str, Target>,
+    /// Broker names of the topic that have no master, or have left with it.
+    #[serde(skip)]
+    without_master: Vec<&'a str>,
 }
 
 /// The queues of a topic at one broker name, as they are registered.
@@ -92,6 +99,15 @@ impl<'a> Explanation<'a> {
             brokers: 0,
             queues: Vec::new(),
             targets: BTreeMap::new(),
+            without_master: Vec::new(),
+        }
+    }
+
+    /// Adds what this server's controller knows, if it has one.
+    pub(super) fn add_elections(&mut self, shared: &Shared) {
+        if let Some((summary, report)) = Summary::of(shared) {
+            self.reasons
+                .extend(elections::reasons(&self.without_master, &summary, &report));
         }
     }
 }
@@ -108,7 +124,12 @@ pub(super) async fn explain<'a>(
     let mut explanation = if let Some(id) = present.snapshot.topic_id(topic) {
         routed::explain(present, query, id, events, census)
     } else if let Some(vanished) = present.absent.topics.get(topic) {
-        absent::vanished(present, vanished)
+        let mut explanation = absent::vanished(present, vanished);
+        if let (Verdict::Lost, Fate::BrokerLeft(broker, _)) = (explanation.verdict, &vanished.fate)
+        {
+            explanation.without_master.push(broker);
+        }
+        explanation
     } else {
         absent::never_seen(present, topic).await
     };

@@ -64,6 +64,8 @@ pub(super) fn explain<'a>(
     reasons.extend(unread_queues(&route, &choice));
     reasons.extend(old_clients(snapshot, topic, &rows, census));
     reasons.extend(unconfirmed(snapshot, id));
+    let without_master = rows.iter().filter(|row| !row.broker_addrs.contains_key(&0));
+    explanation.without_master = without_master.map(|row| row.broker_name).collect();
     explanation.brokers = rows.len();
     let limit = query.limit.unwrap_or(json::ROWS);
     rows.sort_by_key(|row| row.is_writable());

@@ -1,0 +1,139 @@
+//! `namesrv controller status`, `export` and `drop-peer`: requests to the ports of running controllers.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use super::why::printable;
+use crate::server::health::controller::Summary;
+use crate::server::process::threads::on_each;
+use crate::server::remote::client::{Client, Identity, Request};
+use crate::server::{complain, say};
+use crate::session::controller::{DROP_PEER, EXPORT, PEER_ID, STATUS};
+use crate::settings::controller::{Members, Peer};
+use crate::wire::codes::response;
+
+const STATUS_LIMIT: Duration = Duration::from_secs(5);
+/// Longer than the controller waits for its peers.
+const CHANGE_LIMIT: Duration = Duration::from_secs(90);
+
+/// Exit statuses.
+const DONE: i32 = 0;
+const PROBLEM: i32 = 1;
+const NO_RESPONSE: i32 = 2;
+
+/// Prints a line for each controller, and the problems that they report.
+pub(crate) fn status(members: &Members, identity: &Identity) -> i32 {
+    let summaries = on_each(&members.all, |peer| {
+        let request = Request {
+            code: STATUS,
+            ext: &[],
+        };
+        let text = ask(peer, request, STATUS_LIMIT, identity)?.map_err(io::Error::other)?;
+        serde_json::from_str::<Summary>(&text).map_err(io::Error::other)
+    });
+    for (peer, summary) in members.all.iter().zip(&summaries) {
+        let state = summary
+            .as_ref()
+            .map_or_else(|error| format!("no response: {error}"), describe);
+        say(&printable(&format!(
+            "{} {}: {state}",
+            peer.id, peer.address
+        )));
+    }
+    let responded: Vec<_> = summaries.iter().flatten().collect();
+    let leader = responded.iter().find(|summary| summary.node.is_leader);
+    let mut problems: Vec<&String> = Vec::new();
+    for summary in &responded {
+        // Followers may lag, so only the leader judges the groups.
+        let all = summary.problems.iter();
+        let is_judge = summary.node.is_leader || leader.is_none();
+        for problem in
+            all.filter(|problem| is_judge || Some(*problem) == summary.node.advice.as_ref())
+        {
+            if !problems.contains(&problem) {
+                problems.push(problem);
+            }
+        }
+    }
+    for problem in &problems {
+        say(&printable(problem));
+    }
+    match responded.len() {
+        0 => NO_RESPONSE,
+        count if count == summaries.len() && leader.is_some() && problems.is_empty() => DONE,
+        _ => PROBLEM,
+    }
+}
+
+fn describe(summary: &Summary) -> String {
+    let role = match &summary.node.leader {
+        _ if summary.node.is_leader => "leader".to_owned(),
+        Some(leader) => format!("follows {leader}"),
+        None => format!("{}, no leader", <&str>::from(summary.node.state)),
+    };
+    let (reachable, voters) = (summary.reachable_voters, summary.voters);
+    let groups: usize = summary.groups.values().sum();
+    format!("{role}; voters that respond: {reachable} of {voters}; broker names: {groups}")
+}
+
+pub(crate) fn export(members: &Members, identity: &Identity) -> i32 {
+    change(
+        &members.own,
+        Request {
+            code: EXPORT,
+            ext: &[],
+        },
+        identity,
+    )
+}
+
+pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity) -> i32 {
+    let request = Request {
+        code: DROP_PEER,
+        ext: &[(PEER_ID, id)],
+    };
+    change(&members.own, request, identity)
+}
+
+fn change(peer: &Peer, request: Request<'_>, identity: &Identity) -> i32 {
+    match ask(peer, request, CHANGE_LIMIT, identity) {
+        Ok(Ok(report)) => {
+            report.lines().for_each(|line| say(&printable(line)));
+            DONE
+        }
+        Ok(Err(refusal)) => {
+            refusal.lines().for_each(|line| complain(&printable(line)));
+            PROBLEM
+        }
+        Err(error) => {
+            complain(&printable(&format!(
+                "{} {}: {error}. This command needs the running controller; `namesrv controller \
+                 status` shows its state",
+                peer.id, peer.address
+            )));
+            NO_RESPONSE
+        }
+    }
+}
+
+/// The inner error is the controller's refusal.
+fn ask(
+    peer: &Peer,
+    request: Request<'_>,
+    limit: Duration,
+    identity: &Identity,
+) -> io::Result<Result<String, String>> {
+    let mut client = Client::connect(&peer.address, Instant::now() + limit, identity)?;
+    let mut result = Ok(String::new());
+    client.ask_all(&[request], |_, response| {
+        result = match response.code {
+            response::SUCCESS => Ok(response.body.to_owned()),
+            response::REQUEST_CODE_NOT_SUPPORTED => {
+                Err("it runs Java's controller, or another program".to_owned())
+            }
+            _ => Err(response.remark.to_owned()),
+        };
+        Ok(())
+    })?;
+    Ok(result)
+}

@@ -1,0 +1,147 @@
+//! The leader's loop: takes the waiting requests, confirms that this node leads, decides, commits, and
+//! only then responds and notifies. One batch is in flight, and whatever arrives meanwhile forms the next.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::node::{Node, options};
+use super::notices::Notifier;
+use super::queue::Waiting;
+use super::replica::{CommitError, Replica};
+use crate::controller::{Decision, Election, Response, TICK_MS};
+use crate::wire::codes::response::SYSTEM_ERROR;
+
+const TICK: Duration = Duration::from_millis(TICK_MS);
+
+/// Gives the rules the time and the settings, also while a commit is in flight.
+pub(super) async fn tick(node: &Node) {
+    loop {
+        sleep(TICK).await;
+        update_rules(node);
+        node.rules.borrow_mut().tick(&node.groups(), node.now_ms());
+        node.has_work.notify_one();
+    }
+}
+
+fn update_rules(node: &Node) {
+    let (mut rules, now_ms) = (node.rules.borrow_mut(), node.now_ms());
+    rules.set_options(options(&node.shared.settings()));
+    rules.request_waited(node.queue.borrow().longest_wait_ms(now_ms), now_ms);
+}
+
+pub(super) async fn follow_leadership(node: &Node, replica: &Replica) {
+    let mut status = replica.status();
+    let mut known_term = None;
+    loop {
+        let leading_term = {
+            let status = status.borrow_and_update();
+            status.is_leader.then_some(status.term)
+        };
+        if leading_term != known_term {
+            known_term = leading_term;
+            let mut rules = node.rules.borrow_mut();
+            match leading_term {
+                Some(_) => rules.became_leader(node.now_ms()),
+                None => rules.lost_leadership(node.now_ms()),
+            }
+        }
+        if status.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+pub(super) async fn run(node: &Node, replica: &Replica, notifier: &Rc<Notifier>) {
+    loop {
+        if node.queue.borrow().is_empty() && !has_due_elections(node) {
+            node.has_work.notified().await;
+            continue;
+        }
+        let batch = node.queue.borrow_mut().begin_batch();
+        let result = commit(node, replica, &batch).await;
+        update_rules(node);
+        node.queue.borrow_mut().end_batch();
+        let callers = batch.into_iter().map(|waiting| waiting.caller);
+        match result {
+            Ok(decision) => {
+                for notice in decision.notices {
+                    notifier.send(notice);
+                }
+                for (caller, response) in callers.zip(decision.responses) {
+                    node.respond(caller, response);
+                }
+                for election in &decision.elections {
+                    report_election(node, election);
+                }
+                // With a single node, reads do not wait for anything.
+                tokio::task::yield_now().await;
+            }
+            Err(refusal) => {
+                callers.for_each(|caller| node.respond(caller, refusal.clone()));
+                // The elections are still due.
+                sleep(TICK).await;
+            }
+        }
+    }
+}
+
+fn has_due_elections(node: &Node) -> bool {
+    node.is_leader() && (node.rules.borrow_mut()).has_due_elections(&node.groups(), node.now_ms())
+}
+
+/// The error is the response to all requests of the batch.
+async fn commit(node: &Node, replica: &Replica, batch: &[Waiting]) -> Result<Decision, Response> {
+    let groups = replica
+        .confirm()
+        .await
+        .map_err(|_| Response::not_leader())?;
+    // The rules must have heard of this leadership, and of no loss since, before they decide.
+    if !node.is_leader() || !node.rules.borrow().is_leader() {
+        return Err(Response::not_leader());
+    }
+    update_rules(node);
+    let requests = batch.iter().map(|waiting| &waiting.request);
+    let mut decision = node
+        .rules
+        .borrow_mut()
+        .decide(&groups, requests, node.now_ms());
+    if decision.batch.events.is_empty() {
+        return Ok(decision);
+    }
+    match replica.commit(std::mem::take(&mut decision.batch)).await {
+        Ok(()) => Ok(decision),
+        Err(CommitError::NotLeader) => Err(Response::not_leader()),
+        Err(error) => {
+            node.state.refused.add("commit");
+            Err(Response::refusal(SYSTEM_ERROR, error.to_string()))
+        }
+    }
+}
+
+fn report_election(node: &Node, election: &Election) {
+    let (broker, previous, epoch) = (&*election.group, election.previous, election.master_epoch);
+    let result = match election.master {
+        Some(master) if election.is_unclean => {
+            warn!(
+                broker,
+                master, previous, epoch, "master elected outside the sync-state set"
+            );
+            "unclean"
+        }
+        Some(master) => {
+            info!(broker, master, previous, epoch, "master elected");
+            "elected"
+        }
+        None => {
+            warn!(
+                broker,
+                previous, epoch, "the master is dead, and no broker can take over"
+            );
+            "no_master"
+        }
+    };
+    node.state.elections.add(result);
+}

@@ -1,0 +1,285 @@
+//! Checks the sender of each request, and responds at once or passes the request on. Nothing here waits.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::spawn_local;
+
+use super::limits::IN_FLIGHT_REQUESTS;
+use super::node::Node;
+use super::outbox::{Caller, Outbox};
+use super::peers::{self, Direction, NONCE};
+use super::queue::Waiting;
+use super::replica::Replica;
+use super::{frames, report};
+use crate::controller::{Heartbeat, Request, Response};
+use crate::route::command::{Change, Command, Envelope, Origin, Outcome};
+use crate::server::health::controller::Summary;
+use crate::server::shared::controller::CONTROLLER_CORE;
+use crate::session::access::SIGNATURE;
+use crate::session::controller::{self as session, DROP_PEER, EXPORT, PEER_MESSAGE, STATUS};
+use crate::settings::accounts::Role;
+use crate::settings::listing::controller_listing;
+use crate::wire::codes::controller::request;
+use crate::wire::codes::request::{BROKER_HEARTBEAT, UPDATE_NAMESRV_CONFIG};
+use crate::wire::codes::response::{
+    NO_PERMISSION, REQUEST_CODE_NOT_SUPPORTED, SYSTEM_BUSY, SYSTEM_ERROR,
+};
+use crate::wire::codes::{FLAG_RESPONSE, remark, version};
+use crate::wire::frame::Frame;
+use crate::wire::header::{Header, HeaderFields};
+
+/// Handles a request. Returns whether its sender has shown itself to be a broker, an administrator or
+/// another controller. `memory` is what a large frame has taken from its budget.
+pub(super) fn dispatch(
+    node: &Rc<Node>,
+    outbox: &Rc<Outbox>,
+    (frame, header): &(Frame<'_>, Header<'_>),
+    memory: Option<OwnedSemaphorePermit>,
+) -> bool {
+    node.state.requests.add(session::request_kind(header.code));
+    let mut caller = Caller::new(outbox, header);
+    let role = session::needed_role(header);
+    if let Err(reason) = check_sender(node, outbox, role, header, frame.body) {
+        node.state.refused.add("permission");
+        caller.audit = Some(Box::new(session::describe(header, &[])));
+        node.respond(caller, Response::refusal(NO_PERMISSION, reason));
+        return false;
+    }
+    if role == Role::Admin && !session::is_read(header.code) {
+        caller.audit = Some(Box::new(session::describe(header, frame.body)));
+    }
+    let response = match header.code {
+        BROKER_HEARTBEAT => Some(heartbeat(node, outbox, header)),
+        request::GET_METADATA_INFO => Some(leader(node)),
+        request::GET_CONTROLLER_CONFIG => Some(text(controller_listing(&node.shared.settings()))),
+        STATUS => Some(status(node)),
+        _ => None,
+    };
+    match response {
+        Some(response) => node.respond(caller, response),
+        None if outbox.in_flight() > IN_FLIGHT_REQUESTS => node.respond_busy(caller, "in_flight"),
+        None => match header.code {
+            PEER_MESSAGE => pass_to_replica(node, caller, header, frame.body, memory),
+            request::UPDATE_CONTROLLER_CONFIG | EXPORT | DROP_PEER => {
+                start_command(node, caller, header, frame.body);
+            }
+            _ => enqueue(node, caller, header, frame),
+        },
+    }
+    role > Role::Client || header.code == PEER_MESSAGE
+}
+
+fn check_sender(
+    node: &Node,
+    outbox: &Outbox,
+    role: Role,
+    header: &Header<'_>,
+    body: &[u8],
+) -> Result<(), String> {
+    let (address, settings) = (outbox.client.ip().to_canonical(), node.shared.settings());
+    if header.code != PEER_MESSAGE {
+        return Ok(session::check_sender(
+            role, address, header, body, &settings,
+        )?);
+    }
+    if !node.peers.admits(address, &settings) {
+        return Err(format!(
+            "{address} is not the address of another controller in controllerDLegerPeers; behind a \
+             NAT, add it to namesrv.controllerAllow"
+        ));
+    }
+    let nonce = header.ext.get(NONCE).unwrap_or_default();
+    Ok(peers::verify(
+        Direction::Request,
+        nonce,
+        &header.ext,
+        body,
+        &settings,
+    )?)
+}
+
+fn text(body: impl Into<Vec<u8>>) -> Response {
+    Response {
+        body: body.into(),
+        ..Response::success()
+    }
+}
+
+fn heartbeat(node: &Node, outbox: &Outbox, header: &Header<'_>) -> Response {
+    match Heartbeat::decode(&header.ext) {
+        Ok(beat) => {
+            let mut rules = node.rules.borrow_mut();
+            rules.heartbeat(&node.groups(), &beat, outbox.connection, node.now_ms())
+        }
+        Err(refusal) => refusal,
+    }
+}
+
+/// GET_METADATA_INFO (1005)
+fn leader(node: &Node) -> Response {
+    let (status, members) = (node.status(), &node.members);
+    let peers = members.all.iter();
+    let peers: String = peers
+        .map(|peer| format!("{}:{};", peer.id, peer.address))
+        .collect();
+    let mut response = Response::success()
+        .with("isLeader", &status.is_leader)
+        .with("peers", &peers);
+    if let Some(group) = &members.group {
+        response = response.with("group", group);
+    }
+    match status.leader.and_then(|id| members.find(&id)) {
+        Some(leader) => response
+            .with("controllerLeaderId", &leader.id)
+            .with("controllerLeaderAddress", &leader.address),
+        None => response,
+    }
+}
+
+fn status(node: &Node) -> Response {
+    let status = node.status();
+    let groups = report::groups(node, &status);
+    let summary = Summary::new(report::describe(node, status), &groups);
+    text(serde_json::to_vec(&summary).unwrap_or_default())
+}
+
+fn enqueue(node: &Node, caller: Caller, header: &Header<'_>, frame: &Frame<'_>) {
+    let request = match Request::decode(header.code, &header.ext, frame.body) {
+        Ok(Some(_)) if !node.is_leader() => return node.respond(caller, Response::not_leader()),
+        Ok(Some(request)) => request,
+        Ok(None) => {
+            let (prefix, suffix) = (remark::UNSUPPORTED_PREFIX, remark::UNSUPPORTED_SUFFIX);
+            let remark = format!("{prefix}{}{suffix}", header.code);
+            return node.respond(
+                caller,
+                Response::refusal(REQUEST_CODE_NOT_SUPPORTED, remark),
+            );
+        }
+        Err(refusal) => return node.respond(caller, refusal),
+    };
+    let waiting = Waiting {
+        request,
+        caller,
+        frame_bytes: frame.total_bytes,
+        arrived_ms: node.now_ms(),
+    };
+    let pushed = node.queue.borrow_mut().push(waiting);
+    match pushed {
+        Ok(()) => node.has_work.notify_one(),
+        Err(caller) => node.respond_busy(caller, "queue"),
+    }
+}
+
+/// The error is the response while the controller starts.
+fn replica(node: &Node) -> Result<&Replica, Response> {
+    let reason = || Response::refusal(SYSTEM_ERROR, node.status().advice.unwrap_or_default());
+    node.replica.get().ok_or_else(reason)
+}
+
+fn pass_to_replica(
+    node: &Rc<Node>,
+    caller: Caller,
+    header: &Header<'_>,
+    body: &[u8],
+    memory: Option<OwnedSemaphorePermit>,
+) {
+    let nonce = header.ext.get(NONCE).unwrap_or_default().to_owned();
+    let (node, message) = (Rc::clone(node), body.to_vec());
+    spawn_local(async move {
+        let body = match replica(&node) {
+            Ok(replica) => replica.handle(&message).await,
+            Err(refusal) => return node.respond(caller, refusal),
+        };
+        drop((message, memory));
+        let signature = peers::sign(Direction::Response, &nonce, &body, &node.shared.settings());
+        let ext = signature
+            .as_deref()
+            .map(|signature| [(SIGNATURE, signature)]);
+        let fields = HeaderFields {
+            version: version::V5_3_3,
+            opaque: caller.opaque,
+            flag: FLAG_RESPONSE,
+            ext: ext.as_ref().map(|ext| &ext[..]),
+            ..HeaderFields::default()
+        };
+        match frames::encode(&fields, &body) {
+            Ok(frame) => node.send(&caller, frame),
+            Err(error) => node.respond(caller, Response::refusal(SYSTEM_ERROR, error.to_string())),
+        }
+    });
+}
+
+/// Runs a request of an administrator that waits for a disk. It goes on if its connection closes.
+fn start_command(node: &Rc<Node>, caller: Caller, header: &Header<'_>, body: &[u8]) {
+    if body.len() > node.shared.limits.small_body_bytes {
+        return node.respond(
+            caller,
+            Response::refusal(SYSTEM_ERROR, remark::BODY_TOO_LARGE),
+        );
+    }
+    let Ok(permit) = Arc::clone(&node.commands).try_acquire_owned() else {
+        return node.respond_busy(caller, "command");
+    };
+    let peer = header
+        .ext
+        .get(session::PEER_ID)
+        .unwrap_or_default()
+        .to_owned();
+    let (node, code, body) = (Rc::clone(node), header.code, Bytes::copy_from_slice(body));
+    let outcome = |result: Result<String, String>| match result {
+        Ok(report) => text(report),
+        Err(problem) => Response::refusal(SYSTEM_ERROR, problem),
+    };
+    spawn_local(async move {
+        let response = match (code, replica(&node)) {
+            (request::UPDATE_CONTROLLER_CONFIG, _) => update_settings(&node, body).await,
+            (_, Err(refusal)) => refusal,
+            (EXPORT, Ok(replica)) => outcome(replica.stop_for_export().await),
+            (_, Ok(replica)) => outcome(replica.drop_peer(&peer).await),
+        };
+        drop(permit);
+        node.respond(caller, response);
+    });
+}
+
+/// UPDATE_CONTROLLER_CONFIG (1009). The process has one set of settings, so the writer handles it like
+/// a settings update (318).
+async fn update_settings(node: &Node, body: Bytes) -> Response {
+    let _turn = node.settings_turn.lock().await;
+    let shared = &node.shared;
+    let envelope = Envelope {
+        origin: Origin {
+            core: CONTROLLER_CORE,
+            conn: u64::MAX,
+            code: UPDATE_NAMESRV_CONFIG,
+            opaque: 0,
+            oneway: false,
+        },
+        command: Command::Persist(Change::Settings(body)),
+    };
+    let busy = || Response::refusal(SYSTEM_BUSY, remark::OVERLOAD);
+    let size_bytes = envelope.command.size_bytes();
+    if !shared.budgets.try_reserve_command(size_bytes) {
+        return busy();
+    }
+    if shared
+        .writer_inbox
+        .submit(shared.clock.mono_us(), envelope)
+        .is_err()
+    {
+        shared.budgets.release_command(size_bytes);
+        return busy();
+    }
+    match poll_fn(|cx| node.state.outcomes.poll_pop(cx)).await {
+        Outcome::Failed(code, reason) => Response::refusal(code, reason),
+        Outcome::DoneWithRemark(remark) => Response {
+            remark: Some(remark),
+            ..Response::success()
+        },
+        _ => Response::success(),
+    }
+}

@@ -1,0 +1,184 @@
+//! The state that the tasks of the controller's thread share.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, Notify, Semaphore};
+
+use super::limits::{BUFFERED_BYTES, COMMANDS, PEER_BUFFERED_BYTES};
+use super::outbox::Caller;
+use super::peers::PeerAddresses;
+use super::queue::Queue;
+use super::replica::{Replica, State, Status};
+use crate::connection::EndReason;
+use crate::controller::{Groups, Options, Response, Rules};
+use crate::server::log::events;
+use crate::server::shared::SharedRef;
+use crate::server::shared::controller::ControllerRef;
+use crate::session::controller::request_name;
+use crate::settings::Settings;
+use crate::settings::controller::Members;
+use crate::wire::codes::{remark, response};
+use crate::wire::reply::Output;
+
+pub(super) struct Node {
+    pub(super) shared: SharedRef,
+    pub(super) state: ControllerRef,
+    pub(super) members: Members,
+    pub(super) peers: Arc<PeerAddresses>,
+    /// Set once the port is ours.
+    pub(super) replica: OnceCell<Replica>,
+    /// Why the last attempt to open the port has failed.
+    pub(super) start_problem: RefCell<Option<String>>,
+    pub(super) rules: RefCell<Rules>,
+    pub(super) queue: RefCell<Queue>,
+    /// Wakes the task that decides.
+    pub(super) has_work: Notify,
+    pub(super) commands: Arc<Semaphore>,
+    /// The writer's outcomes have no number, so settings updates take turns.
+    pub(super) settings_turn: Mutex<()>,
+    buffered: Arc<Semaphore>,
+    peer_buffered: Arc<Semaphore>,
+    refusal_lines: LineLimit,
+    close_lines: LineLimit,
+}
+
+impl Node {
+    pub(super) fn new(shared: SharedRef, state: ControllerRef, members: Members) -> Self {
+        let settings = shared.settings();
+        Self {
+            peers: PeerAddresses::start(&members),
+            replica: OnceCell::new(),
+            start_problem: RefCell::default(),
+            rules: RefCell::new(Rules::new(options(&settings), shared.clock.mono_ms())),
+            queue: RefCell::new(Queue::new(settings.controller_queue_capacity())),
+            has_work: Notify::new(),
+            commands: Arc::new(Semaphore::new(COMMANDS)),
+            settings_turn: Mutex::new(()),
+            buffered: Arc::new(Semaphore::new(BUFFERED_BYTES)),
+            peer_buffered: Arc::new(Semaphore::new(PEER_BUFFERED_BYTES)),
+            refusal_lines: LineLimit::default(),
+            close_lines: LineLimit::default(),
+            shared,
+            state,
+            members,
+        }
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.shared.clock.mono_ms()
+    }
+
+    /// The last state that this node has applied.
+    pub(super) fn groups(&self) -> Groups {
+        self.replica.get().map(Replica::groups).unwrap_or_default()
+    }
+
+    pub(super) fn status(&self) -> Status {
+        if let Some(replica) = self.replica.get() {
+            return replica.status().borrow().clone();
+        }
+        let (state, advice) = match self.start_problem.borrow().clone() {
+            Some(problem) => (State::Failed, problem),
+            None => (State::Waiting, "The controller is starting.".to_owned()),
+        };
+        Status {
+            state,
+            advice: Some(advice),
+            ..Status::default()
+        }
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        let replica = self.replica.get();
+        replica.is_some_and(|replica| replica.status().borrow().is_leader)
+    }
+
+    pub(super) fn is_peer(&self, address: IpAddr) -> bool {
+        self.peers.admits(address, &self.shared.settings())
+    }
+
+    /// The memory for large frames from and to this address.
+    pub(super) fn budget_of(&self, address: IpAddr) -> &Arc<Semaphore> {
+        match self.is_peer(address) {
+            true => &self.peer_buffered,
+            false => &self.buffered,
+        }
+    }
+
+    pub(super) fn respond(&self, mut caller: Caller, mut response: Response) {
+        self.audit(&mut caller, &response);
+        if !caller.is_oneway {
+            response.ext.sort_unstable();
+            let mut out = Output::default();
+            let serialize = self.shared.published.load().settings.serialize_type;
+            // A response that is too large has been replaced by an error that says so.
+            let _ = response.write(&mut out, serialize, caller.opaque);
+            self.send(&caller, out.buf);
+        }
+    }
+
+    pub(super) fn send(&self, caller: &Caller, frame: Vec<u8>) {
+        let outbox = &caller.outbox;
+        outbox.push(frame, || self.budget_of(outbox.client.ip()));
+    }
+
+    /// Responds with code 2, because the limit with this name is reached.
+    pub(super) fn respond_busy(&self, caller: Caller, limit: &'static str) {
+        self.state.refused.add(limit);
+        self.respond(
+            caller,
+            Response::refusal(response::SYSTEM_BUSY, remark::OVERLOAD),
+        );
+    }
+
+    fn audit(&self, caller: &mut Caller, response: &Response) {
+        let Some(mut audited) = caller.audit.take() else {
+            return;
+        };
+        if response.code != response::SUCCESS {
+            if !self.refusal_lines.admits(self) {
+                return;
+            }
+            let code = || format!("code {}", response.code);
+            audited.record.refusal = Some(response.remark.clone().unwrap_or_else(code));
+        }
+        let name = request_name(audited.record.request);
+        events::audited_as(name, Some(caller.outbox.client), *audited);
+    }
+
+    pub(super) fn log_end(
+        &self,
+        connection: u64,
+        client: SocketAddr,
+        reason: EndReason,
+        tls_error: Option<&rustls::Error>,
+    ) {
+        let is_by_peer = matches!(reason, EndReason::Closed | EndReason::Broken);
+        if !is_by_peer && self.close_lines.admits(self) {
+            events::connection_ended(connection, Some(client), reason, tls_error);
+        }
+    }
+}
+
+pub(super) fn options(settings: &Settings) -> Options {
+    Options {
+        elect_unclean_master: settings.may_elect_unclean_master(),
+        notify_brokers: settings.should_notify_of_roles(),
+        ..Options::default()
+    }
+}
+
+/// The last second that had log lines of one kind, and their number.
+#[derive(Default)]
+struct LineLimit(Cell<(u64, usize)>);
+
+impl LineLimit {
+    fn admits(&self, node: &Node) -> bool {
+        let (second, (last, lines)) = (node.now_ms() / 1000, self.0.get());
+        let lines = if second == last { lines } else { 0 };
+        self.0.set((second, lines + 1));
+        lines < node.shared.limits.logged_refusals_per_second
+    }
+}

@@ -1,0 +1,136 @@
+//! Tells other controllers from strangers: by their addresses, and by the signatures of their messages.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use tokio::net::lookup_host;
+use tokio::time::sleep;
+
+use crate::session::access::{SIGNATURE, is_signature_of, sign_with_body};
+use crate::settings::Settings;
+use crate::settings::controller::{Members, Peer};
+use crate::wire::header::ExtFields;
+
+/// Time between two lookups of a peer's host name. A container gets a new address with each start.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The ext field that ties a response to its request.
+pub(super) const NONCE: &str = "nonce";
+const NONCE_DIGITS: usize = 32;
+
+/// The current addresses of the listed controllers.
+pub(super) struct PeerAddresses {
+    own_id: String,
+    peers: Vec<(Peer, ArcSwap<Vec<IpAddr>>)>,
+}
+
+impl PeerAddresses {
+    /// Starts a task for each host name, so that no request waits for a lookup.
+    pub(super) fn start(members: &Members) -> Arc<Self> {
+        let with_addresses = |peer: &Peer| {
+            let literal = Vec::from_iter(peer.host.parse::<IpAddr>());
+            (peer.clone(), ArcSwap::from_pointee(literal))
+        };
+        let addresses = Arc::new(Self {
+            own_id: members.own.id.clone(),
+            peers: members.all.iter().map(with_addresses).collect(),
+        });
+        for (index, (_, known)) in addresses.peers.iter().enumerate() {
+            if known.load().is_empty() && members.all.len() > 1 {
+                tokio::spawn(Arc::clone(&addresses).keep_resolved(index));
+            }
+        }
+        addresses
+    }
+
+    async fn keep_resolved(self: Arc<Self>, index: usize) {
+        let (peer, addresses) = &self.peers[index];
+        loop {
+            // While the resolver fails, the last addresses stay.
+            if let Ok(found) = lookup_host((&*peer.host, peer.port)).await {
+                addresses.store(Arc::new(found.map(|at| at.ip().to_canonical()).collect()));
+            }
+            sleep(LOOKUP_INTERVAL).await;
+        }
+    }
+
+    /// Whether another controller may send from this address.
+    pub(super) fn admits(&self, address: IpAddr, settings: &Settings) -> bool {
+        let mut others = self.peers.iter().filter(|(peer, _)| peer.id != self.own_id);
+        others.any(|(_, known)| known.load().contains(&address.to_canonical()))
+            || settings.controller_allow().contains(address)
+    }
+
+    pub(super) fn of(&self, id: &str) -> Vec<SocketAddr> {
+        let Some((peer, known)) = self.peers.iter().find(|(peer, _)| peer.id == id) else {
+            return Vec::new();
+        };
+        let known = known.load();
+        known.iter().map(|ip| (*ip, peer.port).into()).collect()
+    }
+
+    /// The addresses from which the others expect this controller.
+    pub(super) fn own(&self) -> Vec<IpAddr> {
+        self.of(&self.own_id).iter().map(SocketAddr::ip).collect()
+    }
+}
+
+/// A signed request cannot pass as a response.
+#[derive(Clone, Copy)]
+pub(super) enum Direction {
+    Request,
+    Response,
+}
+
+pub(super) fn new_nonce() -> Result<String, getrandom::Error> {
+    Ok(format!(
+        "{:016x}{:016x}",
+        getrandom::u64()?,
+        getrandom::u64()?
+    ))
+}
+
+fn signed_fields(direction: Direction, nonce: &str) -> [(&str, &str); 2] {
+    let direction = match direction {
+        Direction::Request => "request",
+        Direction::Response => "response",
+    };
+    [("direction", direction), (NONCE, nonce)]
+}
+
+/// `None` without `namesrv.controllerSecret`.
+pub(super) fn sign(
+    direction: Direction,
+    nonce: &str,
+    body: &[u8],
+    settings: &Settings,
+) -> Option<String> {
+    let fields = signed_fields(direction, nonce);
+    Some(sign_with_body(&fields, body, settings.controller_secret()?))
+}
+
+/// Without `namesrv.controllerSecret`, every message passes.
+pub(super) fn verify(
+    direction: Direction,
+    nonce: &str,
+    ext: &ExtFields<'_>,
+    body: &[u8],
+    settings: &Settings,
+) -> Result<(), &'static str> {
+    let Some(secret) = settings.controller_secret() else {
+        return Ok(());
+    };
+    let Some(signature) = ext.get(SIGNATURE) else {
+        return Err("the message is not signed: set namesrv.controllerSecret on all controllers");
+    };
+    // A signature has no separators, so a nonce of another length could take bytes from the body.
+    let fields = signed_fields(direction, nonce);
+    match nonce.len() == NONCE_DIGITS && is_signature_of(signature, &fields, body, secret) {
+        true => Ok(()),
+        false => {
+            Err("the signature is wrong: all controllers need the same namesrv.controllerSecret")
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Accepts connections, and reads their requests.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{AbortHandle, spawn_local};
+use tokio::time::{sleep, timeout};
+
+use super::dispatch::dispatch;
+use super::frames::FrameReader;
+use super::limits::{REQUEST_BYTES, RESERVED_CONNECTIONS, SMALL_FRAME_BYTES, TRANSFER_TIME};
+use super::link::PEER_FRAMES;
+use super::node::Node;
+use super::outbox::{Outbox, reserve};
+use super::transport::{self, Reader, idle_time};
+use crate::connection::EndReason;
+use crate::server::log::events;
+use crate::wire::frame::FrameError;
+
+/// Pause after a failed accept, most likely because no descriptor was free.
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+/// How long a peer that has finished sending still gets its responses.
+const LINGER: Duration = Duration::from_secs(6);
+const LINGER_STEP: Duration = Duration::from_millis(20);
+
+/// The connections that have sent nothing that needs a role, the oldest first. When the port is full,
+/// one of them makes room. A broker's connection never does.
+type Strangers = Rc<RefCell<BTreeMap<u64, AbortHandle>>>;
+
+pub(super) async fn serve(node: &Rc<Node>, listener: TcpListener, max_connections: usize) {
+    let strangers = Strangers::default();
+    for id in 1.. {
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                events::accept_failed(&error);
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let open = node.state.connections.load(Ordering::Relaxed);
+        let is_full = open >= max_connections;
+        if is_full {
+            let oldest = strangers.borrow_mut().pop_first();
+            let has_reserve =
+                open < max_connections + RESERVED_CONNECTIONS && node.is_peer(client.ip());
+            if oldest.is_some() || !has_reserve {
+                node.state.refused.add("connection");
+            }
+            match oldest {
+                Some((_, oldest)) => oldest.abort(),
+                None if has_reserve => {}
+                None => continue,
+            }
+        }
+        let connection = Connection::new(id, node, &strangers);
+        let task = spawn_local(connection.serve(stream, client));
+        strangers.borrow_mut().insert(id, task.abort_handle());
+        if is_full {
+            // The evicted connection closes when its task runs.
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+struct Connection {
+    id: u64,
+    node: Rc<Node>,
+    strangers: Strangers,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.strangers.borrow_mut().remove(&self.id);
+        self.node.state.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Connection {
+    fn new(id: u64, node: &Rc<Node>, strangers: &Strangers) -> Self {
+        node.state.connections.fetch_add(1, Ordering::Relaxed);
+        Self {
+            id,
+            node: Rc::clone(node),
+            strangers: Rc::clone(strangers),
+        }
+    }
+
+    async fn serve(self, stream: TcpStream, socket_peer: SocketAddr) {
+        let node = &self.node;
+        // This fails only if the peer has gone, which the first read notices.
+        let _ = stream.set_nodelay(true);
+        // Boxed, so that a connection does not keep the memory of a handshake.
+        let accepted = match Box::pin(transport::accept(stream, socket_peer, &node.shared)).await {
+            Ok(accepted) => accepted,
+            Err(refused) => {
+                return node.log_end(
+                    self.id,
+                    socket_peer,
+                    refused.reason,
+                    refused.tls_error.as_ref(),
+                );
+            }
+        };
+        let _tls_slot = accepted.tls_slot;
+        let outbox = Outbox::new(self.id, accepted.client);
+        let receive = async {
+            let Err(reason) = self
+                .receive(FrameReader::new(accepted.reader), &outbox)
+                .await;
+            if matches!(reason, EndReason::Closed) {
+                self.report_close();
+                let drain = async {
+                    while !outbox.is_drained() {
+                        sleep(LINGER_STEP).await;
+                    }
+                };
+                let _ = timeout(LINGER, drain).await;
+            }
+            reason
+        };
+        let reason = tokio::select! {
+            biased;
+            reason = receive => reason,
+            reason = outbox.send_all(accepted.writer) => reason,
+        };
+        match reason {
+            EndReason::Broken => self.report_close(),
+            EndReason::Memory => node.state.refused.add("memory"),
+            _ => {}
+        }
+        node.log_end(self.id, accepted.client, reason, None);
+    }
+
+    /// Only a close by the peer says that its brokers are dead.
+    fn report_close(&self) {
+        let node = &self.node;
+        node.rules
+            .borrow_mut()
+            .connection_closed(self.id, node.now_ms());
+        node.has_work.notify_one();
+    }
+
+    async fn receive(
+        &self,
+        mut reader: FrameReader<Reader>,
+        outbox: &Rc<Outbox>,
+    ) -> Result<std::convert::Infallible, EndReason> {
+        let (node, address) = (&self.node, outbox.client.ip());
+        let mut is_stranger = true;
+        loop {
+            let size = timeout(idle_time(&node.shared), reader.next_size(&PEER_FRAMES)).await;
+            let size = size.map_err(|_| EndReason::Idle)??;
+            if size > REQUEST_BYTES && !node.is_peer(address) {
+                return Err(EndReason::Malformed(
+                    FrameError::TooLong(size as u64).into(),
+                ));
+            }
+            let memory = (size > SMALL_FRAME_BYTES)
+                .then(|| reserve(node.budget_of(address), size).ok_or(EndReason::Memory))
+                .transpose()?;
+            let request = timeout(TRANSFER_TIME, reader.frame(size, &PEER_FRAMES)).await;
+            let request = request.map_err(|_| EndReason::Idle)??;
+            if !request.1.is_response() && dispatch(node, outbox, &request, memory) && is_stranger {
+                is_stranger = false;
+                self.strangers.borrow_mut().remove(&self.id);
+            }
+        }
+    }
+}

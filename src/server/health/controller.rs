@@ -1,0 +1,155 @@
+//! Whether the controller can replace a master, and if not, why. The status page, the metrics, `why` and
+//! `namesrv controller status` all use this verdict.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::{GroupReport, Trouble};
+use crate::server::log::phrases::{count, few};
+use crate::server::shared::Shared;
+use crate::server::shared::controller::{NodeReport, NodeState, PeerRole, Report};
+
+/// A report is made each second. An older one than this shows that its thread is stuck.
+const STUCK_MS: u64 = 10_000;
+
+/// What an operator must know of a group, from the worst to the best.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum GroupHealth {
+    /// Brokers report an epoch that the state does not have, so the controller decides nothing.
+    UnknownEpoch,
+    /// The group has no master, or a silent one.
+    NoMaster,
+    /// The master is alive, but none of its slaves could take over.
+    NoFailover,
+    /// The master is the only member, which may be intended.
+    NoSlave,
+    Ok,
+}
+
+impl GroupHealth {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::UnknownEpoch,
+        Self::NoMaster,
+        Self::NoFailover,
+        Self::NoSlave,
+        Self::Ok,
+    ];
+
+    pub(crate) fn of(group: &GroupReport) -> Self {
+        match &group.trouble {
+            None => Self::Ok,
+            Some(trouble) if trouble.is_held() => Self::UnknownEpoch,
+            Some(Trouble::NoSlave) => Self::NoSlave,
+            Some(Trouble::NoSlaveInSync | Trouble::NoLivingSlaveInSync) => Self::NoFailover,
+            Some(_) => Self::NoMaster,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Summary {
+    #[serde(flatten)]
+    pub(crate) node: NodeReport,
+    pub(crate) voters: usize,
+    pub(crate) reachable_voters: usize,
+    /// Voters that a change needs.
+    pub(crate) quorum: usize,
+    /// The number of groups in each condition.
+    pub(crate) groups: BTreeMap<GroupHealth, usize>,
+    pub(crate) problems: Vec<String>,
+}
+
+impl Summary {
+    /// `None` if this process has no controller.
+    pub(crate) fn of(shared: &Shared) -> Option<(Self, Arc<Report>)> {
+        let report = shared.controller.as_ref()?.report.load_full();
+        let mut node = report.node.clone();
+        if shared.clock.mono_ms().saturating_sub(report.made_ms) > STUCK_MS {
+            let advice = "The controller's thread is stuck. Restart this server.";
+            (node.state, node.advice) = (NodeState::Failed, Some(advice.to_owned()));
+            (node.leader, node.is_leader) = (None, false);
+        }
+        Some((Self::new(node, &report.groups), report))
+    }
+
+    pub(crate) fn new(node: NodeReport, groups: &[GroupReport]) -> Self {
+        let voters = || {
+            node.peers
+                .iter()
+                .filter(|peer| peer.role == PeerRole::Voter)
+        };
+        let mut by_health = BTreeMap::from(GroupHealth::ALL.map(|health| (health, Vec::new())));
+        for group in groups {
+            by_health
+                .entry(GroupHealth::of(group))
+                .or_default()
+                .push(group);
+        }
+        let of_groups = by_health
+            .iter()
+            .filter_map(|(health, groups)| group_problem(*health, groups));
+        Self {
+            voters: voters().count(),
+            reachable_voters: voters().filter(|peer| peer.is_reachable).count(),
+            quorum: voters().count() / 2 + 1,
+            groups: by_health
+                .iter()
+                .map(|(health, groups)| (*health, groups.len()))
+                .collect(),
+            problems: node_problem(&node).into_iter().chain(of_groups).collect(),
+            node,
+        }
+    }
+
+    /// The sentence for a controller that has no leader.
+    pub(crate) fn no_leader(&self) -> Option<String> {
+        node_problem(&self.node).filter(|_| self.node.leader.is_none())
+    }
+}
+
+fn node_problem(node: &NodeReport) -> Option<String> {
+    let advice = node.advice.as_deref().unwrap_or_default();
+    let unreachable = node.peers.iter().filter(|peer| !peer.is_reachable);
+    let unreachable: Vec<_> = unreachable.map(|peer| &peer.id).collect();
+    let text = if node.leader.is_none() {
+        format!("The controller has no leader, so no master can be replaced. {advice}")
+    } else if !advice.is_empty() || unreachable.is_empty() {
+        advice.to_owned()
+    } else {
+        let subject = count(unreachable.len(), "controller does", "controllers do");
+        format!("{subject} not respond: {}.", few(&unreachable))
+    };
+    (!text.is_empty()).then(|| text.trim_end().to_owned())
+}
+
+fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String> {
+    let first = groups.first()?;
+    let names: Vec<_> = groups.iter().map(|group| &group.name).collect();
+    let (subject, names) = (
+        count(names.len(), "broker name", "broker names"),
+        few(&names),
+    );
+    Some(match health {
+        GroupHealth::UnknownEpoch => format!(
+            "The controller's store is missing or outdated for {subject}: {names}. {}: {}",
+            first.name,
+            first.trouble.as_ref()?
+        ),
+        GroupHealth::NoMaster => {
+            format!("The controller has no living master for {subject}: {names}.")
+        }
+        GroupHealth::NoFailover => {
+            format!(
+                "No failover is possible for {subject}, because no living slave is in sync: {names}."
+            )
+        }
+        GroupHealth::NoSlave | GroupHealth::Ok => return None,
+    })
+}

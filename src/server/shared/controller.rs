@@ -1,0 +1,173 @@
+//! What the controller's thread shares with the others: its report, its counters, and the writer's
+//! outcomes.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use arc_swap::ArcSwap;
+use serde::{Deserialize, Serialize};
+
+use super::counters::NamedCounters;
+use super::mailbox::Mailbox;
+use crate::controller::GroupReport;
+use crate::route::command::Outcome;
+use crate::settings::Settings;
+use crate::settings::controller::Members;
+
+/// `Origin::core` of a command from the controller.
+pub(crate) const CONTROLLER_CORE: usize = usize::MAX;
+
+/// More than the members of all groups.
+const MAX_CONNECTIONS: usize = 65_536;
+/// Open connections that carry notices. A broker that does not accept blocks one for
+/// `connectTimeoutMillis`.
+const MAX_NOTICE_CONNECTIONS: usize = 1024;
+
+pub(crate) type ControllerRef = Arc<ControllerShared>;
+
+pub(crate) struct ControllerShared {
+    pub(crate) members: Members,
+    pub(crate) descriptors: Descriptors,
+    pub(crate) report: ArcSwap<Report>,
+    /// The controller has one command at a time in the writer's queue.
+    pub(crate) outcomes: Mailbox<Outcome>,
+    pub(crate) connections: AtomicUsize,
+    pub(crate) requests: NamedCounters,
+    pub(crate) refused: NamedCounters,
+    pub(crate) elections: NamedCounters,
+}
+
+impl ControllerShared {
+    /// `None` if the settings ask for no controller.
+    pub(crate) fn new(
+        settings: &Settings,
+        descriptors: Descriptors,
+        now_ms: u64,
+    ) -> Option<ControllerRef> {
+        let members = settings.controller_members().ok();
+        let members = members.filter(|_| settings.has_controller())?;
+        let report = Report {
+            made_ms: now_ms,
+            node: NodeReport::starting(&members),
+            groups: Vec::new(),
+        };
+        Some(Arc::new(Self {
+            members,
+            descriptors,
+            report: ArcSwap::from_pointee(report),
+            outcomes: Mailbox::new(1),
+            connections: AtomicUsize::new(0),
+            requests: NamedCounters::default(),
+            refused: NamedCounters::default(),
+            elections: NamedCounters::default(),
+        }))
+    }
+}
+
+/// The controller's share of the descriptors for connections.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Descriptors {
+    pub(crate) connections: usize,
+    pub(crate) notices: usize,
+}
+
+impl Descriptors {
+    /// Each broker connects to both ports, so the controller gets up to half of `available`.
+    pub(crate) fn share_of(available: usize, settings: &Settings) -> Self {
+        let share = match (settings.has_controller(), settings.is_controller_alone()) {
+            (false, _) => 0,
+            (true, false) => available / 2,
+            (true, true) => available,
+        };
+        let notices = (share / 8).min(MAX_NOTICE_CONNECTIONS);
+        Self {
+            connections: (share - notices).min(MAX_CONNECTIONS),
+            notices,
+        }
+    }
+
+    pub(crate) fn total(self) -> usize {
+        self.connections + self.notices
+    }
+}
+
+/// The controller's thread replaces it each second, and when its status changes.
+pub(crate) struct Report {
+    pub(crate) made_ms: u64,
+    pub(crate) node: NodeReport,
+    /// In the order of their names.
+    pub(crate) groups: Vec<GroupReport>,
+}
+
+impl Report {
+    pub(crate) fn group(&self, name: &str) -> Option<&GroupReport> {
+        let index = self
+            .groups
+            .binary_search_by(|group| (*group.name).cmp(name));
+        index.ok().map(|index| &self.groups[index])
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct NodeReport {
+    pub(crate) id: String,
+    pub(crate) address: String,
+    pub(crate) state: NodeState,
+    /// Why this controller has no leader or needs attention, and what to do.
+    pub(crate) advice: Option<String>,
+    pub(crate) leader: Option<String>,
+    pub(crate) is_leader: bool,
+    pub(crate) term: u64,
+    /// Includes this controller.
+    pub(crate) peers: Vec<PeerReport>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum NodeState {
+    Waiting,
+    Running,
+    Exported,
+    Failed,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PeerReport {
+    pub(crate) id: String,
+    /// `None` for a voter that is no longer listed.
+    pub(crate) address: Option<String>,
+    pub(crate) role: PeerRole,
+    pub(crate) is_reachable: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PeerRole {
+    Voter,
+    Learner,
+    Outside,
+}
+
+impl NodeReport {
+    pub(crate) fn starting(members: &Members) -> Self {
+        let peers = members.all.iter().map(|peer| PeerReport {
+            id: peer.id.clone(),
+            address: Some(peer.address.clone()),
+            role: PeerRole::Outside,
+            is_reachable: *peer == members.own,
+        });
+        Self {
+            id: members.own.id.clone(),
+            address: members.own.address.clone(),
+            state: NodeState::Waiting,
+            advice: Some("The controller is starting.".to_owned()),
+            leader: None,
+            is_leader: false,
+            term: 0,
+            peers: peers.collect(),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The parts that a NameServer and a controller alone both have: the shared state, the writer, and the
+//! threads that watch.
+
+use std::iter;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use ahash::RandomState;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use crossbeam::queue::SegQueue;
+
+use super::checks::Plan;
+use crate::route::table::Table;
+use crate::route::writer::Writer;
+use crate::rt::{self, Engine, Queue};
+use crate::server::files::config::Files;
+use crate::server::health::watchdog;
+use crate::server::process::clock::Clock;
+use crate::server::process::progress::ProgressCounter;
+use crate::server::process::threads;
+use crate::server::shared::backlog::Backlog;
+use crate::server::shared::budgets::Budgets;
+use crate::server::shared::controller::{ControllerShared, Descriptors};
+use crate::server::shared::lifecycle::Lifecycle;
+use crate::server::shared::mailbox::Mailbox;
+use crate::server::shared::save_status::Saving;
+use crate::server::shared::writer_inbox::WriterInbox;
+use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
+use crate::server::tls::Tls;
+use crate::server::writer::notify::Notifier;
+use crate::server::writer::retired::RetiredSnapshots;
+use crate::server::writer::task::WriterTask;
+use crate::session::jobs::DigestKeys;
+use crate::settings::values::Io;
+
+#[derive(Clone, Copy)]
+pub(super) struct Capacity {
+    pub(super) cores: usize,
+    /// Connections to the NameServer's ports.
+    pub(super) connections: usize,
+    pub(super) controller: Descriptors,
+}
+
+pub(super) fn share(
+    plan: &Plan,
+    table: &Table,
+    capacity: Capacity,
+    tls: &Tls,
+    hasher: RandomState,
+    clock: Clock,
+) -> Result<SharedRef, String> {
+    let (settings, limits) = (&plan.settings, &plan.limits);
+    let all_connections = capacity.connections + capacity.controller.connections;
+    let command_capacity = settings.default_thread_pool_queue_capacity as usize;
+    Ok(Arc::new(Shared {
+        clock,
+        published: Arc::new(ArcSwap::from_pointee(table.snapshot())),
+        writer_inbox: WriterInbox::new(command_capacity),
+        release_snapshots: Mailbox::new(1),
+        writer_beat: ProgressCounter::default(),
+        cores: iter::repeat_with(CoreShared::default)
+            .take(capacity.cores)
+            .collect(),
+        max_connections: capacity.connections,
+        connections: AtomicUsize::new(0),
+        started_connections: AtomicU64::new(0),
+        saving: Saving::default(),
+        refused_reload: ArcSwapOption::empty(),
+        tls: tls.server.clone().map(ArcSwap::new),
+        budgets: Budgets::new(limits, all_connections),
+        backlog: Backlog::default(),
+        lifecycle: Lifecycle::default(),
+        counters: Counters::default(),
+        membership: SegQueue::new(),
+        keys: DigestKeys::new(random_words()?),
+        hasher,
+        limits: limits.clone(),
+        controller: ControllerShared::new(settings, capacity.controller, clock.mono_ms()),
+    }))
+}
+
+/// Starts the threads that the writer uses, and returns its task.
+pub(super) fn writer_task(
+    plan: &Plan,
+    tls: &Tls,
+    table: Table,
+    shared: &SharedRef,
+) -> Result<WriterTask, String> {
+    let vet = Arc::clone(&plan.vet);
+    let files = Files::start(shared, move |old, new| vet(old, new))
+        .map_err(|error| format!("cannot start the thread that writes files: {error}"))?;
+    let notifier = Notifier::start(&plan.settings, tls.client.clone(), shared)
+        .map_err(|error| format!("cannot start the thread that notifies brokers: {error}"))?;
+    let mut writer = Writer::with_launch(table, plan.launch.clone());
+    // Requests can wait out a stall that begins before the writer's thread has run.
+    writer.note_running(shared.clock.now(), 0);
+    Ok(WriterTask {
+        shared: Arc::clone(shared),
+        writer,
+        notifier,
+        tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
+        files,
+        submitted_us: Vec::new(),
+        retired: RetiredSnapshots::default(),
+    })
+}
+
+pub(super) fn start_watchers(plan: &Plan, tls: &Tls, shared: &SharedRef) -> Result<(), String> {
+    watchdog::start(shared)
+        .map_err(|error| format!("cannot start the watchdog thread: {error}"))?;
+    let watched = tls.watch(&plan.settings, shared);
+    watched
+        .map_err(|error| format!("cannot start the thread that checks the certificates: {error}"))
+}
+
+pub(super) fn spawn_writer(writer: WriterTask) {
+    rt::spawn(Queue::Urgent, writer.run(), |panic| {
+        threads::die("the writer", &panic)
+    });
+}
+
+pub(super) fn engine(io: Io) -> Engine {
+    match io {
+        Io::Auto => Engine::Auto,
+        Io::IoUring => Engine::IoUring,
+        Io::Epoll => Engine::Epoll,
+    }
+}
+
+pub(super) fn start_writer_core(
+    cpu: Option<usize>,
+    engine: Engine,
+    writer: WriterTask,
+) -> Result<(), String> {
+    let main = move || async move {
+        spawn_writer(writer);
+        std::future::pending::<()>().await;
+    };
+    // The writer's core never ends; the process waits only for the serving cores.
+    threads::spawn_core("namesrv-writer", cpu, engine, false, main)
+        .map(drop)
+        .map_err(|error| format!("the core of the writer cannot start: {error}"))
+}
+
+/// Random numbers that peers cannot guess, for hashes and digests.
+fn random_words<const N: usize>() -> Result<[u64; N], String> {
+    let mut words = [0; N];
+    for word in &mut words {
+        *word = getrandom::u64()
+            .map_err(|error| format!("the system has no random numbers: {error}"))?;
+    }
+    Ok(words)
+}
+
+pub(super) fn random_hasher() -> Result<RandomState, String> {
+    let [a, b, c, d] = random_words()?;
+    Ok(RandomState::with_seeds(a, b, c, d))
+}

@@ -1,0 +1,122 @@
+//! Who may send a request to the controller's port, and how the audit log describes it.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use super::access;
+use super::audit::{Subject as _, setting_names, subject_of};
+use super::tally::Audited;
+use crate::settings::Settings;
+use crate::settings::accounts::Role;
+use crate::wire::codes::controller::request;
+use crate::wire::codes::request::BROKER_HEARTBEAT;
+use crate::wire::header::Header;
+
+// Our own requests. Java's controller responds to them with code 3.
+/// A message of Raft. Its sender is checked as a controller, and needs no role.
+pub(crate) const PEER_MESSAGE: i32 = 30001;
+pub(crate) const STATUS: i32 = 30002;
+pub(crate) const EXPORT: i32 = 30003;
+pub(crate) const DROP_PEER: i32 = 30004;
+
+/// The ext field that names the peer to drop.
+pub(crate) const PEER_ID: &str = "peerId";
+
+/// Tools ask for the leader (1005) before any other request, so it needs the lowest role.
+pub(crate) fn needed_role(header: &Header<'_>) -> Role {
+    let ext = &header.ext;
+    match header.code {
+        // Without an id, an election can leave the group without a master.
+        request::ELECT_MASTER
+            if ext.boolean("designateElect") == Some(true)
+                || ext.int64("brokerId").is_none_or(|id| id < 0) =>
+        {
+            Role::Admin
+        }
+        BROKER_HEARTBEAT
+        | request::ALTER_SYNC_STATE_SET
+        | request::ELECT_MASTER
+        | request::REGISTER_BROKER
+        | request::GET_REPLICA_INFO
+        | request::GET_NEXT_BROKER_ID
+        | request::APPLY_BROKER_ID => Role::Broker,
+        request::UPDATE_CONTROLLER_CONFIG
+        | request::GET_CONTROLLER_CONFIG
+        | request::CLEAN_BROKER_DATA
+        | STATUS
+        | EXPORT
+        | DROP_PEER => Role::Admin,
+        _ => Role::Client,
+    }
+}
+
+/// Whether a request of a tool changes nothing.
+pub(crate) fn is_read(code: i32) -> bool {
+    matches!(
+        code,
+        request::GET_METADATA_INFO
+            | request::GET_SYNC_STATE_DATA
+            | request::GET_CONTROLLER_CONFIG
+            | STATUS
+    )
+}
+
+/// Applies the NameServer's allow lists and signatures. The error is the remark of the response.
+pub(crate) fn check_sender(
+    role: Role,
+    address: IpAddr,
+    header: &Header<'_>,
+    body: &[u8],
+    settings: &Settings,
+) -> Result<(), Cow<'static, str>> {
+    access::check_address(role, Some(address), settings)?;
+    if !settings.require_signature.include(role) {
+        return Ok(());
+    }
+    access::check_signature(
+        role,
+        is_read(header.code),
+        &header.ext,
+        body,
+        &settings.accounts,
+    )
+}
+
+/// The name for the log.
+pub(crate) fn request_name(code: i32) -> &'static str {
+    let java = request::ALL.iter().find(|(known, _)| *known == code);
+    match code {
+        BROKER_HEARTBEAT => "BROKER_HEARTBEAT",
+        PEER_MESSAGE => "PEER_MESSAGE",
+        STATUS => "CONTROLLER_STATUS",
+        EXPORT => "CONTROLLER_EXPORT",
+        DROP_PEER => "CONTROLLER_DROP_PEER",
+        _ => java.map_or("unknown", |(_, name)| name),
+    }
+}
+
+/// The name for the metrics, which have room for 16.
+pub(crate) fn request_kind(code: i32) -> &'static str {
+    match code {
+        STATUS | EXPORT | DROP_PEER => "COMMAND",
+        _ => request_name(code),
+    }
+}
+
+pub(crate) fn describe(header: &Header<'_>, body: &[u8]) -> Audited {
+    const FIELDS: [&str; 6] = [
+        "clusterName",
+        "brokerName",
+        "brokerId",
+        "brokerControllerIdsToClean",
+        "isCleanLivingBroker",
+        PEER_ID,
+    ];
+    let mut audited = header.ext.record(header.code);
+    audited.action = None;
+    audited.record.subject = match header.code {
+        request::UPDATE_CONTROLLER_CONFIG => setting_names(body),
+        _ => subject_of(&header.ext, &FIELDS),
+    };
+    audited
+}

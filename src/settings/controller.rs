@@ -1,0 +1,240 @@
+//! The settings of the controller: whether one runs, its peers, and the checks of both.
+
+use std::str::FromStr;
+
+use super::Settings;
+use super::host::ip_address;
+use super::keys;
+use super::values::AddressRanges;
+
+pub(super) const ENABLE_KEY: &str = "enableControllerInNamesrv";
+/// Not a key: its entry in [`Settings::inert`] marks the settings of `namesrv controller`.
+const ALONE: &str = "(controller alone)";
+/// The status page of a controller that runs alone listens on its port plus this. Apache's examples
+/// put three controllers on ports that are ten apart.
+const ADMIN_PORT_DISTANCE: u16 = 1000;
+/// More would only slow down each commit.
+const MAX_PEERS: usize = 15;
+
+const JRAFT: &str = "controllerType=jRaft: this server cannot read a jRaft store, and a controller \
+    without its store never fails over. Keep Java's controller: stop the Java NameServer, and run \
+    `mqcontroller -c` with its unchanged file, on its host and as the same user. Then give this server \
+    a copy of the file with enableControllerInNamesrv=false (docs/controller.md)";
+const NOT_BUILT: &str = "this program was built without the feature `controller`: use a release, build \
+    it with the default features, or run Java's `mqcontroller` beside it and set \
+    enableControllerInNamesrv=false";
+
+/// What the process serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Program {
+    /// Routes, and the controller if `enableControllerInNamesrv` is set.
+    #[default]
+    NameServer,
+    ControllerAlone,
+}
+
+/// An entry of `controllerDLegerPeers`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Peer {
+    pub(crate) id: String,
+    /// `host:port` as it is written, because brokers get it so.
+    pub(crate) address: String,
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+/// The group of controllers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Members {
+    pub(crate) group: Option<String>,
+    pub(crate) own: Peer,
+    /// Includes `own`.
+    pub(crate) all: Vec<Peer>,
+}
+
+impl Members {
+    pub(crate) fn find(&self, id: &str) -> Option<&Peer> {
+        self.all.iter().find(|peer| peer.id == id)
+    }
+}
+
+impl Peer {
+    /// As in DLedger, the id ends at the first hyphen.
+    fn parse(entry: &str) -> Option<Self> {
+        let (id, address) = entry.split_once('-')?;
+        let (host, port) = address.rsplit_once(':')?;
+        let is_name = |text: &str, others: &str| {
+            let is_allowed = |c: char| c.is_alphanumeric() || others.contains(c);
+            !text.is_empty() && text.chars().all(is_allowed)
+        };
+        let is_host = match ip_address(host) {
+            Some(_) => true,
+            None => is_name(host, "._-") && host.contains(|c: char| c.is_alphabetic()),
+        };
+        (is_name(id, "._") && is_host).then_some(Self {
+            id: id.to_owned(),
+            address: address.to_owned(),
+            host: ip_address(host).map_or_else(|| host.to_owned(), |ip| ip.to_string()),
+            port: port.parse().ok().filter(|port| *port != 0)?,
+        })
+    }
+}
+
+fn parse_peers(list: &str) -> Result<Vec<Peer>, String> {
+    let mut peers: Vec<Peer> = Vec::new();
+    for entry in list.split(';').map(str::trim).filter(|e| !e.is_empty()) {
+        let peer = Peer::parse(entry).ok_or_else(|| {
+            format!("{entry:?} is not of the form n0-host:port; a ; separates the entries")
+        })?;
+        for other in &peers {
+            if other.id == peer.id {
+                return Err(format!("the id {} is there twice", peer.id));
+            }
+            if (&other.host, other.port) == (&peer.host, peer.port) {
+                return Err(format!(
+                    "{} and {} have the same address",
+                    other.id, peer.id
+                ));
+            }
+        }
+        peers.push(peer);
+    }
+    match peers.len() {
+        0 => Err(
+            "the controller needs this list, such as n0-10.0.0.1:9878; brokers must be \
+                  able to reach these addresses"
+                .to_owned(),
+        ),
+        1..=MAX_PEERS => Ok(peers),
+        _ => Err(format!("a group has at most {MAX_PEERS} controllers")),
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || ip_address(host).is_some_and(|ip| ip.is_loopback())
+}
+
+impl Settings {
+    /// The value of a key without a field.
+    pub(super) fn stored<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.inert.get(name)?.parse().ok()
+    }
+
+    /// The value of a key of the controller, or its default.
+    fn controller_value<T: FromStr + Default>(&self, name: &str) -> T {
+        let value = keys::find(name).and_then(|key| key.value(self));
+        value.and_then(|text| text.parse().ok()).unwrap_or_default()
+    }
+
+    /// Applies the defaults of `mqcontroller`.
+    pub(super) fn run_controller_alone(&mut self) {
+        let home = &self.surroundings.user_home;
+        self.config_store_path = format!("{home}/controller/controller.properties");
+        self.log = super::LogTarget::File(format!("{home}/logs/rocketmqlogs/controller.log"));
+        self.inert.insert(ALONE, String::new());
+    }
+
+    pub(crate) fn is_controller_alone(&self) -> bool {
+        self.inert.contains_key(ALONE)
+    }
+
+    pub(crate) fn has_controller(&self) -> bool {
+        self.is_controller_alone() || self.stored(ENABLE_KEY) == Some(true)
+    }
+
+    /// The error names the key and says what to do.
+    pub(crate) fn controller_members(&self) -> Result<Members, String> {
+        let list: String = self.controller_value("controllerDLegerPeers");
+        let all =
+            parse_peers(&list).map_err(|problem| format!("controllerDLegerPeers: {problem}"))?;
+        let own_id: String = self.controller_value("controllerDLegerSelfId");
+        let Some(own) = all.iter().find(|peer| peer.id == own_id).cloned() else {
+            let ids: Vec<_> = all.iter().map(|peer| &*peer.id).collect();
+            return Err(format!(
+                "controllerDLegerSelfId={}: must be this controller's id in controllerDLegerPeers: {}",
+                own_id.escape_debug(),
+                ids.join(" or ")
+            ));
+        };
+        let group = self.stored("controllerDLegerGroup");
+        Ok(Members { group, own, all })
+    }
+
+    pub(crate) fn controller_store_path(&self) -> String {
+        let default = || format!("{}/DLedgerController", self.surroundings.user_home);
+        self.stored("controllerStorePath").unwrap_or_else(default)
+    }
+
+    pub(crate) fn may_elect_unclean_master(&self) -> bool {
+        self.controller_value("enableElectUncleanMaster")
+    }
+
+    pub(crate) fn should_notify_of_roles(&self) -> bool {
+        self.controller_value("notifyBrokerRoleChanged")
+    }
+
+    pub(crate) fn controller_queue_capacity(&self) -> usize {
+        self.controller_value("controllerRequestThreadPoolQueueCapacity")
+    }
+
+    pub(crate) fn mapped_file_bytes(&self) -> u64 {
+        self.controller_value("mappedFileSize")
+    }
+
+    pub(crate) fn controller_secret(&self) -> Option<&str> {
+        let secret = self.inert.get("namesrv.controllerSecret");
+        secret.map(String::as_str)
+    }
+
+    pub(crate) fn controller_allow(&self) -> AddressRanges {
+        self.stored("namesrv.controllerAllow").unwrap_or_default()
+    }
+
+    /// The port of the status page with `namesrv.adminAddress=auto`.
+    pub(super) fn default_admin_port(&self) -> Option<u16> {
+        if self.is_controller_alone() {
+            let own = self.controller_members().ok()?.own;
+            return own.port.checked_add(ADMIN_PORT_DISTANCE);
+        }
+        self.listen_port.checked_add(super::ADMIN_PORT_DISTANCE)
+    }
+
+    /// Why a controller cannot start with these settings.
+    pub(super) fn controller_problem(&self) -> Option<String> {
+        if !cfg!(feature = "controller") {
+            return Some(NOT_BUILT.to_owned());
+        }
+        if self.controller_value::<String>("controllerType") == "jRaft" {
+            return Some(JRAFT.to_owned());
+        }
+        let own = match self.controller_members() {
+            Ok(members) => members.own,
+            Err(problem) => return Some(problem),
+        };
+        if own.port == self.listen_port && !self.is_controller_alone() {
+            return Some(format!(
+                "controllerDLegerPeers: {} has the port {}, which is listenPort; the controller \
+                 needs a port of its own",
+                own.id, own.port
+            ));
+        }
+        let secret = self.controller_secret()?;
+        (secret.len() < 16).then(|| {
+            "namesrv.controllerSecret: must have at least 16 characters; `openssl rand -hex 16` \
+             makes one"
+                .to_owned()
+        })
+    }
+
+    pub(super) fn controller_warning(&self) -> Option<String> {
+        let own = self.controller_members().ok()?.own;
+        let is_any = ip_address(&own.host).is_some_and(|ip| ip.is_unspecified());
+        (is_any || is_loopback(&own.host) && !is_loopback(&self.bind_address)).then(|| {
+            format!(
+                "controllerDLegerPeers: brokers are sent to {}, which only brokers on this host \
+                 can reach",
+                own.address
+            )
+        })
+    }
+}

@@ -1,0 +1,135 @@
+//! The keys of the controller (`ControllerConfig`, `JraftConfig`). They count only where a controller
+//! runs, so they have a table of their own.
+
+use super::table::{INT_MAX, RANGES, ignored, key};
+use super::{Effect, Group, JavaType, Key, Kind, Place};
+use crate::settings::values::AddressRanges;
+
+use Effect::{AtOnce, AtRestart};
+use JavaType::{Bool, Int, Long, Text};
+
+/// Like the keys of this group, the settings listing (319) shows them only if the file has them.
+const JAVA: Group = Group::NettyClient;
+
+/// A key whose value is stored under its name.
+macro_rules! stored {
+    ($name:literal, $group:expr, text, $effect:expr, $note:expr) => {
+        key(
+            $name,
+            $group,
+            Kind::Optional(Place {
+                get: |s| s.inert.get($name).cloned(),
+                set: |s, text| match text {
+                    Some(text) => drop(s.inert.insert($name, text)),
+                    None => drop(s.inert.remove($name)),
+                },
+            }),
+            $effect,
+            $note,
+        )
+    };
+    ($name:literal, bool = $default:expr, $effect:expr, $note:expr) => {
+        key(
+            $name,
+            JAVA,
+            Kind::Bool(stored!($name, $default)),
+            $effect,
+            $note,
+        )
+    };
+    ($name:literal, 1..=$max:ident = $default:expr, $effect:expr, $note:expr) => {
+        key(
+            $name,
+            JAVA,
+            Kind::Number {
+                min: 1,
+                max: $max,
+                place: stored!($name, $default),
+            },
+            $effect,
+            $note,
+        )
+    };
+    ($name:literal, $default:expr) => {
+        Place {
+            get: |s| s.stored($name).unwrap_or($default),
+            set: |s, value| drop(s.inert.insert($name, value.to_string())),
+        }
+    };
+}
+
+const NO_JRAFT: &str = "controllerType=jRaft is not supported";
+const OWN_METRICS: &str =
+    "the controller's metrics are part of /metrics: see namesrv.metricsAddress";
+const MILLION: i64 = 1_000_000;
+
+#[rustfmt::skip] // one row, one paragraph, as in the other table
+pub(crate) static CONTROLLER_KEYS: &[Key] = &[
+    key(
+        "controllerType",
+        JAVA,
+        Kind::Text(Place {
+            get: |s| s.stored("controllerType").unwrap_or_else(|| "DLedger".to_owned()),
+            set: |s, text| drop(s.inert.insert("controllerType", text)),
+        }),
+        AtRestart,
+        "jRaft stops the start, because its store cannot be read",
+    ),
+    stored!("controllerDLegerGroup", JAVA, text, AtRestart,
+        "name of the group of controllers; the same on all of them"),
+    stored!("controllerDLegerPeers", JAVA, text, AtRestart,
+        "all controllers, as n0-host:port;n1-host:port; each listens on the port of its own entry"),
+    stored!("controllerDLegerSelfId", JAVA, text, AtRestart, "id of this controller in that list"),
+    stored!("controllerStorePath", JAVA, text, AtRestart,
+        "folder of the controller's state; empty means ~/DLedgerController"),
+    stored!("enableElectUncleanMaster", bool = false, AtOnce,
+        "elect a broker outside the sync-state set if none in it is alive, which can lose messages"),
+    stored!("notifyBrokerRoleChanged", bool = true, AtOnce,
+        "notify brokers of an election (1008); otherwise they notice it within 5 s"),
+    stored!("controllerRequestThreadPoolQueueCapacity", 1..=MILLION = 50_000, AtRestart,
+        "requests that may wait for the controller's log; more are refused with code 2"),
+    stored!("mappedFileSize", 1..=INT_MAX = 1 << 30, AtRestart,
+        "bytes of a file of Java's log, for the import and the export"),
+    stored!("namesrv.controllerSecret", Group::Own, text, AtOnce,
+        "key that signs the messages between controllers; the same on all of them, and on no broker"),
+    key(
+        "namesrv.controllerAllow",
+        Group::Own,
+        Kind::Formatted {
+            form: RANGES,
+            get: |s| s.controller_allow().to_string(),
+            set: |s, text| {
+                let ranges: AddressRanges = text.parse().ok()?;
+                s.inert.insert("namesrv.controllerAllow", ranges.to_string());
+                Some(())
+            },
+        },
+        AtOnce,
+        "where messages of other controllers may come from besides their listed addresses, as \
+         behind a NAT",
+    ),
+    ignored("controllerThreadPoolNums", JAVA, Int, "16", "the controller has one thread"),
+    ignored("scanInactiveMasterInterval", JAVA, Long, "5000",
+        "the controller looks for silent masters twice a second"),
+    ignored("electMasterMaxRetryCount", JAVA, Int, "3",
+        "a failed election is repeated as soon as it can succeed"),
+    ignored("processReadEvent", JAVA, Bool, "false", "a majority confirms every read"),
+    ignored("metricsExporterType", JAVA, Text, "DISABLE", OWN_METRICS),
+    ignored("metricsGrpcExporterTarget", JAVA, Text, "", OWN_METRICS),
+    ignored("metricsGrpcExporterHeader", JAVA, Text, "", OWN_METRICS),
+    ignored("metricGrpcExporterTimeOutInMills", JAVA, Long, "3000", OWN_METRICS),
+    ignored("metricGrpcExporterIntervalInMills", JAVA, Long, "60000", OWN_METRICS),
+    ignored("metricLoggingExporterIntervalInMills", JAVA, Long, "10000", OWN_METRICS),
+    ignored("metricsPromExporterPort", JAVA, Int, "5557", OWN_METRICS),
+    ignored("metricsPromExporterHost", JAVA, Text, "", OWN_METRICS),
+    ignored("metricsLabel", JAVA, Text, "", OWN_METRICS),
+    ignored("metricsInDelta", JAVA, Bool, "false", OWN_METRICS),
+    ignored("jRaftElectionTimeoutMs", JAVA, Int, "1000", NO_JRAFT),
+    ignored("jRaftScanWaitTimeoutMs", JAVA, Int, "1000", NO_JRAFT),
+    ignored("jRaftSnapshotIntervalSecs", JAVA, Int, "3600", NO_JRAFT),
+    ignored("jRaftGroupId", JAVA, Text, "jRaft-Controller", NO_JRAFT),
+    ignored("jRaftServerId", JAVA, Text, "localhost:9880", NO_JRAFT),
+    ignored("jRaftInitConf", JAVA, Text, "localhost:9880,localhost:9881,localhost:9882", NO_JRAFT),
+    ignored("jRaftControllerRPCAddr", JAVA, Text, "localhost:9770,localhost:9771,localhost:9772",
+        NO_JRAFT),
+];
