@@ -130,3 +130,42 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops log lines, which may include audit lines"
           description: "Check the disk of the log, or the program that reads standard error."
+
+  - name: rocketmq-controller
+    interval: 15s
+    rules:
+      - alert: ControllerWithoutLeader
+        # One controller that is down or cut off does not matter while another one leads.
+        expr: count by (job) (max_over_time(rocketmq_controller_is_leader[1d])) unless on (job) rocketmq_controller_is_leader == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The controllers of {{ $labels.job }} have no leader"
+          description: "Messages flow, but no master can be replaced and no broker can start. namesrv controller status says why."
+
+      - alert: ControllerOutOfTheGroup
+        expr: >-
+          (rocketmq_controller_has_leader == 0 or rocketmq_controller_reachable_voters < rocketmq_controller_voters and rocketmq_controller_is_leader == 1)
+          and on (job) rocketmq_controller_is_leader == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A controller is out of the group, as seen by {{ $labels.instance }}"
+          description: "One more failure may end all elections. namesrv controller status names the controller."
+
+      - alert: NoFailoverPossible
+        # After each election, the old master needs some time to catch up.
+        expr: rocketmq_controller_groups{health="no_failover"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} broker names have no living slave in sync"
+          description: "If their master dies, nobody takes over. The status page of {{ $labels.instance }} names them."
+
+      - alert: ControllerStoreNotFound
+        expr: rocketmq_controller_groups{health="unknown_epoch"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The controller's store is missing or outdated for {{ $value }} broker names"
+          description: "They get no id and no election. Start the controllers with the store that these brokers used last (controllerStorePath); the status page has the steps."

@@ -182,3 +182,83 @@ tests:
         eval_time: 5m
         exp_samples:
           - { labels: '{alertname="NameServerDropsLogLines", instance="a"}', value: 1 }
+
+  - name: controllers have no leader, or have all gone, but a new election does not fire
+    interval: 15s
+    input_series:
+      - series: rocketmq_controller_is_leader{instance="a", job="leaderless"}
+        values: 1x8 0x12
+      - series: rocketmq_controller_is_leader{instance="b", job="leaderless"}
+        values: 0x21
+      - series: rocketmq_controller_is_leader{instance="c", job="gone"}
+        values: 1x8 stale
+      - series: rocketmq_controller_is_leader{instance="d", job="elected"}
+        values: 1x8 stale
+      - series: rocketmq_controller_is_leader{instance="e", job="elected"}
+        values: 0x10 1x10
+      - series: rocketmq_controller_is_leader{instance="f", job="electing"}
+        values: 1x19 0
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ControllerWithoutLeader", job="leaderless"}', value: 1 }
+          - { labels: '{alertname="ControllerWithoutLeader", job="gone"}', value: 1 }
+
+  - name: a controller is down, or waits, while another one leads
+    interval: 15s
+    input_series:
+      - series: rocketmq_controller_is_leader{instance="a", job="down"}
+        values: 1x30
+      - series: rocketmq_controller_voters{instance="a", job="down"}
+        values: 3x30
+      - series: rocketmq_controller_reachable_voters{instance="a", job="down"}
+        values: 2x30
+      - series: rocketmq_controller_is_leader{instance="b", job="waits"}
+        values: 1x30
+      - series: rocketmq_controller_has_leader{instance="c", job="waits"}
+        values: 0x30
+      - series: rocketmq_controller_is_leader{instance="d", job="well"}
+        values: 1x30
+      - series: rocketmq_controller_has_leader{instance="d", job="well"}
+        values: 1x30
+      - series: rocketmq_controller_voters{instance="d", job="well"}
+        values: 3x30
+      - series: rocketmq_controller_reachable_voters{instance="d", job="well"}
+        values: 3x30
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="ControllerOutOfTheGroup", job="down"}', value: 1 }
+          - { labels: '{alertname="ControllerOutOfTheGroup", job="waits"}', value: 1 }
+
+  - name: only the leader judges groups, and a slave may catch up
+    interval: 15s
+    input_series:
+      - series: rocketmq_controller_is_leader{instance="a", job="lagging"}
+        values: 1x30
+      - series: rocketmq_controller_groups{instance="a", job="lagging", health="no_failover"}
+        values: 2x30
+      - series: rocketmq_controller_is_leader{instance="b", job="empty"}
+        values: 1x30
+      - series: rocketmq_controller_groups{instance="b", job="empty", health="unknown_epoch"}
+        values: 0x20 5x10
+      - series: rocketmq_controller_is_leader{instance="c", job="well"}
+        values: 1x30
+      - series: rocketmq_controller_groups{instance="c", job="well", health="no_failover"}
+        values: 0x20 1x10
+      - series: rocketmq_controller_groups{instance="c", job="well", health="no_slave"}
+        values: 1x30
+      - series: rocketmq_controller_is_leader{instance="d", job="well"}
+        values: 0x30
+      - series: rocketmq_controller_groups{instance="d", job="well", health="unknown_epoch"}
+        values: 1x30
+      - series: rocketmq_controller_groups{instance="d", job="well", health="no_failover"}
+        values: 1x30
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="NoFailoverPossible", job="lagging"}', value: 1 }
+          - { labels: '{alertname="ControllerStoreNotFound", job="empty"}', value: 1 }
