@@ -1,9 +1,9 @@
 #!/bin/sh
-# Runs the NameServer or any other command, as the entry point of apache/rocketmq does.
+# Runs the NameServer, the controller or any other command, as the entry point of apache/rocketmq does.
 case ${NODE_ROLE:-nameserver} in
-  nameserver) ;;
+  nameserver | controller) ;;
   *)
-    echo "NODE_ROLE=$NODE_ROLE: this image has only the NameServer; use apache/rocketmq for a $NODE_ROLE" >&2
+    echo "NODE_ROLE=$NODE_ROLE: this image has only the NameServer and the controller; use apache/rocketmq for a $NODE_ROLE" >&2
     exit 1
     ;;
 esac
@@ -11,6 +11,10 @@ esac
 case $1 in
   -*) set -- nameserver "$@" ;;
 esac
+if [ "${NODE_ROLE:-$1}" = controller ]; then
+  shift
+  exec ./mqcontroller "$@"
+fi
 if [ "$1" = nameserver ] || [ -n "$NODE_ROLE" ]; then
   shift
   exec ./mqnamesrv "$@"
