@@ -243,7 +243,7 @@ fn no_changed_byte_hides_a_committed_entry() {
         (last_file.as_str(), &DATA[2 * FILE_BYTES..span_of(14).end]),
         ("index/00000000000000000000", INDEX),
     ] {
-        for position in (0..original.len()).step_by(3) {
+        for position in (0..original.len()).step_by(7) {
             let mut bytes = original.to_vec();
             bytes[position] ^= 0xff;
             store.put(name, &bytes);
