@@ -132,7 +132,12 @@ impl Process {
 
     /// Sends SIGTERM, and does not wait.
     pub fn terminate(&self) {
-        send_signal(self.child.id(), "TERM");
+        self.signal("TERM");
+    }
+
+    /// Sends a signal, named as `kill -s` names it.
+    pub fn signal(&self, name: &str) {
+        send_signal(self.child.id(), name);
     }
 
     /// Sends SIGKILL, and waits for the end.

@@ -107,6 +107,11 @@ impl Broker {
         self.running().kill();
     }
 
+    /// Sends a signal that does not end the broker, such as `STOP`.
+    pub(crate) fn signal(&self, name: &str) {
+        self.process.as_ref().unwrap().signal(name);
+    }
+
     /// Sends SIGTERM. [`Broker::wait_for_end`] waits for the end.
     pub(crate) fn terminate(&mut self) {
         let process = self.running();

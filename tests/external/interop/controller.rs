@@ -1,7 +1,7 @@
-//! Groups of brokers that elect their master: by a controller, or among themselves with DLedger.
+//! Groups of brokers that elect their master: by Java's controller, or among themselves with DLedger.
 //!
 //! Goal: after the master is killed, the route leads to the elected one, and no message is lost. The
-//! controller begins inside a Java NameServer, and moves out as `docs/replace-java.md` says.
+//! controller begins inside a Java NameServer, and moves out as `docs/controller.md` says.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -65,7 +65,9 @@ pub(crate) fn run_with_controller(_: Kind, all: &'static [Peers], directory: &Pa
     java.stop();
     let file = old_home.join("namesrv.properties");
     let new_home = directory.join("ours");
-    let refused = Home::at(&new_home).run(&["-c", file.to_str().unwrap()]);
+    let jraft = directory.join("jraft.properties");
+    fs::write(&jraft, embedded + "controllerType=jRaft\n").unwrap();
+    let refused = Home::at(&new_home).run(&["-c", jraft.to_str().unwrap()]);
     assert!(refused.stderr.contains("mqcontroller -c"), "{refused:?}");
     let mut command = peers.java(CONTROLLER_MAIN, 128, &old_home, &[]);
     command.arg("-c").arg(&file);

@@ -14,7 +14,7 @@
 //!   clients in another network (`views.rs`), only if asked for;
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
-//! - failover by a controller and by DLedger (`controller.rs`, only in the full matrix);
+//! - failover by Java's controller and by DLedger (`controller.rs`, only in the full matrix);
 //! - the proxy with a gRPC client (`proxy.rs`, only in the full matrix);
 //! - clients in other languages (`languages.rs`, only in the full matrix).
 //!
@@ -52,7 +52,7 @@ pub(crate) mod route;
 mod secure;
 mod server;
 pub(crate) mod shell;
-mod signed;
+pub(crate) mod signed;
 mod standby;
 mod traffic;
 mod twins;
@@ -258,7 +258,7 @@ fn live(kind: Kind, peers: &[Peers], directory: &Path) {
 }
 
 /// Runs a step. Prints its name before, and how long it took after.
-fn step(name: &str, run: impl FnOnce()) {
+pub(crate) fn step(name: &str, run: impl FnOnce()) {
     say(&format!("   {name}"));
     let start = Instant::now();
     run();

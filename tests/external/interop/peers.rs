@@ -68,6 +68,14 @@ pub(crate) const V5_5_0: Release = Release {
     ],
     later_topics: &[],
 };
+/// An early release with today's protocol for controllers. Only `controller/` uses it, which needs no
+/// list of its topics.
+pub(crate) const V5_1_4: Release = Release {
+    number: "5.1.4",
+    label: "V5_1_4",
+    own_topics: &[],
+    later_topics: &[],
+};
 /// All that the steps are known to pass with; mqadmin is of the first.
 pub(crate) const RELEASES: [Release; 3] = [V5_3_3, V4_9_4, V5_5_0];
 

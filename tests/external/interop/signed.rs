@@ -17,12 +17,12 @@ use crate::interop::{is_wanted, step};
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
 
-const ACCOUNTS: &str = "\
+pub(crate) const ACCOUNTS: &str = "\
     ops ops-secret admin\n\
     brokers brokers-secret broker\n\
     apps apps-secret client\n";
 /// The broker does not start without the second line.
-const BROKER_KEYS: [&str; 2] = [
+pub(crate) const BROKER_KEYS: [&str; 2] = [
     "innerClientAuthenticationCredentials=\
      {\"accessKey\":\"brokers\",\"secretKey\":\"brokers-secret\"}",
     "authenticationMetadataProvider=\
@@ -115,7 +115,7 @@ pub(crate) fn run(_: Kind, peers: &'static [Peers], directory: &Path) {
 }
 
 /// `mqadmin` reads the file for each command, and our clients when they start.
-fn give_keys(home: &Path, access_key: &str, secret_key: &str) {
+pub(crate) fn give_keys(home: &Path, access_key: &str, secret_key: &str) {
     let keys = format!("accessKey: {access_key}\nsecretKey: {secret_key}\n");
     fs::write(home.join("conf/tools.yml"), keys).unwrap();
 }

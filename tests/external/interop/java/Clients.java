@@ -10,6 +10,8 @@ import java.util.concurrent.TimeUnit;
 import org.apache.rocketmq.acl.common.AclUtils;
 import org.apache.rocketmq.client.consumer.AllocateMessageQueueStrategy;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.PullResult;
+import org.apache.rocketmq.client.consumer.PullStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
@@ -37,6 +39,7 @@ final class Clients {
     private static final boolean KEEPS_BODIES = Boolean.getBoolean("listen.keep");
     /** After the last expected message: time for one that should not come to come. */
     private static final int SURPLUS_MS = 300;
+    private static final int PULL_BATCH = 32;
 
     /** A JVM on a busy machine loads classes for longer than a request may take. */
     private static final int FIRST_TRIES = 4;
@@ -82,6 +85,30 @@ final class Clients {
         // Confirmed to the broker since.
         bodies.drainTo(received);
         return received;
+    }
+
+    /** All bodies that the queues of a topic have now, without a consumer group's progress. */
+    @SuppressWarnings("deprecation")
+    List<String> read(String ns, String topic) throws Exception {
+        var reader = new org.apache.rocketmq.client.consumer.DefaultMQPullConsumer("reader", keys());
+        reader.setNamesrvAddr(ns);
+        reader.setInstanceName("reader");
+        reader.start();
+        List<String> bodies = new ArrayList<>();
+        try {
+            for (MessageQueue queue : reader.fetchSubscribeMessageQueues(topic)) {
+                PullResult result = reader.pull(queue, "*", 0, PULL_BATCH);
+                while (result.getPullStatus() == PullStatus.FOUND) {
+                    for (MessageExt message : result.getMsgFoundList()) {
+                        bodies.add(new String(message.getBody(), StandardCharsets.UTF_8));
+                    }
+                    result = reader.pull(queue, "*", result.getNextBeginOffset(), PULL_BATCH);
+                }
+            }
+        } finally {
+            reader.shutdown();
+        }
+        return bodies;
     }
 
     private static void collect(

@@ -16,6 +16,7 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
  *   admin ARGS...                        what mqadmin prints for these arguments
  *   send NS TOPIC GROUP COUNT PREFIX     a line "BROKER QUEUE BODY" for each message stored
  *   consume NS TOPIC GROUP COUNT MILLIS  the body of each message received, one a line
+ *   read NS TOPIC                        the body of each message that the topic has now
  *   stream NS TOPIC GROUP PREFIX         starts a producer that sends until the next "stop"
  *   progress                             "SENT FAILED" of that producer
  *   stop                                 "SENT FAILED", then a line for each failed send
@@ -76,6 +77,8 @@ public final class Shell {
             case "consume":
                 return clients.consume(words[1], words[2], words[3],
                     Integer.parseInt(words[4]), Long.parseLong(words[5]));
+            case "read":
+                return clients.read(words[1], words[2]);
             case "stream":
                 return clients.stream(words[1], words[2], words[3], words[4]);
             case "progress":

@@ -1,0 +1,203 @@
+//! A master and a slave in controller mode, and a producer that sends to them all the time.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use super::nodes::{GroupState, LIMIT, Nodes, wait_slowly};
+use crate::interop::CLUSTER;
+use crate::interop::broker::Broker;
+use crate::interop::peers::Peers;
+use crate::interop::shell::Shell;
+use testkit::ports::free_ports;
+use testkit::process::{poll, say};
+
+/// Every broker has this topic from its start, so no slave has to copy it first.
+const TOPIC: &str = CLUSTER;
+/// A new master needs a moment to make its last messages readable.
+const READ_LIMIT: Duration = Duration::from_secs(20);
+/// Controller mode, short timers, and no features that only slow down a start.
+const SETTINGS: [&str; 15] = [
+    "brokerId=-1",
+    "brokerRole=SLAVE",
+    "enableControllerMode=true",
+    "allAckInSyncStateSet=true",
+    "controllerHeartBeatTimeoutMills=6000",
+    "syncBrokerMetadataPeriod=1000",
+    "syncControllerMetadataPeriod=1000",
+    "checkSyncStateSetPeriod=1000",
+    "haSendHeartbeatInterval=1000",
+    "haMaxTimeSlaveNotCatchup=6000",
+    "syncFlushTimeout=2000",
+    "slaveTimeout=2000",
+    "timerWheelEnable=false",
+    "messageIndexEnable=false",
+    "reviveQueueNum=1",
+];
+
+pub(super) struct Brokers {
+    peers: Peers,
+    pub(super) all: [Broker; 2],
+    client: Shell,
+    name_servers: String,
+    /// The last state that a controller has reported.
+    seen: RefCell<Option<GroupState>>,
+}
+
+impl Brokers {
+    /// Starts both brokers and the producer, and waits until messages flow.
+    pub(super) fn start(peers: &Peers, directory: &Path, nodes: &Nodes) -> Self {
+        let servers = nodes.list(|node| node.name_server);
+        Self::start_with(peers, directory, nodes, &servers, &[])
+    }
+
+    /// The same with other NameServers, and more settings for the brokers.
+    pub(super) fn start_with(
+        peers: &Peers,
+        directory: &Path,
+        nodes: &Nodes,
+        servers: &str,
+        more: &[&str],
+    ) -> Self {
+        let controllers = format!("controllerAddr={}", nodes.list(|node| node.controller));
+        let mut all = free_ports::<2>().map(|port| {
+            let home = directory.join(format!("broker-{port}"));
+            let broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
+            broker.configure(&SETTINGS);
+            broker.configure(more);
+            broker.configure(&[&controllers, &format!("namesrvAddr={servers}")]);
+            broker
+        });
+        thread::scope(|scope| {
+            for broker in &mut all {
+                scope.spawn(|| broker.start(peers));
+            }
+        });
+        let flags = ["-Dsend.retries=0"];
+        let mut brokers = Self {
+            peers: peers.clone(),
+            all,
+            client: Shell::start(peers, "producer", &directory.join("client"), &flags),
+            name_servers: servers.to_owned(),
+            seen: RefCell::default(),
+        };
+        brokers.wait_for_sync(nodes);
+        let stream = format!("stream {servers} {TOPIC} producer m");
+        wait_slowly("the producer has a route", || {
+            brokers.client.try_ask(&stream, LIMIT).ok()
+        });
+        brokers.wait_for_messages();
+        brokers
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.all[0].name
+    }
+
+    pub(super) fn restart(&mut self, index: usize) {
+        self.all[index].start(&self.peers);
+    }
+
+    /// The group's state, which must follow from the last one: epochs never fall, and each epoch has
+    /// one master.
+    pub(super) fn state(&self, nodes: &Nodes) -> Option<GroupState> {
+        let state = nodes.states(&[self.name()])?.remove(self.name());
+        if let Some(old) = self.seen.replace(state.clone()) {
+            let new = state.as_ref().expect("the controller has lost the group");
+            let follows = (new.master_epoch > old.master_epoch
+                || (new.master_epoch, new.master) == (old.master_epoch, old.master))
+                && (new.set_epoch > old.set_epoch
+                    || (new.set_epoch, &new.in_sync) == (old.set_epoch, &old.in_sync));
+            assert!(follows, "{new:?} after {old:?}");
+        }
+        state
+    }
+
+    pub(super) fn wait_for_state(
+        &self,
+        nodes: &Nodes,
+        what: &str,
+        is_reached: impl Fn(&GroupState) -> bool,
+    ) -> GroupState {
+        wait_slowly(what, || self.state(nodes).filter(&is_reached))
+    }
+
+    /// The index of the master in [`Brokers::all`].
+    pub(super) fn master(&self, state: &GroupState) -> Option<usize> {
+        let address = &state.members[&state.master?];
+        let mut brokers = self.all.iter();
+        brokers.position(|broker| broker.address.to_string() == *address)
+    }
+
+    /// Waits until a failover is possible, and returns the index of the master.
+    pub(super) fn wait_for_sync(&self, nodes: &Nodes) -> usize {
+        let state = self.wait_for_state(nodes, "both brokers are in sync", |state| {
+            state.master.is_some() && state.in_sync.len() == 2
+        });
+        self.master(&state).unwrap()
+    }
+
+    pub(super) fn wait_for_master(&self, nodes: &Nodes, index: usize) {
+        self.wait_for_state(nodes, &format!("broker {index} is master"), |state| {
+            self.master(state) == Some(index)
+        });
+    }
+
+    /// Waits until 50 more messages are acknowledged.
+    pub(super) fn wait_for_messages(&mut self) {
+        let mut acknowledged = || {
+            let (sent, failed) = counts(&self.client.ask("progress", LIMIT)[0]);
+            sent.saturating_sub(failed)
+        };
+        let wanted = acknowledged() + 50;
+        wait_slowly("messages are acknowledged", || {
+            (acknowledged() >= wanted).then_some(())
+        });
+    }
+
+    /// Freezes the master until the slave has taken over and accepts messages. No broker restarts.
+    pub(super) fn fail_over_by_freeze(&mut self, nodes: &Nodes) {
+        let master = self.wait_for_sync(nodes);
+        self.all[master].signal("STOP");
+        self.wait_for_master(nodes, 1 - master);
+        self.wait_for_messages();
+        self.all[master].signal("CONT");
+        self.wait_for_sync(nodes);
+    }
+
+    /// Stops the producer, and returns the acknowledged messages that the master does not have.
+    pub(super) fn lost_messages(&mut self) -> BTreeSet<String> {
+        let report = self.client.ask("stop", LIMIT);
+        let (sent, failed) = counts(&report[0]);
+        let mut acknowledged: BTreeSet<_> = (0..sent).map(|number| format!("m{number}")).collect();
+        for failure in &report[1..] {
+            assert!(
+                acknowledged.remove(failure.split(' ').next().unwrap()),
+                "{failure}"
+            );
+        }
+        let count = acknowledged.len();
+        let read = format!("read {} {TOPIC}", self.name_servers);
+        let mut missing = BTreeSet::new();
+        poll(READ_LIMIT, || {
+            let stored = wait_slowly("the topic is read", || {
+                self.client.try_ask(&read, LIMIT).ok()
+            });
+            missing = &acknowledged - &stored.into_iter().collect();
+            missing.is_empty().then_some(())
+        });
+        say(&format!(
+            "   {count} messages were acknowledged, {} of them are lost; {failed} sends failed",
+            missing.len()
+        ));
+        missing
+    }
+}
+
+/// Parses "SENT FAILED".
+fn counts(line: &str) -> (usize, usize) {
+    let (sent, failed) = line.split_once(' ').unwrap();
+    (sent.parse().unwrap(), failed.parse().unwrap())
+}

@@ -1,0 +1,37 @@
+//! The controller with real brokers, admin tools and Java's controller.
+//!
+//! Goal: no failover loses an acknowledged message, and a cluster can switch between Java's
+//! controller and ours while it runs. The tests cover
+//! - failovers under kills and freezes (`failover.rs`);
+//! - the switch from Java and back, with its usual mistakes (`switch.rs`);
+//! - stores that one program writes and the other reads (`store.rs`);
+//! - the commands of mqadmin, and a controller without a NameServer (`admin.rs`).
+//!
+//! Each needs a JDK and Maven, and takes minutes. `FAILOVERS=100` makes `failover.rs` longer.
+//!
+//! ```text
+//! .ci/group manual --test external -- controller::
+//! ```
+
+mod admin;
+mod brokers;
+mod failover;
+mod nodes;
+mod store;
+mod switch;
+
+use std::path::Path;
+
+use crate::interop::peers::{Peers, Release};
+use testkit::harness::target;
+use testkit::rundir::RunDir;
+
+/// Runs a test with the Java programs of a release, and a directory of its own.
+fn with_release(release: Release, run: impl FnOnce(&Peers, &Path)) {
+    let peers = Peers::prepare(release, &target().join("interop")).unwrap();
+    // Otherwise each server spends seconds on an RSA key when it starts.
+    let peers = peers.with_flags(vec!["-Dtls.server.mode=disabled".to_owned()]);
+    let directory = RunDir::new(&target());
+    run(&peers, directory.path());
+    directory.remove();
+}
