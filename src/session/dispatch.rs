@@ -178,31 +178,33 @@ impl Session {
         };
         let audience = self.audience(env.snapshot, is_raw);
         // A route in zone mode is always joined, because clients can name any number of zones.
-        let key = || {
-            query.zone.is_none().then_some(RouteKey {
-                topic: id,
-                audience: audience.id,
-                format: query.format,
-                has_order_conf: query.order_conf,
-            })
-        };
+        let key = query.zone.is_none().then_some(RouteKey {
+            topic: id,
+            audience: audience.id,
+            format: query.format,
+            has_order_conf: query.order_conf,
+        });
         let shared = &env.snapshot.shared_routes;
         if shared.may_have(id)
-            && let Some(body) = key().and_then(|key| shared.read(key, env.now.mono_ms))
+            && let Some(body) = key.and_then(|key| shared.read(key, env.now.mono_ms))
         {
             reply.shared(out, ReplyExt::None, [body]);
             return None;
         }
-        reply.write(out, response::SUCCESS, None, ReplyExt::None, |body| {
-            let (start, entries) = (body.len(), env.snapshot.entries(id));
+        let join = |body: &mut Vec<u8>| {
+            let entries = env.snapshot.entries(id);
             write_entries_for(env.snapshot, &audience, topic, entries, query, body);
-            if let Some(tally) = env.tally
-                && tally.demand.is_wide(body.len() - start)
-                && let Some(key) = key()
-            {
-                tally.demand.count(key, body.len() - start);
-            }
-        });
+        };
+        reply.write(
+            out,
+            response::SUCCESS,
+            None,
+            ReplyExt::None,
+            |body| match env.tally.zip(key) {
+                Some((tally, key)) => tally.write_route(env.snapshot, key, body, join),
+                None => join(body),
+            },
+        );
         None
     }
 

@@ -11,7 +11,7 @@
 //! Every call has one of three results: a response, the end of this connection ([`Next::Close`]),
 //! or a panic if an invariant is broken. The caller closes the connection after a panic.
 //!
-//! Deliberately absent: waiting, logging, and a cache of encoded responses.
+//! Deliberately absent: waiting and logging.
 
 pub mod access;
 mod admin;

@@ -2,13 +2,16 @@
 //! has a clock and knows the peer, collects the records after each turn.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use super::census::Counter;
 use crate::route::Name;
 use crate::route::read::demand::Demand;
+use crate::route::read::recent::RecentRoutes;
 use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::shared_routes::RouteKey;
 
 /// Records of the connections of one core.
 #[derive(Debug, Default)]
@@ -22,6 +25,7 @@ pub struct Tally {
     audit: RefCell<Vec<Audited>>,
     pub(super) counter: Counter,
     pub(crate) demand: Demand,
+    pub(super) recent_routes: RecentRoutes,
     /// A buffer for the remark of "no route", so that this response needs no allocation.
     pub(super) spare_remark: RefCell<String>,
 }
@@ -123,6 +127,27 @@ impl Tally {
     #[doc(hidden)]
     pub fn share_route(&self, snapshot: &Snapshot, now_ms: u64) -> Option<bool> {
         Some(snapshot.share_route(self.demand.take_due()?, now_ms))
+    }
+
+    /// Appends the body of a route that has no shared one. A narrow route that is read often is copied
+    /// instead of joined, and a wide one counts towards being shared.
+    #[inline]
+    pub(super) fn write_route(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        key: RouteKey,
+        out: &mut Vec<u8>,
+        join: impl FnOnce(&mut Vec<u8>),
+    ) {
+        self.recent_routes.write(snapshot, key, out, |out| {
+            let start = out.len();
+            join(out);
+            let is_wide = self.demand.is_wide(out.len() - start);
+            if is_wide {
+                self.demand.count(key, out.len() - start);
+            }
+            !is_wide
+        });
     }
 
     #[inline]

@@ -1,5 +1,5 @@
-//! Shared bodies of routes: never stale, and kept across changes of other things. The model test and
-//! the simulation share every route too, but have no views and drains.
+//! Shared and copied bodies of routes are never stale, and shared ones are kept across changes of other
+//! things. The model test and the simulation use both too, but have no views and drains.
 
 use namesrv::settings::Settings;
 
@@ -8,7 +8,7 @@ use testkit::node::Node;
 use testkit::request::{Body, FilterSpec, MappingSpec, RegisterSpec, Request};
 use testkit::requests::{BROKER, Broker, SECOND_BROKER, delete_kv, put_kv, route};
 use testkit::server::Server;
-use testkit::server::setup::Setup;
+use testkit::server::setup::{RepeatedRoutes, Setup};
 
 const OTHER: Broker<'_> = Broker {
     name: "other",
@@ -25,14 +25,19 @@ const BROKERS: u64 = 1;
 const CLIENT: u64 = 2;
 const OUTSIDE: u64 = 3;
 
-/// A server that shares every route, and one that joins each.
-struct Twins([Node; 2]);
+/// A server that shares every route, one that copies those it has joined before, and one that joins each.
+struct Twins([Node; 3]);
 
 impl Twins {
     fn new() -> Self {
-        let mut twins = Self([true, false].map(|shares_routes| {
+        let kinds = [
+            RepeatedRoutes::Shared,
+            RepeatedRoutes::Copied,
+            RepeatedRoutes::Joined,
+        ];
+        let mut twins = Self(kinds.map(|repeated_routes| {
             let mut server = Server::new(Setup {
-                shares_routes,
+                repeated_routes,
                 ..Setup::default()
             });
             let conns = [0, 0, 1].map(|core| server.connect(core));
@@ -82,14 +87,15 @@ impl Twins {
         let zoned = zoned.with("__ZONE_NAME", "east");
         let reads = [BROKERS, CLIENT, OUTSIDE].map(|conn| (conn, route("wide")));
         for (conn, mut request) in reads.into_iter().chain([(CLIENT, raw), (CLIENT, zoned)]) {
-            for version in [400, 479, 400, 479] {
+            for version in [400, 400, 400, 479, 479, 479] {
                 request.version = version;
-                let [shared, joined] = self.0.each_mut().map(|node| {
+                let [shared, copied, joined] = self.0.each_mut().map(|node| {
                     let frame = node.send(conn, &request.json_frame(), 0);
                     String::from_utf8_lossy(&frame).into_owned()
                 });
                 assert!(joined.contains("queueDatas"), "{joined}");
                 assert_eq!(shared, joined, "connection {conn}: {request:?}");
+                assert_eq!(copied, joined, "connection {conn}: {request:?}");
             }
         }
         self.0[0].server.built_routes - before

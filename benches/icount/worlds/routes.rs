@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use namesrv::route::kv::Kv;
-use namesrv::session::{Next, Session};
+use namesrv::session::{Env, Next, Session};
 use namesrv::settings::Settings;
 use namesrv::wire::frame::FrameLimits;
 use namesrv::wire::reply::Output;
@@ -108,7 +108,9 @@ fn route(node: &Node, name: &str, frame: &[u8], writable_brokers: usize) -> Stri
     let mut session = Session::new(0, 1);
     session.set_peer(CLIENT);
     let mut out = Output::default();
-    session.feed(frame, &env, &mut out);
+    // With another snapshot, so that the counted read has to join the route.
+    let snapshot = &Arc::new(env.snapshot.as_ref().clone());
+    session.feed(frame, &Env { snapshot, ..env }, &mut out);
     let first = std::mem::take(&mut out.buf);
     out.buf.reserve(first.len() * 2);
     let fed = gate(name, || session.feed(frame, &env, &mut out));
@@ -119,7 +121,7 @@ fn route(node: &Node, name: &str, frame: &[u8], writable_brokers: usize) -> Stri
     answer
 }
 
-/// Sixteen requests that came with one receive.
+/// Sixteen requests that came with one receive, for a route that the core has joined before.
 fn pipelined(node: &Node) {
     let frames = request(16, 479).json_frame().repeat(16);
     let env = node.env();

@@ -5,5 +5,6 @@ pub(crate) mod demand;
 pub mod lists;
 pub mod overview;
 pub(crate) mod purpose;
+pub(crate) mod recent;
 pub mod route;
 mod sharing;

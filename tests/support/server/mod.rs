@@ -110,14 +110,14 @@ impl Server {
 
     fn with_table(setup: Setup, table: Table) -> Self {
         let snapshot = Arc::new(table.snapshot());
-        let core = |_| Core {
+        let core = |core| Core {
             snapshot: (Arc::clone(&snapshot), 0),
             loads: 0,
             half_turn: None,
             inbox: VecDeque::new(),
             gone: VecDeque::new(),
             frames: FrameMemory::default(),
-            tally: setup.shares_routes.then(Tally::sharing_every_route),
+            tally: setup.repeated_routes.tally(core),
         };
         Self {
             now_ms: 0,

@@ -4,6 +4,7 @@ use namesrv::connection::EndReason;
 use namesrv::route::command::Origin;
 use namesrv::route::kv::Kv;
 use namesrv::route::table::Table;
+use namesrv::session::tally::Tally;
 use namesrv::settings::Settings;
 use namesrv::settings::limits::Limits;
 
@@ -65,9 +66,30 @@ pub struct Setup {
     pub keys: u64,
     /// Otherwise the tables are saved only for a restart.
     pub saves_each_change: bool,
-    /// Whether every route counts as wide, so that its second read gets a shared body.
-    pub shares_routes: bool,
+    pub repeated_routes: RepeatedRoutes,
     pub fault: Option<Fault>,
+}
+
+/// How a core responds when a route is read again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RepeatedRoutes {
+    Joined,
+    /// Every route counts as wide, so that its second read gets a shared body.
+    Shared,
+    /// As in production: the core copies a narrow route that it has joined twice.
+    Copied,
+    /// Even cores share, and odd ones copy.
+    ByCore,
+}
+
+impl RepeatedRoutes {
+    pub(super) fn tally(self, core: usize) -> Option<Tally> {
+        match (self, core % 2) {
+            (Self::Joined, _) => None,
+            (Self::Shared, _) | (Self::ByCore, 0) => Some(Tally::sharing_every_route()),
+            (Self::Copied | Self::ByCore, _) => Some(Tally::default()),
+        }
+    }
 }
 
 impl Setup {
@@ -102,7 +124,7 @@ impl Default for Setup {
             receive_bytes: 64 * 1024,
             keys: 1,
             saves_each_change: false,
-            shares_routes: true,
+            repeated_routes: RepeatedRoutes::ByCore,
             fault: None,
         }
     }
