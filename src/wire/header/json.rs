@@ -17,7 +17,7 @@ use crate::wire::json::{self, JsonError, KeyForm, Lexer, Member, Token, Value, s
 /// Reads a JSON header that fills `bytes`.
 #[inline]
 pub(super) fn parse<'a>(bytes: &'a [u8], limits: &FrameLimits) -> Result<Header<'a>, HeaderError> {
-    let text = str::from_utf8(bytes).map_err(|_| HeaderError::Utf8)?;
+    let text = simdutf8::basic::from_utf8(bytes).map_err(|_| HeaderError::Utf8)?;
     let mut header = Header::empty(SerializeType::Json);
     match scan(text, limits, &mut header) {
         Some(()) => Ok(header),
@@ -171,7 +171,7 @@ impl<'a> Scan<'a> {
         (self.at == self.text.len()).then_some(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn key(&mut self) -> Option<&'a str> {
         let key = self.string()?;
         self.eat(b':')?;
@@ -232,7 +232,7 @@ impl<'a> Scan<'a> {
         Some((text, if negative { -value } else { value }))
     }
 
-    #[inline]
+    #[inline(always)]
     fn int32(&mut self) -> Option<i32> {
         self.skip_blanks();
         let (_, value) = self.integer()?;
