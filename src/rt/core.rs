@@ -120,18 +120,16 @@ where
 {
     let panicked = Rc::new(Cell::new(None));
     let of_main = Rc::clone(&panicked);
-    let start = || {
-        let main = async {
-            main().await;
-            Core::with(Core::end_loop);
-        };
-        spawn(Queue::Default, main, move |why| {
-            of_main.set(Some(why));
-            Core::with(Core::end_loop);
-        });
+    let main = async {
+        main().await;
+        Core::with(Core::end_loop);
     };
+    spawn(Queue::Default, main, move |why| {
+        of_main.set(Some(why));
+        Core::with(Core::end_loop);
+    });
     let ended = catch_unwind(AssertUnwindSafe(|| {
-        Core::with(|core| core.schedule.run(core, start));
+        Core::with(|core| core.schedule.run(core));
     }));
     Core::with(Core::forget_tasks);
     match ended {

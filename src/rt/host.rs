@@ -88,6 +88,14 @@ pub(crate) fn return_free_memory_soon() {
     unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY_MS, 50) };
 }
 
+/// Lets the allocator do so now. On its own, it returns free memory only while more is being freed, so
+/// a quiet server would keep the rest of its last burst.
+#[cfg(feature = "server")]
+pub(crate) fn return_free_memory() {
+    // SAFETY: this frees only memory that is not in use, and any thread may call it at any time.
+    unsafe { libmimalloc_sys::mi_collect(true) };
+}
+
 /// The soft RLIMIT_MEMLOCK; `None` means no limit.
 #[must_use]
 pub fn memlock_limit_bytes() -> Option<u64> {

@@ -54,6 +54,7 @@ pub(crate) use self::{
     net::acceptor::Acceptor,
     sockets::{ring::ACCEPTED_AHEAD, uring::Payload},
     tcp_info::inspect_accepted,
+    turn::move_to,
 };
 pub use engine::{Engine, NoIoUring};
 pub use host::{
@@ -61,7 +62,7 @@ pub use host::{
     raise_descriptor_limit, usable_cpus,
 };
 #[cfg(feature = "server")]
-pub(crate) use host::{reserve_descriptors, return_free_memory_soon};
+pub(crate) use host::{reserve_descriptors, return_free_memory, return_free_memory_soon};
 pub use idle::IdleThread;
 #[cfg(feature = "server")]
 pub(crate) use inherited::take_inherited;

@@ -19,8 +19,10 @@ use slab::Slab;
 use super::sockets::{Reading, Sockets, State};
 use super::timers::Timers;
 use super::wake::{Remote, TaskWaker};
+use prefetch::prefetch;
 use schedule::Schedule;
 
+mod prefetch;
 pub(super) mod schedule;
 
 /// Steps of tasks after which another queue has its turn. A step of a connection is a batch of
@@ -37,7 +39,7 @@ pub enum Queue {
     Urgent,
     /// Connections and everything else.
     Default,
-    /// Long work in slices. It must use [`yield_to_io`](super::yield_to_io) between its slices.
+    /// Long work in slices. Between two slices it must wait, or use [`yield_to_io`](super::yield_to_io).
     Background,
 }
 
@@ -81,6 +83,8 @@ pub(super) struct Core {
     last_poll: Cell<Instant>,
     waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
+    /// The task that runs now, or ran last.
+    running: Cell<usize>,
     /// Whether the running task has continued without waiting for anything.
     has_continued: Cell<bool>,
     has_ended: Cell<bool>,
@@ -91,8 +95,6 @@ struct Task {
     is_runnable: bool,
     /// Absent while the task runs.
     body: Option<Body>,
-    /// Wakes the glommio task that runs this one. Set by its first poll.
-    host: Option<Waker>,
 }
 
 struct Body {
@@ -117,6 +119,7 @@ impl Core {
             last_poll: Cell::new(Instant::now()),
             waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
+            running: Cell::new(0),
             has_continued: Cell::new(false),
             has_ended: Cell::new(false),
         };
@@ -174,14 +177,9 @@ impl Core {
                 waker,
                 on_panic,
             }),
-            host: None,
         });
         self.runnable.set(self.runnable.get() + 1);
-        self.schedule.add(queue, id);
-    }
-
-    pub(super) fn keep_host(&self, id: usize, host: Waker) {
-        self.tasks.borrow_mut()[id].host = Some(host);
+        self.schedule.push(queue, id);
     }
 
     fn make_runnable(&self, id: usize) {
@@ -189,33 +187,34 @@ impl Core {
             && !task.is_runnable
         {
             task.is_runnable = true;
+            if let Some(body) = &task.body {
+                prefetch(&*body.future);
+            }
             self.runnable.set(self.runnable.get() + 1);
-            self.schedule.push(task.queue, id, task.host.as_ref());
+            self.schedule.push(task.queue, id);
         }
     }
 
-    /// Runs one step of a task. Ready when the task has ended.
-    pub(super) fn run(&self, id: usize) -> Poll<()> {
+    /// Runs one step of a task.
+    pub(super) fn run(&self, id: usize) {
         let Some(mut body) = self.begin(id) else {
-            return Poll::Pending;
+            return;
         };
         let mut cx = Context::from_waker(&body.waker);
-        let polled = catch_unwind(AssertUnwindSafe(|| body.future.as_mut().poll(&mut cx)));
-        let ended = match polled {
+        match catch_unwind(AssertUnwindSafe(|| body.future.as_mut().poll(&mut cx))) {
             Ok(Poll::Pending) => {
                 let task = &mut self.tasks.borrow_mut()[id];
                 task.body = Some(body);
-                self.has_continued.set(task.is_runnable);
-                Poll::Pending
+                // A step in the background is long, so it is worth a look at the clock.
+                self.has_continued
+                    .set(task.is_runnable || task.queue == Queue::Background);
             }
             ended => {
                 self.end(id, body, ended.err());
                 self.has_continued.set(false);
-                Poll::Ready(())
             }
-        };
+        }
         self.after_step();
-        ended
     }
 
     fn begin(&self, id: usize) -> Option<Body> {
@@ -223,6 +222,7 @@ impl Core {
         // The queue may still hold the id of a task that was woken in its last step and has ended.
         let task = tasks.get_mut(id).filter(|task| task.is_runnable)?;
         task.is_runnable = false;
+        self.running.set(id);
         self.runnable.set(self.runnable.get() - 1);
         self.steps.set(self.steps.get() + 1);
         self.has_continued.set(false);
@@ -258,6 +258,10 @@ impl Core {
             self.steps.set(0);
             self.schedule.change_queue();
         }
+    }
+
+    pub(super) fn move_running_task(&self, queue: Queue) {
+        self.tasks.borrow_mut()[self.running.get()].queue = queue;
     }
 
     /// Whether the running task should let others go first. Counts as a step unless it is the

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use super::tasks::Core;
+use super::tasks::{Core, Queue};
 
 /// Lets the other runnable tasks of this queue go first.
 pub async fn yield_now() {
@@ -46,6 +46,11 @@ pub async fn yield_to_io() {
         })
     })
     .await;
+}
+
+/// From its next wake on, the running task belongs to `queue`.
+pub(crate) fn move_to(queue: Queue) {
+    Core::with(|core| core.move_running_task(queue));
 }
 
 /// Waits for at least `duration`; a busy core may add a few milliseconds.

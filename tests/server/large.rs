@@ -207,3 +207,28 @@ fn body_that_is_no_registration_is_refused_and_the_connection_stays() {
     }
     assert_eq!(peer.ask(&BROKER.register(1, &["t", "u"])), accepted());
 }
+
+/// All requests set the same key, so its value shows which of them was handled last.
+#[test]
+#[ignore = "heavy: moves tens of megabytes"]
+fn small_request_overtakes_the_large_frames_of_other_connections() {
+    let server = Server::with(&[("namesrv.cores", "1")]);
+    let mut request = put_kv("n", "last", "large");
+    request.body = Body::Raw(vec![b' '; 100_000]);
+    let frame = request.json_frame();
+    // The rest fits into the sockets' buffers, and is one receive.
+    let (start, rest) = frame.split_at(70_000);
+    let mut senders: Vec<_> = (0..200).map(|_| server.connect()).collect();
+    let mut client = server.connect();
+    assert_eq!(client.ask(&route("t")), no_route("t"));
+    senders.iter_mut().for_each(|sender| sender.send(start));
+    server.wait_until_idle();
+    server.signal("STOP");
+    senders.iter_mut().for_each(|sender| sender.send(rest));
+    client.send(&put_kv("n", "last", "small").json_frame());
+    server.signal("CONT");
+    for peer in senders.iter_mut().chain([&mut client]) {
+        assert_eq!(peer.answer().1, Answer::success());
+    }
+    assert_eq!(client.ask(&get_kv("n", "last")), value("large"));
+}

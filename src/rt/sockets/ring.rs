@@ -43,8 +43,8 @@ const EVENTS_PER_POLL: usize = 256;
 const DEFERRED_PER_CALL: usize = 20;
 
 /// Bytes of queued sends at which they are submitted without waiting for the next poll. This limits
-/// their memory, and the kernel copies them while they are still in the CPU's cache.
-pub(in crate::rt) const QUEUED_SEND_BYTES: usize = 256 * 1024;
+/// their memory. With less, pipelined reads cost more, although their bytes stay in the CPU's cache.
+pub(in crate::rt) const QUEUED_SEND_BYTES: usize = 512 * 1024;
 
 /// Bytes in an inbox at which the receive is cancelled. Until the kernel sees that, it can fill each
 /// buffer once more.

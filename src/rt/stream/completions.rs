@@ -19,9 +19,16 @@ mod tests;
 impl Stream {
     /// As [`Stream::from_fd`], but the ring receives ahead of [`Stream::poll_recv`]. Call
     /// [`Stream::pause`] before the task waits for anything but a send.
+    ///
+    /// The ring begins after the first bytes, if they are few. Those of a broker are a registration, and
+    /// in a mass start thousands of them would be put together from the ring's small buffers.
     pub(crate) fn with_completions(fd: OwnedFd) -> Self {
+        Self::with_reading(fd, Reading::PollOnce)
+    }
+
+    fn with_reading(fd: OwnedFd, first: Reading) -> Self {
         Self {
-            watch: Watch::with_reading(fd.as_fd(), Reading::Receive),
+            watch: Watch::with_reading(fd.as_fd(), first),
             socket: fd.into(),
         }
     }

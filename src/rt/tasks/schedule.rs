@@ -1,11 +1,13 @@
 //! Which runnable task of a core comes next.
 //!
-//! With io_uring, tasks are glommio's, in one of its task queues for each [`Queue`], and glommio
-//! shares the time among the queues. Without io_uring there is no glommio: then a task of a lower
-//! queue runs when no higher one has any, and once in a while in any case.
+//! Each [`Queue`] has a list of its runnable tasks. With io_uring, one task of glommio works through each
+//! list, in a task queue of its own, and glommio shares the time among these. Without io_uring there
+//! is no glommio: then a task of a lower queue runs when no higher one has any, and once in a while in
+//! any case.
 //!
-//! glommio only runs tasks. When all of ours wait, an extra task checks the sockets and sleeps. So
-//! glommio always has a runnable task, and neither sleeps itself nor checks its own rings.
+//! glommio's main task checks the sockets and sleeps. So glommio always has a runnable task, and
+//! neither sleeps itself nor checks its own rings. While only the default queue has work there is no
+//! time to share, and the main task runs that work without a switch.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -13,163 +15,147 @@ use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use glommio::{Latency, LocalExecutor, Shares, TaskQueueHandle};
+use glommio::{Latency, LocalExecutor, Shares};
 
 use super::{Core, Queue};
 
-/// The weights of glommio's queues. The background gets 5 % while others never wait.
-const SHARES: [usize; 3] = [1000, 1000, 50];
+/// The queues with their weights in glommio. The background gets 5 % while others never wait.
+const SHARES: [(Queue, usize); 3] = [
+    (Queue::Urgent, 1000),
+    (Queue::Default, 1000),
+    (Queue::Background, 50),
+];
 
-pub(in crate::rt) enum Schedule {
-    Own(Own),
-    Glommio(Glommio),
+#[derive(Default)]
+pub(in crate::rt) struct Schedule {
+    /// Identifiers of runnable tasks, by queue.
+    runnable: RefCell<[VecDeque<usize>; 3]>,
+    /// The running queue has had its turn.
+    should_change_queue: Cell<bool>,
+    /// Present until the core runs, and only with io_uring.
+    executor: Cell<Option<LocalExecutor>>,
+    /// The wakers of glommio's tasks, by queue. Each is set by its first poll.
+    workers: [OnceCell<Waker>; 3],
+    main_task: OnceCell<Waker>,
 }
 
 impl Schedule {
-    /// Runs tasks until the core has ended. `start` adds the first one.
-    pub(in crate::rt) fn run(&self, core: &Core, start: impl FnOnce()) {
-        match self {
-            Self::Own(own) => own.run(core, start),
-            Self::Glommio(glommio) => glommio.run(core, start),
+    pub(in crate::rt) fn with_glommio(executor: LocalExecutor) -> Self {
+        Self {
+            executor: Cell::new(Some(executor)),
+            ..Self::default()
         }
     }
 
-    /// Adds a new task, which is runnable.
-    pub(super) fn add(&self, queue: Queue, id: usize) {
-        match self {
-            Self::Own(own) => own.push(queue, id),
-            Self::Glommio(glommio) => glommio.add(queue, id),
+    /// Runs tasks until the core has ended.
+    pub(in crate::rt) fn run(&self, core: &Core) {
+        match self.executor.take() {
+            Some(executor) => executor.run(async {
+                SHARES.into_iter().for_each(start_worker);
+                poll_fn(|cx| self.poll_main_task(core, cx)).await;
+            }),
+            None => self.run_by_priority(core),
         }
     }
 
-    /// A task has become runnable. `host` wakes the task of glommio that runs it.
-    pub(super) fn push(&self, queue: Queue, id: usize, host: Option<&Waker>) {
-        match self {
-            Self::Own(own) => own.push(queue, id),
-            Self::Glommio(_) => host.into_iter().for_each(Waker::wake_by_ref),
-        }
-    }
-
-    /// Wakes the task that checks the sockets and sleeps. Called when no other task is runnable, or
-    /// when the core has ended.
-    fn wake_idle_task(&self) {
-        if let Self::Glommio(glommio) = self {
-            glommio.idle.get().into_iter().for_each(Waker::wake_by_ref);
-        }
+    /// A task has become runnable.
+    pub(super) fn push(&self, queue: Queue, id: usize) {
+        self.runnable.borrow_mut()[queue as usize].push_back(id);
     }
 
     /// Gives other queues than the running one a turn.
     pub(super) fn change_queue(&self) {
-        match self {
-            Self::Own(own) => own.is_background_due.set(!own.is_in_background.get()),
-            Self::Glommio(_) => {
-                // The first poll marks the queue for a switch, and no more is needed.
-                let executor = glommio::executor();
-                let mark = pin!(executor.yield_task_queue_now());
-                let _ = mark.poll(&mut Context::from_waker(Waker::noop()));
-            }
-        }
-    }
-}
-
-/// Identifiers of runnable tasks, by queue.
-#[derive(Default)]
-pub(in crate::rt) struct Own {
-    runnable: RefCell<[VecDeque<usize>; 3]>,
-    is_in_background: Cell<bool>,
-    is_background_due: Cell<bool>,
-}
-
-impl Own {
-    fn push(&self, queue: Queue, id: usize) {
-        self.runnable.borrow_mut()[queue as usize].push_back(id);
+        self.should_change_queue.set(true);
     }
 
-    fn next(&self) -> Option<usize> {
-        let [urgent, default, background] = &mut *self.runnable.borrow_mut();
-        let is_background_due = self.is_background_due.take() && !background.is_empty();
-        let above = if is_background_due {
-            None
-        } else {
-            urgent.pop_front().or_else(|| default.pop_front())
-        };
-        self.is_in_background.set(above.is_none());
-        above.or_else(|| background.pop_front())
+    fn pop(&self, queue: Queue) -> Option<usize> {
+        self.runnable.borrow_mut()[queue as usize].pop_front()
     }
 
-    fn run(&self, core: &Core, start: impl FnOnce()) {
-        start();
+    fn has_work(&self, queue: Queue) -> bool {
+        !self.runnable.borrow()[queue as usize].is_empty()
+    }
+
+    fn run_by_priority(&self, core: &Core) {
+        let mut is_in_background = false;
         while !core.has_ended() {
-            match self.next() {
-                Some(id) => drop(core.run(id)),
+            let is_background_due = self.should_change_queue.take()
+                && !is_in_background
+                && self.has_work(Queue::Background);
+            let above = match is_background_due {
+                true => None,
+                false => self.pop(Queue::Urgent).or_else(|| self.pop(Queue::Default)),
+            };
+            is_in_background = above.is_none();
+            match above.or_else(|| self.pop(Queue::Background)) {
+                Some(id) => core.run(id),
                 None => core.poll_events(),
             }
         }
     }
-}
 
-pub(in crate::rt) struct Glommio {
-    executor: Cell<Option<LocalExecutor>>,
-    queues: OnceCell<[TaskQueueHandle; 3]>,
-    /// Wakes the task that lets the core check its sockets and sleep.
-    idle: OnceCell<Waker>,
-}
+    fn poll_main_task(&self, core: &Core, cx: &Context<'_>) -> Poll<()> {
+        self.main_task.get_or_init(|| cx.waker().clone());
+        while !core.has_ended() {
+            if self.has_work(Queue::Urgent) || self.has_work(Queue::Background) {
+                self.wake_workers();
+                return Poll::Pending;
+            }
+            match self.pop(Queue::Default) {
+                Some(id) => core.run(id),
+                None => core.poll_events(),
+            }
+        }
+        Poll::Ready(())
+    }
 
-impl Glommio {
-    pub(in crate::rt) fn new(executor: LocalExecutor) -> Self {
-        Self {
-            executor: Cell::new(Some(executor)),
-            queues: OnceCell::new(),
-            idle: OnceCell::new(),
+    /// Runs tasks of one queue for a turn, and then lets glommio choose the next queue.
+    fn work(&self, core: &Core, queue: Queue) {
+        self.should_change_queue.set(false);
+        while !core.has_ended()
+            && !self.should_change_queue.get()
+            && let Some(id) = self.pop(queue)
+        {
+            core.run(id);
+        }
+        if core.has_ended() || !self.wake_workers() {
+            self.main_task
+                .get()
+                .into_iter()
+                .for_each(Waker::wake_by_ref);
+        } else if self.has_work(queue) {
+            // The first poll marks the queue for a switch, and no more is needed.
+            let executor = glommio::executor();
+            let mark = pin!(executor.yield_task_queue_now());
+            let _ = mark.poll(&mut Context::from_waker(Waker::noop()));
         }
     }
 
-    fn add(&self, queue: Queue, id: usize) {
-        let Some(queues) = self.queues.get() else {
-            panic!("a task was started before the queues");
-        };
-        let mut is_known = false;
-        let step = move |cx: &mut Context<'_>| {
-            Core::with(|core| {
-                if !is_known {
-                    core.keep_host(id, cx.waker().clone());
-                    is_known = true;
-                }
-                let ended = core.run(id);
-                if core.is_idle() || core.has_ended() {
-                    core.schedule.wake_idle_task();
-                }
-                ended
-            })
-        };
-        match glommio::spawn_local_into(poll_fn(step), queues[queue as usize]) {
-            Ok(task) => drop(task.detach()),
-            Err(error) => panic!("a queue of this core is gone: {error}"),
-        }
+    /// Wakes glommio's task of each queue that has work. Returns whether there is any.
+    fn wake_workers(&self) -> bool {
+        let busy = SHARES.iter().filter(|(queue, _)| self.has_work(*queue));
+        let workers = busy.map(|(queue, _)| self.workers[*queue as usize].get());
+        // A worker without a waker has not had its first poll, which is still to come.
+        workers.fold(false, |_, worker| {
+            worker.into_iter().for_each(Waker::wake_by_ref);
+            true
+        })
     }
+}
 
-    fn run(&self, core: &Core, start: impl FnOnce()) {
-        let Some(executor) = self.executor.take() else {
-            panic!("a core runs only once");
-        };
-        executor.run(async {
-            let queue = |shares| {
-                let shares = Shares::Static(shares);
-                glommio::executor().create_task_queue(shares, Latency::NotImportant, "namesrv")
-            };
-            self.queues.get_or_init(|| SHARES.map(queue));
-            start();
-            poll_fn(|cx| {
-                self.idle.get_or_init(|| cx.waker().clone());
-                while !core.has_ended() {
-                    if !core.is_idle() {
-                        return Poll::Pending;
-                    }
-                    core.poll_events();
-                }
-                Poll::Ready(())
-            })
-            .await;
+/// Starts the task of glommio that works through `queue`.
+fn start_worker((queue, shares): (Queue, usize)) {
+    let (executor, shares) = (glommio::executor(), Shares::Static(shares));
+    let task_queue = executor.create_task_queue(shares, Latency::NotImportant, "namesrv");
+    let worker = poll_fn(move |cx| {
+        Core::with(|core| {
+            core.schedule.workers[queue as usize].get_or_init(|| cx.waker().clone());
+            core.schedule.work(core, queue);
         });
+        Poll::<()>::Pending
+    });
+    match glommio::spawn_local_into(worker, task_queue) {
+        Ok(task) => drop(task.detach()),
+        Err(error) => panic!("a new queue of this core is gone: {error}"),
     }
 }

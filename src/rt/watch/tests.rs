@@ -19,7 +19,7 @@ use super::*;
 use crate::rt::Listener;
 use crate::rt::sockets::epoll::Epoll;
 use crate::rt::sockets::ring::{Mode, Ring};
-use crate::rt::tasks::schedule::{Own, Schedule};
+use crate::rt::tasks::schedule::Schedule;
 
 const SOCKETS: usize = 100;
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ fn with_rings_of(submissions: u32, completions: u32, test: fn()) {
                 Some(ring) => Sockets::IoUring(Box::new(ring)),
                 None => Sockets::Epoll(Epoll::open().unwrap()),
             };
-            Core::open(Schedule::Own(Own::default()), sockets).unwrap();
+            Core::open(Schedule::default(), sockets).unwrap();
             test();
         };
         thread::spawn(run).join().unwrap();

@@ -12,7 +12,7 @@ use super::core::{Core, LimitedLine};
 use super::link::{Link, Mail};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::route::Now;
-use crate::rt::{self, Stream};
+use crate::rt::{self, Queue, Stream};
 use crate::server::log::events;
 use crate::server::remote::upstream;
 use crate::session::Env;
@@ -47,6 +47,8 @@ pub(crate) fn serve(
         let reason = loop {
             match poll_fn(|cx| task.turn(cx)).await {
                 Some(reason) => break reason,
+                // Hundreds of large frames may arrive at once, and small requests must not wait for all.
+                None if task.connection.is_receiving_frame() => rt::yield_now().await,
                 None => rt::yield_if_needed().await,
             }
         };
@@ -101,6 +103,7 @@ impl Task {
         let began_us = self.core.shared.clock.mono_us();
         self.now = self.core.now_at(began_us);
         self.connection.lend(self.core.spare.take());
+        let queue = self.queue();
         let turn = match self.work(cx) {
             Poll::Ready(Err(_)) => {
                 self.is_broken = true;
@@ -116,9 +119,20 @@ impl Task {
                 self.stream.check_for_reset();
             }
         }
+        if self.queue() != queue {
+            rt::move_to(self.queue());
+        }
         self.account();
         self.count_responses(began_us);
         turn
+    }
+
+    /// Receiving a large frame is background work, like parsing it.
+    fn queue(&self) -> Queue {
+        match self.connection.is_receiving_frame() {
+            true => Queue::Background,
+            false => Queue::Default,
+        }
     }
 
     /// Counts the responses of this turn, which began at `began_us`.

@@ -1,7 +1,7 @@
 //! The life of a serving core: it starts its tasks and connections, handles messages from other threads, and
 //! checks silent connections.
 //!
-//! Connections are tasks of the default queue. Messages from other threads are handled by one task
+//! Connections are tasks of the default queue, and of the background while a large frame arrives. Messages from other threads are handled by one task
 //! of the urgent queue.
 
 use std::future::poll_fn;
@@ -25,6 +25,8 @@ use crate::server::process::threads;
 /// Pause before another attempt to tell the writer about closed connections, when its queue was
 /// full.
 const RETRY_MS: u64 = 2;
+/// How often a core returns its free memory to the kernel.
+const RETURN_MEMORY_MS: u64 = 2000;
 
 impl Core {
     /// Serves until the process stops and all connections of all cores have ended.
@@ -75,6 +77,7 @@ impl Core {
         );
         self.start_accepting(listeners);
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
+        let mut next_memory_return = 0;
         loop {
             let longest_ms = if self.is_idle() {
                 IDLE_SWEEP_MS
@@ -98,6 +101,10 @@ impl Core {
             }
             next_sweep = now_ms + SWEEP_MS;
             self.sweep().await;
+            if now_ms >= next_memory_return {
+                next_memory_return = now_ms + RETURN_MEMORY_MS;
+                rt::return_free_memory();
+            }
             // A stall may also begin while this task runs.
             self.report_stall();
             let lifecycle = &self.shared.lifecycle;

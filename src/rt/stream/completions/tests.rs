@@ -24,7 +24,7 @@ use crate::rt::sockets::Sockets;
 use crate::rt::sockets::ring::{BUFFERS, BULK_BYTES, Mode, QUEUED_SEND_BYTES};
 use crate::rt::sockets::uring::buffers::BUFFER_BYTES;
 use crate::rt::tasks::Core;
-use crate::rt::tasks::schedule::{Own, Schedule};
+use crate::rt::tasks::schedule::Schedule;
 use crate::rt::{Engine, Queue, spawn, yield_to_io};
 
 mod accepts;
@@ -45,7 +45,7 @@ fn with_ring_of(submissions: u32, completions: u32, buffers: u16, test: fn()) {
             let mut ring = Ring::open_with(submissions, completions, mode).unwrap();
             ring.provide_buffers(buffers).unwrap();
             let sockets = Sockets::IoUring(Box::new(ring));
-            Core::open(Schedule::Own(Own::default()), sockets).unwrap();
+            Core::open(Schedule::default(), sockets).unwrap();
             let slots = of_ring(Ring::slots);
             test();
             poll_until("all requests end", || of_ring(Ring::slots) == slots);
@@ -95,7 +95,7 @@ fn connection() -> (TcpStream, TcpStream) {
 /// A stream whose receive is queued, and its peer.
 fn pair() -> (Stream, TcpStream) {
     let (own, peer) = connection();
-    (Stream::with_completions(own.into()), peer)
+    (Stream::with_reading(own.into(), Reading::Receive), peer)
 }
 
 /// Streams whose receives are in the kernel.
@@ -190,7 +190,7 @@ fn a_panic_with_operations_in_flight_ends_only_its_connection() {
     on_core(move || async move {
         let (tell, told) = channel();
         let task = async move {
-            let mut stream = Stream::with_completions(doomed.into());
+            let mut stream = Stream::with_reading(doomed.into(), Reading::Receive);
             std::future::poll_fn(|cx| stream.poll_input(cx)).await;
             let _request = stream.take_buffer().unwrap();
             queue(&stream, &[b"response"]);
@@ -206,7 +206,7 @@ fn a_panic_with_operations_in_flight_ends_only_its_connection() {
         assert_eq!(panicked.message, "on purpose");
         assert_eq!(read_to_end(peer), b"response");
         assert_eq!(free_buffers(), usize::from(BUFFERS));
-        let mut other = Stream::with_completions(other.into());
+        let mut other = Stream::with_reading(other.into(), Reading::Receive);
         other_peer.write_all(b"next").unwrap();
         assert_eq!(receive(&mut other).unwrap(), b"next");
     });
@@ -220,12 +220,12 @@ fn a_core_that_ends_with_operations_in_flight_leaves_the_memory_alone() {
     let (tell, told) = channel();
     on_core(move || async move {
         let task = async move {
-            let _stream = Stream::with_completions(receiving.into());
+            let _stream = Stream::with_reading(receiving.into(), Reading::Receive);
             pending::<()>().await;
         };
         spawn(Queue::Default, task, |_| {});
         yield_to_io().await;
-        let stream = Stream::with_completions(sending.into());
+        let stream = Stream::with_reading(sending.into(), Reading::Receive);
         stream.queue_send(Box::new(Watched(tell)));
         std::mem::forget(stream);
     });

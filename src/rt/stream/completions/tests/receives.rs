@@ -199,3 +199,19 @@ fn a_queued_receive_does_not_reach_the_next_socket_with_its_descriptor() {
         next.read_exact(&mut [0; 6]).unwrap();
     });
 }
+
+#[test]
+#[ignore = "tools: needs io_uring, which most containers forbid"]
+fn the_ring_begins_to_receive_after_a_first_small_request() {
+    with_each_mode(|| {
+        let (own, mut peer) = connection();
+        let mut stream = Stream::with_completions(own.into());
+        peer.write_all(b"first").unwrap();
+        poll_until("input", || stream.poll_input(&no_task()).is_ready());
+        assert_eq!(stream.buffered_bytes(), 0);
+        assert_eq!(receive(&mut stream).unwrap(), b"first");
+        peer.write_all(b"second").unwrap();
+        poll_until("a request", || stream.buffered_bytes() > 0);
+        assert_eq!(*stream.take_buffer().unwrap(), *b"second");
+    });
+}

@@ -37,7 +37,7 @@ fn queued_bytes_are_limited() {
 fn sends_do_not_wait_for_background_work() {
     let (own, mut peer) = connection();
     on_core(move || async move {
-        let stream = Stream::with_completions(own.into());
+        let stream = Stream::with_reading(own.into(), Reading::Receive);
         queue(&stream, &[b"response"]);
         let (tell, told) = channel();
         let work = async move { tell.send(peer.read(&mut [0; 9]).ok()).unwrap() };
