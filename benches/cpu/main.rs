@@ -30,6 +30,7 @@ use rustls::ClientConfig;
 
 use load::{Frames, Link, Load};
 use servers::{Kind, Server};
+use testkit::harness::{binary, need_descriptors};
 
 /// How long the JVM is warmed up before it is measured.
 const WARM_JAVA: Duration = Duration::from_secs(12);
@@ -177,14 +178,15 @@ fn main() {
         println!("{}", flood.measure(rounds, time, &home));
     }
     let base = args.iter().position(|arg| arg == "--base");
-    paths::print(word, rounds, time, &home, base.map(|at| &*args[at + 1]));
-    wide::print(word, rounds, time, &home, base.map(|at| &*args[at + 1]));
+    let base = base.map(|at| &*args[at + 1]);
+    paths::print(word, rounds, time, &home, base);
+    wide::print(word, rounds, time, &home, base);
     engines::print(word, rounds, time, &home);
     if "TLS : plain".contains(word) {
         print_cost_of_tls(rounds, time, &home);
     }
     if "TLS memory".contains(word) {
-        print_memory(&home);
+        print_memory(&home, base);
     }
     std::fs::remove_dir_all(&home).unwrap();
 }
@@ -203,19 +205,25 @@ fn print_cost_of_tls(rounds: usize, time: Duration, home: &Path) {
     println!("CPU for a route of {bytes} bytes, TLS : plain: {ratio:.2}");
 }
 
-/// Prints the memory that this server needs for an idle connection.
-fn print_memory(home: &Path) {
-    const CONNECTIONS: usize = 2000;
+/// Prints the memory that this server needs for an idle connection. `base` is another build of it.
+fn print_memory(home: &Path, base: Option<&str>) {
+    const CONNECTIONS: usize = 4000;
+    need_descriptors(2 * CONNECTIONS);
     let client = secure::make_certificate(home, false);
-    let server = Server::start(Kind::This, home).unwrap();
-    requests::fill(server.port, 1);
-    for (tls, name) in [(None, "plain"), (Some(client), "TLS")] {
-        let connect = |count| Load::of_routes(server.port, tls.clone(), count);
-        let _first = connect(100);
-        let before = server.memory_kib();
-        let _idle = connect(CONNECTIONS);
-        let each = (server.memory_kib() - before) as f64 / CONNECTIONS as f64;
-        println!("memory of an idle connection, {name}: {each:.1} KiB");
+    let builds = [("this build", binary())].into_iter();
+    for (build, program) in builds.chain(base.map(|base| ("base", base))) {
+        for (tls, name) in [(None, "plain"), (Some(Arc::clone(&client)), "TLS")] {
+            // A new process, because closed connections leave memory that the next ones would get for free.
+            let server = Server::start_build(program, home, "auto", "0-0");
+            requests::fill(server.port, 1);
+            let connect = |count| Load::of_routes(server.port, tls.clone(), count);
+            // These touch the buffers that all connections share.
+            let _first = connect(500);
+            let before = server.memory_kib();
+            let _idle = connect(CONNECTIONS);
+            let each = (server.memory_kib() - before) as f64 / CONNECTIONS as f64;
+            println!("memory of an idle connection, {name}, {build}: {each:.2} KiB");
+        }
     }
 }
 

@@ -25,15 +25,29 @@ const SHORTER: u32 = 5;
 
 const BUSY: Pace = Pace::Busy { depth: 1 };
 
-/// Each case has a name, a number of connections, and their pace.
-const CASES: [(&str, usize, Pace); 4] = [
-    ("paths: 64 busy connections", 64, BUSY),
-    ("paths: 1,024 busy connections", 1024, BUSY),
-    ("paths: pipelined by 16", 64, Pace::Busy { depth: 16 }),
+const PIPELINED: Pace = Pace::Busy { depth: 16 };
+const LIGHT: Pace = Pace::PerSecond(5000.0);
+/// With so many topics in turn, the server has to join each route.
+const MANY: usize = 1024;
+
+/// Each case has a name, a number of connections, their pace, and a number of topics.
+const CASES: [(&str, usize, Pace, usize); 7] = [
+    ("paths: 64 busy connections", 64, BUSY, 1),
+    ("paths: 1,024 busy connections", 1024, BUSY, 1),
+    ("paths: pipelined by 16", 64, PIPELINED, 1),
     (
         "paths: 5,000 reads a second, 1,000 connections",
         1000,
-        Pace::PerSecond(5000.0),
+        LIGHT,
+        1,
+    ),
+    ("rare topics: 64 busy connections", 64, BUSY, MANY),
+    ("rare topics: pipelined by 16", 64, PIPELINED, MANY),
+    (
+        "rare topics: 5,000 reads a second, 1,000 connections",
+        1000,
+        LIGHT,
+        MANY,
     ),
 ];
 
@@ -47,14 +61,15 @@ struct Contender {
 /// Prints the cases whose names contain `word`. `base` is another build of this server.
 pub(crate) fn print(word: &str, rounds: usize, time: Duration, home: &Path, base: Option<&str>) {
     let (rounds, time) = (rounds * PARTS, time / SHORTER);
-    for (name, connections, pace) in CASES.into_iter().filter(|case| case.0.contains(word)) {
+    for (name, connections, pace, topics) in CASES.into_iter().filter(|case| case.0.contains(word))
+    {
         let contender = |(name, server): (_, Server)| Contender {
             name,
-            load: RingLoad::new(server.port, connections, pace),
+            load: RingLoad::new(server.port, connections, pace, topics),
             server,
             cpu_us: Vec::new(),
         };
-        let servers = start_servers(home, base, connections == 64 && !name.contains("pipelined"));
+        let servers = start_servers(home, base, topics, name == CASES[0].0);
         let mut all: Vec<_> = servers.into_iter().map(contender).collect();
         measure(&mut all, rounds, time);
         println!("\n| {name} | CPU, us | io_uring : this | this : raw epoll | system calls |");
@@ -88,6 +103,7 @@ pub(crate) fn print(word: &str, rounds: usize, time: Duration, home: &Path, base
 fn start_servers(
     home: &Path,
     base: Option<&str>,
+    topics: usize,
     has_two_cores: bool,
 ) -> Vec<(&'static str, Server)> {
     secure::make_certificate(home, false);
@@ -108,7 +124,7 @@ fn start_servers(
     }
     let start = |(name, binary, io, cores)| {
         let server = Server::start_build(binary, home, io, cores);
-        requests::fill(server.port, 16);
+        requests::fill_with_topics(server.port, 16, topics);
         (name, server)
     };
     let mut servers: Vec<_> = builds.into_iter().map(start).collect();

@@ -6,14 +6,22 @@ use std::net::{Ipv4Addr, TcpStream};
 use testkit::registration;
 use testkit::request::{RegisterForm, Request, TopicSpec, topic};
 
-const TOPIC: &str = "TopicTest_000017";
 /// Topics of a large registration.
 const TOPICS: usize = 1000;
 
 /// 105, as Java 5.x clients send it.
 pub(crate) fn route() -> Vec<u8> {
-    let request = Request::new(105).with("topic", TOPIC);
+    route_of(0)
+}
+
+/// The same for any of the topics of [`fill_with_topics`]. All have the same length.
+pub(crate) fn route_of(topic: usize) -> Vec<u8> {
+    let request = Request::new(105).with("topic", &topic_name(topic));
     request.with("acceptStandardJsonOnly", "true").json_frame()
+}
+
+fn topic_name(topic: usize) -> String {
+    format!("TopicTest_{topic:06}")
 }
 
 /// 106.
@@ -31,11 +39,19 @@ pub(crate) fn large(broker: usize, counter: usize, queues: usize) -> Vec<u8> {
 
 /// Registers `brokers` brokers, all with the topic that is read.
 pub(crate) fn fill(port: u16, brokers: usize) {
+    fill_with_topics(port, brokers, 1);
+}
+
+/// The same, with so many topics that can be read.
+pub(crate) fn fill_with_topics(port: u16, brokers: usize, topics: usize) {
+    let names = (0..topics).map(topic_name).chain(["other".to_owned()]);
+    let topics: Vec<_> = names.map(|name| topic(&name)).collect();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_nodelay(true).unwrap();
     for broker in 0..brokers {
-        let topics = vec![topic(TOPIC), topic("other")];
-        stream.write_all(&registration(broker, 1, topics)).unwrap();
+        stream
+            .write_all(&registration(broker, 1, topics.clone()))
+            .unwrap();
         let mut length = [0; 4];
         stream.read_exact(&mut length).unwrap();
         let mut answer = vec![0; u32::from_be_bytes(length) as usize];

@@ -1,8 +1,10 @@
 //! Route reads from a client on io_uring. A client that makes two system calls for each request is
 //! slower than the server, and cannot keep it busy.
 
+use std::iter::Cycle;
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::fd::AsRawFd;
+use std::slice::Chunks;
 use std::time::{Duration, Instant};
 
 use crate::raw::FrameCounter;
@@ -22,14 +24,15 @@ pub(crate) struct RingLoad {
     ring: Uring,
     /// For each connection, with the number of its responses.
     counters: Vec<(FrameCounter, usize)>,
-    /// The requests of one send.
-    requests: &'static [u8],
+    /// The requests of each send, in turn.
+    requests: Cycle<Chunks<'static, u8>>,
     pace: Pace,
     rng: Rng,
 }
 
 impl RingLoad {
-    pub(crate) fn new(port: u16, connections: usize, pace: Pace) -> Self {
+    /// Reads so many `topics` in turn.
+    pub(crate) fn new(port: u16, connections: usize, pace: Pace, topics: usize) -> Self {
         let connect = |_| {
             let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
             stream.set_nodelay(true).unwrap();
@@ -38,15 +41,17 @@ impl RingLoad {
         let streams: Vec<_> = (0..connections).map(connect).collect();
         let mut ring = Uring::new(16 * 1024);
         ring.adopt(&streams.iter().map(AsRawFd::as_raw_fd).collect::<Vec<_>>());
-        let request = requests::route();
+
         let depth = match pace {
             Pace::Busy { depth } => depth,
             Pace::PerSecond(_) => 1,
         };
+        let requests = (0..topics * depth).flat_map(|n| requests::route_of(n % topics));
+        let requests = requests.collect::<Vec<_>>().leak();
         Self {
             ring,
             counters: vec![Default::default(); connections],
-            requests: request.repeat(depth).leak(),
+            requests: requests.chunks(requests.len() / topics).cycle(),
             pace,
             rng: Rng::new(1, 0),
         }
@@ -57,7 +62,8 @@ impl RingLoad {
         let (start, connections) = (Instant::now(), self.counters.len());
         let (mut sent, mut received, mut due) = (0, 0, Duration::ZERO);
         if let Pace::Busy { depth } = self.pace {
-            (0..connections as u32).for_each(|file| self.ring.send(file, self.requests));
+            (0..connections as u32)
+                .for_each(|file| self.ring.send(file, self.requests.next().unwrap()));
             sent = connections * depth;
         }
         loop {
@@ -70,8 +76,10 @@ impl RingLoad {
                 && !is_over
                 && due <= elapsed
             {
-                self.ring
-                    .send(self.rng.below(connections as u64) as u32, self.requests);
+                self.ring.send(
+                    self.rng.below(connections as u64) as u32,
+                    self.requests.next().unwrap(),
+                );
                 sent += 1;
                 let uniform = (1 + self.rng.below(1 << 30)) as f64 / f64::from(1 << 30);
                 due += Duration::from_secs_f64(uniform.ln().abs() / rate);
@@ -90,7 +98,7 @@ impl RingLoad {
                         && responses > 0
                         && !is_over
                     {
-                        ring.send(file, self.requests);
+                        ring.send(file, self.requests.next().unwrap());
                         sent += depth;
                     }
                 });
