@@ -132,6 +132,21 @@ pub fn listener(addr: SocketAddr) -> Option<i32> {
     (!FORWARDERS.contains(&name.as_str())).then_some(owner.pid)
 }
 
+pub(crate) fn name_of(pid: i32) -> Option<String> {
+    Some(Process::new(pid).ok()?.stat().ok()?.comm)
+}
+
+/// The only process with this name in a process group.
+pub(crate) fn member_named(group: i32, name: &str) -> Option<i32> {
+    let all = all_processes().ok()?.flatten();
+    let stats = all.filter_map(|process| process.stat().ok());
+    let mut members = stats.filter(|stat| stat.pgrp == group && stat.comm == name);
+    members
+        .next()
+        .filter(|_| members.next().is_none())
+        .map(|stat| stat.pid)
+}
+
 /// CPU time of some CPUs since the machine started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CpuTimes {
@@ -167,6 +182,10 @@ pub fn description() -> String {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+    use std::io::{Read, Write};
+    use std::os::unix::process::CommandExt;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
@@ -188,5 +207,24 @@ mod tests {
         let listener_socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener_socket.local_addr().unwrap();
         assert_eq!(listener(addr), Some(pid));
+    }
+
+    #[test]
+    fn a_process_is_found_by_its_group_and_name() {
+        let mut command = Command::new("cat");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .process_group(0)
+            .spawn()
+            .unwrap();
+        // The echo proves that the process has its new name.
+        child.stdin.as_ref().unwrap().write_all(b"x").unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        let pid = child.id() as i32;
+        assert_eq!(name_of(pid).as_deref(), Some("cat"));
+        assert_eq!(member_named(pid, "cat"), Some(pid));
+        assert_eq!(member_named(pid, "java"), None);
+        child.wait().unwrap();
     }
 }

@@ -96,6 +96,12 @@ pub fn start(
     Ok((received, judges))
 }
 
+/// Leaves the calling thread about a tenth of a CPU that a core wants, too. With idle time alone, it
+/// would get nothing on a busy machine.
+pub(crate) fn give_way_to_cores() -> rustix::io::Result<()> {
+    rustix::process::nice(10).map(drop)
+}
+
 fn use_idle_time_only() -> Result<(), thread_priority::Error> {
     let idle = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Idle);
     set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, idle)

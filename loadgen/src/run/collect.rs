@@ -35,12 +35,17 @@ fn watch_threads(run: &Run, pid: Option<i32>) {
     };
 }
 
-/// Finds the process of a restarted server, which may be a child of the started one.
-fn watch_restarted(run: &Run, until: Nanos) {
+/// Finds the process of a restarted server in its process `group`, by the `name` that it had before. It
+/// may be a child of the started one. Looking for its socket would take a CPU from thousands of
+/// reconnects.
+fn watch_restarted(run: &Run, group: Option<i32>, name: Option<&str>, until: Nanos) {
     while run.is_server_away() && host::now() < until {
         thread::sleep(Duration::from_millis(100));
     }
-    watch_threads(run, host::listener(run.addr));
+    let pid = group
+        .zip(name)
+        .and_then(|(group, name)| host::member_named(group, name));
+    watch_threads(run, pid);
 }
 
 /// CPU times and memory at one moment.
@@ -56,6 +61,8 @@ struct Sample {
 pub(super) struct Collector<'a> {
     run: Arc<Run>,
     server: &'a mut Server,
+    /// The name of the server's process.
+    server_name: Option<String>,
     hlog: Option<HistogramLog>,
     /// Measures what clients miss while the server restarts.
     gap: Option<JoinHandle<Findings>>,
@@ -87,6 +94,7 @@ impl<'a> Collector<'a> {
         Self {
             run: Arc::clone(run),
             server,
+            server_name: machine.server_pid.and_then(host::name_of),
             hlog,
             gap: None,
             is_quiet,
@@ -209,12 +217,22 @@ impl<'a> Collector<'a> {
         let (run, now) = (Arc::clone(&self.run), host::now());
         run.server_stops(now);
         watch_threads(&run, None);
-        self.server.restart(how)?;
-        let watched = Arc::clone(&run);
-        thread::spawn(move || watch_restarted(&watched, until));
+        let group = self.server.restart(how)?;
+        let (watched, name) = (Arc::clone(&run), self.server_name.clone());
+        self.spawn(move || watch_restarted(&watched, group, name.as_deref(), until));
         // Not earlier: while it stops, the old process may still respond.
-        self.gap = Some(thread::spawn(move || gap::measure(&run, now, until)));
+        self.gap = Some(self.spawn(move || gap::measure(&run, now, until)));
         Ok(())
+    }
+
+    /// Starts a thread that takes no CPU from the server, and little from the cores.
+    fn spawn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+        let cpus = self.machine.tool_cpus.clone();
+        thread::spawn(move || {
+            let _ = host::pin(&cpus);
+            let _ = drive::give_way_to_cores();
+            work()
+        })
     }
 
     fn sample(&self, at: Nanos) -> Sample {
