@@ -14,7 +14,7 @@ def last_of_herd: if .options["poll-sync"] then .requests.route.from_due.max_us 
      + [(map(.verdict) | join(", ")),
         worst(if .options.closed then null else .answers.slow_share end; 100; "%"),
         worst(.requests.route.p99_us; 1e-3; "ms"),
-        worst(last_of_herd // .milestones.broker_visible.max_us; 1e-3; "ms"),
+        worst(last_of_herd // .milestones.broker_visible.max_us // .disturbance.recovery_us; 1e-3; "ms"),
         worst(.answers.unread_share; 100; "%"),
         worst(.machine.other_programs_share; 100; "%")]
    | row)

@@ -9,6 +9,7 @@
 //! | `judge` | checks responses and latencies, and detects stalls of the machine |
 //! | `drive` | sockets: one thread for each CPU of the tool |
 //! | `report` | text, JSON, and a page with charts |
+//! | `failover` | the brokers' traffic with an embedded controller, and the check of its elections |
 //! | `run` | one run from start to end, a good place to begin |
 //! | `compare` | many runs of two servers, or stored results |
 //! | `find_max` | searches for the highest rate |
@@ -21,6 +22,7 @@
 mod access;
 pub mod compare;
 pub mod drive;
+mod failover;
 #[doc(hidden)]
 pub mod find_max;
 pub mod host;

@@ -36,6 +36,8 @@ old-producers    Clients are Java producers of 4.9.3, whose first topic in every
                  every broker has: --clients=10000
 nameserver-restart  The NameServer is killed and started again, and a few brokers die with it: \
                  --restart=kill --lose=1% --heartbeat-timeout=10s
+controller-failover  Brokers are in controller mode, a fifth of the masters dies at once, and every \
+                 election is checked: --lose=20% --lose-how=close
 slow-readers     Some connections request the largest answers and hardly read them: --slow-readers=50
 reads            Clients read routes as fast as the server answers, and nothing else happens: \
                  --closed --brokers=100 --clients=32 --heartbeat=0 --cluster-poll=0";
@@ -183,7 +185,7 @@ pub struct Options {
     /// Time over which the first registrations of a cold start are spread
     #[arg(long, default_value = "0")]
     pub start_spread: Time,
-    /// Share of the brokers that are lost
+    /// Share of the brokers that are lost; in controller-failover, of the masters
     #[arg(long, default_value = "0", value_parser = parse_share)]
     pub lose: f64,
     /// How these brokers are lost
@@ -292,6 +294,11 @@ impl Options {
     /// Whether the clients are Java producers up to 5.1.0. Only the scenario selects them.
     pub(crate) fn has_old_producers(&self) -> bool {
         self.scenario == "old-producers"
+    }
+
+    /// Whether the brokers also use an embedded controller. Only the scenario selects that.
+    pub(crate) fn has_controller(&self) -> bool {
+        self.scenario == "controller-failover"
     }
 
     /// These options without those that name the server, the machine or the user's files.

@@ -14,7 +14,8 @@ use self::collect::Collector;
 use crate::access::Access;
 use crate::drive::probe::{unregister_all, wait_until_gone};
 use crate::drive::real_brokers;
-use crate::drive::server::Server;
+use crate::drive::server::{Server, with_controller};
+use crate::failover::{self, Failover};
 use crate::host;
 use crate::judge::run::Run;
 use crate::judge::verdict::Machine;
@@ -64,7 +65,11 @@ impl Target {
         check(options)?;
         let (tool_cpus, server_cpus) = choose_cpus(&usable_cpus()?, options)?;
         let access = Access::new(options)?;
-        let server = Server::find_with(&options.server, &server_cpus, &access)?;
+        let target = match options.has_controller() {
+            true => with_controller(&options.server)?,
+            false => options.server.clone(),
+        };
+        let server = Server::find_with(&target, &server_cpus, &access)?;
         if !options.restart.is_empty() && !server.is_ours() {
             return Err("--restart needs a --server that the tool starts".into());
         }
@@ -99,6 +104,7 @@ impl Target {
         let mut run = Run::new(Plan::new(options), addr);
         run.access = self.access.clone();
         let run = &Arc::new(run);
+        let failover = self.start_failover(run, is_quiet)?;
         let collector = Collector::new(run, &mut self.server, machine, hlog, is_quiet);
         let result = thread::scope(|scope| {
             let (_running, stop) = channel();
@@ -114,7 +120,26 @@ impl Target {
             let gone = gone.inspect_err(|why| eprintln!("{why}"));
             self.last_run = gone.is_ok().then(|| Arc::clone(run));
         }
-        run.abort_reason().map_or(result, |why| Err(why.into()))
+        let mut result = run.abort_reason().map_or(result, |why| Err(why.into()))?;
+        if let Some(failover) = failover {
+            failover.finish(&mut result)?;
+        }
+        Ok(result)
+    }
+
+    fn start_failover(
+        &self,
+        run: &Arc<Run>,
+        is_quiet: bool,
+    ) -> Result<Option<Failover>, Box<dyn Error>> {
+        let controller = self.server.controller;
+        let Some(addr) = controller.filter(|_| run.plan.options.has_controller()) else {
+            return Ok(None);
+        };
+        if !is_quiet {
+            eprintln!("setup: the brokers get their ids and roles from the controller at {addr}");
+        }
+        Failover::start(run, addr, self.tool_cpus.last().copied()).map(Some)
     }
 }
 
@@ -153,7 +178,11 @@ fn check(options: &Options) -> Result<(), Box<dyn Error>> {
         return Err(format!("the brokers would expire after {timeout}: add --heartbeat=1s").into());
     }
     let peers = [options.brokers, options.clients, options.slow_readers];
-    let needed = peers.into_iter().map(u64::from).sum::<u64>() + OTHER_DESCRIPTORS;
+    let mut needed = peers.into_iter().map(u64::from).sum::<u64>() + OTHER_DESCRIPTORS;
+    if options.has_controller() {
+        failover::check(options)?;
+        needed += failover::descriptors(options);
+    }
     let (allowed, _) = raise_descriptor_limit(u64::MAX);
     if allowed < needed {
         return Err(format!(

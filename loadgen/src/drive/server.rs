@@ -31,10 +31,15 @@ const SHOWN_LINES: usize = 10;
 const GUARD: &str = r#"while read next; do last=$next; done; kill -9 -$last 2>&-; rm -rf "$0""#;
 /// Arguments for a namesrv binary.
 const NAMESRV: &str = "-DbindAddress=127.0.0.1 -DlistenPort={port} -DkvConfigPath={dir}/kvConfig.json -Duser.home={dir}";
+/// Further arguments for a namesrv binary with a controller.
+const CONTROLLER: &str = "-DenableControllerInNamesrv=true -DcontrollerDLegerGroup=loadgen \
+    -DcontrollerDLegerPeers=n0-{controller} -DcontrollerDLegerSelfId=n0 -DcontrollerStorePath={dir}/controller";
 
 #[derive(Debug)]
 pub struct Server {
     pub addr: SocketAddr,
+    /// The address that `{controller}` stands for, if the command has it.
+    pub(crate) controller: Option<SocketAddr>,
     /// `None` if the server ran before.
     process: Option<Process>,
 }
@@ -67,8 +72,11 @@ impl Server {
     ) -> Result<Self, Box<dyn Error>> {
         let addrs = target.to_socket_addrs().into_iter().flatten();
         if let Some(addr) = addrs.min_by_key(SocketAddr::is_ipv6) {
-            let process = None;
-            return Ok(Self { addr, process });
+            return Ok(Self {
+                addr,
+                controller: None,
+                process: None,
+            });
         }
         let mut words = shlex::split(target).ok_or("--server: a quote is missing")?;
         if words.len() == 1 {
@@ -79,8 +87,14 @@ impl Server {
             return Err("--server: write {port} or {addr} where the command needs it".into());
         }
         let folder = TempDir::with_prefix("loadgen-")?.keep();
-        let addr = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        let free = [
+            TcpListener::bind("127.0.0.1:0")?,
+            TcpListener::bind("127.0.0.1:0")?,
+        ];
+        let (addr, controller) = (free[0].local_addr()?, free[1].local_addr()?);
+        drop(free);
         let fill = |word: &String| {
+            let word = word.replace("{controller}", &controller.to_string());
             let word = word.replace("{port}", &addr.port().to_string());
             let word = word.replace("{addr}", &addr.to_string());
             word.replace("{dir}", &folder.display().to_string())
@@ -107,6 +121,7 @@ impl Server {
         };
         let mut server = Self {
             addr,
+            controller: target.contains("{controller}").then_some(controller),
             process: Some(process),
         };
         server.wait_until_it_answers(access).map_err(|why| {
@@ -195,6 +210,23 @@ pub fn default_target(addr: &str) -> Result<String, String> {
     quoted.ok_or_else(|| format!(
             "nothing listens at {addr}, and there is no namesrv beside loadgen or on the PATH. Build \
              it (cargo build --release --workspace), or name a server with --server"))
+}
+
+/// The command that starts `target` with an embedded controller. A controller keeps its groups for
+/// ever, so the tool tests none that ran before.
+pub(crate) fn with_controller(target: &str) -> Result<String, String> {
+    let is_binary = shlex::split(target).is_some_and(|words| words.len() == 1);
+    if target.contains("{controller}") {
+        Ok(target.to_owned())
+    } else if is_binary && target.to_socket_addrs().is_err() {
+        Ok(format!("{target} {NAMESRV} {CONTROLLER}"))
+    } else {
+        Err(
+            "controller-failover needs a --server that the tool starts: a namesrv binary, or a \
+             command with {controller} for the address of its controller"
+                .to_owned(),
+        )
+    }
 }
 
 /// Starts the server, and tells its process group to the guard.

@@ -109,6 +109,13 @@ impl Plan {
         }
     }
 
+    /// Whether the master of a group dies in `controller-failover`. These groups are evenly spread,
+    /// so that their number is exact.
+    pub(crate) fn loses_master(&self, group: u32) -> bool {
+        let lost_before = |group: u32| (f64::from(group) * self.options.lose + 1e-6) as u32;
+        lost_before(group + 1) > lost_before(group) && self.topology.members(group).len() > 1
+    }
+
     /// The server removes a broker after so long without a heartbeat.
     pub fn broker_timeout(&self) -> Nanos {
         self.options.broker_timeout()

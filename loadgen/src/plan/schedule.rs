@@ -104,7 +104,14 @@ impl Schedule {
             self.push_next(plan, event.peer, event.action, event.count + 1, event.at);
             if event.action == Action::Lose {
                 let mut rng = random_of(plan, event.peer, Action::Lose, event.count.into());
-                if rng.f64() >= plan.options.lose {
+                let is_lost = match event.peer {
+                    Peer::Broker(broker) if plan.options.has_controller() => {
+                        plan.topology.broker_id(broker) == 0
+                            && plan.loses_master(plan.topology.group(broker))
+                    }
+                    _ => rng.f64() < plan.options.lose,
+                };
+                if !is_lost {
                     continue;
                 }
                 let away = plan.options.return_after.0;

@@ -114,7 +114,8 @@ pub struct Disturbance {
     pub before: Quantiles,
     pub during: Quantiles,
     pub after: Quantiles,
-    /// From the start of the disturbance until the last broker was visible.
+    /// From the start of the disturbance until the last broker was visible. In
+    /// `controller-failover`, until the last new master learned its role.
     pub recovery_us: Option<f64>,
     /// p99 during the disturbance, divided by p99 before it.
     pub p99_ratio: Option<f64>,

@@ -1,0 +1,188 @@
+//! A connection between a simulated broker and the controller, in either direction.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use namesrv::rt::{Stream, connect_within, sleep};
+use namesrv::wire::codes::{FLAG_ONEWAY, version};
+use namesrv::wire::frame::{FrameLimits, SerializeType, cut};
+use namesrv::wire::header::{Header, HeaderFields, encode_request};
+use serde_json::Value;
+
+use super::elections::Role;
+use crate::access::Access;
+
+/// How long the setup and the last check wait for a connection or a response.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+const LIMITS: FrameLimits = FrameLimits {
+    frame_bytes: 16 << 20,
+    header_bytes: 1 << 20,
+    ext_fields: 1024,
+};
+
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) code: i32,
+    pub(super) ext: Vec<(&'static str, String)>,
+    pub(super) body: String,
+}
+
+/// A response or a notice.
+pub(super) struct Message {
+    pub(super) code: i32,
+    pub(super) opaque: i32,
+    pub(super) remark: Option<String>,
+    pub(super) ext: BTreeMap<String, String>,
+    /// Null unless the body is standard JSON.
+    pub(super) body: Value,
+}
+
+impl Message {
+    /// The content of a notice (1008), or of the response about one group (1004).
+    pub(super) fn role(&self) -> Role {
+        let number = |key| self.ext.get(key)?.parse().ok();
+        let ids = self.body["syncStateSet"].as_array().into_iter().flatten();
+        let set_epoch = self.body["syncStateSetEpoch"].as_i64();
+        let is_consistent = |epoch: &i64| number("syncStateSetEpoch").is_none_or(|e| e == *epoch);
+        Role {
+            master: number("masterBrokerId"),
+            master_address: self.ext.get("masterAddress").cloned(),
+            master_epoch: number("masterEpoch"),
+            sync_state_set: ids.filter_map(Value::as_i64).collect(),
+            sync_state_set_epoch: set_epoch.filter(is_consistent),
+        }
+    }
+
+    pub(super) fn refusal(&self, request: i32) -> String {
+        let remark = self.remark.as_deref().unwrap_or_default();
+        format!("request {request} got code {} {remark:?}", self.code)
+    }
+}
+
+/// No borrow lives across an await, so another task can close the connection.
+pub(super) struct Link {
+    stream: RefCell<Stream>,
+    received: RefCell<Vec<u8>>,
+}
+
+impl Link {
+    pub(super) fn new(stream: Stream) -> Self {
+        Self {
+            stream: RefCell::new(stream),
+            received: RefCell::default(),
+        }
+    }
+
+    pub(super) async fn connect(addr: SocketAddr) -> io::Result<Self> {
+        connect_within(addr, None, PATIENCE).await.map(Self::new)
+    }
+
+    pub(super) fn close(&self) {
+        // An error means that it is closed already.
+        let _ = self.stream.borrow().shutdown_both();
+    }
+
+    /// A request without `opaque` is one-way.
+    pub(super) async fn send(
+        &self,
+        access: &Access,
+        mut request: Request,
+        opaque: Option<i32>,
+    ) -> io::Result<()> {
+        access.sign(&mut request.ext, request.body.as_bytes());
+        let ext: Vec<_> = request
+            .ext
+            .iter()
+            .map(|(key, value)| (*key, &**value))
+            .collect();
+        let fields = HeaderFields {
+            code: request.code,
+            version: version::V5_3_3,
+            opaque: opaque.unwrap_or(0),
+            flag: if opaque.is_none() { FLAG_ONEWAY } else { 0 },
+            remark: None,
+            ext: Some(&ext),
+        };
+        let mut frame = Vec::new();
+        encode_request(
+            &mut frame,
+            SerializeType::Json,
+            &fields,
+            request.body.as_bytes(),
+        )
+        .map_err(io::Error::other)?;
+        let mut sent = 0;
+        while sent < frame.len() {
+            let rest = [IoSlice::new(&frame[sent..])];
+            sent += poll_fn(|cx| self.stream.borrow_mut().poll_send(cx, &rest)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if no message arrives in time.
+    pub(super) async fn receive(&self, limit: Duration) -> io::Result<Option<Message>> {
+        let mut timer = pin!(sleep(limit));
+        poll_fn(|cx| {
+            let mut buffer = [0; 2048];
+            loop {
+                if let Some(message) = self.take_message()? {
+                    return Poll::Ready(Ok(Some(message)));
+                }
+                let Poll::Ready(bytes) = self.stream.borrow_mut().poll_recv(cx, &mut buffer)?
+                else {
+                    ready!(timer.as_mut().poll(cx));
+                    return Poll::Ready(Ok(None));
+                };
+                if bytes == 0 {
+                    return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+                }
+                self.received
+                    .borrow_mut()
+                    .extend_from_slice(&buffer[..bytes]);
+            }
+        })
+        .await
+    }
+
+    /// For a connection that has no other request in flight.
+    pub(super) async fn call(&self, access: &Access, request: Request) -> io::Result<Message> {
+        self.send(access, request, Some(0)).await?;
+        let response = self.receive(PATIENCE).await?;
+        response.ok_or_else(|| io::ErrorKind::TimedOut.into())
+    }
+
+    fn take_message(&self) -> io::Result<Option<Message>> {
+        let mut received = self.received.borrow_mut();
+        let Some(frame) = cut(&received, &LIMITS).map_err(io::Error::other)? else {
+            return Ok(None);
+        };
+        let header = Header::parse(&frame, &LIMITS).map_err(io::Error::other)?;
+        let remark = || {
+            let header: Value = serde_json::from_slice(frame.header).ok()?;
+            header["remark"].as_str().map(str::to_owned)
+        };
+        let ext = header.ext.fields.iter();
+        let message = Message {
+            code: header.code,
+            opaque: header.opaque,
+            remark: (header.is_response() && header.code != 0)
+                .then(remark)
+                .flatten(),
+            ext: ext
+                .map(|(key, value)| (key.to_string(), value.to_string()))
+                .collect(),
+            body: serde_json::from_slice(frame.body).unwrap_or_default(),
+        };
+        let total_bytes = frame.total_bytes;
+        drop(header);
+        received.drain(..total_bytes);
+        Ok(Some(message))
+    }
+}

@@ -1,0 +1,160 @@
+//! The scenario `controller-failover`: every broker also talks to the NameServer's embedded
+//! controller, and some masters die at once.
+//!
+//! This part runs on a core of its own, beside the load on the NameServer. It begins before that
+//! load, and adds its findings to the result at the end.
+
+mod brokers;
+mod elections;
+mod link;
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use namesrv::rt::{Engine, spawn_core};
+
+use self::elections::Outcome;
+use crate::judge::Fault;
+use crate::judge::run::Run;
+use crate::judge::verdict::Verdict;
+use crate::options::{LoseHow, Options};
+use crate::report::result::{Quantiles, RunResult};
+use crate::units::{Time, latency_text, meaning};
+
+/// The core sends `Ok(None)` when all groups have their masters, and its outcome at the end.
+type Progress = Result<Option<Outcome>, String>;
+
+pub(crate) struct Failover {
+    progress: Receiver<Progress>,
+    /// The core ends when this is dropped.
+    running: Sender<()>,
+}
+
+/// Refuses the options that the scenario would ignore.
+pub(crate) fn check(options: &Options) -> Result<(), String> {
+    let unsupported = [
+        ("--replicas=1", options.replicas.min(options.brokers) < 2),
+        ("--tls", options.tls),
+        ("--restart", !options.restart.is_empty()),
+        ("--cold-start", options.cold_start),
+        ("--return-after", options.return_after.0 > 0),
+        ("--lose-spread", options.lose_spread.0 > 0),
+        ("--lose-every", options.lose_every.0 > 0),
+        (
+            "a --lose-after beyond --duration",
+            options
+                .lose_after
+                .is_some_and(|after| after.0 >= options.duration.0),
+        ),
+    ];
+    match unsupported.iter().find(|(_, is_given)| *is_given) {
+        Some((option, _)) => Err(format!("controller-failover does not work with {option}")),
+        None => Ok(()),
+    }
+}
+
+/// Each broker has a second connection. Each slave of a lost master also listens for its notice, and
+/// accepts a connection.
+pub(crate) fn descriptors(options: &Options) -> u64 {
+    let brokers = f64::from(options.brokers);
+    let slaves = brokers - brokers / f64::from(options.replicas);
+    (brokers + 2.0 * options.lose * slaves) as u64
+}
+
+impl Failover {
+    /// Returns when every group has a master, and all its brokers are in the sync-state set.
+    pub(crate) fn start(
+        run: &Arc<Run>,
+        controller: SocketAddr,
+        cpu: Option<usize>,
+    ) -> Result<Self, Box<dyn Error>> {
+        let (report, progress) = channel();
+        let (running, stop) = channel();
+        let (run, on_panic) = (Arc::clone(run), report.clone());
+        spawn_core(
+            cpu,
+            Engine::Auto,
+            "failover",
+            move || brokers::simulate(run, controller, report, stop),
+            move |panicked| drop(on_panic.send(Err(panicked.to_string()))),
+        )?;
+        progress.recv()??;
+        Ok(Self { progress, running })
+    }
+
+    /// Waits for the last elections, checks every group once more, and completes the result.
+    pub(crate) fn finish(self, result: &mut RunResult) -> Result<(), Box<dyn Error>> {
+        drop(self.running);
+        let outcome = self.progress.recv()??;
+        amend(
+            result,
+            &outcome.ok_or("the controller's part has no outcome")?,
+        );
+        Ok(())
+    }
+}
+
+fn amend(result: &mut RunResult, outcome: &Outcome) {
+    let mut reasons = Vec::new();
+    for (fault, count) in &outcome.findings.faults {
+        *result.faults.entry(*fault).or_default() += count;
+        let what = match fault {
+            Fault::Wrong => "a wrong master, epoch or sync-state set".to_owned(),
+            Fault::Unanswered => "the right slave never learned its role".to_owned(),
+            _ => meaning(fault),
+        };
+        let verdict = match fault {
+            // As for the NameServer: up to 1 in 1,000, or a handful, may be an accident.
+            Fault::Late | Fault::Overloaded if *count <= (outcome.responses / 1000).max(4) => {
+                continue;
+            }
+            _ if fault.is_wrong() => Verdict::WrongAnswers,
+            _ => Verdict::Saturated,
+        };
+        reasons.push((verdict, format!("controller: {count} times {what}")));
+    }
+    let examples = outcome.findings.examples.iter().map(ToString::to_string);
+    result.examples.splice(..0, examples);
+
+    let times = Quantiles::of(&outcome.learned_after);
+    let is_complete = times.count == outcome.lost_masters && times.count > 0;
+    if let Some(disturbance) = &mut result.disturbance {
+        disturbance.recovery_us = is_complete.then_some(times.max_us as f64);
+    }
+    let options = &result.options;
+    let limit = Time(match options.lose_how {
+        LoseHow::Silence => brokers::heartbeat_timeout(options) + options.expiry_window.0,
+        LoseHow::Close | LoseHow::Unregister => options.visible_within.0,
+    });
+    if times.max_us * 1000 > limit.0 {
+        let why = format!("the last new master learned its role later than {limit}");
+        reasons.push((Verdict::Slow, why));
+    }
+    let severity = |verdict: &Verdict| match verdict {
+        Verdict::Ok => 0,
+        Verdict::Unclear => 1,
+        Verdict::Slow => 2,
+        Verdict::Saturated => 3,
+        Verdict::WrongAnswers => 4,
+    };
+    let verdicts = reasons.iter().map(|(verdict, _)| *verdict);
+    result.verdict = verdicts
+        .chain([result.verdict])
+        .max_by_key(severity)
+        .unwrap_or_default();
+    result.exit_code = result.verdict.exit_code();
+    result
+        .reasons
+        .splice(..0, reasons.into_iter().map(|(_, why)| why));
+    if times.count == 0 {
+        return;
+    }
+    let [median, last] = [times.p50_us, times.max_us].map(|us| latency_text(us as f64));
+    result.reasons.push(format!(
+        "{} of {} new masters learned their role after {median} (median), {last} (last); {} of them \
+         from a notice (1008)",
+        times.count, outcome.lost_masters, outcome.learned_by_notice
+    ));
+}
