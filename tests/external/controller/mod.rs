@@ -7,7 +7,9 @@
 //! - stores that one program writes and the other reads (`store.rs`);
 //! - the commands of mqadmin, and a controller without a NameServer (`admin.rs`).
 //!
-//! Each needs a JDK and Maven, and takes minutes. `FAILOVERS=100` makes `failover.rs` longer.
+//! `differential.rs` compares the responses with Java's, in the group `java`.
+//!
+//! Each of the others needs a JDK and Maven, and takes minutes. `FAILOVERS=100` makes `failover.rs` longer.
 //!
 //! ```text
 //! .ci/group manual --test external -- controller::
@@ -15,6 +17,7 @@
 
 mod admin;
 mod brokers;
+mod differential;
 mod failover;
 mod nodes;
 mod store;
