@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::link::{CurrentSettings, TcpLink};
 use super::node::Node;
 use super::notices::Notifier;
-use super::replica::{HEARTBEAT_INTERVAL, Replica, ReplicaOptions};
+use super::replica::{Replica, ReplicaOptions, TIME_UNIT};
 use super::{decide, port, report};
 use crate::rt::{self, Panicked};
 use crate::server::outgoing::ClientTls;
@@ -209,7 +209,7 @@ impl Launch {
             peers: members.all.iter().map(|peer| peer.id.clone()).collect(),
             store_path: settings.controller_store_path().into(),
             mapped_file_size: settings.mapped_file_bytes(),
-            heartbeat_interval: HEARTBEAT_INTERVAL,
+            time_unit: TIME_UNIT,
         };
         let shared = Arc::clone(&self.shared);
         let settings: CurrentSettings = Arc::new(move || shared.settings());

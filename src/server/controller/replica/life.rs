@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::format::Position;
 use super::member::Member;
 use super::messages::{Request, Response, Stage};
-use super::network::Poll;
+use super::network::{CallError, Poll};
 use super::options::ReplicaOptions;
 use super::plan::{Duty, Forming, two_stores};
 use super::record::{Export, Generation, JavaEnd, Offer, Phase, Record, Salvaged};
@@ -157,7 +157,7 @@ impl Node<'_> {
 
     async fn wait(&self, advice: String) {
         self.shared.report(State::Waiting, advice);
-        sleep(self.options.heartbeat_interval).await;
+        sleep(self.options.time_unit).await;
     }
 
     fn plan_forming(&self, poll: &Poll, offer: Offer) -> Forming {
@@ -253,7 +253,7 @@ impl Node<'_> {
                         Some(Response::Snapshot(start)) => {
                             break (generation, start.restore()?, poll);
                         }
-                        _ => sleep(self.options.heartbeat_interval).await,
+                        _ => sleep(self.options.time_unit).await,
                     }
                 }
             }
@@ -269,7 +269,7 @@ impl Node<'_> {
     async fn fetch(&self, peer: &str, request: Request) -> Option<Response> {
         let timeout = self.options.transfer_timeout();
         let response = self.shared.peers.call(peer, request, timeout).await;
-        let report = |reason: &String| {
+        let report = |reason: &CallError| {
             let advice = format!(
                 "The controller cannot get the state from {peer}: {reason}. It keeps trying. If \
                  this lasts, check that node and the network."
@@ -282,6 +282,7 @@ impl Node<'_> {
     async fn serve(&mut self, generation: Generation) -> Result<(), Trouble> {
         let has_java_store = self.java(java_store::read).await?.is_some();
         if !has_java_store {
+            self.refuse_copied_log().await?;
             self.fence().await?;
         }
         let machine = Machine::load(self.disk).await?;
@@ -301,7 +302,10 @@ impl Node<'_> {
         }
         match duty {
             Duty::Run => {}
-            Duty::Halt(advice) => self.wait(advice).await,
+            Duty::Halt(advice) => {
+                self.shared.report(State::Waiting, advice);
+                sleep(self.options.lease()).await;
+            }
             Duty::FetchExport { peer } => {
                 let request = Request::Exported {
                     generation: generation.id,
@@ -311,7 +315,7 @@ impl Node<'_> {
                         let groups = Groups::from_bytes(&export.groups).map_err(invalid)?;
                         self.end_by_export(generation, &groups).await?;
                     }
-                    _ => sleep(self.options.heartbeat_interval).await,
+                    _ => sleep(self.options.time_unit).await,
                 }
             }
             Duty::GiveUp => {
@@ -323,6 +327,23 @@ impl Node<'_> {
             Duty::Salvage => self.salvage(generation, &machine).await?,
         }
         Ok(())
+    }
+
+    /// The import has moved Java's log away, so a log behind the fence was copied there since.
+    /// Whoever did that wants it imported, and must not see it vanish into a backup.
+    async fn refuse_copied_log(&self) -> Result<(), Trouble> {
+        let data = self.options.java_folder().join("data");
+        let has_log = move || fs::read_dir(data).is_ok_and(|mut files| files.next().is_some());
+        if !self.disk.run(has_log).await? || !self.java(java_store::is_retired).await? {
+            return Ok(());
+        }
+        Err(Trouble::Refused(format!(
+            "A store of Java's controller was copied into {java}, but namesrv has a state of its \
+             own. To import Java's, stop namesrv on every node, move both {java} and {} away, and \
+             copy Java's store again. To keep the state of namesrv, move only {java} away.",
+            self.options.folder().display(),
+            java = self.options.java_folder().display(),
+        )))
     }
 
     fn plan_duty(
@@ -343,7 +364,7 @@ impl Node<'_> {
         let (peers, id) = (&self.shared.peers, self.record.raft_id);
         let member = Arc::new(Member::start(peers, id, generation, self.disk, machine).await?);
         self.shared.current().member = Some(member.clone());
-        let interval = self.options.heartbeat_interval;
+        let interval = self.options.time_unit;
         let watch_raft = async {
             let mut metrics = member.raft.metrics();
             while !machine.applied().is_exported {

@@ -208,21 +208,24 @@ pub(super) fn ids_of(membership: &Membership, peer: &str) -> BTreeSet<u64> {
 
 fn config(options: &ReplicaOptions) -> Config {
     let ms = |time: Duration| time.as_millis() as u64;
-    let (heartbeat, lease) = (ms(options.heartbeat_interval), ms(options.lease()));
+    let (unit, lease) = (ms(options.time_unit), ms(options.lease()));
     Config {
         cluster_name: options.group.clone(),
-        heartbeat_interval: heartbeat,
+        // This is also the time within which a follower must respond to a heartbeat.
+        heartbeat_interval: 2 * unit,
         // A follower waits for the maximum, which is also the lease, and then for a random time.
         election_timeout_min: lease / 2,
         election_timeout_max: lease,
         enable_pre_vote: Some(true),
         // A leader without a majority pauses its heartbeats, so that its last followers can vote.
-        quorum_loss_probe_interval: Some(2 * lease),
+        // In a group of three, one follower makes a majority, and a pause would only turn each
+        // stall into an election.
+        quorum_loss_probe_interval: (options.peers.len() > 3).then_some(2 * lease),
         // A restarted leader does not know what is committed, and must win an election.
         enable_leader_restore: Some(false),
         // Otherwise the leader panics when a follower's disk was restored from a backup.
         allow_log_reversion: Some(true),
-        backoff: format!("{heartbeat}ms {heartbeat}ms {heartbeat}ms"),
+        backoff: format!("{unit}ms {unit}ms {unit}ms"),
         install_snapshot_timeout: ms(options.transfer_timeout()),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: SNAPSHOT_ENTRIES / 5,

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 
 use crate::controller::{Batch, Groups};
 use network::Peers;
-pub(crate) use options::{HEARTBEAT_INTERVAL, MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions};
+pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
 use shared::Shared;
 pub(crate) use status::{CommitError, NotLeader, Role, State, Status};
 use types::Command;

@@ -22,7 +22,34 @@ use super::types::{Applied, Snapshot, Types, Vote, invalid};
 pub(super) type Raft = openraft::Raft<Types, Machine>;
 
 /// The standing of each other listed peer, or why it has none.
-pub(super) type Poll = BTreeMap<String, Result<Standing, String>>;
+pub(super) type Poll = BTreeMap<String, Result<Standing, CallError>>;
+
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub(super) struct CallError {
+    pub(super) reason: String,
+    /// A controller runs at the peer's address, although it may be Java's.
+    pub(super) has_responded: bool,
+}
+
+impl CallError {
+    fn refusal(reason: String) -> Self {
+        Self {
+            reason,
+            has_responded: true,
+        }
+    }
+}
+
+impl From<io::Error> for CallError {
+    fn from(error: io::Error) -> Self {
+        use io::ErrorKind::{InvalidData, PermissionDenied, Unsupported};
+        Self {
+            reason: error.to_string(),
+            has_responded: matches!(error.kind(), InvalidData | PermissionDenied | Unsupported),
+        }
+    }
+}
 
 const UNEXPECTED: &str = "its response does not fit the request";
 
@@ -38,9 +65,9 @@ impl Peers {
         peer: &str,
         request: Request,
         timeout: Duration,
-    ) -> Result<Response, String> {
+    ) -> Result<Response, CallError> {
         if peer == self.options.self_id || !self.options.peers.iter().any(|id| id == peer) {
-            return Err("it is not another node of controllerDLegerPeers".to_owned());
+            return Err(io::Error::other("it is not another node of controllerDLegerPeers").into());
         }
         let message = encode(&Envelope {
             group: self.options.group.clone(),
@@ -48,9 +75,8 @@ impl Peers {
             to: peer.to_owned(),
             request,
         });
-        let response = self.link.call(peer, message, timeout).await;
-        let response = response.and_then(|bytes| decode(&bytes));
-        response.map_err(|error| error.to_string())?
+        let response = self.link.call(peer, message, timeout).await?;
+        decode::<Result<_, _>>(&response)?.map_err(CallError::refusal)
     }
 
     pub(super) async fn poll(&self) -> Poll {
@@ -59,8 +85,8 @@ impl Peers {
         let calls = others.map(|id| async move {
             let standing = match self.call(id, Request::Standing, self.options.lease()).await {
                 Ok(Response::Standing(standing)) => Ok(standing),
-                Ok(_) => Err(UNEXPECTED.to_owned()),
-                Err(reason) => Err(reason),
+                Ok(_) => Err(CallError::refusal(UNEXPECTED.to_owned())),
+                Err(error) => Err(error),
             };
             (id.clone(), standing)
         });
@@ -109,7 +135,7 @@ impl Client {
             call,
         };
         let response = peers.call(&self.peer, request, timeout).await;
-        response.map_err(|reason| unreachable(&reason))
+        response.map_err(|error| Unreachable::new(&error))
     }
 
     async fn request_vote(

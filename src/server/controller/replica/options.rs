@@ -9,9 +9,10 @@ use futures_util::future::BoxFuture;
 /// The largest message between controllers. The largest ones hold the state of all groups.
 pub(crate) const MAX_PEER_MESSAGE_BYTES: usize = 15 << 20;
 
-/// With this interval, the followers elect a new leader 3 to 4 seconds after the last heartbeat,
-/// so a disk or a virtual machine may stall for 2 seconds without an election.
-pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// With this value, the leader sends a heartbeat twice a second, and the followers elect another 3
+/// to 4 seconds after the last. So a disk or a virtual machine may stall for 2 seconds without an
+/// election.
+pub(crate) const TIME_UNIT: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaOptions {
@@ -25,8 +26,8 @@ pub(crate) struct ReplicaOptions {
     pub(crate) store_path: PathBuf,
     /// `mappedFileSize`, for the store that an export writes.
     pub(crate) mapped_file_size: u64,
-    /// All timeouts are multiples of this interval. Only tests change [`HEARTBEAT_INTERVAL`].
-    pub(crate) heartbeat_interval: Duration,
+    /// All timeouts are multiples of this time. Only tests change [`TIME_UNIT`].
+    pub(crate) time_unit: Duration,
 }
 
 impl ReplicaOptions {
@@ -41,17 +42,17 @@ impl ReplicaOptions {
 
     /// How long a majority's response keeps a leader in office.
     pub(super) fn lease(&self) -> Duration {
-        self.heartbeat_interval * 8
+        self.time_unit * 8
     }
 
     /// How long a change may wait for a majority. Java's controller waits 5 seconds too.
     pub(super) fn commit_timeout(&self) -> Duration {
-        self.heartbeat_interval * 20
+        self.time_unit * 20
     }
 
     /// The timeout of a message that holds the state of all groups.
     pub(super) fn transfer_timeout(&self) -> Duration {
-        self.heartbeat_interval * 120
+        self.time_unit * 120
     }
 }
 

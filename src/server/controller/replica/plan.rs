@@ -7,12 +7,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::messages::{Stage, Standing};
-use super::network::Poll;
+use super::network::{CallError, Poll};
 use super::options::ReplicaOptions;
 use super::record::{Generation, Offer};
 use super::types::Membership;
 
 const DROP_PEER: &str = "`namesrv controller drop-peer ID`";
+
+/// Part of every start, so it is no warning.
+pub(super) const ELECTING: &str = "The controllers are electing a leader. If that takes more than a \
+                                   few seconds, check their disks and the network between them.";
 
 /// The next step of a node that is in no generation.
 #[derive(Debug, PartialEq, Eq)]
@@ -66,8 +70,14 @@ impl View<'_> {
         found.map(|(id, _)| id).collect()
     }
 
+    /// Why a peer that runs does not say what state it has.
+    pub(super) fn refusal(&self, id: &str) -> Option<&CallError> {
+        let error = self.poll.get(id)?.as_ref().err()?;
+        error.has_responded.then_some(error)
+    }
+
     fn is_gone(&self, id: &str) -> bool {
-        self.nodes().any(|(_, node)| node.gone.contains(id))
+        self.refusal(id).is_none() && self.nodes().any(|(_, node)| node.gone.contains(id))
     }
 
     pub(super) fn ended(&self) -> BTreeSet<u64> {
@@ -293,11 +303,7 @@ impl View<'_> {
             ));
         }
         if !has_leader {
-            return Some(
-                "The controllers are electing a leader. If that takes more than a few seconds, \
-                 check their disks and the network between them."
-                    .to_owned(),
-            );
+            return Some(ELECTING.to_owned());
         }
         let strangers = self.strangers(generation);
         if !strangers.is_empty() {

@@ -8,7 +8,7 @@ use super::messages::{Envelope, Request, Response, Stage, Standing};
 use super::plan::list;
 use super::shared::Shared;
 use super::status::NotLeader;
-use super::types::{Command, Membership};
+use super::types::Command;
 
 pub(super) async fn respond(shared: &Shared, message: &[u8]) -> Result<Response, String> {
     let options = shared.options();
@@ -86,7 +86,8 @@ async fn ask_leader(shared: &Shared, leader: &str, request: Request) -> Result<R
         return lead(shared, request).await;
     }
     let timeout = 2 * shared.options().commit_timeout();
-    shared.peers.call(leader, request, timeout).await
+    let response = shared.peers.call(leader, request, timeout).await;
+    response.map_err(|error| error.reason)
 }
 
 fn has_java_store(standing: &Standing) -> bool {
@@ -112,10 +113,22 @@ pub(super) async fn export(shared: &Shared) -> Result<String, String> {
             // The leader stops as soon as it has applied the export, so an error proves nothing.
             let _ = ask_leader(shared, &leader, Request::Export).await;
         }
-        sleep(options.heartbeat_interval).await;
+        sleep(options.time_unit).await;
     }
     if standing(shared).is_ok_and(|own| own.exported.is_none()) {
         let id = &options.self_id;
+        let mut fenced = shared.peers.poll().await;
+        fenced.retain(|_, peer| {
+            let stage = peer.as_ref().map(|standing| standing.stage);
+            matches!(stage, Ok(Stage::Ready(_) | Stage::Member(_)))
+        });
+        if !fenced.is_empty() {
+            return Err(format!(
+                "{id} has not joined the group, so its Java store may be outdated. Run the export \
+                 on {}.",
+                list(fenced.keys())
+            ));
+        }
         return Ok(format!(
             "{id} has not imported Java's store, which is unchanged."
         ));
@@ -132,15 +145,15 @@ pub(super) async fn export(shared: &Shared) -> Result<String, String> {
             );
         }
         if Instant::now() > deadline || poll.values().all(Result::is_err) {
-            return Ok(format!(
+            return Err(format!(
                 "The controllers have stopped, and {} has written Java's store. It is not yet \
                  written on {}. Start namesrv there while this node still runs, and run the export \
-                 again.",
+                 again. A node that is gone for good needs no store.",
                 options.self_id,
                 list(poll.keys())
             ));
         }
-        sleep(options.heartbeat_interval).await;
+        sleep(options.time_unit).await;
     }
 }
 
@@ -152,8 +165,9 @@ pub(super) async fn drop_peer(shared: &Shared, id: &str) -> Result<String, Strin
     let poll = shared.peers.poll().await;
     let member = shared.member();
     let membership = member.as_ref().map(|member| member.membership());
-    let known = ids_of(membership.as_ref().unwrap_or(&Membership::default()), id);
-    if known.is_empty() && !shared.options().peers.iter().any(|peer| peer == id) {
+    let known = membership.as_ref().map(|membership| ids_of(membership, id));
+    if known.unwrap_or_default().is_empty() && !shared.options().peers.iter().any(|peer| peer == id)
+    {
         return Err(format!(
             "{id} is neither in controllerDLegerPeers nor a member of the group."
         ));
@@ -164,6 +178,12 @@ pub(super) async fn drop_peer(shared: &Shared, id: &str) -> Result<String, Strin
         return Ok(format!(
             "{id} is no longer a member of the group. Remove it from controllerDLegerPeers, or \
              start it again, and it joins anew."
+        ));
+    }
+    if let Some(Some(refusal)) = shared.view(&poll, |view| view.refusal(id).cloned()) {
+        return Err(format!(
+            "{id} responds, so it is not gone: {refusal}. Its state may be the newest. Let namesrv \
+             run there with the same settings, or stop that controller for good first."
         ));
     }
     let has_data = shared.view(&poll, |view| {

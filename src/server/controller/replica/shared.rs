@@ -9,7 +9,7 @@ use super::member::{Member, ids_of};
 use super::messages::{Stage, Standing};
 use super::network::{Peers, Poll};
 use super::options::ReplicaOptions;
-use super::plan::View;
+use super::plan::{ELECTING, View};
 use super::record::{Export, Phase, Record};
 use super::status::{PeerStatus, Role, State, Status};
 use super::store::Machine;
@@ -152,6 +152,7 @@ impl Shared {
             match &new.advice {
                 Some(advice) if new.advice != status.advice => match new.state {
                     State::Failed => tracing::error!("{advice}"),
+                    _ if advice == ELECTING => tracing::info!("{advice}"),
                     _ => tracing::warn!("{advice}"),
                 },
                 _ => {}

@@ -14,9 +14,9 @@ use crate::controller::{Batch, Event, Groups};
 use crate::server::controller::java_store::{self, JavaStore};
 use crate::server::controller::replica::{PeerLink, Replica, ReplicaOptions, Role, State, Status};
 
-pub(super) const HEARTBEAT: Duration = Duration::from_millis(25);
+pub(super) const UNIT: Duration = Duration::from_millis(40);
 pub(super) const THREE: [&str; 3] = ["n0", "n1", "n2"];
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(90);
 const MAPPED_FILE_SIZE: u64 = 1 << 20;
 
 /// A temporary folder, in memory if possible, because the tests' timeouts are short.
@@ -43,6 +43,7 @@ impl Drop for Scratch {
 struct Wires {
     nodes: BTreeMap<String, Replica>,
     isolated: BTreeSet<String>,
+    running_java: BTreeSet<String>,
 }
 
 struct Link {
@@ -60,8 +61,12 @@ impl PeerLink for Link {
         let wires = self.wires.lock().unwrap();
         let is_cut = wires.isolated.contains(peer) || wires.isolated.contains(&self.from);
         let node = wires.nodes.get(peer).filter(|_| !is_cut).cloned();
+        let error = match wires.running_java.contains(peer) {
+            true => io::ErrorKind::Unsupported,
+            false => io::ErrorKind::ConnectionRefused,
+        };
         Box::pin(async move {
-            let node = node.ok_or(io::ErrorKind::ConnectionRefused)?;
+            let node = node.ok_or(error)?;
             let handled = tokio::spawn(async move { node.handle(&message).await });
             Ok(timeout(limit, handled).await??)
         })
@@ -100,7 +105,7 @@ impl Cluster {
             peers: self.peers.iter().map(|id| id.to_string()).collect(),
             store_path: self.scratch.0.join(id),
             mapped_file_size: MAPPED_FILE_SIZE,
-            heartbeat_interval: HEARTBEAT,
+            time_unit: UNIT,
         }
     }
 
@@ -144,6 +149,11 @@ impl Cluster {
         self.wires.lock().unwrap().isolated = ids.iter().map(|id| id.to_string()).collect();
     }
 
+    /// Calls to these nodes fail as they do at the port of Java's controller.
+    pub(super) fn respond_as_java(&self, ids: &[&str]) {
+        self.wires.lock().unwrap().running_java = ids.iter().map(|id| id.to_string()).collect();
+    }
+
     pub(super) fn node(&self, id: &str) -> Replica {
         self.wires.lock().unwrap().nodes[id].clone()
     }
@@ -167,7 +177,7 @@ impl Cluster {
                 let nodes: Vec<_> = self.nodes().into_keys().map(describe).collect();
                 panic!("waited in vain for {what}: {nodes:#?}");
             }
-            sleep(HEARTBEAT / 5).await;
+            sleep(UNIT / 2).await;
         }
     }
 
@@ -228,7 +238,7 @@ impl Cluster {
             for (id, node) in self.nodes() {
                 assert!(node.confirm().await.is_err(), "{id} leads");
             }
-            sleep(HEARTBEAT).await;
+            sleep(UNIT).await;
         }
     }
 
@@ -238,8 +248,12 @@ impl Cluster {
         self.until("drop-peer", look).await;
     }
 
-    pub(super) async fn export(&self, at: &str) -> String {
-        let look = async || self.node(at).stop_for_export().await.ok();
+    /// The result is an error if some node has not written its store.
+    pub(super) async fn export(&self, at: &str) -> Result<String, String> {
+        let look = async || match self.node(at).stop_for_export().await {
+            Err(text) if text.contains("needs a leader") => None,
+            result => Some(result),
+        };
         self.until("the export", look).await
     }
 

@@ -2,7 +2,7 @@ use std::fs;
 
 use tokio::time::sleep;
 
-use super::cluster::{Cluster, HEARTBEAT, THREE, adding, names, others};
+use super::cluster::{Cluster, THREE, UNIT, adding, names, others};
 use crate::server::controller::replica::format::{decode, encode};
 use crate::server::controller::replica::member::SNAPSHOT_ENTRIES;
 use crate::server::controller::replica::messages::{Envelope, RaftCall, Request, Response};
@@ -57,7 +57,7 @@ async fn isolated_follower_names_no_leader_and_does_not_raise_its_term() {
         .advises(follower, State::Running, "no majority")
         .await;
     let term = cluster.status(follower).term;
-    sleep(40 * HEARTBEAT).await;
+    sleep(40 * UNIT).await;
     let status = cluster.status(follower);
     assert_eq!((status.term, status.leader), (term, None));
 }

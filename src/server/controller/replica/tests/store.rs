@@ -1,15 +1,16 @@
 use std::fs;
 use std::io::Read as _;
 
-use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, StorageError};
 
-use super::cluster::{Cluster, Scratch};
+use super::cluster::{Cluster, Scratch, adding};
+use crate::controller::Groups;
 use crate::server::controller::replica::State;
-use crate::server::controller::replica::format::decode;
+use crate::server::controller::replica::format::{Position, decode};
 use crate::server::controller::replica::record::{Phase, Record};
 use crate::server::controller::replica::store::{Disk, Log, Machine};
-use crate::server::controller::replica::types::Types;
+use crate::server::controller::replica::types::{Applied, Command, Entry, Outcome, Types};
 
 struct NewStore;
 
@@ -35,6 +36,20 @@ async fn store_passes_the_suite_of_openraft() {
     Suite::test_all(NewStore).await.unwrap();
 }
 
+/// A node may write Java's store as soon as it has applied the export.
+#[test]
+fn batch_behind_an_export_has_no_effect() {
+    let entry = |command| Entry {
+        log_id: Position::default().into(),
+        payload: EntryPayload::Normal(command),
+    };
+    let mut state = Applied::default();
+    state.apply(entry(Command::Export)).unwrap();
+    let batch = Command::Batch(adding(&Groups::default(), "late").to_bytes());
+    assert_eq!(state.apply(entry(batch)).unwrap(), Outcome::Exported);
+    assert!(state.groups.is_empty());
+}
+
 /// The single node `n0` wrote this store. It imported the group `java` in term 7, and committed
 /// `g00` to `g29`, of which the first are in its snapshot and the last only in its log. Later
 /// releases must open it: never write it anew.
@@ -51,7 +66,7 @@ async fn store_of_format_1_opens() {
     let added: Vec<_> = (0..30).map(|number| format!("g{number:02}")).collect();
     let expected: Vec<_> = added.iter().map(String::as_str).chain(["java"]).collect();
     cluster.all_have(&expected).await;
-    cluster.export("n0").await;
+    cluster.export("n0").await.unwrap();
     assert_eq!(cluster.java_store("n0").unwrap().last_term, 1007);
 }
 

@@ -1,6 +1,6 @@
 use tokio::time::sleep;
 
-use super::cluster::{Cluster, HEARTBEAT, THREE, adding, groups_named, names, remove};
+use super::cluster::{Cluster, THREE, UNIT, adding, groups_named, names, remove};
 use crate::server::controller::replica::State;
 use crate::server::controller::replica::record::{Export, JavaEnd, Offer, Phase, Record};
 use crate::server::controller::replica::store::{Disk, FolderLock};
@@ -37,7 +37,13 @@ async fn single_node_goes_from_java_and_back_twice() {
     );
     cluster.add("b").await;
     let (_, groups) = cluster.leader().await;
-    assert!(cluster.export("n0").await.starts_with("Every controller"));
+    assert!(
+        cluster
+            .export("n0")
+            .await
+            .unwrap()
+            .starts_with("Every controller")
+    );
     assert!(
         cluster
             .node("n0")
@@ -51,7 +57,7 @@ async fn single_node_goes_from_java_and_back_twice() {
     cluster.restart(&["n0"]).await;
     cluster.all_have(&["a", "b"]).await;
     assert!(cluster.is_fenced("n0"));
-    cluster.export("n0").await;
+    cluster.export("n0").await.unwrap();
     let second = cluster.java_store("n0").unwrap();
     assert!(second.last_term > first.last_term);
 
@@ -70,7 +76,7 @@ async fn import_waits_for_every_peer_and_takes_the_highest_term_then_index() {
     cluster.run_java("n2", 4, &["a", "b", "c"]);
     cluster.start(&["n0", "n1"]);
     cluster.advises("n1", State::Waiting, "waits for n2").await;
-    assert!(cluster.export("n1").await.contains("unchanged"));
+    assert!(cluster.export("n1").await.unwrap().contains("unchanged"));
     cluster.has_no_leader().await;
     assert!(!cluster.is_fenced("n0") && !cluster.is_fenced("n1"));
     cluster.start(&["n2"]);
@@ -111,6 +117,7 @@ async fn dropped_peer_joins_later_unless_its_java_store_is_newer() {
         .advises("n2", State::Waiting, "was not formed from")
         .await;
     assert!(!cluster.is_fenced("n2"));
+    assert!(cluster.export("n2").await.unwrap_err().contains("outdated"));
     cluster.stop(&["n2"]).await;
     cluster.run_java("n2", 4, &["a"]);
     cluster.start(&["n2"]);
@@ -119,11 +126,28 @@ async fn dropped_peer_joins_later_unless_its_java_store_is_newer() {
 
 #[tokio::test]
 #[ignore = "waits: for elections"]
+async fn peer_that_runs_java_is_not_gone() {
+    let cluster = Cluster::new(&THREE);
+    THREE.iter().for_each(|id| cluster.run_java(id, 4, &["a"]));
+    cluster.start(&["n0"]);
+    cluster.drop_peer("n0", "n1").await;
+    cluster.respond_as_java(&["n1"]);
+    let refusal = cluster.node("n0").drop_peer("n1").await.unwrap_err();
+    assert!(refusal.contains("is not gone"), "{refusal}");
+    cluster.drop_peer("n0", "n2").await;
+    cluster.advises("n0", State::Waiting, "waits for n1").await;
+    cluster.has_no_leader().await;
+    assert!(!cluster.is_fenced("n0"));
+}
+
+#[tokio::test]
+#[ignore = "waits: for elections"]
 async fn export_reaches_a_node_that_was_down_and_java_may_run_on_some_nodes() {
     let cluster = Cluster::running(&THREE).await;
     cluster.stop(&["n0"]).await;
     cluster.add("second").await;
-    assert!(cluster.export("n1").await.contains("not yet written on n0"));
+    let incomplete = cluster.export("n1").await.unwrap_err();
+    assert!(incomplete.contains("not yet written on n0"), "{incomplete}");
     cluster.advises("n2", State::Exported, "has stopped").await;
     assert!(cluster.is_fenced("n0"));
     // A restart on the way must not lose the state that n0 still needs.
@@ -152,7 +176,7 @@ async fn node_that_missed_the_export_and_java_never_resumes() {
     for is_cleaned_up in [false, true] {
         let cluster = Cluster::running(&THREE).await;
         cluster.stop(&["n0"]).await;
-        cluster.export("n1").await;
+        cluster.export("n1").await.unwrap_err();
         cluster.advises("n2", State::Exported, "has stopped").await;
         cluster.stop(&["n1", "n2"]).await;
         for id in ["n1", "n2"] {
@@ -196,9 +220,23 @@ async fn member_does_not_go_on_beside_a_java_store() {
 }
 
 #[tokio::test]
+async fn java_store_that_was_copied_behind_the_fence_is_not_ignored() {
+    let cluster = Cluster::running(&["n0"]).await;
+    cluster.stop(&["n0"]).await;
+    cluster.run_java("elsewhere", 0, &["java"]);
+    let data = |id| cluster.options(id).java_folder().join("data");
+    std::fs::rename(data("elsewhere"), data("n0")).unwrap();
+    cluster.start(&["n0"]);
+    cluster
+        .advises("n0", State::Failed, "was copied into")
+        .await;
+    assert!(data("n0").exists());
+}
+
+#[tokio::test]
 async fn missing_or_older_store_after_an_export_is_refused() {
     let cluster = Cluster::running(&["n0"]).await;
-    cluster.export("n0").await;
+    cluster.export("n0").await.unwrap();
     cluster.stop(&["n0"]).await;
     remove(&cluster.options("n0").java_folder());
     cluster.start(&["n0"]);
@@ -249,7 +287,7 @@ async fn crashes_during_imports_and_exports_lose_nothing() {
     let below = |end| getrandom::u32().unwrap() % end;
     let crash_often = async |times| {
         for _ in 0..times {
-            sleep(HEARTBEAT * below(20) / 10).await;
+            sleep(UNIT * below(20) / 10).await;
             cluster.restart(&[THREE[below(3) as usize]]).await;
         }
     };
@@ -284,7 +322,7 @@ async fn crashes_during_imports_and_exports_lose_nothing() {
             cluster.until("the export", has_ended).await;
         };
         let crash = async {
-            sleep(HEARTBEAT * (round as u32 % 8) / 8).await;
+            sleep(UNIT * (round as u32 % 8) / 8).await;
             cluster.restart(&[THREE[1 + round % 2]]).await;
         };
         tokio::join!(export, crash);
