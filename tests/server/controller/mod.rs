@@ -1,5 +1,7 @@
 //! The controller: real servers, and brokers that exist only as their requests.
 
+mod faults;
+mod forming;
 mod port;
 
 use std::net::{Ipv4Addr, SocketAddr};

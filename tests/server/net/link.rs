@@ -137,7 +137,7 @@ impl Cut {
     }
 }
 
-struct SetOnDrop<'a>(&'a AtomicBool);
+pub(crate) struct SetOnDrop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
@@ -146,10 +146,10 @@ impl Drop for SetOnDrop<'_> {
 }
 
 /// A network namespace. It has only the devices that are created in it.
-struct Namespace(File);
+pub(crate) struct Namespace(File);
 
 impl Namespace {
-    fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         on_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
             File::open("/proc/thread-self/ns/net").map(Self)
@@ -157,7 +157,7 @@ impl Namespace {
     }
 
     /// Runs `work` on a thread in this network. Threads and processes that it starts are in it too.
-    fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         on_thread(|| {
             setns(&self.0, CloneFlags::CLONE_NEWNET).unwrap();
             work()

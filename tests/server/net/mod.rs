@@ -3,7 +3,7 @@
 
 pub(crate) mod brokers;
 mod large_answers;
-mod link;
+pub(crate) mod link;
 mod polls;
 mod slow_links;
 mod starts;
