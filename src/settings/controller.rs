@@ -2,12 +2,11 @@
 
 use std::str::FromStr;
 
-use super::Settings;
 use super::host::ip_address;
 use super::keys;
 use super::values::AddressRanges;
+use super::{ENABLE_CONTROLLER, Settings};
 
-pub(super) const ENABLE_KEY: &str = "enableControllerInNamesrv";
 /// Not a key: its entry in [`Settings::inert`] marks the settings of `namesrv controller`.
 const ALONE: &str = "(controller alone)";
 /// The status page of a controller that runs alone listens on its port plus this. Apache's examples
@@ -139,7 +138,7 @@ impl Settings {
     }
 
     pub(crate) fn has_controller(&self) -> bool {
-        self.is_controller_alone() || self.stored(ENABLE_KEY) == Some(true)
+        self.is_controller_alone() || self.stored(ENABLE_CONTROLLER) == Some(true)
     }
 
     /// The error names the key and says what to do.

@@ -17,13 +17,13 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 
-use super::controller::{ENABLE_KEY, Program};
+use super::controller::Program;
 use super::keys::{self, Effect, Group, Kind, Syntax};
 use super::properties::{self, Line};
 use super::protection::{self, is_protective};
 use super::text::{is_blank, list_items};
 use super::values::TlsMode;
-use super::{Settings, Surroundings};
+use super::{ENABLE_CONTROLLER, Settings, Surroundings};
 
 pub(super) use together::Conflicts;
 
@@ -427,7 +427,7 @@ impl Loaded {
             let has_comment = keys::trim(&given.whole) != keys::trim(&given.value);
             if has_comment || before != key.value(&self.settings) {
                 let reason = match is_unused {
-                    true => &format!("{ENABLE_KEY} is false"),
+                    true => &format!("{ENABLE_CONTROLLER} is false"),
                     false => key.note,
                 };
                 self.warn(

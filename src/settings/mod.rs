@@ -48,6 +48,8 @@ use values::{
 /// The status page listens on `listenPort` plus this.
 pub(crate) const ADMIN_PORT_DISTANCE: u16 = 10;
 
+const ENABLE_CONTROLLER: &str = "enableControllerInNamesrv";
+
 /// Values from the environment. Each can be replaced by a JVM property.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {

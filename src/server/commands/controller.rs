@@ -4,9 +4,10 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::why::printable;
-use crate::server::health::controller::Summary;
+use crate::server::health::controller::{GroupHealth, Summary};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request};
+use crate::server::shared::controller::NodeState;
 use crate::server::{complain, say};
 use crate::session::controller::{DROP_PEER, EXPORT, PEER_ID, STATUS};
 use crate::settings::controller::{Members, Peer};
@@ -71,8 +72,12 @@ fn describe(summary: &Summary) -> String {
         Some(leader) => format!("follows {leader}"),
         None => format!("{}, no leader", <&str>::from(summary.node.state)),
     };
+    if summary.node.state != NodeState::Running {
+        return role;
+    }
     let (reachable, voters) = (summary.reachable_voters, summary.voters);
-    let groups: usize = summary.groups.values().sum();
+    let known = summary.groups.range(GroupHealth::NoMaster..);
+    let groups: usize = known.map(|(_, count)| count).sum();
     format!("{role}; voters that respond: {reachable} of {voters}; broker names: {groups}")
 }
 

@@ -238,7 +238,10 @@ fn start_command(node: &Rc<Node>, caller: Caller, header: &Header<'_>, body: &[u
         let response = match (code, replica(&node)) {
             (request::UPDATE_CONTROLLER_CONFIG, _) => update_settings(&node, body).await,
             (_, Err(refusal)) => refusal,
-            (EXPORT, Ok(replica)) => outcome(replica.stop_for_export().await),
+            (EXPORT, Ok(replica)) => outcome(match report::export_refusal(&node) {
+                Some(refusal) => Err(refusal),
+                None => replica.stop_for_export().await,
+            }),
             (_, Ok(replica)) => outcome(replica.drop_peer(&peer).await),
         };
         drop(permit);

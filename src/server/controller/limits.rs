@@ -30,3 +30,5 @@ pub(super) const COMMANDS: usize = 8;
 pub(super) const CALLS_TO_PEER: usize = 32;
 /// Notices that wait for one broker. A further one replaces the oldest, which it outdates.
 pub(super) const NOTICES_TO_BROKER: usize = 16;
+/// Host names of brokers that are looked up at once. The lookups share their threads with the store.
+pub(super) const NAME_LOOKUPS: usize = 32;

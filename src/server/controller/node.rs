@@ -16,10 +16,13 @@ use crate::controller::{Groups, Options, Response, Rules};
 use crate::server::log::events;
 use crate::server::shared::SharedRef;
 use crate::server::shared::controller::ControllerRef;
+use crate::session::CloseReason;
 use crate::session::controller::request_name;
 use crate::settings::Settings;
 use crate::settings::controller::Members;
+use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::wire::codes::{remark, response};
+use crate::wire::frame::FrameError;
 use crate::wire::reply::Output;
 
 pub(super) struct Node {
@@ -156,8 +159,23 @@ impl Node {
         tls_error: Option<&rustls::Error>,
     ) {
         let is_by_peer = matches!(reason, EndReason::Closed | EndReason::Broken);
-        if !is_by_peer && self.close_lines.admits(self) {
-            events::connection_ended(connection, Some(client), reason, tls_error);
+        if is_by_peer || !self.close_lines.admits(self) {
+            return;
+        }
+        match reason {
+            // The usual text names a setting that does not apply here. Larger sizes are other protocols.
+            EndReason::Malformed(CloseReason::Frame(FrameError::TooLong(bytes)))
+                if bytes <= MAX_FRAME_BYTES as u64 =>
+            {
+                let why = format!("frame of {bytes} bytes exceeds the limit of the controller");
+                tracing::info!(
+                    conn = connection,
+                    peer = client.to_string(),
+                    why,
+                    "connection closed"
+                );
+            }
+            _ => events::connection_ended(connection, Some(client), reason, tls_error),
         }
     }
 }

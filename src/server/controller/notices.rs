@@ -5,16 +5,17 @@ use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::io;
+use std::net::ToSocketAddrs as _;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::lookup_host;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_local;
+use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::timeout;
 
-use super::limits::NOTICES_TO_BROKER;
+use super::limits::{NAME_LOOKUPS, NOTICES_TO_BROKER};
 use super::transport;
 use crate::controller::Notice;
 use crate::server::outgoing::{ClientTls, late};
@@ -26,6 +27,7 @@ pub(super) struct Notifier {
     state: ControllerRef,
     tls: Option<ClientTls>,
     connections: Semaphore,
+    lookups: Arc<Semaphore>,
     /// By address. An entry exists while its task runs, so the members of all groups bound them.
     waiting: RefCell<HashMap<String, VecDeque<Notice>>>,
 }
@@ -42,6 +44,7 @@ impl Notifier {
             state,
             tls,
             connections: Semaphore::new(max_connections),
+            lookups: Arc::new(Semaphore::new(NAME_LOOKUPS)),
             waiting: RefCell::default(),
         })
     }
@@ -96,7 +99,15 @@ impl Notifier {
                 .write(&mut frames, opaque)
                 .map_err(io::Error::other)?;
         }
-        let targets = lookup_host(address).await?;
+        let targets = match address.parse() {
+            Ok(literal) => vec![literal],
+            Err(_) => {
+                let name = address.to_owned();
+                look_up(&self.lookups, move || name.to_socket_addrs())
+                    .await?
+                    .collect()
+            }
+        };
         let (mut reader, mut writer) = transport::connect(targets, &[], self.tls.as_ref()).await?;
         writer.write_all(&frames).await?;
         writer.shutdown().await?;
@@ -106,5 +117,39 @@ impl Notifier {
             let _ = tokio::io::copy(&mut reader, &mut tokio::io::sink()).await;
         }
         Ok(())
+    }
+}
+
+/// A lookup cannot be cancelled, so it keeps its slot until its thread is free.
+async fn look_up<T: Send + 'static>(
+    slots: &Arc<Semaphore>,
+    resolve: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let slot = Arc::clone(slots)
+        .acquire_owned()
+        .await
+        .map_err(io::Error::other)?;
+    let lookup = spawn_blocking(move || {
+        let _slot = slot;
+        resolve()
+    });
+    lookup.await?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn lookup_that_hangs_keeps_its_slot_after_its_notice_was_given_up() {
+        let slots = Arc::new(Semaphore::new(1));
+        let (resolver, hanging) = std::sync::mpsc::channel::<()>();
+        let given_up = look_up(&slots, move || Ok(hanging.recv())).now_or_never();
+        assert!(given_up.is_none());
+        assert_eq!(slots.available_permits(), 0);
+        drop(resolver);
+        assert!(look_up(&slots, || Ok(())).await.is_ok());
     }
 }

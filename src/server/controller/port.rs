@@ -20,6 +20,8 @@ use super::outbox::{Outbox, reserve};
 use super::transport::{self, Reader, idle_time};
 use crate::connection::EndReason;
 use crate::server::log::events;
+use crate::session::controller::STATUS;
+use crate::wire::codes::controller::request::GET_CONTROLLER_CONFIG;
 use crate::wire::frame::FrameError;
 
 /// Pause after a failed accept, most likely because no descriptor was free.
@@ -169,6 +171,10 @@ impl Connection {
             if !request.1.is_response() && dispatch(node, outbox, &request, memory) && is_stranger {
                 is_stranger = false;
                 self.strangers.borrow_mut().remove(&self.id);
+            }
+            // These few bytes ask for much work, and one read can bring many of them.
+            if matches!(request.1.code, GET_CONTROLLER_CONFIG | STATUS) {
+                tokio::task::yield_now().await;
             }
         }
     }

@@ -7,18 +7,27 @@ use tokio::time::{sleep, timeout};
 
 use super::node::Node;
 use super::replica::{Role, State, Status};
-use crate::controller::GroupReport;
+use crate::controller::{GroupReport, Trouble};
+use crate::server::health::controller::store_problem;
+use crate::server::log::phrases::few;
 use crate::server::shared::controller::{NodeReport, NodeState, PeerReport, PeerRole, Report};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn publish(node: &Node) {
+    let (mut previous, mut logged) = (None, None);
     loop {
         let status = node.status();
-        let groups = match node.shared.settings().has_http() {
-            true => groups(node, &status),
-            false => Vec::new(),
-        };
+        let groups = groups(node, &status);
+        // A follower lags for a moment after each election, so two reports must agree.
+        let problem = store_problem(&groups);
+        if problem == previous && problem != logged {
+            problem
+                .iter()
+                .for_each(|problem| tracing::error!("{problem}"));
+            logged.clone_from(&problem);
+        }
+        previous = problem;
         node.state.report.store(Arc::new(Report {
             made_ms: node.now_ms(),
             node: describe(node, status),
@@ -36,12 +45,41 @@ pub(super) async fn publish(node: &Node) {
     }
 }
 
-/// A node that does not run has no state to compare heartbeats with.
 pub(super) fn groups(node: &Node, status: &Status) -> Vec<GroupReport> {
-    match status.state {
-        State::Running => node.rules.borrow().report(&node.groups()),
-        _ => Vec::new(),
+    if status.state != State::Running {
+        return Vec::new();
     }
+    let mut groups = node.rules.borrow().report(&node.groups());
+    // A node that is cut off or catching up cannot tell a missing store from its own lag, and the advice
+    // for a missing store would do harm.
+    let mut own = status
+        .peers
+        .iter()
+        .filter(|peer| peer.id == node.members.own.id);
+    if status.leader.is_none() || !own.any(|peer| peer.role == Role::Voter) {
+        groups.retain(|group| !is_held(group));
+    }
+    groups
+}
+
+/// Java would start from an export without these groups, and say nothing.
+pub(super) fn export_refusal(node: &Node) -> Option<String> {
+    let is_running = node.status().state == State::Running;
+    let groups = node.rules.borrow().report(&node.groups());
+    let held = groups.iter().filter(|group| is_running && is_held(group));
+    let names: Vec<_> = held.map(|group| &group.name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "Nothing was exported. The controller's store is missing or outdated for {}, so Java \
+             could not replace their masters either. Stop namesrv, and start a controller with the \
+             store that these brokers used last. If they do not belong here, stop them first.",
+            few(&names)
+        )
+    })
+}
+
+fn is_held(group: &GroupReport) -> bool {
+    group.trouble.as_ref().is_some_and(Trouble::is_held)
 }
 
 pub(super) fn describe(node: &Node, status: Status) -> NodeReport {

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
+use super::limits::NAME_LOOKUPS;
 use super::link::{CurrentSettings, TcpLink};
 use super::node::Node;
 use super::notices::Notifier;
@@ -35,7 +36,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A stop does not wait longer for a disk that hangs. The store loses nothing without a shutdown.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(2);
 /// Threads for the store and for host names.
-const BLOCKING_THREADS: usize = 64;
+const BLOCKING_THREADS: usize = NAME_LOOKUPS + 32;
 
 pub(crate) struct Controller {
     thread: JoinHandle<()>,

@@ -129,6 +129,16 @@ fn node_problem(node: &NodeReport) -> Option<String> {
     (!text.is_empty()).then(|| text.trim_end().to_owned())
 }
 
+/// The problem of the groups for which the store is missing or outdated.
+#[cfg(feature = "controller")]
+pub(crate) fn store_problem(groups: &[GroupReport]) -> Option<String> {
+    let health = GroupHealth::UnknownEpoch;
+    let held = groups
+        .iter()
+        .filter(|group| GroupHealth::of(group) == health);
+    group_problem(health, &held.collect::<Vec<_>>())
+}
+
 fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String> {
     let first = groups.first()?;
     let names: Vec<_> = groups.iter().map(|group| &group.name).collect();
@@ -138,8 +148,12 @@ fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String>
     );
     Some(match health {
         GroupHealth::UnknownEpoch => format!(
-            "The controller's store is missing or outdated for {subject}: {names}. {}: {}",
-            first.name,
+            "The controller's store is missing or outdated for {subject}: {names}. {}{}",
+            if groups.len() > 1 {
+                "About the first: "
+            } else {
+                ""
+            },
             first.trouble.as_ref()?
         ),
         GroupHealth::NoMaster => {

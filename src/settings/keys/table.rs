@@ -2,8 +2,8 @@
 //! order of `-p`.
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
+use crate::settings::ENABLE_CONTROLLER;
 use crate::settings::Settings;
-use crate::settings::controller::ENABLE_KEY;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
@@ -159,13 +159,13 @@ pub static KEYS: &[Key] = &[
     key("notifyMinBrokerIdChanged", Namesrv, Kind::Bool(field!(notify_min_broker_id_changed)),
         AtOnce, "notify brokers when the lowest id in their group changes (905)"),
     key(
-        ENABLE_KEY,
+        ENABLE_CONTROLLER,
         Namesrv,
         Kind::Bool(Place {
-            get: |s| s.stored(ENABLE_KEY) == Some(true),
+            get: |s| s.stored(ENABLE_CONTROLLER) == Some(true),
             set: |s, is_on| match is_on {
-                true => drop(s.inert.insert(ENABLE_KEY, is_on.to_string())),
-                false => drop(s.inert.remove(ENABLE_KEY)),
+                true => drop(s.inert.insert(ENABLE_CONTROLLER, is_on.to_string())),
+                false => drop(s.inert.remove(ENABLE_CONTROLLER)),
             },
         }),
         AtRestart,

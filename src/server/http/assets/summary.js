@@ -39,7 +39,7 @@ const groupCount = controller => Object.values(controller.groups).reduce((sum, g
 function showVerdict({ problems, notices, links, brokers, unconfirmedBrokers, controller, isControllerAlone }) {
   const linked = text => [text, Object.hasOwn(links, text) && [" ", make("a", { href: links[text] }, "Show")]];
   const list = (texts, kind) => texts.length > 0 && make("ul", { class: kind }, texts.map(text => make("li", {}, linked(text))));
-  const well = isControllerAlone ? `All well: ${count(groupCount(controller), "broker name has", "broker names have")} a master`
+  const well = isControllerAlone && groupCount(controller) ? `All well: ${count(groupCount(controller), "broker name has", "broker names have")} a master`
     : !brokers ? "Ready, without any broker yet"
     : unconfirmedBrokers ? `No problem so far: ${number(brokers - unconfirmedBrokers)} of ${count(brokers, "broker")} confirmed`
     : `All well: ${count(brokers, "broker is", "brokers are")} up`;
@@ -59,7 +59,7 @@ function showNumbers(status) {
     const { controller } = status, { groups } = controller;
     return $("numbers").replaceChildren(
       tile("Leader", controller.leader ?? "none", `this is ${controller.id}, ${controller.state}`),
-      tile("Voters that respond", `${controller.reachableVoters} of ${controller.voters}`, `a change needs ${controller.quorum}`),
+      tile("Voters up", `${controller.reachableVoters} of ${controller.voters}`, `a change needs ${controller.quorum}`),
       tile("Broker names", number(groupCount(controller)), alarm(groups.unknown_epoch, "not in the store", "#controller/unknown_epoch")
         || alarm(groups.no_master, "without a master", "#controller/no_master") || "none without a master"),
       tile("Can fail over", number(groups.ok), alarm(groups.no_failover, "without a slave in sync", "#controller/no_failover") || `${number(groups.no_slave)} without a slave`));

@@ -213,7 +213,7 @@ const groupMember = row => member => make("div", {}, `${member.brokerId} `, word
   member.brokerId === row.masterBrokerId ? tag("master") : row.syncStateSet.includes(member.brokerId) ? tag("in sync") : tag("not in sync", "warn"),
   member.liveness !== "alive" && tag(LIVENESS[member.liveness], member.liveness === "dead" ? "bad" : "warn"));
 const GROUP_COLUMNS = [
-  ["Broker name", row => [word(row.brokerName), row.health !== "ok" && tag(GROUP_HEALTH[row.health], isBrokenGroup(row) ? "bad" : "warn"),
+  ["Broker name", row => [make("bdi", {}, row.brokerName), row.health !== "ok" && tag(GROUP_HEALTH[row.health], isBrokenGroup(row) ? "bad" : "warn"),
     isBrokenGroup(row) && note(row.explanation)]],
   ["Cluster", row => word(row.cluster), "wide-only"],
   ["Members", row => row.members.map(groupMember(row)), "members"],
