@@ -10,10 +10,14 @@ use testkit::requests::route;
 
 /// Connects from an address of loopback.
 pub(crate) fn connect_from(source: impl Into<Ipv4Addr>, server: &Server) -> Peer {
+    connect_between(source, server.address)
+}
+
+pub(crate) fn connect_between(source: impl Into<Ipv4Addr>, target: SocketAddr) -> Peer {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     let source = SocketAddr::from((source.into(), 0));
     socket.bind(&source.into()).unwrap();
-    socket.connect(&server.address.into()).unwrap();
+    socket.connect(&target.into()).unwrap();
     Peer::from_stream(TcpStream::from(socket))
 }
 

@@ -18,10 +18,10 @@ use testkit::requests::{no_route, route};
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// A thread of the server, stopped by a debugger. It continues when this is dropped.
-struct Stuck(Pid);
+pub(crate) struct Stuck(Pid);
 
 impl Stuck {
-    fn thread(server: &Server, name: &str) -> Self {
+    pub(crate) fn thread(server: &Server, name: &str) -> Self {
         let task = server.thread(name).unwrap();
         let id = task.file_name().unwrap().to_str().unwrap().parse().unwrap();
         let thread = Pid::from_raw(id);

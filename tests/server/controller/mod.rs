@@ -1,18 +1,23 @@
 //! The controller: real servers, and brokers that exist only as their requests.
 
+mod alone;
 mod faults;
 mod forming;
+mod limits;
+mod observe;
 mod port;
+mod protection;
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use serde_json::Value;
 
+use crate::observe::site::{get, url_in_log};
 use testkit::answer::{Answer, Remark};
 use testkit::harness::{Home, PATIENCE, Server};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
-use testkit::process::wait_for;
+use testkit::process::poll;
 use testkit::request::{Body, Request};
 
 pub(crate) const NOT_LEADER: i32 = 2007;
@@ -66,6 +71,27 @@ impl Node {
         self.server.home.run(&[&own, args].concat())
     }
 
+    /// The address of the status page, which `namesrv.adminAddress` must turn on.
+    pub(crate) fn url(&self) -> String {
+        url_in_log(&self.server, "status page: ")
+    }
+
+    pub(crate) fn page(&self, path: &str) -> String {
+        get(&format!("{}{path}", self.url())).1
+    }
+
+    /// The value of the series with this name and these labels.
+    pub(crate) fn metric(&self, series: &str) -> f64 {
+        let page = self.page("/metrics");
+        let value = page
+            .lines()
+            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        value
+            .unwrap_or_else(|| panic!("no {series} in {page}"))
+            .parse()
+            .unwrap()
+    }
+
     /// The master's id and epoch of a group (1004).
     pub(crate) fn master_of(&self, name: &str) -> (Option<i64>, i64) {
         let answer = self.ask(&get_group(name));
@@ -77,6 +103,11 @@ impl Node {
 
 pub(crate) fn free_addresses<const N: usize>() -> [SocketAddr; N] {
     free_ports::<N>().map(|port| (Ipv4Addr::LOCALHOST, port).into())
+}
+
+/// Connects from 127.0.0.`host`.
+pub(crate) fn connect_from(host: u8, to: SocketAddr) -> Peer {
+    crate::clients::connect_between([127, 0, 0, host], to)
 }
 
 /// The files of node `index` of a group at these addresses. Its store is the folder `controller`.
@@ -124,11 +155,12 @@ pub(crate) fn leader_of(nodes: &[&Node]) -> usize {
     let details = with_body(Request::new(1006), r#"["none"]"#);
     // A node that refuses unsigned requests can only say that it leads.
     let decides = |node: &Node| node.ask(&details).code != NOT_LEADER;
-    wait_for("a leader", PATIENCE, || {
+    let leader = poll(PATIENCE, || {
         nodes
             .iter()
             .position(|node| node.is_leader() && decides(node))
-    })
+    });
+    leader.expect("a controller leads")
 }
 
 pub(crate) fn field<'a>(answer: &'a Answer, key: &str) -> Option<&'a str> {
@@ -221,6 +253,17 @@ pub(crate) fn ask_all(peer: &mut Peer, requests: &[Request]) {
     for request in requests {
         let answer = peer.ask(request);
         assert_eq!(answer.code, 0, "{request:?}: {answer}");
+    }
+}
+
+/// The same without waiting for each response, so that the controller commits many at once.
+pub(crate) fn ask_many(peer: &mut Peer, requests: impl Iterator<Item = Request>) {
+    let frames: Vec<_> = requests.map(|request| request.binary_frame()).collect();
+    for chunk in frames.chunks(500) {
+        peer.send(&chunk.concat());
+        for (_, answer) in peer.answers(chunk.len()) {
+            assert_eq!(answer.code, 0, "{answer}");
+        }
     }
 }
 

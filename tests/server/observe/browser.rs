@@ -17,13 +17,13 @@ use testkit::harness::{Home, PATIENCE, wait_until};
 use testkit::ports::free_ports;
 use testkit::process::poll;
 
-pub(super) const DESKTOP: (u32, u32) = (1280, 860);
-pub(super) const PHONE: (u32, u32) = (375, 812);
+pub(crate) const DESKTOP: (u32, u32) = (1280, 860);
+pub(crate) const PHONE: (u32, u32) = (375, 812);
 
 /// The key of an element's id in WebDriver's answers.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-pub(super) struct Browser {
+pub(crate) struct Browser {
     driver: Child,
     /// The URL of the session.
     url: String,
@@ -38,7 +38,7 @@ impl Drop for Browser {
 }
 
 impl Browser {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let (profile, [port]) = (Home::new(), free_ports());
         let mut args = vec![
             format!("--user-data-dir={}", profile.path("profile").display()),
@@ -104,29 +104,29 @@ impl Browser {
         )
     }
 
-    pub(super) fn resize(&self, (width, height): (u32, u32)) {
+    pub(crate) fn resize(&self, (width, height): (u32, u32)) {
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.devtools("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    pub(super) fn open(&self, url: &str) {
+    pub(crate) fn open(&self, url: &str) {
         self.call("/url", &json!({"url": url}));
     }
 
-    pub(super) fn reload(&self) {
+    pub(crate) fn reload(&self) {
         self.call("/refresh", &json!({}));
     }
 
     /// The value of a JavaScript expression, which may use `arguments[0]`.
-    pub(super) fn evaluate(&self, expression: &str, argument: &str) -> Value {
+    pub(crate) fn evaluate(&self, expression: &str, argument: &str) -> Value {
         let script = json!({"script": format!("return {expression}"), "args": [argument]});
         self.call("/execute/sync", &script)
     }
 
     /// Waits until the visible text of an element has all `parts`, and returns it.
     #[track_caller]
-    pub(super) fn wait_for(&self, selector: &str, parts: &[&str]) -> String {
+    pub(crate) fn wait_for(&self, selector: &str, parts: &[&str]) -> String {
         let text = || {
             let text = self.evaluate("document.querySelector(arguments[0])?.innerText", selector);
             text.as_str().unwrap_or_default().to_owned()
@@ -143,7 +143,7 @@ impl Browser {
     }
 
     /// Clicks the first link or button that has exactly this text, inside `selector`.
-    pub(super) fn click(&self, selector: &str, text: &str) {
+    pub(crate) fn click(&self, selector: &str, text: &str) {
         let find = format!(
             "[...document.querySelectorAll(':is({selector}) :is(a, button)')]\
              .find(element => element.textContent === arguments[0])"
@@ -151,7 +151,7 @@ impl Browser {
         self.act(&find, text, "click", &json!({}));
     }
 
-    pub(super) fn search(&self, text: &str) {
+    pub(crate) fn search(&self, text: &str) {
         let field = "document.getElementById(arguments[0])";
         self.act(field, "search", "value", &json!({"text": text}));
     }
@@ -169,11 +169,11 @@ impl Browser {
     }
 
     /// Exceptions, failed requests and violations of the page's policy since the last call.
-    pub(super) fn errors(&self) -> Vec<Value> {
+    pub(crate) fn errors(&self) -> Vec<Value> {
         serde_json::from_value(self.call("/se/log", &json!({"type": "browser"}))).unwrap()
     }
 
-    pub(super) fn screenshot(&self, path: &Path) {
+    pub(crate) fn screenshot(&self, path: &Path) {
         let image = self.devtools("Page.captureScreenshot", &json!({}));
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(

@@ -6,7 +6,7 @@ use testkit::request::{Body, RegisterSpec, Request, TopicSpec};
 use testkit::requests::Broker;
 
 /// The registration of a broker with these topics, and with those that a broker of 5.x has for itself.
-pub(super) fn registration(name: &str, id: i64, counter: i64, topics: &[&str]) -> Request {
+pub(crate) fn registration(name: &str, id: i64, counter: i64, topics: &[&str]) -> Request {
     registration_with(name, id, counter, topics, |_| {})
 }
 

@@ -1,8 +1,8 @@
 //! What an operator sees of a running server: health, metrics, tables, log.
 
-mod browser;
+pub(crate) mod browser;
 mod clients;
-mod cluster;
+pub(crate) mod cluster;
 mod health;
 mod http;
 mod log;
