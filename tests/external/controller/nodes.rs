@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::interop::peers::Peers;
-use testkit::harness::{BOOT, Home};
+use testkit::harness::{BOOT, Ended, Home};
 use testkit::java::program_log;
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
@@ -181,11 +181,15 @@ impl Nodes {
         self.all[index].process.as_ref().unwrap().signal(name);
     }
 
-    /// Runs `namesrv controller export` with the file of the first node.
-    pub(super) fn export(&self) {
+    /// Runs a subcommand of `namesrv controller` with the file of the first node.
+    pub(super) fn run(&self, subcommand: &str) -> Ended {
         let node = &self.all[0];
         let file = node.file().display().to_string();
-        let ended = Home::at(&node.home).run(&["controller", "export", "-c", &file]);
+        Home::at(&node.home).run(&["controller", subcommand, "-c", &file])
+    }
+
+    pub(super) fn export(&self) {
+        let ended = self.run("export");
         assert_eq!(ended.code, Some(0), "{ended:?}");
     }
 
@@ -220,7 +224,7 @@ impl Node {
         self.home.join("namesrv.properties")
     }
 
-    pub(super) fn log(&self) -> PathBuf {
+    fn log(&self) -> PathBuf {
         self.home.join("namesrv.log")
     }
 

@@ -1,7 +1,6 @@
 //! A running cluster switches from Java's controller to ours, back, and to ours again. Masters are
 //! frozen instead of killed, so no broker restarts in the whole test.
 
-use std::fs;
 use std::path::Path;
 
 use super::brokers::Brokers;
@@ -83,12 +82,9 @@ fn miss_the_store(nodes: &mut Nodes, brokers: &mut Brokers, directory: &Path) {
     nodes.configure(&format!("controllerStorePath={}", wrong.display()));
     nodes.start_all(Program::Ours);
     let (node, name) = (&nodes.all[0], brokers.name());
-    wait_slowly("the log says what to do", || {
-        let log = fs::read_to_string(node.log()).unwrap();
-        let mut lines = log.lines();
-        lines
-            .any(|line| line.contains(name) && line.contains("controllerStorePath"))
-            .then_some(())
+    wait_slowly("the status says what to do", || {
+        let status = nodes.run("status").stdout;
+        (status.contains(name) && status.contains("controllerStorePath")).then_some(())
     });
     let claim = about(CLAIM_ID, CLUSTER, name).with("appliedBrokerId", "1");
     for request in [
