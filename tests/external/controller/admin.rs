@@ -95,12 +95,18 @@ fn run(peers: &Peers, directory: &Path, is_signed: bool) {
     let group = format!("-a {follower} -c {CLUSTER} -bn {name}");
     let new_epoch = state.master_epoch + 1;
     admin(format!("electMaster {group} -b 9"), &["CODE: 2012"]);
+    let new_address = format!("#BrokerMasterAddr {}", brokers.all[1 - master].address);
+    let elected = [&*new_address, &format!("#MasterEpoch {new_epoch}")];
+    // mqadmin 5.5.0 reads the response as the wrong class, and so cannot skip the ids without
+    // quotes that Java's controller sends too. The election takes place all the same.
+    let is_unreadable = peers.release == V5_5_0;
     admin(
         format!("electMaster {group} -b {new_id}"),
-        &[
-            &format!("#BrokerMasterAddr {}", brokers.all[1 - master].address),
-            &format!("#MasterEpoch {new_epoch}"),
-        ],
+        if is_unreadable {
+            &["not support unquoted name"]
+        } else {
+            &elected
+        },
     );
     assert_eq!(brokers.wait_for_sync(&nodes), 1 - master);
     brokers.wait_for_messages();
