@@ -108,10 +108,16 @@ fn route(node: &Node, name: &str, frame: &[u8], writable_brokers: usize) -> Stri
     let mut session = Session::new(0, 1);
     session.set_peer(CLIENT);
     let mut out = Output::default();
-    // With another snapshot, so that the counted read has to join the route.
-    let snapshot = &Arc::new(env.snapshot.as_ref().clone());
-    session.feed(frame, &Env { snapshot, ..env }, &mut out);
+    session.feed(frame, &env, &mut out);
     let first = std::mem::take(&mut out.buf);
+    // The core has read only another route from this snapshot, so the counted read has to join its own.
+    let snapshot = &Arc::new(env.snapshot.as_ref().clone());
+    let env = Env { snapshot, ..env };
+    session.feed(
+        &request(5000, 400).json_frame(),
+        &env,
+        &mut Output::default(),
+    );
     out.buf.reserve(first.len() * 2);
     let fed = gate(name, || session.feed(frame, &env, &mut out));
     assert!(matches!(fed.next, Next::Receive | Next::Send) && fed.used == frame.len());
