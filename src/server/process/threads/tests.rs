@@ -80,7 +80,10 @@ fn no_other_module_starts_threads() {
         let name = path.to_str().unwrap();
         if path.is_dir() {
             paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-        } else if !name.ends_with("tests.rs") && !name.ends_with("/threads.rs") {
+        } else if name.ends_with(".rs")
+            && !name.ends_with("tests.rs")
+            && !name.ends_with("/threads.rs")
+        {
             let text = fs::read_to_string(&path).unwrap();
             let code = text.split("mod tests {").next().unwrap();
             for call in ["thread::Builder", "thread::spawn", "rt::spawn_core"] {
