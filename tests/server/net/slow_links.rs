@@ -49,7 +49,7 @@ fn large_registration_over_a_slow_link_is_accepted() {
 
 /// Together the registrations are larger than the memory for large frames.
 #[test]
-#[ignore = "root: makes network namespaces"]
+#[ignore = "alone: without CPU time for the link, a frame can stop for longer than the server waits"]
 fn cold_start_refuses_nobody() {
     let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(300);
     link.run(&[], |server, _| register_at_once(&server, 800, 400));
