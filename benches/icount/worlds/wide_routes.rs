@@ -47,6 +47,9 @@ pub(super) fn gates() {
     gate("shared-route/2500", || read(&second, &frame, &mut out));
     assert_eq!([&out.buf[..], &out.shared[0].1].concat(), joined);
     out.clear();
+    // A core takes a weak reference to each snapshot from which it joins a route.
+    read(&second, &request(16, 479).json_frame(), &mut out);
+    out.clear();
     gate("route/16/beside-shared", || {
         read(&second, &narrow, &mut out)
     });
