@@ -86,8 +86,10 @@ impl Twins {
         let zoned = route("wide").with("__ZONE_MODE", "true");
         let zoned = zoned.with("__ZONE_NAME", "east");
         let reads = [BROKERS, CLIENT, OUTSIDE].map(|conn| (conn, route("wide")));
-        for (conn, mut request) in reads.into_iter().chain([(CLIENT, raw), (CLIENT, zoned)]) {
-            for version in [400, 400, 400, 479, 479, 479] {
+        // A core copies one body of a topic. The last read leaves it for the first of the next call.
+        let others = [(CLIENT, raw), (CLIENT, zoned), (BROKERS, route("wide"))];
+        for (conn, mut request) in reads.into_iter().chain(others) {
+            for version in [400, 479, 479, 479, 400, 400, 400] {
                 request.version = version;
                 let [shared, copied, joined] = self.0.each_mut().map(|node| {
                     let frame = node.send(conn, &request.json_frame(), 0);
