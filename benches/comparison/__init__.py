@@ -1,0 +1,1 @@
+"""The code of benches/figures, which compares this server with other NameServers."""

@@ -1,0 +1,138 @@
+"""Writes the results as Markdown."""
+
+from collections.abc import Iterable
+
+from .cells import cell, explain, has_wrong_responses
+from .plan import BENCHMARK_SECTIONS, BENCHMARKS, CASES, HEADLINES, JAVA, OURS, RIVAL, SECTIONS, SERVERS, Case, Figure
+from .results import NO_RESULT, SATURATED, WRONG, Store
+
+CHART_FILE = "figures.svg"
+VERDICTS = {"ok": "OK", "unclear": "none"}
+# Facts without which a reader would misjudge a server.
+REMARKS = {
+    JAVA: "Java runs with its default heap of 4 GB.",
+    RIVAL: "rocketmq-namesrv accepts at most 1,000 connections, too few for 1,000 brokers.",
+}
+
+
+def remarks(store: Store) -> str:
+    return " ".join(REMARKS[server] for server in titles(store) if server in REMARKS)
+
+
+def titles(store: Store) -> dict[str, str]:
+    """The heading of each server's column."""
+    known = store.setup()["servers"]
+    return {server: known[server] for server in SERVERS if server in known}
+
+
+def case_named(name: str) -> Case:
+    return next(case for case in CASES if case.name == name)
+
+
+def page(store: Store) -> str:
+    setup = store.setup()
+    parts = ["# Figures"]
+    if setup["is_trial"]:
+        parts.append("**This is a trial with a tiny cluster. Its figures mean nothing.**")
+    parts += [
+        f"![CPU time, latency and memory of the servers]({CHART_FILE})",
+        _headlines(store),
+        remarks(store),
+        f"Measured on {setup['machine']}, at commit {setup['commit']}. The server has one CPU and the load another, "
+        "over loopback. A figure is the median of the quiet runs, in which the host and other programs took at most "
+        f"{store.max_noise * 100:g} % of the CPU time. A figure with ≥ is a lower bound: loadgen was the limit, or the "
+        "run ended first.",
+    ]
+    for section, title in SECTIONS.items():
+        measured = (case for case in CASES if any(store.runs(case.name, server) for server in SERVERS))
+        if cases := [case for case in measured if case.section == section]:
+            parts += [f"## {title}", _details(store, cases), _notes(store, cases), *_despite_wrong(store, cases)]
+            parts.append(_commands(store, cases))
+    for section, title in BENCHMARK_SECTIONS.items():
+        if outputs := _benchmarks(store, section):
+            parts += [f"## {title}", *outputs]
+    return "\n\n".join(part for part in parts if part) + "\n"
+
+
+def _table(labels: list[str], columns: list[str], rows: Iterable[list[str]]) -> str:
+    lines = ["| " + " | ".join(row) + " |" for row in [labels + columns, *rows]]
+    lines.insert(1, "|" + "---|" * len(labels) + "--:|" * len(columns))
+    return "\n".join(lines)
+
+
+def _label(figure: Figure) -> str:
+    return f"{figure.title}, {figure.unit}" if figure.unit else figure.title
+
+
+def _headlines(store: Store) -> str:
+    servers = titles(store)
+    rows = (
+        [line.title, *(cell(store, case_named(line.case), of, line.figure).with_unit(line.figure) for of in servers)]
+        for line in HEADLINES
+    )
+    return _table(["less is better"], list(servers.values()), rows)
+
+
+def _details(store: Store, cases: list[Case]) -> str:
+    servers, rows = titles(store), []
+    for case in cases:
+        for figure in case.figures:
+            cells = [cell(store, case, server, figure) for server in servers]
+            title = case.title if figure is case.figures[0] else ""
+            rows.append([title, _label(figure), *(text for of in cells for text in (of.text, of.range))])
+        verdicts, counts = ["", "loadgen's worst verdict"], ["", "quiet runs"]
+        for server in servers:
+            verdicts += [_worst_verdict(store, case, server), ""]
+            counts += [str(len(store.quiet_runs(case.name, server))), ""]
+        rows += [verdicts, counts]
+    return _table(["load", "figure"], [text for title in servers.values() for text in (title, "range")], rows)
+
+
+def _worst_verdict(store: Store, case: Case, server: str) -> str:
+    runs = store.quiet_runs(case.name, server)
+    verdicts = {run.failure or run.get("verdict") for run in runs}
+    order = (WRONG, NO_RESULT, SATURATED, "slow", "unclear", "ok")
+    return next((VERDICTS.get(verdict, verdict) for verdict in order if verdict in verdicts), "")
+
+
+def _notes(store: Store, cases: list[Case]) -> str:
+    notes = []
+    for server, title in titles(store).items():
+        loads: dict[str, list[str]] = {}
+        for case in cases:
+            if why := explain(store, case, server):
+                loads.setdefault(why, []).append(case.title)
+        notes += [f"- {title} ({'; '.join(names)}): {why}" for why, names in loads.items()]
+    return "\n".join(notes)
+
+
+def _despite_wrong(store: Store, cases: list[Case]) -> list[str]:
+    """A wrong response must not hide that a server is faster than ours."""
+    rows = [
+        [title, case.title, _label(figure), of.text, of.range]
+        for server, title in titles(store).items()
+        for case in cases
+        if has_wrong_responses(store, case, server)
+        for figure in case.figures
+        for of in [cell(store, case, server, figure, accepts_wrong=True)]
+    ]
+    table = _table(["server", "load", "figure"], ["median", "range"], rows)
+    return ["The runs with wrong responses had these figures:", table] if rows else []
+
+
+def _commands(store: Store, cases: list[Case]) -> str:
+    firsts = [run for case in cases for run in store.runs(case.name, OURS)[:1]]
+    lines = [f"loadgen {run.inputs.partition(' ')[2]}" for run in firsts]
+    return "\n".join(["```sh", *lines, "```"]) if lines else ""
+
+
+def _benchmarks(store: Store, section: str) -> list[str]:
+    parts = []
+    for benchmark in BENCHMARKS:
+        if benchmark.section == section and store.runs(benchmark.name, OURS):
+            quiet = store.quiet_runs(benchmark.name, OURS)
+            text = "No run was quiet."
+            if quiet:
+                text = quiet[-1].get("output") or f"No result, because {quiet[-1].problem}."
+            parts += [f"`cargo bench --profile release {benchmark.arguments}`", text.strip()]
+    return parts
