@@ -17,7 +17,7 @@ use crate::wire::json::{self, JsonError, KeyForm, Lexer, Member, Token, Value, s
 /// Reads a JSON header that fills `bytes`.
 #[inline]
 pub(super) fn parse<'a>(bytes: &'a [u8], limits: &FrameLimits) -> Result<Header<'a>, HeaderError> {
-    let text = simdutf8::basic::from_utf8(bytes).map_err(|_| HeaderError::Utf8)?;
+    let text = str::from_utf8(bytes).map_err(|_| HeaderError::Utf8)?;
     let mut header = Header::empty(SerializeType::Json);
     match scan(text, limits, &mut header) {
         Some(()) => Ok(header),
