@@ -273,6 +273,16 @@ fn silent_connections_cost_little() {
     drop(warm);
 }
 
+/// Three of them, for a few small allocations, were more than half the memory of an idle server.
+#[test]
+fn the_allocator_asks_for_no_huge_pages() {
+    let server = Server::start();
+    let mappings = std::fs::read_to_string(format!("/proc/{}/smaps", server.pid())).unwrap();
+    let flags = mappings.lines().filter(|line| line.starts_with("VmFlags:"));
+    let flags: Vec<_> = flags.flat_map(str::split_whitespace).collect();
+    assert!(flags.contains(&"wr") && !flags.contains(&"hg"));
+}
+
 /// Registers brokers whose names are long; returns how long the answer to 106 is now.
 fn register_long_names(peer: &mut Peer, count: usize) -> usize {
     for i in 0..count {

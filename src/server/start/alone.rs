@@ -56,7 +56,6 @@ pub(super) fn run(
     plan: &Plan,
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
 ) -> Result<i32, Vec<String>> {
-    rt::avoid_huge_pages();
     rt::return_free_memory_soon();
     let is_starting = Arc::new(AtomicBool::new(true));
     let mut signals = run::handle_signals(&is_starting)

@@ -32,6 +32,7 @@ const JAVA_LOG_UTC_OFFSET_HOURS: i64 = 8;
 
 /// Runs the program; returns its status.
 pub fn main(args: impl Iterator<Item = OsString>) -> i32 {
+    rt::avoid_huge_pages();
     let inherited = Inherited::take();
     let (options, operation) = match operations::parse(args) {
         Ok(parsed) => parsed,

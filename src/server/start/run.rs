@@ -56,7 +56,6 @@ pub(crate) fn run(
     inherited: Inherited,
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
 ) -> i32 {
-    rt::avoid_huge_pages();
     rt::return_free_memory_soon();
     let is_starting = Arc::new(AtomicBool::new(true));
     let mut signals = match handle_signals(&is_starting) {
