@@ -20,7 +20,10 @@ pub fn listing(settings: &Settings) -> String {
 }
 
 /// The body of the controller's settings listing (1010).
-#[cfg_attr(not(feature = "controller"), allow(dead_code))]
+#[cfg_attr(
+    not(feature = "controller"),
+    allow(dead_code, reason = "only the controller sends it")
+)]
 pub(crate) fn controller_listing(settings: &Settings) -> String {
     const SHARED: [&str; 4] = [
         "rocketmqHome",

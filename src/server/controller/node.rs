@@ -1,6 +1,6 @@
 //! The state that the tasks of the controller's thread share.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use super::replica::{Replica, State, Status};
 use crate::connection::EndReason;
 use crate::controller::{Groups, Options, Response, Rules};
 use crate::server::log::events;
+use crate::server::log::line_limit::LineLimit;
 use crate::server::shared::SharedRef;
 use crate::server::shared::controller::ControllerRef;
 use crate::session::CloseReason;
@@ -141,7 +142,10 @@ impl Node {
             return;
         };
         if response.code != response::SUCCESS {
-            if !self.refusal_lines.admits(self) {
+            if !self
+                .refusal_lines
+                .admits(self.now_ms(), &self.shared.limits)
+            {
                 return;
             }
             let code = || format!("code {}", response.code);
@@ -159,7 +163,7 @@ impl Node {
         tls_error: Option<&rustls::Error>,
     ) {
         let is_by_peer = matches!(reason, EndReason::Closed | EndReason::Broken);
-        if is_by_peer || !self.close_lines.admits(self) {
+        if is_by_peer || !self.close_lines.admits(self.now_ms(), &self.shared.limits) {
             return;
         }
         match reason {
@@ -185,18 +189,5 @@ pub(super) fn options(settings: &Settings) -> Options {
         elect_unclean_master: settings.may_elect_unclean_master(),
         notify_brokers: settings.should_notify_of_roles(),
         ..Options::default()
-    }
-}
-
-/// The last second that had log lines of one kind, and their number.
-#[derive(Default)]
-struct LineLimit(Cell<(u64, usize)>);
-
-impl LineLimit {
-    fn admits(&self, node: &Node) -> bool {
-        let (second, (last, lines)) = (node.now_ms() / 1000, self.0.get());
-        let lines = if second == last { lines } else { 0 };
-        self.0.set((second, lines + 1));
-        lines < node.shared.limits.logged_refusals_per_second
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod events;
 pub(super) mod journal_queue;
+pub(super) mod line_limit;
 pub(super) mod phrases;
 pub(super) mod recent;
 

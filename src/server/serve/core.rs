@@ -25,6 +25,7 @@ use crate::route::command::{Command, Envelope};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::stall::CLOSING_STALL_MS;
 use crate::rt;
+use crate::server::log::line_limit::LineLimit;
 use crate::server::remote::upstream::QuerySender;
 use crate::server::shared::{CoreShared, SharedRef};
 use crate::session::census::{Capacity, Counter};
@@ -83,8 +84,8 @@ pub(crate) struct Core {
     wall_offset_ms: Cell<i64>,
     /// Connections in a TLS handshake, the oldest connection first.
     handshakes: RefCell<BTreeSet<u64>>,
-    /// For each kind of line: the last second that had any, and how many.
-    lines_logged: [Cell<(u64, usize)>; 2],
+    /// One for each [`LimitedLine`].
+    line_limits: [LineLimit; 2],
     /// Closed connections that the writer does not know about yet, because its queue was full. They
     /// are sent before any other command.
     pub(crate) gone: RefCell<VecDeque<Envelope>>,
@@ -105,7 +106,7 @@ impl Core {
             sweeper: Cell::default(),
             wall_offset_ms: Cell::new(shared.clock.now().wall_offset_ms()),
             handshakes: RefCell::default(),
-            lines_logged: Default::default(),
+            line_limits: Default::default(),
             receive_buffer: RefCell::new(vec![0; RECEIVE_BYTES]),
             plain: Cell::default(),
             spare: Cell::default(),
@@ -132,12 +133,7 @@ impl Core {
 
     /// Whether the log takes another line of this kind.
     pub(crate) fn may_log(&self, kind: LimitedLine, now_ms: u64) -> bool {
-        let logged = &self.lines_logged[kind as usize];
-        let second = now_ms / 1000;
-        let (last, lines) = logged.get();
-        let lines = if second == last { lines } else { 0 };
-        logged.set((second, lines + 1));
-        lines < self.shared.limits.logged_refusals_per_second
+        self.line_limits[kind as usize].admits(now_ms, &self.shared.limits)
     }
 
     /// Gives a connection one of the slots for handshakes. If all are taken, the oldest connection
