@@ -11,8 +11,8 @@ use std::fmt;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::rc::Rc;
-use std::task::{Context, Waker};
-use std::time::Duration;
+use std::task::Context;
+use std::time::{Duration, Instant};
 
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
@@ -20,11 +20,13 @@ use rustix::io::Errno;
 use epoll::Epoll;
 use inbox::Inbox;
 use ring::Ring;
+use waiter::{Owner, Waiter};
 
 pub(super) mod epoll;
 mod inbox;
 pub(super) mod ring;
 pub(super) mod uring;
+pub(super) mod waiter;
 
 /// `sendmsg` fails with more slices than this; a shorter send is always legal.
 pub(super) const MAX_SLICES: usize = 1024;
@@ -53,6 +55,16 @@ impl Sockets {
         }
     }
 
+    /// The timeout with which the next [`Sockets::poll_events`] returns at `due` at the latest.
+    pub(super) fn timeout_until(&mut self, due: Instant) -> Option<Duration> {
+        if let Self::IoUring(ring) = self
+            && ring.set_alarm(due)
+        {
+            return None;
+        }
+        Some(due.saturating_duration_since(Instant::now()))
+    }
+
     /// Starts to watch a socket for reading. Without buffers, that is always [`Reading::Poll`].
     pub(super) fn add(&mut self, fd: BorrowedFd<'_>, reading: Reading) -> Rc<State> {
         match self {
@@ -63,7 +75,7 @@ impl Sockets {
 
     pub(super) fn remove(&mut self, state: &State) {
         state.is_closed.set(true);
-        state.waker.take();
+        state.waiter.clear();
         state.inbox.take();
         match self {
             Self::IoUring(ring) => ring.remove(state),
@@ -141,9 +153,7 @@ pub(super) struct State {
     /// The kernel refused to watch it, with this error.
     refused: Cell<Option<Errno>>,
     waits_for_room: Cell<bool>,
-    /// Stays after a wake, because cloning and dropping it are atomic operations.
-    waker: Cell<Option<Waker>>,
-    is_waiting: Cell<bool>,
+    waiter: Waiter,
     /// The request for reading that the ring has now.
     pub(super) reading: Cell<Option<Reading>>,
     /// Whether that request was cancelled.
@@ -175,8 +185,7 @@ impl State {
             is_closed: Cell::new(false),
             refused: Cell::new(None),
             waits_for_room: Cell::new(false),
-            waker: Cell::new(None),
-            is_waiting: Cell::new(false),
+            waiter: Waiter::default(),
             reading: Cell::new(None),
             is_cancelled: Cell::new(false),
             next_reading: Cell::new(Reading::Poll),
@@ -216,11 +225,11 @@ impl State {
     }
 
     fn wake(&self) {
-        if self.is_waiting.take() {
-            let waker = self.waker.take();
-            waker.iter().for_each(Waker::wake_by_ref);
-            self.waker.set(waker);
-        }
+        self.waiter.wake();
+    }
+
+    pub(super) fn set_owner(&self, owner: Owner) {
+        self.waiter.set_owner(owner);
     }
 
     /// Whether a system call may find something to read.
@@ -235,11 +244,6 @@ impl State {
 
     /// Wakes the task with the next event.
     pub(super) fn wait(&self, cx: &Context<'_>) {
-        let known = self
-            .waker
-            .take()
-            .filter(|known| known.will_wake(cx.waker()));
-        self.waker.set(known.or_else(|| Some(cx.waker().clone())));
-        self.is_waiting.set(true);
+        self.waiter.wait(cx.waker());
     }
 }

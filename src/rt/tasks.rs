@@ -19,10 +19,8 @@ use slab::Slab;
 use super::sockets::{Reading, Sockets, State};
 use super::timers::Timers;
 use super::wake::{Remote, TaskWaker};
-use prefetch::prefetch;
 use schedule::Schedule;
 
-mod prefetch;
 pub(super) mod schedule;
 
 /// Steps of tasks after which another queue has its turn. A step of a connection is a batch of
@@ -83,8 +81,8 @@ pub(super) struct Core {
     last_poll: Cell<Instant>,
     waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
-    /// The task that runs now, or ran last.
-    running: Cell<usize>,
+    /// The task that runs now or ran last, and the queue from which it was taken.
+    running: Cell<(usize, Queue)>,
     /// Whether the running task has continued without waiting for anything.
     has_continued: Cell<bool>,
     has_ended: Cell<bool>,
@@ -119,7 +117,7 @@ impl Core {
             last_poll: Cell::new(Instant::now()),
             waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
-            running: Cell::new(0),
+            running: Cell::new((0, Queue::Default)),
             has_continued: Cell::new(false),
             has_ended: Cell::new(false),
         };
@@ -182,14 +180,11 @@ impl Core {
         self.schedule.push(queue, id);
     }
 
-    fn make_runnable(&self, id: usize) {
+    pub(super) fn make_runnable(&self, id: usize) {
         if let Some(task) = self.tasks.borrow_mut().get_mut(id)
             && !task.is_runnable
         {
             task.is_runnable = true;
-            if let Some(body) = &task.body {
-                prefetch(&*body.future);
-            }
             self.runnable.set(self.runnable.get() + 1);
             self.schedule.push(task.queue, id);
         }
@@ -222,7 +217,7 @@ impl Core {
         // The queue may still hold the id of a task that was woken in its last step and has ended.
         let task = tasks.get_mut(id).filter(|task| task.is_runnable)?;
         task.is_runnable = false;
-        self.running.set(id);
+        self.running.set((id, task.queue));
         self.runnable.set(self.runnable.get() - 1);
         self.steps.set(self.steps.get() + 1);
         self.has_continued.set(false);
@@ -260,8 +255,23 @@ impl Core {
         }
     }
 
+    pub(super) fn running_task(&self) -> usize {
+        self.running.get().0
+    }
+
     pub(super) fn move_running_task(&self, queue: Queue) {
-        self.tasks.borrow_mut()[self.running.get()].queue = queue;
+        self.tasks.borrow_mut()[self.running_task()].queue = queue;
+    }
+
+    /// Makes the running task the next one of its queue, unless it has just moved there.
+    pub(super) fn keep_running_task_first(&self) {
+        let (id, queue) = self.running.get();
+        let task = &mut self.tasks.borrow_mut()[id];
+        if task.queue == queue && !task.is_runnable {
+            task.is_runnable = true;
+            self.runnable.set(self.runnable.get() + 1);
+            self.schedule.push_first(queue, id);
+        }
     }
 
     /// Whether the running task should let others go first. Counts as a step unless it is the
@@ -288,13 +298,13 @@ impl Core {
         let is_busy = self.runnable.get() > 0
             || !self.waiting_for_poll.borrow().is_empty()
             || self.has_ended();
+        let mut sockets = self.sockets.borrow_mut();
         let sleep = if is_busy || !self.remote.may_sleep() {
             Some(Duration::ZERO)
         } else {
             let next = self.timers.borrow().next();
-            next.map(|due| due.saturating_duration_since(Instant::now()))
+            next.and_then(|due| sockets.timeout_until(due))
         };
-        let mut sockets = self.sockets.borrow_mut();
         sockets.poll_events(sleep);
         sockets.emptied(&self.event);
         drop(sockets);

@@ -53,6 +53,13 @@ pub(crate) fn move_to(queue: Queue) {
     Core::with(|core| core.move_running_task(queue));
 }
 
+/// Ends a step of the running task, which stays first in its queue. Other queues have their turns as
+/// usual. The rest of its own queue waits, so the task may do this only for a limited piece of work.
+pub(crate) async fn yield_to_other_queues() {
+    Core::with(Core::keep_running_task_first);
+    yield_now().await;
+}
+
 /// Waits for at least `duration`; a busy core may add a few milliseconds.
 ///
 /// # Panics
@@ -85,6 +92,48 @@ impl Drop for Sleep {
     fn drop(&mut self) {
         if let Some(id) = self.id {
             Core::try_with(|core| core.timers.borrow_mut().remove(self.due, id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use std::cell::RefCell;
+    use std::rc::Rc;
+
+    use super::*;
+    use crate::rt::{Engine, spawn, spawn_core};
+
+    #[test]
+    fn tasks_that_stay_first_finish_in_their_order_and_delay_no_other_queue() {
+        for engine in [Engine::Auto, Engine::Epoll] {
+            let main = async || {
+                let steps = Rc::new(RefCell::new(String::new()));
+                for name in ['a', 'b', 'c'] {
+                    let steps = Rc::clone(&steps);
+                    let task = async move {
+                        move_to(Queue::Background);
+                        for _ in 0..100 {
+                            yield_to_other_queues().await;
+                            steps.borrow_mut().push(name);
+                        }
+                    };
+                    spawn(Queue::Default, task, |_| {});
+                }
+                while steps.borrow().is_empty() {
+                    yield_now().await;
+                }
+                assert!(steps.borrow().len() < 100);
+                while steps.borrow().len() < 300 {
+                    yield_to_io().await;
+                }
+                let in_order = ["a", "b", "c"].map(|name| name.repeat(100));
+                assert_eq!(*steps.borrow(), in_order.concat());
+            };
+            let core = spawn_core(None, engine, "test", main, |_| {});
+            core.unwrap().join().unwrap();
         }
     }
 }

@@ -16,7 +16,7 @@
 use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
@@ -183,6 +183,11 @@ impl Ring {
 
     fn submit(&mut self) {
         self.enter(Some(Duration::ZERO));
+    }
+
+    /// See [`Uring::set_alarm`].
+    pub(super) fn set_alarm(&mut self, due: Instant) -> bool {
+        self.uring.set_alarm(due)
     }
 
     /// Handles the completions. If there are none, waits for one, but no longer than `timeout`.

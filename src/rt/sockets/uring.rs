@@ -17,9 +17,9 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::ptr::NonNull;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use io_uring::opcode::{AcceptMulti, AsyncCancel, PollAdd, RecvMulti, Send, SendMsg};
+use io_uring::opcode::{AcceptMulti, AsyncCancel, PollAdd, RecvMulti, Send, SendMsg, Timeout};
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, squeue};
 use rustix::event::epoll::EventFlags;
@@ -36,6 +36,9 @@ pub(in crate::rt) mod buffers;
 /// Events that a poll for reading waits for. Errors are always reported.
 const READ: EventFlags = EventFlags::IN.union(EventFlags::RDHUP);
 
+/// A shorter wait ends too few sleeps to be worth a request.
+const SHORTEST_ALARM: Duration = Duration::from_millis(10);
+
 /// The low bits of `user_data` are the kind of the request. The bits above them are the slot of the
 /// socket, or the key of a send.
 const KIND_BITS: u32 = 3;
@@ -45,6 +48,7 @@ const ACCEPT: u64 = 2;
 const ROOM: u64 = 3;
 const SEND: u64 = 4;
 const CANCEL: u64 = 5;
+const ALARM: u64 = 6;
 
 /// Bytes that the ring owns while the kernel sends them.
 pub(crate) trait Payload {
@@ -100,6 +104,10 @@ pub(super) struct Uring {
     queued: VecDeque<squeue::Entry>,
     sends: Slab<Sending>,
     pool: Option<Rc<Pool>>,
+    /// When the alarm in flight is due.
+    alarm: Option<Instant>,
+    /// The kernel reads this when the alarm is submitted.
+    alarm_delay: Box<Timespec>,
 }
 
 /// A send in flight. It has raw pointers, because the kernel has pointers into the same memory.
@@ -156,6 +164,8 @@ impl Uring {
             queued: VecDeque::new(),
             sends: Slab::new(),
             pool: None,
+            alarm: None,
+            alarm_delay: Box::default(),
         })
     }
 
@@ -202,6 +212,24 @@ impl Uring {
         self.queued.push_back(entry.user_data(CANCEL));
     }
 
+    /// Makes sure that a completion ends the sleep at `due` at the latest, unless this returns false.
+    /// The alarm outlasts any number of sleeps, while a timeout starts and cancels a timer of the
+    /// kernel for each.
+    pub(super) fn set_alarm(&mut self, due: Instant) -> bool {
+        if let Some(alarm) = self.alarm {
+            return alarm <= due;
+        }
+        let delay = due.saturating_duration_since(Instant::now());
+        if delay < SHORTEST_ALARM {
+            return false;
+        }
+        *self.alarm_delay = delay.into();
+        let entry = Timeout::new(&raw const *self.alarm_delay).build();
+        self.queued.push_back(entry.user_data(ALARM));
+        self.alarm = Some(due);
+        true
+    }
+
     /// Queues a send. Returns the number of its bytes.
     pub(super) fn send(&mut self, fd: RawFd, slot: usize, payload: Box<dyn Payload>) -> usize {
         let payload = NonNull::from(Box::leak(payload));
@@ -242,7 +270,7 @@ impl Uring {
     /// Whether the kernel may not have seen a request of this socket yet.
     pub(super) fn has_unsubmitted(&mut self, slot: usize) -> bool {
         let is_of_slot = |entry: &squeue::Entry| match split(entry.get_user_data()) {
-            (_, CANCEL) => false,
+            (_, CANCEL | ALARM) => false,
             (key, SEND) => self.sends[key].slot == slot,
             (key, _) => key == slot,
         };
@@ -299,7 +327,8 @@ impl Uring {
     fn fill(&mut self) -> bool {
         let mut submissions = self.uring.submission();
         while let Some(entry) = self.queued.front() {
-            // SAFETY: only sends point to memory, and `self.sends` keeps it until their completion.
+            // SAFETY: only sends and the alarm point to memory, which `self` keeps unchanged until their
+            // completion.
             if unsafe { submissions.push(entry) }.is_err() {
                 return false;
             }
@@ -313,8 +342,10 @@ impl Uring {
     }
 
     pub(super) fn next_completion(&mut self) -> Option<Completion> {
-        let is_wanted = |entry: &cqueue::Entry| entry.user_data() != CANCEL;
-        let entry = self.uring.completion().find(is_wanted)?;
+        let entry = self.uring.completion().find(|entry| {
+            self.alarm.take_if(|_| entry.user_data() == ALARM);
+            !matches!(entry.user_data(), CANCEL | ALARM)
+        })?;
         let result =
             u32::try_from(entry.result()).map_err(|_| Errno::from_raw_os_error(-entry.result()));
         let (mut slot, kind) = split(entry.user_data());

@@ -10,6 +10,7 @@ use crate::rt::sockets::Reading;
 use crate::rt::sockets::ring::Ring;
 use crate::rt::sockets::uring::Payload;
 use crate::rt::sockets::uring::buffers::Buffer;
+use crate::rt::sockets::waiter::{Owner, Span};
 use crate::rt::tasks::Core;
 use crate::rt::watch::Watch;
 
@@ -31,6 +32,16 @@ impl Stream {
             watch: Watch::with_reading(fd.as_fd(), first),
             socket: fd.into(),
         }
+    }
+
+    /// From now on, events wake the running task whichever waker waits, and load `memory` into the CPU's
+    /// cache. The stream must stay with that task.
+    pub(crate) fn bind_to_running_task(&self, memory: [Span; 2]) {
+        self.watch.state().set_owner(Owner {
+            id: Core::with(Core::running_task),
+            wake: |id| Core::with(|core| core.make_runnable(id)),
+            memory,
+        });
     }
 
     /// Whether [`Stream::queue_send`] can be used.

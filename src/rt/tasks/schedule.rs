@@ -63,6 +63,10 @@ impl Schedule {
         self.runnable.borrow_mut()[queue as usize].push_back(id);
     }
 
+    pub(super) fn push_first(&self, queue: Queue, id: usize) {
+        self.runnable.borrow_mut()[queue as usize].push_front(id);
+    }
+
     /// Gives other queues than the running one a turn.
     pub(super) fn change_queue(&self) {
         self.should_change_queue.set(true);

@@ -132,6 +132,31 @@ fn a_busy_core_learns_of_many_events_in_one_poll() {
     });
 }
 
+#[test]
+fn a_sleep_ends_at_its_time_whatever_alarm_is_set() {
+    with_each(|| {
+        let sleep_until = |due: Instant| {
+            while Instant::now() < due {
+                Core::with(|core| {
+                    let mut sockets = core.sockets.borrow_mut();
+                    let timeout = sockets.timeout_until(due);
+                    sockets.poll_events(timeout.or(Some(PATIENCE)));
+                });
+            }
+            assert!(due.elapsed() < PATIENCE / 2);
+        };
+        let soon = || Instant::now() + Duration::from_millis(20);
+        sleep_until(soon());
+        sleep_until(soon());
+        Core::with(|core| {
+            let mut sockets = core.sockets.borrow_mut();
+            let timeout = sockets.timeout_until(Instant::now() + 100 * PATIENCE);
+            assert_eq!(timeout.is_none(), matches!(*sockets, Sockets::IoUring(_)));
+        });
+        sleep_until(soon());
+    });
+}
+
 /// The tests of cores use the mode of the running kernel, so they never reach this one on a new kernel.
 #[test]
 fn a_polled_ring_sleeps_without_iowait_until_an_event_or_its_timeout() {

@@ -12,7 +12,7 @@ use super::core::{Core, LimitedLine};
 use super::link::{Link, Mail};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::route::Now;
-use crate::rt::{self, Queue, Stream};
+use crate::rt::{self, Queue, Span, Stream};
 use crate::server::log::events;
 use crate::server::remote::upstream;
 use crate::session::Env;
@@ -44,11 +44,14 @@ pub(crate) fn serve(
     };
     task.link.address.set(task.peer().map(|peer| peer.ip()));
     async move {
+        let memory = [Span::of(&task), Span::of(&*task.link)];
+        task.stream.bind_to_running_task(memory);
         let reason = loop {
             match poll_fn(|cx| task.turn(cx)).await {
                 Some(reason) => break reason,
-                // Hundreds of large frames may arrive at once, and small requests must not wait for all.
-                None if task.connection.is_receiving_frame() => rt::yield_now().await,
+                // Large frames are received one after the other. In turns, hundreds of them would use up
+                // their memory while none is complete, and the requests behind them would all wait.
+                None if task.queue() == Queue::Background => rt::yield_to_other_queues().await,
                 None => rt::yield_if_needed().await,
             }
         };
