@@ -29,6 +29,10 @@ const DEFAULT_SHAPE: QueueShape = QueueShape {
 
 /// Longer entries are read by the lexer, which pauses.
 const USUAL_BYTES: usize = 4096;
+/// No broker writes a shorter entry.
+const LEAST_USUAL_BYTES: usize = 150;
+/// A longer list gets room for the rest of the body at once, so that it is not copied again and again.
+const MANY_TOPICS: usize = 256;
 
 /// `MixAll.METADATA_SCOPE_GLOBAL`.
 const DEFAULT_SCOPE: &str = "__global__";
@@ -200,6 +204,10 @@ impl Reader<'_, '_> {
                 topics.pop();
             }
             check_room(topics.len(), self.source.limits.topics)?;
+            if topics.len() == topics.capacity() && topics.len() >= MANY_TOPICS {
+                let rest = self.lexer.next_member().unwrap_or_default();
+                topics.reserve((rest.len() / LEAST_USUAL_BYTES).min(self.source.limits.topics));
+            }
             topics.push(topic);
         }
         if renamed {
