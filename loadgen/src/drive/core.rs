@@ -50,7 +50,9 @@ pub(super) struct Core {
     schedule: Schedule,
     /// Brokers whose start is due, with that time.
     pub(super) due_starts: VecDeque<(Peer, Nanos)>,
-    /// Slots of starting brokers whose registration is not encoded yet.
+    /// Heartbeats that are due and need a new connection, each with its due time and its number.
+    pub(super) due_reconnects: VecDeque<(Peer, Nanos, u32)>,
+    /// Slots of the brokers that are connecting for a start or a heartbeat.
     pub(super) starting: Vec<usize>,
     /// Actions to repeat, with their time.
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,
@@ -121,6 +123,7 @@ impl Core {
             schedule: Schedule::new(&run.plan, &peers),
             retries: BinaryHeap::new(),
             due_starts: VecDeque::new(),
+            due_reconnects: VecDeque::new(),
             starting: Vec::new(),
             recorder: Recorder::new(run.plan.options.clone(), Arc::clone(&run.stalls)),
             known: KnownAnswers::default(),
@@ -334,6 +337,10 @@ impl Core {
             };
             match (event.peer, event.action) {
                 (peer, Action::Start) => self.due_starts.push_back((peer, start + event.at)),
+                (peer, Action::Heartbeat) if self.must_reconnect(peer) => {
+                    let heartbeat = (peer, start + event.at, event.count);
+                    self.due_reconnects.push_back(heartbeat);
+                }
                 (peer @ Peer::Client(client), Action::Read) if is_herd => {
                     let slot = self.slots[&peer];
                     if let Some(other) = unflushed.replace(slot).filter(|other| *other != slot) {

@@ -52,6 +52,8 @@ pub fn measure(run: &Run, stopped_at: Nanos, end: Nanos) -> Findings {
             for (at, is_right) in reached.iter_mut().zip(judge(run, &read)) {
                 *at = is_right.then(|| at.unwrap_or(read.3));
             }
+            // Otherwise a core that wakes meanwhile waits for the end of this thread's time slice.
+            thread::yield_now();
         }
         open.retain(|topic| reached[*topic as usize].contains(&None));
         // The server and the tool have two thirds of the time for the load. Late changes need not be

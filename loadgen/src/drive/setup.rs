@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use namesrv::rt::{Queue, connect_within, spawn, yield_if_needed};
+use namesrv::rt::{Queue, connect_within, spawn, yield_if_needed, yield_to_io};
 
 use super::conn::Link;
 use super::core::{ConnTurn, Core, Stage};
@@ -20,6 +20,8 @@ use crate::units::{MILLISECOND, Nanos, SECOND};
 const SETUP_AT_ONCE: usize = 64;
 /// Topics of the brokers that start at the same time. Encoding them takes about a millisecond.
 const STARTING_TOPICS: u32 = 3200;
+/// Brokers that connect again at the same time. Each takes the tool about 0.1 ms.
+const RECONNECTS_AT_ONCE: usize = 3;
 /// A connect that takes longer waits for the server, and must not slow down the other starts.
 const STARTING_TIME: Nanos = 5 * MILLISECOND;
 /// Connections from one source address: fewer than there are ports.
@@ -45,7 +47,13 @@ impl Core {
         let generation = conn.generation;
         let addr = self.run.addr;
         let source = self.source_addr(slot);
+        let is_paced = self.starting.contains(&slot);
         let task = async move {
+            if is_paced {
+                // On loopback a connect does not wait, so one broker would follow the other, and the
+                // core would read no response in between.
+                yield_to_io().await;
+            }
             let connected = connect_within(addr, source, CONNECT_TIMEOUT).await;
             {
                 let mut core = core.borrow_mut();
@@ -83,8 +91,8 @@ impl Core {
         spawn(Queue::Default, task, |panicked| on_panic(&panicked));
     }
 
-    /// Starts due brokers, a few at a time. Otherwise responses would wait unread behind the
-    /// encoding of thousands of registrations, and the server would be blamed.
+    /// Starts due brokers and connects them again, a few at a time. Otherwise responses would wait unread
+    /// behind the tool's own work on thousands of them, and the server would be blamed.
     pub(super) fn start_brokers(&mut self, now: Nanos) {
         self.starting.retain(|slot| {
             let conn = &self.conns[*slot];
@@ -97,6 +105,20 @@ impl Core {
             self.starting.push(self.slots[&peer]);
             self.act(peer, Action::Start, due, 0);
         }
+        while self.starting.len() < RECONNECTS_AT_ONCE
+            && let Some((peer, due, count)) = self.due_reconnects.pop_front()
+        {
+            self.starting.push(self.slots[&peer]);
+            self.act(peer, Action::Heartbeat, due, count);
+        }
+    }
+
+    /// Whether a broker's next request needs a new connection, as after a restart of the server.
+    pub(super) fn must_reconnect(&self, peer: Peer) -> bool {
+        let slot = self.slots[&peer];
+        matches!(self.conns[slot].link, Link::Closed)
+            && self.brokers[slot].is_up()
+            && !self.run.is_server_away()
     }
 
     /// Ends the setup of a peer: it has connected, and registered if it is a broker. A wrong response
