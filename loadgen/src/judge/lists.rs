@@ -5,6 +5,7 @@
 //! recognized by its bytes. This check can only accept a list. Any other list goes to
 //! `check_broker_list`, which names the fault.
 
+use bytes::Bytes;
 use namesrv::wire::codes::response;
 
 use crate::judge::answers::{Shown, Truth, read_list_entry};
@@ -15,7 +16,7 @@ use crate::plan::topology::{Topology, cluster_name};
 const ENTRIES_PER_GROUP: usize = 8;
 
 /// The brokers in a list. Each group has a bit for each broker id.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listed(Vec<u64>);
 
 impl Listed {
@@ -64,6 +65,9 @@ pub(crate) struct KnownEntries {
     groups: Vec<Vec<Entry>>,
     /// The check of a list gives up after parsing so many new entries.
     new_per_list: usize,
+    /// The last list that was read, and its brokers. While lost brokers expire, a list stays the same
+    /// for seconds, but may turn wrong at any moment.
+    last: Option<(Bytes, Listed)>,
 }
 
 impl KnownEntries {
@@ -71,17 +75,34 @@ impl KnownEntries {
         Self {
             groups: Vec::new(),
             new_per_list,
+            last: None,
         }
     }
 
     /// Returns the brokers of a right list, and `None` if the list is wrong or has an unusual form.
-    pub(crate) fn check(&mut self, truth: &Truth<'_>, code: i32, body: &[u8]) -> Option<Listed> {
+    pub(crate) fn check(&mut self, truth: &Truth<'_>, code: i32, body: &Bytes) -> Option<Listed> {
+        // Usually both are the same memory.
+        let is_same = |last: &Bytes| std::ptr::eq(&**last, &**body) || last == body;
+        if !self.last.as_ref().is_some_and(|(last, _)| is_same(last)) {
+            self.last = Some((body.clone(), self.read(truth, body)?));
+        }
+        let (_, listed) = self.last.as_ref()?;
+        (code == response::SUCCESS && listed.is_allowed(truth)).then(|| listed.clone())
+    }
+
+    /// Makes it impossible to read any list again.
+    #[cfg(test)]
+    pub(super) fn forget_entries(&mut self) {
+        (self.groups, self.new_per_list) = (Vec::new(), 0);
+    }
+
+    fn read(&mut self, truth: &Truth<'_>, body: &[u8]) -> Option<Listed> {
         let mut rest = Cursor(body);
         rest.skip(br#"{"brokerAddrTable":{"#)?;
         let listed = self.read_entries(truth, &mut rest)?;
         rest.skip(br#","clusterAddrTable":{"#)?;
         check_clusters(truth.topology, &listed, &mut rest)?;
-        (rest.0 == b"}" && code == response::SUCCESS && listed.is_allowed(truth)).then_some(listed)
+        (rest.0 == b"}").then_some(listed)
     }
 
     fn read_entries(&mut self, truth: &Truth<'_>, rest: &mut Cursor<'_>) -> Option<Listed> {

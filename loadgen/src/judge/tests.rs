@@ -85,7 +85,7 @@ fn judge_list(run: &Run, body: &Value) -> Result<Shown, Fault> {
     let checked = check_broker_list(&truth, 0, body.as_bytes());
     let listed = checked.as_ref().ok();
     assert_eq!(
-        entries_of_all_brokers().check(&truth, 0, body.as_bytes()),
+        entries_of_all_brokers().check(&truth, 0, &body.clone().into()),
         listed.map(|shown| Listed::new(truth.topology, shown)),
         "both checks agree on {body}"
     );
@@ -95,8 +95,8 @@ fn judge_list(run: &Run, body: &Value) -> Result<Shown, Fault> {
 /// Has seen the list of all brokers.
 fn entries_of_all_brokers() -> KnownEntries {
     let (run, mut known) = (cluster(), KnownEntries::new(1));
-    let body = cluster_body(&run.plan.topology).to_string();
-    let mut check = || known.check(&run.truth(1000, 1100), 0, body.as_bytes());
+    let body = Bytes::from(cluster_body(&run.plan.topology).to_string());
+    let mut check = || known.check(&run.truth(1000, 1100), 0, &body);
     let is_accepted = [(); 4].map(|()| check().is_some());
     assert_eq!(is_accepted, [false, false, false, true], "one new entry");
     known
@@ -257,11 +257,11 @@ fn the_list_of_brokers_is_judged_as_strictly() {
 fn known_entries_hide_no_changed_byte_of_a_list() {
     let (run, mut known) = (cluster(), entries_of_all_brokers());
     let truth = run.truth(1000, 1100);
-    let right = cluster_body(&run.plan.topology).to_string().into_bytes();
+    let right = Bytes::from(cluster_body(&run.plan.topology).to_string());
     assert_eq!(known.check(&truth, 1, &right), None);
     for at in 0..right.len() {
         for new in [&b""[..], b"1", b"}", b",", &[right[at]; 2]] {
-            let body = [&right[..at], new, &right[at + 1..]].concat();
+            let body = Bytes::from([&right[..at], new, &right[at + 1..]].concat());
             if let Some(listed) = known.check(&truth, 0, &body) {
                 let shown = check_broker_list(&truth, 0, &body).unwrap();
                 assert_eq!(listed, Listed::new(truth.topology, &shown));
@@ -269,6 +269,18 @@ fn known_entries_hide_no_changed_byte_of_a_list() {
         }
     }
     assert!(known.check(&truth, 0, &right).is_some());
+}
+
+#[test]
+fn an_unchanged_list_is_read_once_and_still_turns_wrong() {
+    let (run, mut known) = (cluster(), entries_of_all_brokers());
+    let list = Bytes::from(cluster_body(&run.plan.topology).to_string());
+    assert!(known.check(&run.truth(1000, 1100), 0, &list).is_some());
+    known.forget_entries();
+    run.state.leaving(5, 1200);
+    run.state.left(5, 2000);
+    assert!(known.check(&run.truth(1300, 1400), 0, &list).is_some());
+    assert!(known.check(&run.truth(2100, 2200), 0, &list).is_none());
 }
 
 #[test]
