@@ -104,16 +104,16 @@ pub struct Limits {
     pub unsent_bytes: usize,
     /// Connections with TLS.
     pub tls_connections: usize,
-    /// TLS handshakes in flight in the whole process. Thousands of them can be silent without
-    /// keeping anyone else out. Where there is room for few connections, at most half of them.
+    /// TLS handshakes in progress in the whole process. The limit is high, so that thousands of silent
+    /// peers cannot keep others out. It is never more than half of the limit on connections.
     pub handshakes: usize,
     /// How long a PROXY header or a TLS handshake may take: Netty's limit for handshakes.
     pub handshake_ms: u64,
-    /// A message of a handshake with the records around it: the largest is a client's chain of
-    /// certificates, some KiB.
+    /// Size of one handshake message with its records. The largest real one is a client's certificate
+    /// chain, which has a few KiB.
     pub handshake_bytes: usize,
-    /// Responses that are encrypted before the socket takes them. The rest stays a plain body, which
-    /// connections share.
+    /// Bytes of responses that are encrypted ahead of the socket. The remainder stays unencrypted until it
+    /// is needed, so that connections can share it.
     pub encrypted_bytes: usize,
     /// Lines in the log about refused requests, and as many about closed connections, for each
     /// core: a peer must not push all other lines out of its files.

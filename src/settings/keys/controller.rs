@@ -73,7 +73,7 @@ pub(crate) static CONTROLLER_KEYS: &[Key] = &[
             set: |s, text| drop(s.inert.insert("controllerType", text)),
         }),
         AtRestart,
-        "jRaft stops the start, because its store cannot be read",
+        "must be DLedger; with jRaft the server does not start, because it cannot read that store",
     ),
     stored!("controllerDLegerGroup", JAVA, text, AtRestart,
         "name of the group of controllers; the same on all of them"),
@@ -89,7 +89,7 @@ pub(crate) static CONTROLLER_KEYS: &[Key] = &[
     stored!("controllerRequestThreadPoolQueueCapacity", 1..=MILLION = 50_000, AtRestart,
         "requests that may wait for the controller's log; more are refused with code 2"),
     stored!("mappedFileSize", 1..=INT_MAX = 1 << 30, AtRestart,
-        "bytes of a file of Java's log, for the import and the export"),
+        "size in bytes of each log file of Java's controller; needed to import and export its store"),
     stored!("namesrv.controllerSecret", Group::Own, text, AtOnce,
         "key that signs the messages between controllers; the same on all of them, and on no broker"),
     key(
@@ -105,8 +105,7 @@ pub(crate) static CONTROLLER_KEYS: &[Key] = &[
             },
         },
         AtOnce,
-        "where messages of other controllers may come from besides their listed addresses, as \
-         behind a NAT",
+        "further addresses from which other controllers may connect, for example behind a NAT",
     ),
     ignored("controllerThreadPoolNums", JAVA, Int, "16", "the controller has one thread"),
     ignored("scanInactiveMasterInterval", JAVA, Long, "5000",

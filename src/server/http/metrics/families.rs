@@ -40,9 +40,9 @@ families! {
     SENT_BYTES_TOTAL: COUNTER, "rocketmq_nameserver_sent_bytes_total", &[],
         "Bytes sent to brokers and clients.";
     REGISTRATIONS_TOTAL: COUNTER, "rocketmq_nameserver_registrations_total", &["result"],
-        "Registrations of brokers, by result. unchanged: it repeated the last one and was \
-         answered without the writer. applied: it was stored in the tables. All others were \
-         refused or ignored.";
+        "Registrations of brokers, by result. An applied one was stored in the tables. An unchanged one \
+         repeated the previous registration, and did not need the writer. All others were refused or \
+         ignored.";
     CONNECTIONS: GAUGE, "rocketmq_nameserver_connections", &[],
         "Open connections.";
     CONNECTIONS_LIMIT: GAUGE, "rocketmq_nameserver_connections_limit", &[],
@@ -52,7 +52,7 @@ families! {
     CONNECTIONS_MOVED_TOTAL: COUNTER, "rocketmq_nameserver_connections_moved_total", &[],
         "Accepted connections that were passed to a core with fewer connections.";
     CONNECTIONS_CLOSED_TOTAL: COUNTER, "rocketmq_nameserver_connections_closed_total", &["reason"],
-        "Ended connections.";
+        "Closed connections, by reason.";
     BROKERS: GAUGE, "rocketmq_nameserver_brokers", &["cluster"],
         "Live brokers, slaves included.";
     BROKER_GROUPS: GAUGE, "rocketmq_nameserver_broker_groups", &["cluster"],
@@ -67,14 +67,14 @@ families! {
     MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
         "Brokers that left within a day without unregistering, and have not returned.";
     LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],
-        "Topics that lost their route with such a broker, and have not returned.";
+        "Topics that lost their route when a broker went missing, and have not returned.";
     UNWRITABLE_TOPICS: GAUGE, "rocketmq_nameserver_unwritable_topics", &[],
         "Topics with a route but no queue that a producer can write to.";
     OLDEST_HEARTBEAT_AGE_SECONDS: GAUGE, "rocketmq_nameserver_oldest_heartbeat_age_seconds", &[],
         "Time since the last heartbeat of the broker that has been silent longest.";
     UNCONFIRMED_BROKERS: GAUGE, "rocketmq_nameserver_unconfirmed_brokers", &["source"],
-        "Brokers in the routes that have not registered since they were restored or copied, or \
-         since they lost their connection (registered).";
+        "Brokers that are in the routes but have not registered since they were restored, were copied, or \
+         lost their connection. The source of the last kind is registered.";
     TABLES_SAVED: GAUGE, "rocketmq_nameserver_tables_saved", &[],
         "0 while saving the tables fails or hangs, otherwise 1.";
     SAVED_TABLES_AGE_SECONDS: GAUGE, "rocketmq_nameserver_saved_tables_age_seconds", &[],
@@ -96,7 +96,8 @@ families! {
         "Log lines, audit lines included, that were dropped because the log was blocked or could \
          not be written.";
     TABLES_USAGE_RATIO: GAUGE, "rocketmq_nameserver_tables_usage_ratio", &["limit"],
-        "Share of each limit of the tables that is in use. Growth beyond 1 is refused.";
+        "Share of each limit of the tables that is in use. At 1, the server refuses anything that would add \
+         to the tables.";
     MEMORY_USED_BYTES: GAUGE, "rocketmq_nameserver_memory_used_bytes", &["budget"],
         "Memory in use, by budget. large_frames: large requests that are arriving or being \
          parsed. changes: commands that wait for the writer. kept: data that connections keep \
@@ -110,7 +111,7 @@ families! {
     WRITER_QUEUE_LIMIT: GAUGE, "rocketmq_nameserver_writer_queue_limit", &[],
         "Changes that may wait for the writer; more are refused with code 2.";
     UP: GAUGE, "rocketmq_nameserver_up", &[],
-        "1 if /readyz answers ready, otherwise 0.";
+        "1 if /readyz succeeds, otherwise 0.";
     BUILD_INFO: GAUGE, "rocketmq_nameserver_build_info", &["version", "compatible_with"],
         "Always 1. The labels have the version.";
     CONTROLLER_STATE: GAUGE, "rocketmq_controller_state", &["state"],
@@ -126,7 +127,7 @@ families! {
     CONTROLLER_REACHABLE_VOTERS: GAUGE, "rocketmq_controller_reachable_voters", &[],
         "Voters that respond to this controller, including itself.";
     CONTROLLER_QUORUM: GAUGE, "rocketmq_controller_quorum", &[],
-        "Voters that a change needs.";
+        "Voters that must store a change before it takes effect.";
     CONTROLLER_GROUPS: GAUGE, "rocketmq_controller_groups", &["health"],
         "Broker names, by health. unknown_epoch: the store is missing or outdated. no_master: the \
          master is gone or silent. no_failover: no living slave is in sync. no_slave: the master is \
@@ -134,9 +135,9 @@ families! {
     CONTROLLER_MASTER_ID: GAUGE, "rocketmq_controller_master_id", &["cluster", "broker_name"],
         "Id of the master, or 0 without one. Only the first 5,000 broker names have a series.";
     CONTROLLER_MASTER_EPOCH: GAUGE, "rocketmq_controller_master_epoch", &["cluster", "broker_name"],
-        "Master epoch of the same broker names.";
+        "Master epoch of each broker name.";
     CONTROLLER_SYNC_STATE_SET_SIZE: GAUGE, "rocketmq_controller_sync_state_set_size", &["cluster", "broker_name"],
-        "Brokers in their sync-state set, including the master.";
+        "Brokers in the sync-state set of each broker name, including the master.";
     CONTROLLER_ELECTIONS_TOTAL: COUNTER, "rocketmq_controller_elections_total", &["result"],
         "Elections that this controller has committed. elected: a broker of the sync-state set won. \
          unclean: another broker won. no_master: nobody could take over.";
@@ -148,7 +149,7 @@ families! {
     CONTROLLER_CONNECTIONS: GAUGE, "rocketmq_controller_connections", &[],
         "Open connections to the controller's port.";
     CONTROLLER_CONNECTIONS_LIMIT: GAUGE, "rocketmq_controller_connections_limit", &[],
-        "Connections that may be open there at once.";
+        "Connections that may be open at the controller's port at once.";
 }
 
 #[cfg(test)]
