@@ -4,10 +4,6 @@ use bytes::Bytes;
 
 use crate::settings::limits::Limits;
 
-/// A buffer grows to this multiple of its granted size, so most frames never move. The rest of it is
-/// not touched before it is granted.
-const GROWTH: usize = 16;
-
 #[derive(Debug)]
 pub(super) struct FrameBuffer {
     total: usize,
@@ -71,8 +67,8 @@ impl FrameBuffer {
     pub(super) fn room(&mut self) -> &mut [u8] {
         let end = self.granted.max(self.filled);
         if self.buf.capacity() < end {
-            let capacity = self.total.min(GROWTH * end);
-            self.buf.reserve_exact(capacity - self.buf.len());
+            let twice = self.total.min(2 * end);
+            self.buf.reserve_exact(twice - self.buf.len());
         }
         if self.buf.len() < end {
             self.buf.resize(end, 0);
