@@ -81,8 +81,10 @@ pub(super) struct Core {
     last_poll: Cell<Instant>,
     waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
-    /// The task that runs now or ran last, and the queue from which it was taken.
-    running: Cell<(usize, Queue)>,
+    /// The task that runs now, or ran last.
+    running: Cell<usize>,
+    /// Whether that task has changed its queue in this step.
+    has_moved: Cell<bool>,
     /// Whether the running task has continued without waiting for anything.
     has_continued: Cell<bool>,
     has_ended: Cell<bool>,
@@ -117,7 +119,8 @@ impl Core {
             last_poll: Cell::new(Instant::now()),
             waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
-            running: Cell::new((0, Queue::Default)),
+            running: Cell::new(0),
+            has_moved: Cell::new(false),
             has_continued: Cell::new(false),
             has_ended: Cell::new(false),
         };
@@ -217,7 +220,8 @@ impl Core {
         // The queue may still hold the id of a task that was woken in its last step and has ended.
         let task = tasks.get_mut(id).filter(|task| task.is_runnable)?;
         task.is_runnable = false;
-        self.running.set((id, task.queue));
+        self.running.set(id);
+        self.has_moved.set(false);
         self.runnable.set(self.runnable.get() - 1);
         self.steps.set(self.steps.get() + 1);
         self.has_continued.set(false);
@@ -256,21 +260,23 @@ impl Core {
     }
 
     pub(super) fn running_task(&self) -> usize {
-        self.running.get().0
+        self.running.get()
     }
 
     pub(super) fn move_running_task(&self, queue: Queue) {
-        self.tasks.borrow_mut()[self.running_task()].queue = queue;
+        self.tasks.borrow_mut()[self.running.get()].queue = queue;
+        self.has_moved.set(true);
     }
 
-    /// Makes the running task the next one of its queue, unless it has just moved there.
+    /// Makes the running task the next one of its queue. A task that has just moved there, or has left
+    /// and returned, begins a new piece of work and must wait for its turn.
     pub(super) fn keep_running_task_first(&self) {
-        let (id, queue) = self.running.get();
+        let id = self.running.get();
         let task = &mut self.tasks.borrow_mut()[id];
-        if task.queue == queue && !task.is_runnable {
+        if !self.has_moved.get() && !task.is_runnable {
             task.is_runnable = true;
             self.runnable.set(self.runnable.get() + 1);
-            self.schedule.push_first(queue, id);
+            self.schedule.push_first(task.queue, id);
         }
     }
 

@@ -107,17 +107,20 @@ mod tests {
     use crate::rt::{Engine, spawn, spawn_core};
 
     #[test]
-    fn tasks_that_stay_first_finish_in_their_order_and_delay_no_other_queue() {
+    fn pieces_of_work_finish_in_their_order_and_delay_no_other_queue() {
         for engine in [Engine::Auto, Engine::Epoll] {
             let main = async || {
                 let steps = Rc::new(RefCell::new(String::new()));
                 for name in ['a', 'b', 'c'] {
                     let steps = Rc::clone(&steps);
                     let task = async move {
-                        move_to(Queue::Background);
-                        for _ in 0..100 {
-                            yield_to_other_queues().await;
-                            steps.borrow_mut().push(name);
+                        for _piece in 0..2 {
+                            move_to(Queue::Background);
+                            for _ in 0..100 {
+                                yield_to_other_queues().await;
+                                steps.borrow_mut().push(name);
+                            }
+                            move_to(Queue::Default);
                         }
                     };
                     spawn(Queue::Default, task, |_| {});
@@ -126,11 +129,11 @@ mod tests {
                     yield_now().await;
                 }
                 assert!(steps.borrow().len() < 100);
-                while steps.borrow().len() < 300 {
+                while steps.borrow().len() < 600 {
                     yield_to_io().await;
                 }
                 let in_order = ["a", "b", "c"].map(|name| name.repeat(100));
-                assert_eq!(*steps.borrow(), in_order.concat());
+                assert_eq!(*steps.borrow(), in_order.concat().repeat(2));
             };
             let core = spawn_core(None, engine, "test", main, |_| {});
             core.unwrap().join().unwrap();
