@@ -156,7 +156,11 @@ impl Core {
             Some(_) if matches!(presence, Presence::Gone | Presence::Never) => Fault::Ghost,
             Some(_) => return Ok(()),
         };
-        let named = named.unwrap_or("missing");
+        let named = match named {
+            None => "missing",
+            Some("") => "empty",
+            Some(named) => named,
+        };
         Err(Finding::new(
             fault,
             format!("masterAddr for {addr} is {named}"),
