@@ -85,6 +85,11 @@ impl Running {
         self.shared.counters.closed.get("memory")
     }
 
+    fn received_bytes(&self) -> u64 {
+        let cores = self.shared.cores.iter();
+        cores.map(|core| core.numbers.received_bytes.get()).sum()
+    }
+
     /// Checks that all memory is free again after the last client has gone.
     fn holds_nothing(&self) {
         let shared = &self.shared;
@@ -412,25 +417,28 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
 #[test]
 #[ignore = "heavy: keeps the parser busy with 48 MiB"]
 fn registrations_that_wait_for_the_parser_count_against_the_limit() {
+    // Each long frame may keep all receive buffers of the ring while it waits for its turn. The limit
+    // is above that, so only the small ones can exceed it.
+    const PEERS: usize = 52;
     let limits = Limits {
-        kept_total_bytes: 50 * KIB,
+        kept_total_bytes: (PEERS - 2) * 60 * KIB,
         ..Limits::default()
     };
     let server = Running::start(1, limits);
     let closed = || server.closed_for_memory();
     // The parser may finish before the check runs, so this may take several attempts.
     wait_until("one is closed", || {
+        let mut peers: Vec<Peer> = (0..PEERS).map(|_| server.connect()).collect();
         let mut long = keep_parser_busy(&server);
-        let mut peers: Vec<Peer> = (0..2).map(|_| server.connect()).collect();
         for peer in &mut peers {
-            peer.send(&registration("small", &body(2, 30 * KIB)));
+            peer.send(&registration("small", &body(2, 60 * KIB)));
         }
         for long in &mut long {
             assert_eq!(long.response().0, response::SUCCESS);
         }
         let served = peers.iter_mut().filter_map(Peer::response_or_end);
         let responses: Vec<i32> = served.map(|(code, _)| code).collect();
-        assert_eq!(responses.len() as u64, 2 - closed());
+        assert_eq!(responses.len() as u64, PEERS as u64 - closed());
         assert!(responses.iter().all(|code| *code == response::SUCCESS));
         closed() > 0
     });
@@ -443,7 +451,7 @@ fn registrations_that_wait_for_the_parser_count_against_the_limit() {
 fn a_stop_waits_for_what_other_cores_have_read() {
     let server = Running::start(2, Limits::default());
     let mut peer = server.connect_to(1);
-    let long = keep_busy(|| server.connect_to(1));
+    let long = keep_busy(&server, || server.connect_to(1));
     let body = body(2, 10 * KIB);
     peer.send(&registration("small", &body));
     wait_until("it waits for the parser", || {
@@ -456,21 +464,22 @@ fn a_stop_waits_for_what_other_cores_have_read() {
     server.holds_nothing();
 }
 
-/// Connects clients whose registrations keep the parser busy for a while. The memory for them is
-/// already granted.
+/// Connects clients whose registrations keep the parser busy for a while. These have arrived
+/// completely, so they are no kept bytes.
 fn keep_parser_busy(server: &Running) -> Vec<Peer> {
-    keep_busy(|| server.connect())
+    keep_busy(server, || server.connect())
 }
 
-fn keep_busy(connect: impl Fn() -> Peer) -> Vec<Peer> {
+fn keep_busy(server: &Running, connect: impl Fn() -> Peer) -> Vec<Peer> {
     let body = body(30_000, 12 << 20);
-    let send = |i| {
-        let mut peer = connect();
-        peer.send(&registration(&format!("long{i}"), &body));
-        peer
-    };
-    let peers = (0..4).map(send).collect();
-    std::thread::sleep(Duration::from_millis(20));
+    let mut peers: Vec<Peer> = (0..4).map(|_| connect()).collect();
+    let mut sent = server.received_bytes();
+    for (i, peer) in peers.iter_mut().enumerate() {
+        let frame = registration(&format!("long{i}"), &body);
+        peer.send(&frame);
+        sent += frame.len() as u64;
+    }
+    wait_until("all have arrived", || server.received_bytes() >= sent);
     peers
 }
 
