@@ -54,6 +54,13 @@ impl FrameBuffer {
         self.granted = self.total.min(self.granted + bytes);
     }
 
+    /// Gives the buffer the size of the whole frame, so that it need not be copied as it grows. This
+    /// takes only addresses: memory is touched as it is granted.
+    pub(super) fn reserve_all(&mut self) {
+        // If addresses are short, the buffer grows in steps.
+        let _ = self.buf.try_reserve_exact(self.total - self.buf.len());
+    }
+
     /// Takes bytes from the front of `input`. They are already in memory, so this needs no grant.
     pub(super) fn fill(&mut self, input: &mut &[u8]) {
         let (taken, rest) = input.split_at(input.len().min(self.total - self.filled));
@@ -93,5 +100,33 @@ impl FrameBuffer {
     pub(super) fn into_bytes(mut self) -> Bytes {
         self.buf.truncate(self.filled);
         Bytes::from(self.buf)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The capacities that the buffer has while a frame of 2 MiB arrives.
+    fn capacities(may_reserve: bool) -> Vec<usize> {
+        let mut frame = FrameBuffer::new(2 << 20);
+        let mut capacities = Vec::new();
+        while let Some(bytes) = frame.wanted_bytes(&Limits::default()) {
+            frame.grant(bytes);
+            if may_reserve {
+                frame.reserve_all();
+            }
+            assert_eq!(frame.room().len(), bytes);
+            frame.filled(bytes);
+            capacities.push(frame.buf.capacity() >> 10);
+        }
+        capacities.dedup();
+        capacities
+    }
+
+    #[test]
+    fn a_buffer_follows_its_bytes_unless_it_is_reserved() {
+        assert_eq!(capacities(false), [256, 768, 1792, 2048]);
+        assert_eq!(capacities(true), [2048]);
     }
 }

@@ -3,15 +3,23 @@
 //! Memory is granted in small steps as bytes arrive, so a slow sender holds little. If the
 //! [`Budget`] of the process is used up, connections stop reading. Only the frame that has waited
 //! longest goes on and exceeds the budget. So incomplete frames cannot block each other for ever,
-//! and only one frame at a time exceeds the budget.
+//! and only one frame at a time exceeds the budget. A frame that was slow while others waited goes
+//! behind all that were not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use crate::settings::limits::Limits;
 
 /// No connection has this id.
 const NOBODY: u64 = u64::MAX;
+
+/// Incomplete frames of a core whose buffer may have its final size at once. The others double theirs,
+/// so peers that only announce large frames cannot use up the addresses of the process.
+const WHOLE_BUFFERS: usize = 2;
+
+/// Added to the age of a slow frame.
+const SLOW: u64 = 1 << 63;
 
 /// A number of bytes that the whole process may use at once.
 #[derive(Debug)]
@@ -78,13 +86,15 @@ pub struct FrameMemory {
     frames: BTreeMap<u64, Frame>,
     /// Connections that wait for memory, oldest frame first: id and wanted bytes.
     waiting: BTreeMap<u64, (u64, usize)>,
+    /// Connections whose incomplete frame has its whole buffer.
+    reserved: BTreeSet<u64>,
     /// Number of frames so far.
     count: u64,
 }
 
 #[derive(Debug)]
 struct Frame {
-    /// Number of the frame. An older frame has a lower one.
+    /// Number of the frame. An older frame has a lower one, unless it is [`SLOW`].
     age: u64,
     /// Bytes taken from the budget for this frame.
     held: usize,
@@ -129,6 +139,15 @@ impl FrameMemory {
         Some((id, bytes))
     }
 
+    /// Whether a connection that has just been granted memory may reserve a buffer for its whole frame.
+    /// Frames usually arrive one after the other, so nearly all of them may.
+    pub(crate) fn may_reserve_all(&mut self, id: u64) -> bool {
+        if self.reserved.len() < WHOLE_BUFFERS && self.frames.contains_key(&id) {
+            self.reserved.insert(id);
+        }
+        self.reserved.contains(&id)
+    }
+
     /// Reduces the memory of a connection to `bytes`. Without `is_receiving` its frame is complete.
     /// Returns whether memory has become free.
     pub fn keep(&mut self, id: u64, bytes: usize, is_receiving: bool, budget: &Budget) -> bool {
@@ -140,6 +159,7 @@ impl FrameMemory {
         if !is_receiving {
             frame.receiving_since_ms = None;
             self.waiting.remove(&frame.age);
+            self.reserved.remove(&id);
             if frame.held == 0 {
                 self.frames.remove(&id);
             }
@@ -165,6 +185,7 @@ impl FrameMemory {
             let silent_ms = now_ms.saturating_sub(since_ms);
             if silent_ms >= limits.overdraft_ms {
                 budget.end_overdraft(*id);
+                frame.age |= SLOW;
             }
             if silent_ms < limits.stalled_frame_ms {
                 continue;
@@ -249,6 +270,39 @@ mod tests {
         assert_eq!(memory.stalled(10_500, &budget, &limits()), [1]);
     }
 
+    /// Otherwise each slow sender would take its second before a new frame got its first step.
+    #[test]
+    fn a_new_frame_overtakes_those_that_trickle() {
+        let mut memory = FrameMemory::default();
+        let budget = used_up(&mut memory);
+        for (id, now_ms) in [(1, 0), (2, 1000)] {
+            assert_eq!(memory.next_grant(now_ms, &budget), Some((id, 30)));
+            assert!(memory.stalled(now_ms + 1000, &budget, &limits()).is_empty());
+        }
+        for id in [1, 2, 3] {
+            memory.ask(id, 30, &budget);
+        }
+        assert_eq!(memory.next_grant(2000, &budget), Some((3, 30)));
+        memory.keep(3, 0, false, &budget);
+        assert_eq!(memory.next_grant(2000, &budget), Some((1, 30)));
+    }
+
+    #[test]
+    fn only_two_incomplete_frames_have_their_whole_buffer() {
+        let (mut memory, budget) = (FrameMemory::default(), Budget::new(100));
+        for id in [1, 2, 3] {
+            memory.ask(id, 10, &budget);
+            assert_eq!(memory.next_grant(0, &budget), Some((id, 10)));
+        }
+        let ids = [1, 2, 3, 1];
+        assert_eq!(
+            ids.map(|id| memory.may_reserve_all(id)),
+            [true, true, false, true]
+        );
+        memory.keep(2, 10, false, &budget);
+        assert!(memory.may_reserve_all(3));
+    }
+
     /// The frame's bytes arrived while the machine stood still, and have not been received yet.
     #[test]
     fn frames_go_on_after_the_machine_stood_still() {
@@ -257,6 +311,8 @@ mod tests {
         assert_eq!(memory.next_grant(0, &budget), Some((1, 30)));
         assert!(memory.stalled(60_000, &budget, &limits()).is_empty());
         memory.ask(1, 30, &budget);
+        assert_eq!(memory.next_grant(60_001, &budget), Some((2, 30)));
+        memory.keep(2, 0, false, &budget);
         assert_eq!(memory.next_grant(60_001, &budget), Some((1, 30)));
         assert!(memory.stalled(61_000, &budget, &limits()).is_empty());
     }

@@ -294,6 +294,13 @@ impl Connection {
         }
     }
 
+    /// Gives the large frame its whole buffer now: see [`memory::FrameMemory::may_reserve_all`].
+    pub(crate) fn reserve_whole_frame(&mut self) {
+        if let Some(large) = &mut self.large {
+            large.reserve_all();
+        }
+    }
+
     /// Ends the connection at once.
     pub fn close(&mut self, reason: EndReason) {
         self.order = Order::Close(reason);

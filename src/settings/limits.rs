@@ -74,14 +74,14 @@ pub struct Limits {
     pub turn_bytes: usize,
     /// Larger frames get a buffer of their own, whose memory is granted in steps.
     pub large_frame_bytes: usize,
-    /// Size of each step of a large frame's buffer. So the reserved memory follows the bytes that have arrived, and not the
+    /// Size of each step of a large frame's buffer. So the used memory follows the bytes that have arrived, and not the
     /// length that the sender announces.
     pub large_frame_step_bytes: usize,
     /// Time in which a large frame must fill its step while others wait for memory. 128 KiB in 10 s
     /// is much slower than any link that brokers use.
     pub stalled_frame_ms: u64,
     /// If memory is short, one large frame may exceed the total. If it does not fill its step in
-    /// this time, another large frame may exceed the total, too.
+    /// this time, another large frame may exceed the total, too, and faster frames go first from then on.
     pub overdraft_ms: u64,
     /// Extra time for a connection or large frame that seems silent. If the machine was paused,
     /// its bytes may have arrived without being received yet.

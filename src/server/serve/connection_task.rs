@@ -252,7 +252,7 @@ impl Task {
         if let Some(bytes) = events.memory {
             let granted = self.core.ask_frame_memory(self.link.id, bytes);
             if granted > 0 {
-                self.connection.grant(granted);
+                self.grant(granted);
                 return Poll::Ready(Ok(None));
             }
         }
@@ -264,6 +264,18 @@ impl Task {
             return self.end_turn(cx);
         }
         Poll::Pending
+    }
+
+    fn grant(&mut self, bytes: usize) {
+        self.connection.grant(bytes);
+        if self
+            .core
+            .frame_memory
+            .borrow_mut()
+            .may_reserve_all(self.link.id)
+        {
+            self.connection.reserve_whole_frame();
+        }
     }
 
     /// Ends a turn that has offered its responses to the socket. Usually the next turn would only
@@ -334,7 +346,7 @@ impl Task {
             Mail::SendFellShort(short) => self.take_back(*short),
             Mail::PollTurn => self.respond_to_poll(),
             Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
-            Mail::Granted(bytes) => self.connection.grant(bytes),
+            Mail::Granted(bytes) => self.grant(bytes),
             Mail::BrokerExpired => self.connection.broker_expired(),
             Mail::Stop => self.connection.stop(),
             Mail::Close(reason) => self.connection.close(reason),
