@@ -50,9 +50,9 @@ pub(super) struct Core {
     schedule: Schedule,
     /// Brokers whose start is due, with that time.
     pub(super) due_starts: VecDeque<(Peer, Nanos)>,
-    /// Heartbeats that are due and need a new connection, each with its due time and its number.
-    pub(super) due_reconnects: VecDeque<(Peer, Nanos, u32)>,
-    /// Slots of the brokers that are connecting for a start or a heartbeat.
+    /// Actions that are due and need a new connection, each with its due time and its number.
+    pub(super) due_reconnects: VecDeque<(Peer, Action, Nanos, u32)>,
+    /// Slots of the peers that are connecting for a start or for such an action.
     pub(super) starting: Vec<usize>,
     /// Actions to repeat, with their time.
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,
@@ -166,7 +166,13 @@ impl Core {
             && !self.run.is_server_away()
         {
             self.retries.pop();
-            self.act(peer, action, at, 0);
+            match (peer, self.stage) {
+                // All clients lose their connections at once. Their reads do not wait for the brokers.
+                (Peer::Client(_), Stage::Running(_)) => {
+                    self.due_reconnects.push_front((peer, action, at, 0));
+                }
+                _ => self.act(peer, action, at, 0),
+            }
         }
         match self.stage {
             Stage::Setup { .. } => self.set_up(now),
@@ -338,7 +344,7 @@ impl Core {
             match (event.peer, event.action) {
                 (peer, Action::Start) => self.due_starts.push_back((peer, start + event.at)),
                 (peer, Action::Heartbeat) if self.must_reconnect(peer) => {
-                    let heartbeat = (peer, start + event.at, event.count);
+                    let heartbeat = (peer, event.action, start + event.at, event.count);
                     self.due_reconnects.push_back(heartbeat);
                 }
                 (peer @ Peer::Client(client), Action::Read) if is_herd => {
@@ -355,7 +361,7 @@ impl Core {
         if let Some(slot) = unflushed {
             self.flush(slot);
         }
-        self.start_brokers(now);
+        self.connect_due_peers(now);
     }
 
     pub(super) fn act(&mut self, peer: Peer, action: Action, due: Nanos, count: u32) {

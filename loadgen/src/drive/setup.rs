@@ -20,7 +20,7 @@ use crate::units::{MILLISECOND, Nanos, SECOND};
 const SETUP_AT_ONCE: usize = 64;
 /// Topics of the brokers that start at the same time. Encoding them takes about a millisecond.
 const STARTING_TOPICS: u32 = 3200;
-/// Brokers that connect again at the same time. Each takes the tool about 0.1 ms.
+/// Peers that connect again at the same time. Each takes the tool about 0.1 ms.
 const RECONNECTS_AT_ONCE: usize = 3;
 /// A connect that takes longer waits for the server, and must not slow down the other starts.
 const STARTING_TIME: Nanos = 5 * MILLISECOND;
@@ -50,7 +50,7 @@ impl Core {
         let is_paced = self.starting.contains(&slot);
         let task = async move {
             if is_paced {
-                // On loopback a connect does not wait, so one broker would follow the other, and the
+                // On loopback a connect does not wait, so one peer would follow the other, and the
                 // core would read no response in between.
                 yield_to_io().await;
             }
@@ -91,9 +91,9 @@ impl Core {
         spawn(Queue::Default, task, |panicked| on_panic(&panicked));
     }
 
-    /// Starts due brokers and connects them again, a few at a time. Otherwise responses would wait unread
+    /// Starts brokers and connects peers again, a few at a time. Otherwise responses would wait unread
     /// behind the tool's own work on thousands of them, and the server would be blamed.
-    pub(super) fn start_brokers(&mut self, now: Nanos) {
+    pub(super) fn connect_due_peers(&mut self, now: Nanos) {
         self.starting.retain(|slot| {
             let conn = &self.conns[*slot];
             matches!(conn.link, Link::Connecting) && now < conn.since + STARTING_TIME
@@ -106,10 +106,10 @@ impl Core {
             self.act(peer, Action::Start, due, 0);
         }
         while self.starting.len() < RECONNECTS_AT_ONCE
-            && let Some((peer, due, count)) = self.due_reconnects.pop_front()
+            && let Some((peer, action, due, count)) = self.due_reconnects.pop_front()
         {
             self.starting.push(self.slots[&peer]);
-            self.act(peer, Action::Heartbeat, due, count);
+            self.act(peer, action, due, count);
         }
     }
 
@@ -181,3 +181,6 @@ impl Core {
         (has_others && !is_first).then_some(IpAddr::V4(Ipv4Addr::new(127, 0, high, low)))
     }
 }
+
+#[cfg(test)]
+mod tests;

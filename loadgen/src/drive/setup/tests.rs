@@ -1,0 +1,70 @@
+//! Tests that a core connects only a few peers between two checks of its sockets.
+
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+use std::cell::RefCell;
+use std::cmp::Reverse;
+use std::net::TcpListener;
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+
+use namesrv::rt::{Engine, spawn_core};
+
+use super::*;
+use crate::judge::Judge;
+use crate::judge::run::Run;
+use crate::options::Options;
+use crate::plan::Plan;
+
+const PEERS: u32 = 60;
+
+/// The most connects that begin in one turn, after `make_due` was called for each of the peers. Only
+/// what it makes due happens.
+fn most_connects_at_once(make_due: fn(&mut Core, u32)) -> usize {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let words = ["--brokers=60", "--clients=60", "--topics=1600"];
+    let plan = Plan::new(Options::parse(words).unwrap());
+    let run = Arc::new(Run::new(plan, listener.local_addr().unwrap()));
+    run.begin();
+    let (result, results) = mpsc::channel();
+    let main = move || async move {
+        let (_judge, desk) = Judge::new(Arc::clone(&run));
+        let core = Rc::new(RefCell::new(Core::new(run, 0, 1, desk, mpsc::channel().0)));
+        core.borrow_mut().weak_self = Rc::downgrade(&core);
+        core.borrow_mut().stage = Stage::Running(host::now() + 3600 * SECOND);
+        (0..PEERS).for_each(|number| make_due(&mut core.borrow_mut(), number));
+        let count = |is_counted: fn(&Link) -> bool| {
+            let conns = &core.borrow().conns;
+            conns.iter().filter(|conn| is_counted(&conn.link)).count()
+        };
+        let begun = || count(|link| !matches!(link, Link::Closed));
+        let mut most = 0;
+        for _ in 0..100_000 {
+            let before = begun();
+            core.borrow_mut().turn();
+            most = most.max(begun() - before);
+            if count(|link| matches!(link, Link::Open(_))) == PEERS as usize {
+                return result.send(most).unwrap();
+            }
+            yield_to_io().await;
+        }
+    };
+    let core = spawn_core(None, Engine::Auto, "test", main, |_| {}).unwrap();
+    core.join().unwrap();
+    results.recv().expect("all peers have connected")
+}
+
+#[test]
+fn clients_that_a_restart_has_cut_off_return_a_few_at_a_time() {
+    let retry = |core: &mut Core, number| {
+        core.retries
+            .push(Reverse((0, Peer::Client(number), Action::Read)));
+    };
+    assert_eq!(most_connects_at_once(retry), RECONNECTS_AT_ONCE);
+}
+
+#[test]
+fn brokers_with_many_topics_start_two_at_a_time() {
+    let start = |core: &mut Core, number| core.due_starts.push_back((Peer::Broker(number), 0));
+    assert_eq!(most_connects_at_once(start), 2);
+}
