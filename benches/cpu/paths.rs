@@ -51,9 +51,14 @@ const CASES: [(&str, usize, Pace, usize); 7] = [
     ),
 ];
 
+const ON_BOTH: &str = "two cores on CPUs 0 and 1";
+const ON_CPU_0: &str = "two cores on CPU 0";
+const APART: &str = "one server on each of CPUs 0 and 1";
+
 struct Contender {
     name: &'static str,
-    server: Server,
+    /// They share the load, and their CPU times are added up.
+    servers: Vec<Server>,
     load: RingLoad,
     cpu_us: Vec<f64>,
 }
@@ -63,25 +68,21 @@ pub(crate) fn print(word: &str, rounds: usize, time: Duration, home: &Path, base
     let (rounds, time) = (rounds * PARTS, time / SHORTER);
     for (name, connections, pace, topics) in CASES.into_iter().filter(|case| case.0.contains(word))
     {
-        let contender = |(name, server): (_, Server)| Contender {
-            name,
-            load: RingLoad::new(server.port, connections, pace, topics),
-            server,
-            cpu_us: Vec::new(),
+        let contender = |(name, servers): (_, Vec<Server>)| {
+            let ports: Vec<_> = servers.iter().map(|server| server.port).collect();
+            Contender {
+                name,
+                load: RingLoad::new(&ports, connections, pace, topics),
+                servers,
+                cpu_us: Vec::new(),
+            }
         };
         let servers = start_servers(home, base, topics, name == CASES[0].0);
         let mut all: Vec<_> = servers.into_iter().map(contender).collect();
         measure(&mut all, rounds, time);
         println!("\n| {name} | CPU, us | io_uring : this | this : raw epoll | system calls |");
         println!("|---|--:|--:|--:|--:|");
-        let times = |name| {
-            all.iter()
-                .find(|one| one.name == name)
-                .unwrap()
-                .cpu_us
-                .clone()
-        };
-        let (uring, raw) = (times("io_uring"), times("raw epoll"));
+        let (uring, raw) = (times(&all, "io_uring"), times(&all, "raw epoll"));
         for one in &mut all {
             let calls = system_calls(one, 2 * time);
             println!(
@@ -93,10 +94,27 @@ pub(crate) fn print(word: &str, rounds: usize, time: Duration, home: &Path, base
                 calls.map_or_else(|| "-".to_owned(), |calls| format!("{calls:.2}")),
             );
         }
-        for two in all.iter().filter(|one| one.name.starts_with("two cores")) {
-            let ratio = median_ratio(&two.cpu_us, &uring);
-            println!("{} : one core: {ratio:.2}", two.name);
+        if name == CASES[0].0 {
+            print_two_cores(&all);
         }
+    }
+}
+
+fn times(all: &[Contender], name: &str) -> Vec<f64> {
+    let named = all.iter().find(|one| one.name == name);
+    named.unwrap().cpu_us.clone()
+}
+
+/// A core on CPU 1 slows the load down, and the other core then sleeps between its requests. Two separate
+/// servers on the same CPUs pay for that too, so the ratio to them is what the cores cost each other.
+fn print_two_cores(all: &[Contender]) {
+    for (two, one) in [
+        (ON_CPU_0, "io_uring"),
+        (ON_BOTH, "io_uring"),
+        (ON_BOTH, APART),
+    ] {
+        let ratio = median_ratio(&times(all, two), &times(all, one));
+        println!("{two} : {one}: {ratio:.2}");
     }
 }
 
@@ -105,7 +123,7 @@ fn start_servers(
     base: Option<&str>,
     topics: usize,
     has_two_cores: bool,
-) -> Vec<(&'static str, Server)> {
+) -> Vec<(&'static str, Vec<Server>)> {
     secure::make_certificate(home, false);
     need_descriptors(4096);
     let mut builds = vec![
@@ -119,21 +137,25 @@ fn start_servers(
     }
     if has_two_cores {
         // The load needs CPU 1, so the second core must share a CPU with it, or with the first core.
-        builds.push(("two cores on CPUs 0 and 1", binary(), "io_uring", "0-1"));
-        builds.push(("two cores on CPU 0", binary(), "io_uring", "0-0,0-0"));
+        builds.push((ON_BOTH, binary(), "io_uring", "0-1"));
+        builds.push((ON_CPU_0, binary(), "io_uring", "0-0,0-0"));
+        builds.push((APART, binary(), "io_uring", "0-0 1-1"));
     }
-    let start = |(name, binary, io, cores)| {
-        let server = Server::start_build(binary, home, io, cores);
-        requests::fill_with_topics(server.port, 16, topics);
-        (name, server)
+    let start = |(name, binary, io, cores_of_each): (_, _, _, &str)| {
+        let start_one = |cores| {
+            let server = Server::start_build(binary, home, io, cores);
+            requests::fill_with_topics(server.port, 16, topics);
+            server
+        };
+        (name, cores_of_each.split(' ').map(start_one).collect())
     };
-    let mut servers: Vec<_> = builds.into_iter().map(start).collect();
-    let bytes = Load::of_routes(servers[0].1.port, None, 1).answer_bytes;
+    let mut servers: Vec<(_, Vec<Server>)> = builds.into_iter().map(start).collect();
+    let bytes = Load::of_routes(servers[0].1[0].port, None, 1).answer_bytes;
     for (name, kind) in [
         ("raw io_uring", Kind::RawUring(bytes)),
         ("raw epoll", Kind::Raw(bytes)),
     ] {
-        servers.push((name, Server::start(kind, home).unwrap()));
+        servers.push((name, vec![Server::start(kind, home).unwrap()]));
     }
     servers
 }
@@ -151,18 +173,18 @@ fn measure(all: &mut [Contender], rounds: usize, time: Duration) {
         for one in &mut order {
             // The other servers have taken the caches.
             one.load.run(time / 10);
-            let before = settled_cpu(&one.server);
+            let before = settled_cpu(&one.servers);
             let responses = one.load.run(time);
-            let used = settled_cpu(&one.server) - before;
+            let used = settled_cpu(&one.servers) - before;
             one.cpu_us.push(used.as_secs_f64() * 1e6 / responses as f64);
         }
     }
 }
 
 /// The kernel adds up the time of a thread when the thread goes to sleep.
-fn settled_cpu(server: &Server) -> Duration {
+fn settled_cpu(servers: &[Server]) -> Duration {
     sleep(Duration::from_millis(1));
-    server.cpu()
+    servers.iter().map(Server::cpu).sum()
 }
 
 fn median_ratio(above: &[f64], below: &[f64]) -> f64 {
@@ -174,7 +196,8 @@ fn median_ratio(above: &[f64], below: &[f64]) -> f64 {
 fn system_calls(one: &mut Contender, time: Duration) -> Option<f64> {
     let mut perf = Command::new("perf");
     perf.args(["stat", "-x,", "-e", "raw_syscalls:sys_enter", "-p"]);
-    perf.arg(one.server.pid().to_string());
+    let pids = one.servers.iter().map(|server| server.pid().to_string());
+    perf.arg(pids.collect::<Vec<_>>().join(","));
     let perf = perf.stderr(Stdio::piped()).spawn().ok()?;
     // perf does not say when it has attached.
     sleep(Duration::from_millis(500));

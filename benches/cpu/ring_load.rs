@@ -31,9 +31,10 @@ pub(crate) struct RingLoad {
 }
 
 impl RingLoad {
-    /// Reads so many `topics` in turn.
-    pub(crate) fn new(port: u16, connections: usize, pace: Pace, topics: usize) -> Self {
-        let connect = |_| {
+    /// Reads so many `topics` in turn. The connections go to the `ports` in turn.
+    pub(crate) fn new(ports: &[u16], connections: usize, pace: Pace, topics: usize) -> Self {
+        let connect = |number: usize| {
+            let port = ports[number % ports.len()];
             let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
             stream.set_nodelay(true).unwrap();
             stream
