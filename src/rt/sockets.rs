@@ -55,7 +55,8 @@ impl Sockets {
         }
     }
 
-    /// The timeout with which the next [`Sockets::poll_events`] returns at `due` at the latest.
+    /// The timeout with which the next [`Sockets::poll_events`] returns at `due` at the latest. It is
+    /// `None` if the ring's alarm ends the sleep in time.
     pub(super) fn timeout_until(&mut self, due: Instant) -> Option<Duration> {
         if let Self::IoUring(ring) = self
             && ring.set_alarm(due)

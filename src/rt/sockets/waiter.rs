@@ -27,7 +27,7 @@ pub(in crate::rt) struct Owner {
     pub(in crate::rt) memory: [Span; 2],
 }
 
-/// The place of a value. It is never read, so it may outlive the value.
+/// Where a value lies in memory. It serves only as a hint to the CPU, so it may outlive the value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     address: usize,

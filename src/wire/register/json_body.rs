@@ -29,7 +29,7 @@ const DEFAULT_SHAPE: QueueShape = QueueShape {
 
 /// Longer entries are read by the lexer, which pauses.
 const USUAL_BYTES: usize = 4096;
-/// No broker writes a shorter entry.
+/// About the shortest entry of a Java broker. With shorter ones the list only has to grow again.
 const LEAST_USUAL_BYTES: usize = 150;
 /// A longer list gets room for the rest of the body at once, so that it is not copied again and again.
 const MANY_TOPICS: usize = 256;
