@@ -55,9 +55,9 @@ impl FrameBuffer {
     }
 
     /// Gives the buffer the size of the whole frame, so that it need not be copied as it grows. This
-    /// takes only addresses: memory is touched as it is granted.
+    /// takes only address space. Its pages are used one step at a time, as memory is granted.
     pub(super) fn reserve_all(&mut self) {
-        // If addresses are short, the buffer grows in steps.
+        // If the process is short of address space (`ulimit -v`), the buffer grows in steps.
         let _ = self.buf.try_reserve_exact(self.total - self.buf.len());
     }
 

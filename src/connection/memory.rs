@@ -15,10 +15,10 @@ use crate::settings::limits::Limits;
 const NOBODY: u64 = u64::MAX;
 
 /// Incomplete frames of a core whose buffer may have its final size at once. The others double theirs,
-/// so peers that only announce large frames cannot use up the addresses of the process.
+/// so peers that only announce large frames cannot use up the address space of the process.
 const WHOLE_BUFFERS: usize = 2;
 
-/// Added to the age of a slow frame.
+/// Setting this bit in [`Frame::age`] sorts a frame behind all that do not have it.
 const SLOW: u64 = 1 << 63;
 
 /// A number of bytes that the whole process may use at once.
@@ -94,7 +94,7 @@ pub struct FrameMemory {
 
 #[derive(Debug)]
 struct Frame {
-    /// Number of the frame. An older frame has a lower one, unless it is [`SLOW`].
+    /// Place in the order in which frames get memory: the number of the frame, and possibly [`SLOW`].
     age: u64,
     /// Bytes taken from the budget for this frame.
     held: usize,
@@ -141,7 +141,7 @@ impl FrameMemory {
 
     /// Whether a connection that has just been granted memory may reserve a buffer for its whole frame.
     /// Frames usually arrive one after the other, so nearly all of them may.
-    pub(crate) fn may_reserve_all(&mut self, id: u64) -> bool {
+    pub fn may_reserve_all(&mut self, id: u64) -> bool {
         if self.reserved.len() < WHOLE_BUFFERS && self.frames.contains_key(&id) {
             self.reserved.insert(id);
         }
@@ -270,7 +270,7 @@ mod tests {
         assert_eq!(memory.stalled(10_500, &budget, &limits()), [1]);
     }
 
-    /// Otherwise each slow sender would take its second before a new frame got its first step.
+    /// Otherwise a new frame would wait `overdraft_ms` for each slow sender, again and again.
     #[test]
     fn a_new_frame_overtakes_those_that_trickle() {
         let mut memory = FrameMemory::default();

@@ -295,7 +295,7 @@ impl Connection {
     }
 
     /// Gives the large frame its whole buffer now: see [`memory::FrameMemory::may_reserve_all`].
-    pub(crate) fn reserve_whole_frame(&mut self) {
+    pub fn reserve_whole_frame(&mut self) {
         if let Some(large) = &mut self.large {
             large.reserve_all();
         }

@@ -273,7 +273,7 @@ fn silent_connections_cost_little() {
     drop(warm);
 }
 
-/// Huge pages for its first few allocations would more than double the heap of an idle server.
+/// Huge pages for its first few allocations would about double the heap of an idle server.
 #[test]
 fn the_allocator_asks_for_no_huge_pages() {
     let server = Server::start();

@@ -167,7 +167,8 @@ impl Core {
         {
             self.retries.pop();
             match (peer, self.stage) {
-                // All clients lose their connections at once. Their reads do not wait for the brokers.
+                // A restart cuts off all clients at once, so they too reconnect a few at a time.
+                // They go first, so that their reads meet the server while the brokers return.
                 (Peer::Client(_), Stage::Running(_)) => {
                     self.due_reconnects.push_front((peer, action, at, 0));
                 }

@@ -268,12 +268,7 @@ impl Task {
 
     fn grant(&mut self, bytes: usize) {
         self.connection.grant(bytes);
-        if self
-            .core
-            .frame_memory
-            .borrow_mut()
-            .may_reserve_all(self.link.id)
-        {
+        if self.core.may_reserve_whole_frame(self.link.id) {
             self.connection.reserve_whole_frame();
         }
     }

@@ -18,6 +18,11 @@ impl Core {
         self.grant_frame_memory(Some(id))
     }
 
+    /// Whether a connection may allocate the buffer for all of its large frame at once.
+    pub(crate) fn may_reserve_whole_frame(&self, id: u64) -> bool {
+        self.frame_memory.borrow_mut().may_reserve_all(id)
+    }
+
     /// Reduces the memory that a connection has for large frames to `bytes`.
     pub(crate) fn keep_frame_memory(&self, id: u64, bytes: usize, is_receiving: bool) {
         let budget = self.shared.budgets.large_frames();

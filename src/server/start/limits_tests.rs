@@ -464,8 +464,8 @@ fn a_stop_waits_for_what_other_cores_have_read() {
     server.holds_nothing();
 }
 
-/// Connects clients whose registrations keep the parser busy for a while. These have arrived
-/// completely, so they are no kept bytes.
+/// Connects clients whose registrations keep the parser busy for a while. Returns when the
+/// server has received them all, because only from then on do they not count as kept bytes.
 fn keep_parser_busy(server: &Running) -> Vec<Peer> {
     keep_busy(server, || server.connect())
 }
