@@ -1,11 +1,14 @@
 //! A large frame that is arriving, in a buffer of its own.
 
+use std::mem::MaybeUninit;
+
 use bytes::Bytes;
 
 use crate::settings::limits::Limits;
 
+/// The buffer of one large frame.
 #[derive(Debug)]
-pub(super) struct FrameBuffer {
+pub struct FrameBuffer {
     total: usize,
     /// Longer than `filled`: the rest is room for the next receive.
     buf: Vec<u8>,
@@ -28,6 +31,11 @@ impl FrameBuffer {
 
     pub(super) fn is_complete(&self) -> bool {
         self.filled == self.total
+    }
+
+    /// Size of the whole frame.
+    pub fn total_bytes(&self) -> usize {
+        self.total
     }
 
     pub(super) fn granted_bytes(&self) -> usize {
@@ -56,7 +64,7 @@ impl FrameBuffer {
 
     /// Gives the buffer the size of the whole frame, so that it need not be copied as it grows. This
     /// takes only address space. Its pages are used one step at a time, as memory is granted.
-    pub(super) fn reserve_all(&mut self) {
+    pub fn reserve_all(&mut self) {
         // If the process is short of address space (`ulimit -v`), the buffer grows in steps.
         let _ = self.buf.try_reserve_exact(self.total - self.buf.len());
     }
@@ -70,13 +78,25 @@ impl FrameBuffer {
         *input = rest;
     }
 
-    /// The room for which memory was granted.
-    pub(super) fn room(&mut self) -> &mut [u8] {
+    /// The granted memory that has not been written yet.
+    pub fn untouched_room(&mut self) -> &mut [MaybeUninit<u8>] {
+        let bytes = self.allocate_granted().saturating_sub(self.buf.len());
+        &mut self.buf.spare_capacity_mut()[..bytes]
+    }
+
+    /// Makes the buffer large enough for the granted bytes, and returns their end.
+    fn allocate_granted(&mut self) -> usize {
         let end = self.granted.max(self.filled);
         if self.buf.capacity() < end {
             let twice = self.total.min(2 * end);
             self.buf.reserve_exact(twice - self.buf.len());
         }
+        end
+    }
+
+    /// The room for which memory was granted.
+    pub(super) fn room(&mut self) -> &mut [u8] {
+        let end = self.allocate_granted();
         if self.buf.len() < end {
             self.buf.resize(end, 0);
         }
@@ -116,7 +136,9 @@ mod tests {
             if may_reserve {
                 frame.reserve_all();
             }
+            assert_eq!(frame.untouched_room().len(), bytes);
             assert_eq!(frame.room().len(), bytes);
+            assert!(frame.untouched_room().is_empty());
             frame.filled(bytes);
             capacities.push(frame.buf.capacity() >> 10);
         }

@@ -6,17 +6,13 @@
 //! and only one frame at a time exceeds the budget. A frame that was slow while others waited goes
 //! behind all that were not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use crate::settings::limits::Limits;
 
 /// No connection has this id.
 const NOBODY: u64 = u64::MAX;
-
-/// Incomplete frames of a core whose buffer may have its final size at once. The others double theirs,
-/// so peers that only announce large frames cannot use up the address space of the process.
-const WHOLE_BUFFERS: usize = 2;
 
 /// Setting this bit in [`Frame::age`] sorts a frame behind all that do not have it.
 const SLOW: u64 = 1 << 63;
@@ -28,6 +24,9 @@ pub struct Budget {
     total: usize,
     /// The connection that may exceed the total.
     overdrawn_by: AtomicU64,
+    /// Size of the incomplete frames whose buffer has its final size. This is only address space, but
+    /// it has the same total, so that peers that only announce frames cannot use that up.
+    reserved: AtomicUsize,
 }
 
 impl Budget {
@@ -37,6 +36,7 @@ impl Budget {
             used: AtomicUsize::new(0),
             total,
             overdrawn_by: AtomicU64::new(NOBODY),
+            reserved: AtomicUsize::new(0),
         }
     }
 
@@ -73,6 +73,13 @@ impl Budget {
         taken.is_ok()
     }
 
+    fn reserve(&self, bytes: usize) -> bool {
+        let step = |reserved: usize| Some(reserved + bytes).filter(|sum| *sum <= self.total);
+        self.reserved
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, step)
+            .is_ok()
+    }
+
     fn end_overdraft(&self, id: u64) {
         let holder = &self.overdrawn_by;
         // If another connection exceeds the budget, this fails, and that one may continue.
@@ -86,8 +93,6 @@ pub struct FrameMemory {
     frames: BTreeMap<u64, Frame>,
     /// Connections that wait for memory, oldest frame first: id and wanted bytes.
     waiting: BTreeMap<u64, (u64, usize)>,
-    /// Connections whose incomplete frame has its whole buffer.
-    reserved: BTreeSet<u64>,
     /// Number of frames so far.
     count: u64,
 }
@@ -98,6 +103,8 @@ struct Frame {
     age: u64,
     /// Bytes taken from the budget for this frame.
     held: usize,
+    /// Its share of [`Budget::reserved`].
+    reserved: usize,
     /// When the last memory was granted. `None` while the connection waits for memory, and after
     /// the frame is complete.
     receiving_since_ms: Option<u64>,
@@ -116,6 +123,7 @@ impl FrameMemory {
             Frame {
                 age: self.count,
                 held: 0,
+                reserved: 0,
                 receiving_since_ms: None,
                 had_grace: false,
             }
@@ -139,13 +147,16 @@ impl FrameMemory {
         Some((id, bytes))
     }
 
-    /// Whether a connection that has just been granted memory may reserve a buffer for its whole frame.
-    /// Frames usually arrive one after the other, so nearly all of them may.
-    pub fn may_reserve_all(&mut self, id: u64) -> bool {
-        if self.reserved.len() < WHOLE_BUFFERS && self.frames.contains_key(&id) {
-            self.reserved.insert(id);
+    /// Whether a connection that has just been granted memory may reserve a buffer for all `bytes` of its
+    /// frame. If not, its buffer doubles as the bytes arrive, which copies them and touches more memory.
+    pub fn may_reserve_all(&mut self, id: u64, bytes: usize, budget: &Budget) -> bool {
+        let Some(frame) = self.frames.get_mut(&id) else {
+            return false;
+        };
+        if frame.reserved == 0 && budget.reserve(bytes) {
+            frame.reserved = bytes;
         }
-        self.reserved.contains(&id)
+        frame.reserved > 0
     }
 
     /// Reduces the memory of a connection to `bytes`. Without `is_receiving` its frame is complete.
@@ -159,7 +170,8 @@ impl FrameMemory {
         if !is_receiving {
             frame.receiving_since_ms = None;
             self.waiting.remove(&frame.age);
-            self.reserved.remove(&id);
+            let reserved = std::mem::take(&mut frame.reserved);
+            budget.reserved.fetch_sub(reserved, Ordering::Relaxed);
             if frame.held == 0 {
                 self.frames.remove(&id);
             }
@@ -288,19 +300,22 @@ mod tests {
     }
 
     #[test]
-    fn only_two_incomplete_frames_have_their_whole_buffer() {
+    fn incomplete_frames_reserve_no_more_than_the_budget() {
         let (mut memory, budget) = (FrameMemory::default(), Budget::new(100));
-        for id in [1, 2, 3] {
+        for id in 1..=4 {
             memory.ask(id, 10, &budget);
             assert_eq!(memory.next_grant(0, &budget), Some((id, 10)));
         }
-        let ids = [1, 2, 3, 1];
         assert_eq!(
-            ids.map(|id| memory.may_reserve_all(id)),
-            [true, true, false, true]
+            [1, 2, 3, 4, 1].map(|id| memory.may_reserve_all(id, 30, &budget)),
+            [true, true, true, false, true]
         );
         memory.keep(2, 10, false, &budget);
-        assert!(memory.may_reserve_all(3));
+        assert!(memory.may_reserve_all(4, 30, &budget));
+        for id in 1..=4 {
+            memory.keep(id, 0, false, &budget);
+        }
+        assert_eq!(budget.reserved.into_inner(), 0);
     }
 
     /// The frame's bytes arrived while the machine stood still, and have not been received yet.

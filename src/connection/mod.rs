@@ -31,7 +31,7 @@ use crate::transport::rest_after;
 use crate::wire::reply::Output;
 
 pub use batch::Batch;
-use frame_buffer::FrameBuffer;
+pub use frame_buffer::FrameBuffer;
 pub use step::{Action, EndReason, Events, Step};
 
 /// After the last response, received bytes are discarded for this time before the socket is closed. A
@@ -294,11 +294,9 @@ impl Connection {
         }
     }
 
-    /// Gives the large frame its whole buffer now: see [`memory::FrameMemory::may_reserve_all`].
-    pub fn reserve_whole_frame(&mut self) {
-        if let Some(large) = &mut self.large {
-            large.reserve_all();
-        }
+    /// The large frame that is arriving, so that the owner of the memory can prepare its buffer.
+    pub fn large_frame(&mut self) -> Option<&mut FrameBuffer> {
+        self.large.as_deref_mut()
     }
 
     /// Ends the connection at once.

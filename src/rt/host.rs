@@ -49,6 +49,15 @@ pub fn memory_limit_bytes() -> Option<u64> {
     lowest_memory_limit(&groups, Path::new("/sys/fs/cgroup"))
 }
 
+/// The least of the machine's memory, [`memory_limit_bytes`] and the limit of the address space.
+#[cfg(feature = "server")]
+pub(crate) fn usable_memory_bytes() -> u64 {
+    let machine = rustix::system::sysinfo();
+    let machine_bytes = machine.totalram as u64 * u64::from(machine.mem_unit);
+    let limits = [memory_limit_bytes(), getrlimit(Resource::As).current];
+    limits.into_iter().flatten().fold(machine_bytes, u64::min)
+}
+
 /// `groups` has lines like `0::/a/b`, or `4:memory:/a/b` with the first version of control groups.
 /// A limit of `/a` holds for `/a/b` too.
 fn lowest_memory_limit(groups: &str, mount: &Path) -> Option<u64> {
@@ -96,6 +105,22 @@ pub(crate) fn return_free_memory() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
+/// Has the kernel map the pages of `memory` with one system call, which costs half as much as a page fault
+/// for each of them.
+#[cfg(feature = "server")]
+pub(crate) fn map_pages(memory: &mut [std::mem::MaybeUninit<u8>]) {
+    // SAFETY: this only reads a number.
+    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+    let to_first_page = memory.as_ptr().align_offset(page_bytes);
+    let Some(pages) = memory.get_mut(to_first_page..) else {
+        return;
+    };
+    let advice = rustix::mm::Advice::LinuxPopulateWrite;
+    // SAFETY: this advice changes no byte, and each page that it maps overlaps `memory`. Kernels before
+    // 5.14 refuse it, and the pages are then mapped when they are written.
+    let _ = unsafe { rustix::mm::madvise(pages.as_mut_ptr().cast(), pages.len(), advice) };
+}
+
 /// The soft RLIMIT_MEMLOCK; `None` means no limit.
 #[must_use]
 pub fn memlock_limit_bytes() -> Option<u64> {
@@ -135,6 +160,31 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use super::*;
+
+    #[cfg(feature = "server")]
+    #[test]
+    fn mapped_pages_cause_no_page_faults() {
+        let release = rustix::system::uname();
+        let mut numbers = release.release().to_str().unwrap().split(['.', '-']);
+        let mut next = || numbers.next().unwrap().parse::<u32>().unwrap();
+        if (next(), next()) < (5, 14) {
+            return;
+        }
+        avoid_huge_pages();
+        let faults = || {
+            let status = fs::read_to_string("/proc/thread-self/stat").unwrap();
+            let mut fields = status.rsplit_once(") ").unwrap().1.split(' ');
+            fields.nth(7).unwrap().parse::<u64>().unwrap()
+        };
+        // The allocator takes so large a buffer from the kernel, and the room begins inside a page.
+        let mut buffer = Vec::<u8>::with_capacity(256 << 20);
+        buffer.resize(100, 1);
+        map_pages(&mut buffer.spare_capacity_mut()[..4 << 20]);
+        let before = faults();
+        buffer.resize(4 << 20, 2);
+        assert!(faults() - before < 20, "{} faults", faults() - before);
+        assert_eq!(std::hint::black_box(buffer)[99..101], [1, 2]);
+    }
 
     #[test]
     fn lowest_memory_limit_on_the_way_up_counts() {

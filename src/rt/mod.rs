@@ -62,7 +62,10 @@ pub use host::{
     raise_descriptor_limit, usable_cpus,
 };
 #[cfg(feature = "server")]
-pub(crate) use host::{reserve_descriptors, return_free_memory, return_free_memory_soon};
+pub(crate) use host::{
+    map_pages, reserve_descriptors, return_free_memory, return_free_memory_soon,
+    usable_memory_bytes,
+};
 pub use idle::IdleThread;
 #[cfg(feature = "server")]
 pub(crate) use inherited::take_inherited;

@@ -87,7 +87,8 @@ pub struct Limits {
     /// its bytes may have arrived without being received yet.
     pub grace_ms: u64,
     /// Memory of large frames that are arriving or being parsed, in the whole process. If it is
-    /// used up, further connections with large frames are not read.
+    /// used up, further connections with large frames are not read. With more than 4 GiB of memory,
+    /// it grows to a sixteenth of that, and to 1 GiB at most.
     pub large_frames_total_bytes: usize,
     /// Memory of commands that wait for the writer.
     pub commands_total_bytes: usize,
@@ -126,6 +127,15 @@ impl Limits {
         let mut limits = Self::default();
         limits.frame.frame_bytes = settings.frame_max_length as usize;
         limits
+    }
+
+    /// Gives large frames a sixteenth of a large memory. In a mass start, a broker's next request can
+    /// only be read once its registration has left the socket, so all registrations should find room.
+    #[must_use]
+    pub fn grow_into(mut self, usable_bytes: u64) -> Self {
+        let share = (usable_bytes / 16).min(1024 * MIB as u64) as usize;
+        self.large_frames_total_bytes = self.large_frames_total_bytes.max(share);
+        self
     }
 
     /// Reduces the memory budgets, so that at least half of the memory is left for the tables, and
@@ -235,6 +245,13 @@ mod tests {
         assert_eq!(within(128 << 20).map(mib), Some((48, 112)));
         assert_eq!(within(8 << 30).map(mib), Some((7088, 8176)));
         assert_eq!(within(9_223_372_036_854_771_712).map(mib), None);
+    }
+
+    #[test]
+    fn large_frames_get_a_sixteenth_of_a_large_memory() {
+        let grown = |gib: u64| Limits::default().grow_into(gib << 30);
+        let mib = [0, 4, 8, 16, 512].map(|gib| grown(gib).large_frames_total_bytes / MIB);
+        assert_eq!(mib, [256, 256, 512, 1024, 1024]);
     }
 
     #[test]

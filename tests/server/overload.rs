@@ -132,7 +132,7 @@ fn filled(mut request: Request, frame_bytes: usize) -> Vec<u8> {
 /// Memory is reserved only for bytes that have arrived, not for the announced length.
 #[test]
 fn announced_frames_take_no_memory_from_others() {
-    let server = Server::start();
+    let server = Server::small(&[]);
     let frame = filled(route("t"), FRAME_BYTES);
     let holders = (0..100).map(|_| {
         let mut peer = server.connect();
@@ -155,7 +155,7 @@ fn announced_frames_take_no_memory_from_others() {
 #[test]
 #[ignore = "heavy: moves hundreds of megabytes"]
 fn large_frames_that_arrive_side_by_side_do_not_block_each_other() {
-    let server = Server::start();
+    let server = Server::small(&[]);
     let frame = filled(route("t"), FRAME_BYTES);
     let half_way = Barrier::new(SIDE_BY_SIDE);
     std::thread::scope(|scope| {

@@ -234,6 +234,13 @@ impl Server {
         Self::in_home(home)
     }
 
+    /// With 4 GiB of address space, so that it has 256 MiB for large frames on every machine.
+    pub fn small(settings: &[(&str, &str)]) -> Self {
+        let home = Home::new();
+        home.write_settings(settings);
+        Self::in_shell(home, "ulimit -v 4194304 && exec \"$0\" \"$@\"")
+    }
+
     /// With the existing properties file.
     pub fn in_home(home: Home) -> Self {
         let command = home.command();

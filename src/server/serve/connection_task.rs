@@ -268,9 +268,14 @@ impl Task {
 
     fn grant(&mut self, bytes: usize) {
         self.connection.grant(bytes);
-        if self.core.may_reserve_whole_frame(self.link.id) {
-            self.connection.reserve_whole_frame();
+        let Some(frame) = self.connection.large_frame() else {
+            return;
+        };
+        let total_bytes = frame.total_bytes();
+        if self.core.may_reserve_whole_frame(self.link.id, total_bytes) {
+            frame.reserve_all();
         }
+        rt::map_pages(frame.untouched_room());
     }
 
     /// Ends a turn that has offered its responses to the socket. Usually the next turn would only

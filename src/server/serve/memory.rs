@@ -18,9 +18,11 @@ impl Core {
         self.grant_frame_memory(Some(id))
     }
 
-    /// Whether a connection may allocate the buffer for all of its large frame at once.
-    pub(crate) fn may_reserve_whole_frame(&self, id: u64) -> bool {
-        self.frame_memory.borrow_mut().may_reserve_all(id)
+    /// Whether a connection may allocate the buffer for all `bytes` of its large frame at once.
+    pub(crate) fn may_reserve_whole_frame(&self, id: u64, bytes: usize) -> bool {
+        let budget = self.shared.budgets.large_frames();
+        let mut memory = self.frame_memory.borrow_mut();
+        memory.may_reserve_all(id, bytes, budget)
     }
 
     /// Reduces the memory that a connection has for large frames to `bytes`.

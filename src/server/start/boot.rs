@@ -188,7 +188,9 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
     } = inputs.review(&content);
     warnings.extend(options.warnings());
     let memory_bytes = rt::memory_limit_bytes();
-    let limits = Limits::with_settings(&settings).fit_into(memory_bytes);
+    let limits = Limits::with_settings(&settings)
+        .grow_into(rt::usable_memory_bytes())
+        .fit_into(memory_bytes);
     match (!settings.is_controller_alone()).then(|| load_kv(&settings, &limits)) {
         Some(Ok((_, warning))) => warnings.extend(warning),
         Some(Err(problem)) => problems.push(problem),

@@ -79,7 +79,7 @@ impl Link {
             }
             let address = SERVER_IP.to_string();
             let settings = [&[("bindAddress", &*address)], settings].concat();
-            let server = server_end.network.run(|| Server::with(&settings));
+            let server = server_end.network.run(|| Server::small(&settings));
             client_end.network.run(|| test(server, &cut));
         });
     }

@@ -228,6 +228,24 @@ fn routes_of_the_production_environment_are_counted() {
 }
 
 #[test]
+fn memory_for_large_frames_follows_the_usable_memory() {
+    let mib = |site: Site| {
+        let name = "rocketmq_nameserver_memory_limit_bytes";
+        (site.metric(name, &[("budget", "large_frames")]) as u64) >> 20
+    };
+    let machine = std::fs::read_to_string("/proc/meminfo").unwrap();
+    let machine_kib: u64 = machine.split_whitespace().nth(1).unwrap().parse().unwrap();
+    let limit = namesrv::rt::memory_limit_bytes().unwrap_or(u64::MAX);
+    let usable_mib = (machine_kib >> 10).min(limit >> 20);
+    // With less memory, the budget is the usual one or shrinks.
+    if usable_mib > 4096 {
+        assert_eq!(mib(Site::start()), (usable_mib / 16).min(1024));
+    }
+    let small = Server::small(&[("namesrv.adminAddress", "127.0.0.1:0")]);
+    assert!(mib(Site::of(small)) <= 256);
+}
+
+#[test]
 fn memory_of_a_large_request_is_in_use_until_it_has_come() {
     let site = Site::start();
     let mut peer = site.server.connect();
