@@ -88,7 +88,7 @@ pub(crate) fn run(order: Order<'_>, servers: &[String], identity: &Identity) -> 
     }
     complain(&format!(
         "{failed} of {} servers failed, and their clients may still get the old routes; run this \
-         command again when they work",
+         command again when you have repaired or replaced them",
         servers.len()
     ));
     INCOMPLETE

@@ -68,8 +68,13 @@ function showNumbers(status) {
     tile("Brokers", number(status.brokers), alarm(status.lost.length, "missing", "#brokers/missing") || `in ${count(status.clusters, "cluster")}`),
     tile("Topics", number(status.topics), alarm(status.lostTopics, "lost", "#topics/lost")
       || alarm(status.unwritableTopics, "not writable", "#topics/unwritable") || "none lost"),
-    chart("Requests a second", last.requestsPerSecond == null ? "–" : number(last.requestsPerSecond), count(status.connections, "connection"), status.load.map(load => load.requestsPerSecond)),
+    chart("Requests a second", rate(last.requestsPerSecond), count(status.connections, "connection"), status.load.map(load => load.requestsPerSecond)),
     chart("99 % answered within", latency(last.p99Us), `half within ${latency(last.medianUs)}`, status.load.map(load => load.p99Us)));
+}
+
+function rate(perSecond) {
+  if (perSecond == null) return "–";
+  return perSecond > 0 && perSecond < 1 ? "< 1" : number(perSecond);
 }
 
 /* The chart of the last 15 minutes. For a younger server it spans at least one minute. */
