@@ -10,6 +10,7 @@ mod limits;
 mod links;
 mod model;
 mod released;
+mod repeats;
 mod sim;
 mod tidy;
 mod wide_routes;

@@ -85,6 +85,16 @@ impl Table {
     /// Changes a group, gives it a new epoch and renders its JSON again.
     pub(super) fn change_group(&mut self, id: u32, change: impl FnOnce(&mut Group)) {
         let epoch = self.new_epoch();
+        self.change_group_in_epoch(id, epoch, change);
+    }
+
+    /// With the group's own epoch, repeated registrations of its brokers still count as unchanged.
+    pub(super) fn change_group_in_epoch(
+        &mut self,
+        id: u32,
+        epoch: u64,
+        change: impl FnOnce(&mut Group),
+    ) {
         let Some(group) = self.next.groups.get_mut(id) else {
             return;
         };

@@ -293,8 +293,12 @@ impl Table {
             .member_at(&member.addr)
             .filter(|m| m.id != id.broker_id)
             .cloned();
-        if holder.as_ref() != Some(&member) || renumbered.is_some() || !has_same_flags(&current, r)
-        {
+        let keeps_others = renumbered.is_none() && has_same_flags(&current, r);
+        let is_above_lowest = current.min_id().is_some_and(|min| min < member.id);
+        if keeps_others && holder.is_none() && is_above_lowest {
+            // A further slave does not change what the registrations of the other members do.
+            self.change_group_in_epoch(group, current.epoch, |g| _ = g.put(member.clone()));
+        } else if !keeps_others || holder.as_ref() != Some(&member) {
             self.change_group(group, |g| {
                 set_flags(g, r);
                 g.members
