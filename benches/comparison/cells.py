@@ -32,13 +32,11 @@ def number(value: float) -> str:
     return f"{value:,.{max(1 - math.floor(math.log10(value)), 0)}f}"
 
 
-def cell(store: Store, case: Case, server: str, figure: Figure, accepts_wrong: bool = False) -> Cell:
-    """A failed run counts as the worst of all. One wrong response disqualifies, unless `accepts_wrong`."""
+def cell(store: Store, case: Case, server: str, figure: Figure) -> Cell:
+    """A failed run counts as the worst of all. A run with wrong responses counts, so that they hide no speed."""
     runs = store.quiet_runs(case.name, server)
     if not runs:
         return Cell(NO_QUIET_RUN if store.runs(case.name, server) else NOT_MEASURED)
-    if has_wrong_responses(store, case, server) and not accepts_wrong:
-        return Cell(WRONG)
 
     def single(run: Run) -> Cell:
         if run.failure and run.failure != WRONG:
@@ -87,4 +85,7 @@ def explain(store: Store, case: Case, server: str) -> str | None:
         return f"loadgen reports: `{(run.get('examples') or run.get('reasons'))[0].strip()}`."
     if run.failure == NO_RESULT:
         return f"No result, because {run.problem or 'the server was not back from its restart in time'}."
+    if case.section == "controller":
+        # loadgen counts the faults of requests to the controller, but not these requests, so there is no share.
+        return f"{run.failed_requests:,} requests were refused, late or without a response."
     return f"{number(run.failed_share * 100)} % of the requests were refused, late or without a response."

@@ -56,7 +56,7 @@ def draw(store: Store) -> str:
 
 def _panel(store: Store, line: Headline, left: int, top: int) -> list[str]:
     case, servers = case_named(line.case), titles(store)
-    cells = {server: cell(store, case, server, line.figure, accepts_wrong=True) for server in servers}
+    cells = {server: cell(store, case, server, line.figure) for server in servers}
     labels = {server: of.with_unit(line.figure) for server, of in cells.items()}
     wrong = [server for server in servers if has_wrong_responses(store, case, server)]
     labels |= {server: f"{labels[server]}, {WRONG}" for server in wrong}

@@ -30,7 +30,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="benches/figures",
         description="Compares this server with other NameServers, and writes OUT/figures.md and OUT/figures.svg. "
-        "Takes about 35 minutes on a quiet machine. The same command continues an interrupted run, and repeats "
+        "Takes about half an hour on a quiet machine. The same command continues an interrupted run, and repeats "
         "the measurements that lack quiet runs.",
         epilog="Exit codes: 1 if the measurements could not go on, 2 for wrong options, 3 if a measurement has no "
         "quiet run.",
@@ -174,7 +174,8 @@ def _save_setup(store: Store, programs: dict[str, Path], is_trial: bool) -> None
     if RIVAL in programs:
         titles[RIVAL] = RIVAL
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    machine = f"{os.cpu_count()} CPUs ({model[1] if model else platform.machine()}) with Linux {platform.release()}"
+    kernel = platform.release().partition("-")[0]
+    machine = f"{os.cpu_count()} CPUs ({model[1] if model else platform.machine()}) with Linux {kernel}"
     # The commit is that of the first run of this build, so a resumed run does not rename its results.
     has_our_runs = any(store.runs(case.name, OURS) for case in plan.CASES)
     commit = earlier["commit"] if earlier and has_our_runs else _commit()

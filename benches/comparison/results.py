@@ -37,10 +37,13 @@ class Run:
         return value
 
     @property
+    def failed_requests(self) -> int:
+        return sum(self.get(f"faults.{fault}") or 0 for fault in ("overloaded", "late", "unanswered"))
+
+    @property
     def failed_share(self) -> float:
-        failed = sum(self.get(f"faults.{fault}") or 0 for fault in ("overloaded", "late", "unanswered"))
         sent: int = sum(kind["sent"] for kind in (self.get("requests") or {}).values())
-        return min(failed / max(sent, 1), 1)
+        return min(self.failed_requests / max(sent, 1), 1)
 
     @property
     def is_hopeless(self) -> bool:

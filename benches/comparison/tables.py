@@ -7,6 +7,7 @@ from .plan import BENCHMARK_SECTIONS, BENCHMARKS, CASES, HEADLINES, JAVA, OURS, 
 from .results import NO_RESULT, SATURATED, WRONG, Store
 
 CHART_FILE = "figures.svg"
+WRONG_MARK = "\\*"
 VERDICTS = {"ok": "OK", "unclear": "none"}
 # Facts without which a reader would misjudge a server.
 REMARKS = {
@@ -37,7 +38,7 @@ def page(store: Store) -> str:
     parts += [
         f"![CPU time, latency and memory of the servers]({CHART_FILE})",
         _headlines(store),
-        remarks(store),
+        f"A figure with {WRONG_MARK} is from runs in which that server gave wrong responses. {remarks(store)}",
         f"Measured on {setup['machine']}, at commit {setup['commit']}. The server has one CPU and the load another, "
         "over loopback. A figure is the median of the quiet runs, in which the host and other programs took at most "
         f"{store.max_noise * 100:g} % of the CPU time. A figure with ≥ is a lower bound: loadgen was the limit, or the "
@@ -46,7 +47,7 @@ def page(store: Store) -> str:
     for section, title in SECTIONS.items():
         measured = (case for case in CASES if any(store.runs(case.name, server) for server in SERVERS))
         if cases := [case for case in measured if case.section == section]:
-            parts += [f"## {title}", _details(store, cases), _notes(store, cases), *_despite_wrong(store, cases)]
+            parts += [f"## {title}", _details(store, cases), _notes(store, cases)]
             parts.append(_commands(store, cases))
     for section, title in BENCHMARK_SECTIONS.items():
         if outputs := _benchmarks(store, section):
@@ -64,22 +65,29 @@ def _label(figure: Figure) -> str:
     return f"{figure.title}, {figure.unit}" if figure.unit else figure.title
 
 
+def _mark(store: Store, case: Case, server: str) -> str:
+    return f" {WRONG_MARK}" if has_wrong_responses(store, case, server) else ""
+
+
 def _headlines(store: Store) -> str:
-    servers = titles(store)
-    rows = (
-        [line.title, *(cell(store, case_named(line.case), of, line.figure).with_unit(line.figure) for of in servers)]
-        for line in HEADLINES
-    )
+    servers, rows = titles(store), []
+    for line in HEADLINES:
+        case, figure = case_named(line.case), line.figure
+        texts = (cell(store, case, server, figure).with_unit(figure) + _mark(store, case, server) for server in servers)
+        rows.append([line.title, *texts])
     return _table(["less is better"], list(servers.values()), rows)
 
 
 def _details(store: Store, cases: list[Case]) -> str:
-    servers, rows = titles(store), []
+    servers = {of: title for of, title in titles(store).items() if any(store.runs(case.name, of) for case in cases)}
+    rows = []
     for case in cases:
         for figure in case.figures:
-            cells = [cell(store, case, server, figure) for server in servers]
-            title = case.title if figure is case.figures[0] else ""
-            rows.append([title, _label(figure), *(text for of in cells for text in (of.text, of.range))])
+            row = [case.title if figure is case.figures[0] else "", _label(figure)]
+            for server in servers:
+                of = cell(store, case, server, figure)
+                row += [of.text + _mark(store, case, server), of.range]
+            rows.append(row)
         verdicts, counts = ["", "loadgen's worst verdict"], ["", "quiet runs"]
         for server in servers:
             verdicts += [_worst_verdict(store, case, server), ""]
@@ -104,20 +112,6 @@ def _notes(store: Store, cases: list[Case]) -> str:
                 loads.setdefault(why, []).append(case.title)
         notes += [f"- {title} ({'; '.join(names)}): {why}" for why, names in loads.items()]
     return "\n".join(notes)
-
-
-def _despite_wrong(store: Store, cases: list[Case]) -> list[str]:
-    """A wrong response must not hide that a server is faster than ours."""
-    rows = [
-        [title, case.title, _label(figure), of.text, of.range]
-        for server, title in titles(store).items()
-        for case in cases
-        if has_wrong_responses(store, case, server)
-        for figure in case.figures
-        for of in [cell(store, case, server, figure, accepts_wrong=True)]
-    ]
-    table = _table(["server", "load", "figure"], ["median", "range"], rows)
-    return ["The runs with wrong responses had these figures:", table] if rows else []
 
 
 def _commands(store: Store, cases: list[Case]) -> str:

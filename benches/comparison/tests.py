@@ -127,12 +127,12 @@ class Rendering(WithStore):
         self.assertEqual(self.p99(OURS), Cell("2.0", 2, "1.0 to saturated"))
         self.assertEqual(self.p99(JAVA), Cell("saturated", None, "1.0 to saturated"))
 
-    def test_one_wrong_response_replaces_the_figure_but_does_not_hide_it(self) -> None:
+    def test_one_wrong_response_marks_the_figure_but_does_not_hide_it(self) -> None:
         self.add(OURS, run(4))
         self.add(JAVA, run(1), run(2, verdict="wrong-answers"), run(3))
         page, chart = self.render()
-        self.assertIn("|  | p99 of route reads, ms | 4.0 |  | wrong responses |  |", page)
-        self.assertIn("| Java 5.3.3 | 1,000 brokers | p99 of route reads, ms | 2.0 | 1.0 to 3.0 |", page)
+        self.assertIn(r"|  | p99 of route reads, ms | 4.0 |  | 2.0 \* | 1.0 to 3.0 |", page)
+        self.assertIn(r"1,000 brokers | 4.0 ms | 2.0 ms \* |", page)
         self.assertIn("wrong: a planted response", page)
         self.assertIn("2.0 ms, wrong responses", chart)
 
