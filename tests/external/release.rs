@@ -128,7 +128,11 @@ fn released_loadgen(commit: &str) -> Home {
     let (workspace, _) = root.split_once("[package]").unwrap();
     fs::write(home.path("Cargo.toml"), workspace).unwrap();
     let today = format!("{:?}", env!("CARGO_MANIFEST_DIR"));
-    let manifest = home.read("loadgen/Cargo.toml").replace(r#""..""#, &today);
+    // A release asks for the library in its own version, which a later one does not satisfy.
+    let manifest = home
+        .read("loadgen/Cargo.toml")
+        .replace(r#""..", version = "0.1.1""#, r#""..""#)
+        .replace(r#""..""#, &today);
     let lines = manifest.lines().filter(|line| !line.starts_with("testkit"));
     let manifest = lines.collect::<Vec<_>>().join("\n");
     fs::write(home.path("loadgen/Cargo.toml"), manifest).unwrap();

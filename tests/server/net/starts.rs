@@ -53,7 +53,7 @@ fn killed_server_restarts_at_once_on_its_port() {
 fn server_starts_where_io_uring_is_refused() {
     let server = on_thread(|| {
         refuse_io_uring();
-        Server::start()
+        Server::with(&[("namesrv.io", "auto")])
     });
     let broker = Broker {
         name: "ba",
