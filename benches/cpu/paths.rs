@@ -106,7 +106,7 @@ fn times(all: &[Contender], name: &str) -> Vec<f64> {
 }
 
 /// A core on CPU 1 slows the load down, and the other core then sleeps between its requests. Two separate
-/// servers on the same CPUs pay for that too, so the ratio to them is what the cores cost each other.
+/// servers on the same CPUs have that cost too. The ratio to them therefore shows only the cost of shared state.
 fn print_two_cores(all: &[Contender]) {
     for (two, one) in [
         (ON_CPU_0, "io_uring"),

@@ -99,7 +99,7 @@ pub struct FrameMemory {
 
 #[derive(Debug)]
 struct Frame {
-    /// Place in the order in which frames get memory: the number of the frame, and possibly [`SLOW`].
+    /// Sort key in [`FrameMemory::waiting`]: the frame's serial number, plus [`SLOW`] once it has been slow.
     age: u64,
     /// Bytes taken from the budget for this frame.
     held: usize,

@@ -49,7 +49,7 @@ pub fn memory_limit_bytes() -> Option<u64> {
     lowest_memory_limit(&groups, Path::new("/sys/fs/cgroup"))
 }
 
-/// The least of the machine's memory, [`memory_limit_bytes`] and the limit of the address space.
+/// The machine's memory, capped by [`memory_limit_bytes`] and by `RLIMIT_AS`.
 #[cfg(feature = "server")]
 pub(crate) fn usable_memory_bytes() -> u64 {
     let machine = rustix::system::sysinfo();

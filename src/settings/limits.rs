@@ -74,8 +74,8 @@ pub struct Limits {
     pub turn_bytes: usize,
     /// Larger frames get a buffer of their own, whose memory is granted in steps.
     pub large_frame_bytes: usize,
-    /// Size of each step of a large frame's buffer. So the used memory follows the bytes that have arrived, and not the
-    /// length that the sender announces.
+    /// A large frame gets its memory in steps of this size, so a sender cannot use up memory just by
+    /// announcing a long frame.
     pub large_frame_step_bytes: usize,
     /// Time in which a large frame must fill its step while others wait for memory. 128 KiB in 10 s
     /// is much slower than any link that brokers use.

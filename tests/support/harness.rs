@@ -234,7 +234,7 @@ impl Server {
         Self::in_home(home)
     }
 
-    /// With 4 GiB of address space, so that it has 256 MiB for large frames on every machine.
+    /// Starts a server with 4 GiB of address space, which keeps its budget for large frames at 256 MiB.
     pub fn small(settings: &[(&str, &str)]) -> Self {
         let home = Home::new();
         home.write_settings(settings);

@@ -50,9 +50,9 @@ pub(super) struct Core {
     schedule: Schedule,
     /// Brokers whose start is due, with that time.
     pub(super) due_starts: VecDeque<(Peer, Nanos)>,
-    /// Actions that are due and need a new connection, each with its due time and its number.
+    /// Due actions whose peer must reconnect first, with the `due` and `count` for [`Core::act`].
     pub(super) due_reconnects: VecDeque<(Peer, Action, Nanos, u32)>,
-    /// Slots of the peers that are connecting for a start or for such an action.
+    /// Slots of the peers from `due_starts` and `due_reconnects` whose connect is in flight.
     pub(super) starting: Vec<usize>,
     /// Actions to repeat, with their time.
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,

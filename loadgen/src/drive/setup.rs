@@ -20,7 +20,7 @@ use crate::units::{MILLISECOND, Nanos, SECOND};
 const SETUP_AT_ONCE: usize = 64;
 /// Topics of the brokers that start at the same time. Encoding them takes about a millisecond.
 const STARTING_TOPICS: u32 = 3200;
-/// Peers that connect again at the same time. Each takes the tool about 0.1 ms.
+/// Limit of reconnects in flight. Each costs loadgen about 0.1 ms of CPU time.
 const RECONNECTS_AT_ONCE: usize = 3;
 /// A connect that takes longer waits for the server, and must not slow down the other starts.
 const STARTING_TIME: Nanos = 5 * MILLISECOND;

@@ -417,8 +417,8 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
 #[test]
 #[ignore = "heavy: keeps the parser busy with 48 MiB"]
 fn registrations_that_wait_for_the_parser_count_against_the_limit() {
-    // Each long frame may keep all receive buffers of the ring while it waits for its turn. The limit
-    // is above that, so only the small ones can exceed it.
+    // While the long registrations arrive, they may hold all receive buffers of the ring. The limit is
+    // higher than that, so only the small registrations can exceed it.
     const PEERS: usize = 52;
     let limits = Limits {
         kept_total_bytes: (PEERS - 2) * 60 * KIB,
@@ -464,8 +464,8 @@ fn a_stop_waits_for_what_other_cores_have_read() {
     server.holds_nothing();
 }
 
-/// Connects clients whose registrations keep the parser busy for a while. Returns when the
-/// server has received them all, because only from then on do they not count as kept bytes.
+/// Sends long registrations that keep the parser busy for a while. Waits until the server has
+/// received all of them, because they count as kept bytes until then.
 fn keep_parser_busy(server: &Running) -> Vec<Peer> {
     keep_busy(server, || server.connect())
 }

@@ -237,7 +237,7 @@ fn memory_for_large_frames_follows_the_usable_memory() {
     let machine_kib: u64 = machine.split_whitespace().nth(1).unwrap().parse().unwrap();
     let limit = namesrv::rt::memory_limit_bytes().unwrap_or(u64::MAX);
     let usable_mib = (machine_kib >> 10).min(limit >> 20);
-    // With less memory, the budget is the usual one or shrinks.
+    // The budget only grows on a machine with more than 4 GiB.
     if usable_mib > 4096 {
         assert_eq!(mib(Site::start()), (usable_mib / 16).min(1024));
     }

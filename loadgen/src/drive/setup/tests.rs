@@ -18,8 +18,8 @@ use crate::plan::Plan;
 
 const PEERS: u32 = 60;
 
-/// The most connects that begin in one turn, after `make_due` was called for each of the peers. Only
-/// what it makes due happens.
+/// Calls `make_due` for each peer, and runs the core until all are connected. Returns the highest number
+/// of connects that began in one turn. The core's own schedule starts only after the test.
 fn most_connects_at_once(make_due: fn(&mut Core, u32)) -> usize {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let words = ["--brokers=60", "--clients=60", "--topics=1600"];
