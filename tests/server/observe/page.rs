@@ -70,6 +70,17 @@ fn assert_fits(browser: &Browser) {
 
 #[test]
 #[ignore = "tools: Chromium"]
+fn page_tells_a_low_rate_from_none() {
+    let site = Site::start();
+    let browser = Browser::start();
+    browser.open(&site.url);
+    let rates =
+        "import('/parts.js').then(parts => [null, 0, 0.2, 2.5, 1234.5].map(parts.rate).join(' '))";
+    assert_eq!(browser.evaluate(rates, ""), "– 0 0.20 2.5 1,235");
+}
+
+#[test]
+#[ignore = "tools: Chromium"]
 fn page_shows_a_whole_outage_with_markup_in_every_name() {
     let [port] = free_ports();
     let site = ready_site(&[("namesrv.adminAddress", &format!("127.0.0.1:{port}"))]);

@@ -27,6 +27,12 @@ export const count = (amount, one, many = one + "s") => `${number(amount)} ${amo
 export const clock = time => new Date(time).toLocaleTimeString([], { hourCycle: "h23" });
 export const role = id => Number(id) === 0 ? "master" : `slave ${id}`;
 
+/* A low rate keeps its decimals, so that a few requests a minute do not look like none. */
+export function rate(perSecond) {
+  if (perSecond == null) return "–";
+  return perSecond === 0 || perSecond >= 10 ? number(perSecond) : perSecond.toFixed(perSecond >= 1 ? 1 : 2);
+}
+
 export function duration(seconds) {
   const units = [["day", 86400], ["h", 3600], ["min", 60], ["s", 1]];
   const [unit, size] = units.find(([, size]) => seconds >= size) || units[3];

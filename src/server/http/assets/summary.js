@@ -1,5 +1,5 @@
 /* The parts that every view has: the verdict, the numbers and the last events. */
-import { $, clock, count, duration, link, make, number, role } from "./parts.js";
+import { $, clock, count, duration, link, make, number, rate, role } from "./parts.js";
 
 /* Events of one kind within this time are one entry: a cold start registers thousands of brokers. */
 const GROUP_MS = 10000, GROUPS = 60, LINES_OF_GROUP = 3;
@@ -70,11 +70,6 @@ function showNumbers(status) {
       || alarm(status.unwritableTopics, "not writable", "#topics/unwritable") || "none lost"),
     chart("Requests a second", rate(last.requestsPerSecond), count(status.connections, "connection"), status.load.map(load => load.requestsPerSecond)),
     chart("99 % answered within", latency(last.p99Us), `half within ${latency(last.medianUs)}`, status.load.map(load => load.p99Us)));
-}
-
-function rate(perSecond) {
-  if (perSecond == null) return "–";
-  return perSecond > 0 && perSecond < 1 ? "< 1" : number(perSecond);
 }
 
 /* The chart of the last 15 minutes. For a younger server it spans at least one minute. */

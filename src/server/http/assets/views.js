@@ -1,10 +1,9 @@
 /* The lists, and the views of one broker, topic or client. Each returns its elements, and a list fills in the
    `counts` of its filters. */
-import { clock, count, duration, get, link, make, number, role } from "./parts.js";
+import { clock, count, duration, get, link, make, number, rate, role } from "./parts.js";
 
 const ago = seconds => seconds < 1 ? "now" : `${duration(seconds)} ago`;
 const since = time => duration((Date.now() - time) / 1000);
-const rate = value => value >= 10 ? number(value) : value.toFixed(value >= 1 ? 1 : 2);
 const word = text => make("bdi", { class: "word" }, text);
 const tag = (text, kind = "") => [" ", make("span", { class: `tag ${kind}` }, text)];
 const note = (...text) => make("small", {}, text);
