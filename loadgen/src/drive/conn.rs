@@ -42,6 +42,8 @@ pub(super) struct Conn {
     pub(super) tls: Option<Box<ClientConnection>>,
     /// When it began to connect.
     pub(super) since: Nanos,
+    /// When a paced connect got its turn and called `connect`.
+    pub(super) dialled_at: Option<Nanos>,
     last_sent_at: Nanos,
     /// Changes with each connect and close, so that the task of an older connection notices that it
     /// must end.

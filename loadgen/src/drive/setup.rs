@@ -18,11 +18,12 @@ use crate::units::{MILLISECOND, Nanos, SECOND};
 
 /// Peers of one core that connect at the same time during the setup.
 const SETUP_AT_ONCE: usize = 64;
-/// Topics of the brokers that start at the same time. Encoding them takes about a millisecond.
-const STARTING_TOPICS: u32 = 3200;
+/// Topics of the brokers that start at the same time. Starting them takes about a millisecond.
+const STARTING_TOPICS: u32 = 800;
 /// Limit of reconnects in flight. Each costs loadgen about 0.1 ms of CPU time.
 const RECONNECTS_AT_ONCE: usize = 3;
-/// A connect that takes longer waits for the server, and must not slow down the other starts.
+/// A connect that takes longer waits for the server, and must not slow down the other starts. The wait
+/// for the core's own turn does not count, or a busy core would start ever more peers at once.
 const STARTING_TIME: Nanos = 5 * MILLISECOND;
 /// Connections from one source address: fewer than there are ports.
 const CONNS_PER_SOURCE: u32 = 20_000;
@@ -43,6 +44,7 @@ impl Core {
         };
         conn.link = Link::Connecting;
         conn.since = host::now();
+        conn.dialled_at = None;
         conn.generation = conn.generation.wrapping_add(1);
         let generation = conn.generation;
         let addr = self.run.addr;
@@ -53,6 +55,7 @@ impl Core {
                 // On loopback a connect does not wait, so one peer would follow the other, and the
                 // core would read no response in between.
                 yield_to_io().await;
+                core.borrow_mut().conns[slot].dialled_at = Some(host::now());
             }
             let connected = connect_within(addr, source, CONNECT_TIMEOUT).await;
             {
@@ -96,7 +99,8 @@ impl Core {
     pub(super) fn connect_due_peers(&mut self, now: Nanos) {
         self.starting.retain(|slot| {
             let conn = &self.conns[*slot];
-            matches!(conn.link, Link::Connecting) && now < conn.since + STARTING_TIME
+            let waits_for_server = conn.dialled_at.is_some_and(|at| now >= at + STARTING_TIME);
+            matches!(conn.link, Link::Connecting) && !waits_for_server
         });
         let at_once = STARTING_TOPICS.div_ceil(self.run.plan.options.topics.max(1)) as usize;
         while self.starting.len() < at_once

@@ -20,9 +20,9 @@ const PEERS: u32 = 60;
 
 /// Calls `make_due` for each peer, and runs the core until all are connected. Returns the highest number
 /// of connects that began in one turn. The core's own schedule starts only after the test.
-fn most_connects_at_once(make_due: fn(&mut Core, u32)) -> usize {
+fn most_connects_at_once(make_due: fn(&mut Core, u32), turn: fn(&mut Core)) -> usize {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let words = ["--brokers=60", "--clients=60", "--topics=1600"];
+    let words = ["--brokers=60", "--clients=60", "--topics=400"];
     let plan = Plan::new(Options::parse(words).unwrap());
     let run = Arc::new(Run::new(plan, listener.local_addr().unwrap()));
     run.begin();
@@ -41,7 +41,7 @@ fn most_connects_at_once(make_due: fn(&mut Core, u32)) -> usize {
         let mut most = 0;
         for _ in 0..100_000 {
             let before = begun();
-            core.borrow_mut().turn();
+            turn(&mut core.borrow_mut());
             most = most.max(begun() - before);
             if count(|link| matches!(link, Link::Open(_))) == PEERS as usize {
                 return result.send(most).unwrap();
@@ -60,11 +60,23 @@ fn clients_that_a_restart_has_cut_off_return_a_few_at_a_time() {
         core.retries
             .push(Reverse((0, Peer::Client(number), Action::Read)));
     };
-    assert_eq!(most_connects_at_once(retry), RECONNECTS_AT_ONCE);
+    assert_eq!(most_connects_at_once(retry, Core::turn), RECONNECTS_AT_ONCE);
+}
+
+fn start(core: &mut Core, number: u32) {
+    core.due_starts.push_back((Peer::Broker(number), 0));
 }
 
 #[test]
 fn brokers_with_many_topics_start_two_at_a_time() {
-    let start = |core: &mut Core, number| core.due_starts.push_back((Peer::Broker(number), 0));
-    assert_eq!(most_connects_at_once(start), 2);
+    assert_eq!(most_connects_at_once(start, Core::turn), 2);
+}
+
+#[test]
+fn a_busy_core_does_not_start_more_brokers_at_a_time() {
+    let long_turn = |core: &mut Core| {
+        core.turn();
+        core.connect_due_peers(host::now() + 2 * STARTING_TIME);
+    };
+    assert_eq!(most_connects_at_once(start, long_turn), 2);
 }
