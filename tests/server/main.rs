@@ -18,6 +18,7 @@ mod container;
 mod controller;
 mod current;
 mod cut_off;
+mod departures;
 mod drain;
 mod engines;
 mod field;

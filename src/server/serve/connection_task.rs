@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use super::core::{Core, LimitedLine};
@@ -56,6 +57,7 @@ pub(crate) fn serve(
             }
         };
         task.report(reason);
+        task.close(reason);
     }
 }
 
@@ -82,7 +84,29 @@ pub(super) struct Task {
 /// Cleans up when the task ends, also after a panic.
 impl Drop for Task {
     fn drop(&mut self) {
+        self.release();
+        self.core.count_closed_socket();
+    }
+}
+
+impl Task {
+    /// Ends the connection. The writer learns of that at once, even if the socket is closed later.
+    fn close(mut self, reason: EndReason) {
+        let core = Rc::clone(&self.core);
+        let is_finished = reason == EndReason::Closed && self.connection.unhandled_bytes() == 0;
+        let open = core.shared.connections.load(Ordering::Relaxed);
+        if is_finished && core.closing.has_room(open, core.shared.max_connections) {
+            self.release();
+            core.closing.push(Box::new(self));
+        }
+    }
+
+    /// Releases all that the connection holds except its socket, unless that has been done.
+    fn release(&mut self) {
         let core = &self.core;
+        if !core.links.borrow().contains_key(&self.link.id) {
+            return;
+        }
         core.jobs.forget(&self.link);
         core.end_handshake(self.link.id);
         if self.transport.is_tls() {
@@ -95,9 +119,7 @@ impl Drop for Task {
         core.keep_frame_memory(self.link.id, 0, false);
         core.remove(self.link.id, self.connection.end_command());
     }
-}
 
-impl Task {
     /// Does what is possible now. Returns `Ready(None)` if there may be more to do, and `Pending`
     /// if all events that can wake the task are registered.
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Option<EndReason>> {

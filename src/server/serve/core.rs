@@ -12,6 +12,7 @@ use std::task::Waker;
 use ahash::RandomState;
 use arc_swap::Cache;
 
+use super::closing::Closing;
 use super::deadlines::Deadlines;
 use super::evict::Evictions;
 use super::job_queue::Jobs;
@@ -73,6 +74,7 @@ pub(crate) struct Core {
     pub(crate) links: RefCell<HashMap<u64, Rc<Link>, RandomState>>,
     pub(crate) deadlines: Deadlines,
     pub(super) evictions: RefCell<Evictions>,
+    pub(super) closing: Closing,
     /// When the task that sweeps should run next. If it is much later, the core has stood still.
     pub(super) sweeper_due_ms: Cell<u64>,
     /// The waker of each listener's task, by the index of the listener.
@@ -101,6 +103,7 @@ impl Core {
         Self {
             index,
             evictions: RefCell::default(),
+            closing: Closing::default(),
             sweeper_due_ms: Cell::new(u64::MAX),
             acceptors: RefCell::default(),
             sweeper: Cell::default(),
@@ -205,16 +208,19 @@ impl Core {
     /// Removes a connection that has ended. `end_command` tells the writer about it.
     pub(crate) fn remove(&self, conn: u64, end_command: Option<Envelope>) {
         self.links.borrow_mut().remove(&conn);
-        self.own_shared()
-            .connections
-            .fetch_sub(1, Ordering::Relaxed);
-        self.shared.connections.fetch_sub(1, Ordering::SeqCst);
         if let Some(envelope) = end_command {
             // After a stall, connections may run before the task that sweeps.
             self.report_stall();
             self.gone.borrow_mut().push_back(envelope);
             self.flush_gone();
         }
+    }
+
+    pub(super) fn count_closed_socket(&self) {
+        self.own_shared()
+            .connections
+            .fetch_sub(1, Ordering::Relaxed);
+        self.shared.connections.fetch_sub(1, Ordering::SeqCst);
     }
 
     /// Tells the writer if this core is so late that brokers may have given up their connections.

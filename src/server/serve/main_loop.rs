@@ -75,6 +75,12 @@ impl Core {
             core.shake_hands(),
             die("the task that computes TLS handshakes"),
         );
+        let core = Rc::clone(&self);
+        rt::spawn(
+            Queue::Background,
+            async move { core.closing.run().await },
+            die("the task that closes sockets"),
+        );
         self.start_accepting(listeners);
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
         let mut next_memory_return = 0;

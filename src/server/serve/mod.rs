@@ -1,5 +1,6 @@
 //! The serving cores: accepting, connections, their jobs and the memory that they may use.
 
+mod closing;
 mod connection_task;
 pub(super) mod core;
 mod deadlines;

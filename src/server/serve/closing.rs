@@ -1,0 +1,72 @@
+//! Closes the sockets of finished connections in the background.
+//!
+//! Closing a socket costs several times as much as a route read. When a zone fails, a thousand peers
+//! leave at once, and reads must not wait until all of their sockets are closed.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
+
+use crate::rt;
+
+/// Limit of sockets that wait to be closed on one core. Further ones are closed at once.
+const WAITING_CLOSES: usize = 2048;
+/// Sockets that are closed between two checks for requests.
+const CLOSES_PER_SLICE: usize = 2;
+
+#[derive(Default)]
+pub(super) struct Closing {
+    /// Dropping one of these closes its socket.
+    owners: RefCell<VecDeque<Box<dyn Any>>>,
+    closer: Cell<Option<Waker>>,
+}
+
+impl Closing {
+    /// Whether another socket may wait. It still counts as open then, so there must be room for
+    /// every peer to connect again.
+    pub(super) fn has_room(&self, open_connections: usize, max_connections: usize) -> bool {
+        self.owners.borrow().len() < WAITING_CLOSES && 2 * open_connections <= max_connections
+    }
+
+    pub(super) fn push(&self, owner: Box<dyn Any>) {
+        self.owners.borrow_mut().push_back(owner);
+        self.closer.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Runs for ever.
+    pub(super) async fn run(&self) {
+        loop {
+            poll_fn(|cx| {
+                if !self.owners.borrow().is_empty() {
+                    return Poll::Ready(());
+                }
+                self.closer.set(Some(cx.waker().clone()));
+                Poll::Pending
+            })
+            .await;
+            for _ in 0..CLOSES_PER_SLICE {
+                let owner = self.owners.borrow_mut().pop_front();
+                drop(owner);
+            }
+            rt::yield_to_io().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sockets_wait_only_while_they_are_few_and_descriptors_are_plenty() {
+        let closing = Closing::default();
+        assert!(!closing.has_room(5001, 10_000));
+        for _ in 0..WAITING_CLOSES {
+            assert!(closing.has_room(5000, 10_000));
+            closing.push(Box::new(()));
+        }
+        assert!(!closing.has_room(5000, 10_000));
+    }
+}
