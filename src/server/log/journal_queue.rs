@@ -51,6 +51,10 @@ pub(crate) fn limit_bytes() -> usize {
     QUEUE.limit_bytes.load(Ordering::Relaxed)
 }
 
+pub(crate) fn is_half_full() -> bool {
+    QUEUE.bytes.load(Ordering::Relaxed) > limit_bytes() / 2
+}
+
 pub(crate) fn add_notes(notes: Notes) {
     if notes.is_incomplete {
         QUEUE.has_dropped.store(true, Ordering::Relaxed);

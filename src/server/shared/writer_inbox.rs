@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use super::mailbox::Mailbox;
 use super::reload_gate::Reloads;
@@ -14,6 +16,10 @@ use crate::settings::Settings;
 
 /// Results of following another server that may wait for the writer. One comes every few seconds.
 const WAITING_CORRECTIONS: usize = 4;
+/// With this many waiting commands, the writer is behind.
+const BACKLOG_COMMANDS: usize = 128;
+/// Pause between two checks whether it has caught up.
+const BACKLOG_CHECK: Duration = Duration::from_millis(10);
 
 /// A command for the writer, and when it was sent (monotonic clock, microseconds).
 pub(crate) type Submitted = (u64, Envelope);
@@ -80,6 +86,16 @@ impl WriterInbox {
         self.commands.queue.len()
     }
 
+    /// Blocks the thread while the writer is behind, but no longer than `limit` or until `is_urgent`.
+    /// Threads that save changes call this, because they may share a CPU with the writer, and saving
+    /// many changes together is cheaper.
+    pub(crate) fn wait_for_backlog(&self, limit: Duration, is_urgent: impl Fn() -> bool) {
+        let end = Instant::now() + limit;
+        while self.waiting_commands() >= BACKLOG_COMMANDS && Instant::now() < end && !is_urgent() {
+            thread::sleep(BACKLOG_CHECK);
+        }
+    }
+
     pub(crate) fn command_capacity(&self) -> usize {
         self.commands.queue.capacity()
     }
@@ -114,5 +130,51 @@ impl WriterInbox {
     /// Lets the thread that waits in [`Self::reload`] read the settings.
     pub(crate) fn permit_settings_read(&self) {
         self.reloads.permit_read();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::route::command::{Command, Origin};
+
+    fn inbox_with(commands: usize) -> WriterInbox {
+        let inbox = WriterInbox::new(commands);
+        for conn in 0..commands as u64 {
+            let origin = Origin {
+                core: 0,
+                conn,
+                code: 0,
+                opaque: 0,
+                oneway: true,
+            };
+            let command = Command::Gone;
+            assert!(inbox.submit(0, Envelope { origin, command }).is_ok());
+        }
+        inbox
+    }
+
+    #[test]
+    fn a_save_waits_until_the_writer_has_caught_up() {
+        let (inbox, checks) = (inbox_with(BACKLOG_COMMANDS + 2), Cell::new(0));
+        inbox.wait_for_backlog(Duration::from_secs(3600), || {
+            checks.update(|checks| checks + 1);
+            inbox.pop_command().is_none()
+        });
+        assert_eq!(checks.get(), 3);
+    }
+
+    #[test]
+    fn a_lasting_backlog_delays_a_save_only_up_to_its_limit_or_until_it_is_urgent() {
+        let (inbox, start) = (inbox_with(BACKLOG_COMMANDS), Instant::now());
+        inbox.wait_for_backlog(3 * BACKLOG_CHECK, || false);
+        assert!(start.elapsed() >= 3 * BACKLOG_CHECK);
+        let checks = Cell::new(0);
+        inbox.wait_for_backlog(Duration::from_secs(3600), || {
+            assert_eq!(checks.replace(1), 0, "it has waited on");
+            true
+        });
     }
 }
