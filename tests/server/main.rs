@@ -10,6 +10,7 @@
 
 mod addresses;
 mod broken_bytes;
+mod bursts;
 mod clients;
 mod cluster_test;
 mod codes;
@@ -18,7 +19,6 @@ mod container;
 mod controller;
 mod current;
 mod cut_off;
-mod departures;
 mod drain;
 mod engines;
 mod field;

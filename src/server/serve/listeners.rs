@@ -21,6 +21,9 @@ const BALANCE_RATIO: f64 = 1.1;
 const BALANCE_SLACK: f64 = 8.0;
 /// Pause after a failed accept, because the next one would fail in the same way.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+/// A new connection usually brings a registration, which takes as long to receive as ten route reads. So
+/// a burst of them waits in the kernel's queue, and not ahead of the requests of open connections.
+const ACCEPTS_PER_TURN: u64 = 4;
 
 impl Core {
     pub(super) fn start_accepting(self: &Rc<Self>, listeners: Vec<OwnedFd>) {
@@ -50,7 +53,7 @@ impl Core {
     }
 
     async fn accept(self: Rc<Self>, index: usize, acceptor: Acceptor) {
-        loop {
+        for number in 1_u64.. {
             let accepted = poll_fn(|cx| {
                 if !self.shared.lifecycle.is_accepting() {
                     return Poll::Ready(None);
@@ -73,7 +76,9 @@ impl Core {
                 // An evicted connection must close first.
                 rt::yield_to_io().await;
             }
-            rt::yield_if_needed().await;
+            if number % ACCEPTS_PER_TURN == 0 {
+                rt::yield_now().await;
+            }
         }
         // These connections have left the listener's queue, so no other process can serve them.
         for fd in acceptor.finish().await {

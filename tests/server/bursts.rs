@@ -1,0 +1,73 @@
+//! Many peers that open or close their connections at the same time.
+
+use rustix::buffer::spare_capacity;
+use rustix::event::Timespec;
+use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
+use testkit::harness::{Home, PATIENCE, Server, cores, need_descriptors, wait_until};
+use testkit::peer::Peer;
+use testkit::requests::{Broker, no_route, route};
+
+/// Continues a stopped server. Returns how many other peers get a response or a FIN before the last
+/// of `peers` does.
+fn served_before_last(server: &Server, peers: &[Peer]) -> usize {
+    let watched = epoll::create(CreateFlags::CLOEXEC).unwrap();
+    for (index, peer) in (0..).zip(peers.iter().rev()) {
+        let once = EventFlags::IN | EventFlags::ONESHOT;
+        epoll::add(&watched, &peer.stream, EventData::new_u64(index), once).unwrap();
+    }
+    server.signal("CONT");
+    // epoll reports sockets in the order in which they became readable.
+    let (mut events, at_once) = (Vec::with_capacity(peers.len() + 1), Timespec::default());
+    wait_until("every peer is served", PATIENCE, || {
+        epoll::wait(&watched, spare_capacity(&mut events), Some(&at_once)).unwrap();
+        events.len() == peers.len()
+    });
+    let is_last = |event: &epoll::Event| { event.data }.u64() == 0;
+    events.iter().position(is_last).unwrap()
+}
+
+fn served_peer(server: &Server) -> Peer {
+    let mut peer = server.connect();
+    assert_eq!(peer.ask(&route("t")), no_route("t"));
+    peer
+}
+
+#[test]
+fn a_read_does_not_wait_until_the_sockets_of_departed_peers_are_closed() {
+    const PEERS: usize = 400;
+    need_descriptors(4 * PEERS);
+    let server = Server::with(&[("namesrv.cores", &cores(1))]);
+    let mut peers: Vec<Peer> = (0..=PEERS).map(|_| served_peer(&server)).collect();
+    let descriptors = server.descriptors();
+    server.signal("STOP");
+    peers[..PEERS].iter().for_each(Peer::finish_sending);
+    peers[PEERS].send(&route("t").json_frame());
+    let closed = served_before_last(&server, &peers);
+    assert!(closed < PEERS / 2, "{closed} came first");
+    wait_until("the sockets are closed", PATIENCE, || {
+        server.descriptors() < descriptors - PEERS / 2
+    });
+}
+
+/// A full server closes each connection as soon as it has accepted it, which shows the order of its work.
+#[test]
+fn a_read_waits_for_only_a_few_accepts() {
+    need_descriptors(1024);
+    let home = Home::new();
+    home.write_settings(&[("namesrv.cores", &cores(1)), ("namesrv.io", "epoll")]);
+    let server = Server::in_shell(home, "ulimit -n 530; exec \"$0\" \"$@\"");
+    let register = |number| {
+        let (name, addr) = (&format!("b{number}"), &format!("10.0.0.1:{number}"));
+        let (mut peer, broker) = (server.connect(), Broker { name, addr });
+        peer.try_ask(&broker.register(1, &[])).ok().map(|_| peer)
+    };
+    let mut brokers: Vec<Peer> = (1..530).map_while(register).collect();
+    server.wait_until_idle();
+    server.signal("STOP");
+    let mut peers: Vec<Peer> = (0..50).map(|_| server.connect()).collect();
+    let mut reader = brokers.pop().unwrap();
+    reader.send(&route("t").json_frame());
+    peers.push(reader);
+    let refused = served_before_last(&server, &peers);
+    assert!(refused <= 4, "{refused} came first");
+}
