@@ -44,7 +44,6 @@ impl Core {
         };
         conn.link = Link::Connecting;
         conn.since = host::now();
-        conn.dialled_at = None;
         conn.generation = conn.generation.wrapping_add(1);
         let generation = conn.generation;
         let addr = self.run.addr;

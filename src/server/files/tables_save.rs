@@ -29,7 +29,7 @@ use crate::wire::pace::{Pace, run_to_end};
 /// Changes within this time are written together.
 const BATCH: Duration = Duration::from_millis(25);
 /// How long a save may wait while the writer is behind, as in a mass start.
-const BACKLOG_DELAY: Duration = Duration::from_millis(250);
+const BEHIND_DELAY: Duration = Duration::from_millis(250);
 /// Pause after a failed write, because the next one encodes the whole tables.
 const RETRY: Duration = Duration::from_secs(3);
 /// How long a start waits for the first save, behind which the first changes would have to wait.
@@ -110,7 +110,7 @@ impl SavedFile {
                 let is_urgent = || is_stopping.load(Ordering::SeqCst);
                 shared
                     .writer_inbox
-                    .wait_for_backlog(BACKLOG_DELAY, is_urgent);
+                    .wait_while_behind(BEHIND_DELAY, is_urgent);
                 continue;
             }
             let end = Instant::now() + RETRY;

@@ -25,7 +25,7 @@ use crate::server::shared::SharedRef;
 /// How often the changes of the record are saved. A crash loses the changes since then.
 const PERIOD: Duration = Duration::from_secs(1);
 /// How much longer the changes may wait while the writer is behind, as after the loss of many brokers.
-const BACKLOG_DELAY: Duration = Duration::from_secs(10);
+const BEHIND_DELAY: Duration = Duration::from_secs(10);
 /// Entries that the saving thread prunes per [`PERIOD`], on average. So it prunes a large record
 /// rarely. The file can lag in that, because a start prunes it too.
 const PRUNED_PER_PERIOD: usize = 1000;
@@ -184,7 +184,7 @@ impl Recorder {
         loop {
             let waiter = flushes.recv_timeout(PERIOD);
             let inbox = &self.shared.writer_inbox;
-            inbox.wait_for_backlog(BACKLOG_DELAY, || self.must_collect());
+            inbox.wait_while_behind(BEHIND_DELAY, || self.must_collect());
             let (mut state, now_ms) = (self.lock(), self.shared.clock.now().wall_ms);
             self.collect(&mut state, now_ms);
             periods_since_prune += 1;

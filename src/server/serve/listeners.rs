@@ -21,8 +21,8 @@ const BALANCE_RATIO: f64 = 1.1;
 const BALANCE_SLACK: f64 = 8.0;
 /// Pause after a failed accept, because the next one would fail in the same way.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-/// A new connection usually brings a registration, which takes as long to receive as ten route reads. So
-/// a burst of them waits in the kernel's queue, and not ahead of the requests of open connections.
+/// A new connection usually brings a registration, which is far larger than a route read. So a burst
+/// of them waits in the kernel's queue, and not ahead of the requests of open connections.
 const ACCEPTS_PER_TURN: u64 = 4;
 
 impl Core {

@@ -17,9 +17,9 @@ use crate::settings::Settings;
 /// Results of following another server that may wait for the writer. One comes every few seconds.
 const WAITING_CORRECTIONS: usize = 4;
 /// With this many waiting commands, the writer is behind.
-const BACKLOG_COMMANDS: usize = 128;
-/// Pause between two checks whether it has caught up.
-const BACKLOG_CHECK: Duration = Duration::from_millis(10);
+const BEHIND_COMMANDS: usize = 128;
+/// Pause between two checks whether the writer has caught up.
+const BEHIND_CHECK: Duration = Duration::from_millis(10);
 
 /// A command for the writer, and when it was sent (monotonic clock, microseconds).
 pub(crate) type Submitted = (u64, Envelope);
@@ -89,10 +89,10 @@ impl WriterInbox {
     /// Blocks the thread while the writer is behind, but no longer than `limit` or until `is_urgent`.
     /// Threads that save changes call this, because they may share a CPU with the writer, and saving
     /// many changes together is cheaper.
-    pub(crate) fn wait_for_backlog(&self, limit: Duration, is_urgent: impl Fn() -> bool) {
+    pub(crate) fn wait_while_behind(&self, limit: Duration, is_urgent: impl Fn() -> bool) {
         let end = Instant::now() + limit;
-        while self.waiting_commands() >= BACKLOG_COMMANDS && Instant::now() < end && !is_urgent() {
-            thread::sleep(BACKLOG_CHECK);
+        while self.waiting_commands() >= BEHIND_COMMANDS && Instant::now() < end && !is_urgent() {
+            thread::sleep(BEHIND_CHECK);
         }
     }
 
@@ -158,8 +158,8 @@ mod tests {
 
     #[test]
     fn a_save_waits_until_the_writer_has_caught_up() {
-        let (inbox, checks) = (inbox_with(BACKLOG_COMMANDS + 2), Cell::new(0));
-        inbox.wait_for_backlog(Duration::from_secs(3600), || {
+        let (inbox, checks) = (inbox_with(BEHIND_COMMANDS + 2), Cell::new(0));
+        inbox.wait_while_behind(Duration::from_secs(3600), || {
             checks.update(|checks| checks + 1);
             inbox.pop_command().is_none()
         });
@@ -167,12 +167,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_backlog_delays_a_save_only_up_to_its_limit_or_until_it_is_urgent() {
-        let (inbox, start) = (inbox_with(BACKLOG_COMMANDS), Instant::now());
-        inbox.wait_for_backlog(3 * BACKLOG_CHECK, || false);
-        assert!(start.elapsed() >= 3 * BACKLOG_CHECK);
+    fn a_busy_writer_delays_a_save_only_up_to_its_limit_or_until_it_is_urgent() {
+        let (inbox, start) = (inbox_with(BEHIND_COMMANDS), Instant::now());
+        inbox.wait_while_behind(3 * BEHIND_CHECK, || false);
+        assert!(start.elapsed() >= 3 * BEHIND_CHECK);
         let checks = Cell::new(0);
-        inbox.wait_for_backlog(Duration::from_secs(3600), || {
+        inbox.wait_while_behind(Duration::from_secs(3600), || {
             assert_eq!(checks.replace(1), 0, "it has waited on");
             true
         });
