@@ -54,7 +54,7 @@ pub(crate) use self::{
     net::acceptor::Acceptor,
     sockets::{ring::ACCEPTED_AHEAD, uring::Payload, waiter::Span},
     tcp_info::inspect_accepted,
-    turn::{move_to, yield_to_other_queues},
+    turn::{move_to, wake_ahead, yield_to_other_queues},
 };
 pub use engine::{Engine, NoIoUring};
 pub use host::{

@@ -1,11 +1,14 @@
-//! Many peers that open or close their connections at the same time.
+//! Many peers that connect, send or leave at the same time.
 
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use testkit::harness::{Home, PATIENCE, Server, cores, need_descriptors, wait_until};
 use testkit::peer::Peer;
-use testkit::requests::{Broker, no_route, route};
+use testkit::request::Request;
+use testkit::requests::{Broker, CLUSTER_INFO, no_route, route};
+
+use crate::net::brokers::register;
 
 /// Continues a stopped server. Returns how many other peers get a response or a FIN before the last
 /// of `peers` does.
@@ -70,4 +73,25 @@ fn a_read_waits_for_only_a_few_accepts() {
     peers.push(reader);
     let refused = served_before_last(&server, &peers);
     assert!(refused <= 4, "{refused} came first");
+}
+
+/// The list of 600 brokers is long enough to need a turn.
+#[test]
+fn a_broker_list_does_not_wait_for_the_reads_that_came_after_it() {
+    const READERS: usize = 200;
+    need_descriptors(4 * READERS);
+    let server = Server::with(&[("namesrv.cores", &cores(1)), ("namesrv.io", "epoll")]);
+    let mut brokers = server.connect();
+    register(&mut brokers, 0..600);
+    let mut peers: Vec<Peer> = (0..=READERS).map(|_| served_peer(&server)).collect();
+    let (poller, readers) = peers.split_last_mut().unwrap();
+    assert_eq!(poller.ask(&Request::new(CLUSTER_INFO)).code, 0);
+    server.wait_until_idle();
+    server.signal("STOP");
+    poller.send(&Request::new(CLUSTER_INFO).json_frame());
+    for reader in readers {
+        reader.send(&route("t").json_frame());
+    }
+    let reads = served_before_last(&server, &peers);
+    assert!(reads < READERS / 4, "{reads} came first");
 }

@@ -32,11 +32,14 @@ impl Core {
             let now_us = shared.clock.mono_us();
             // `received_ms` is rounded down, so the wait counts from the end of that millisecond.
             let waited_us = now_us - turn_us.max(received_ms * 1000 + 1000).min(now_us);
-            for _ in 0..(1 + waited_us / BUSY_PERIOD_US).min(LISTS_PER_TURN) {
-                if let Some((connection, _)) = polls.pop() {
+            let lists = (1 + waited_us / BUSY_PERIOD_US).min(LISTS_PER_TURN);
+            // These connections have waited in the run queue to be read. On a busy core, a second wait
+            // there would make a list twice as slow as a route read.
+            rt::wake_ahead(|| {
+                for (connection, _) in (0..lists).map_while(|_| polls.pop()) {
                     connection.send(Mail::PollTurn);
                 }
-            }
+            });
             turn_us = now_us;
             rt::yield_to_io().await;
         }
