@@ -247,12 +247,14 @@ fn hold_up(server: &Server) -> Peer {
 
 #[test]
 #[ignore = "waits: for the time limit of a stop"]
-fn reader_that_does_not_read_holds_the_stop_up_for_10_s_at_most() {
+fn reader_that_does_not_read_holds_the_stop_up_but_leaves_time_for_the_last_save() {
     let start = Instant::now();
     let (mut server, _reader) = held_up();
     assert_eq!(server.wait_for_end(PATIENCE).code(), Some(0));
-    assert!(start.elapsed() >= Duration::from_secs(10));
+    assert!(start.elapsed() >= Duration::from_secs(8));
     server.wait_for_log(&[TIMED_OUT]);
+    let log = server.log();
+    assert!(!log.contains("the last save"), "{log}");
 }
 
 #[test]

@@ -46,7 +46,8 @@ pub(crate) const FAILED: i32 = 255;
 const HANDOVER_LINGER: Duration = Duration::from_millis(500);
 /// Time limit for closing the connections after that. The waiting clients give up after 3 s.
 const HANDOVER_LIMIT: Duration = Duration::from_millis(1500);
-/// Changes are saved as they happen, so only a disk that hangs needs longer at a stop.
+/// The part of [`STOP_LIMIT`] that is reserved for the last save. Changes are saved as they happen, so
+/// only a disk that hangs needs longer.
 const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs the server until it receives a signal to stop. Returns the exit status. `read_settings`
@@ -105,7 +106,7 @@ pub(crate) fn run(
                 hand_over(&shared, &mut signals);
                 HANDOVER_LIMIT
             } else {
-                STOP_LIMIT
+                STOP_LIMIT - LAST_SAVE_LIMIT
             };
             shared.stop();
             // Cores notice the end only at their next sweep, for which new clients should not wait.
@@ -313,7 +314,7 @@ fn finish(is_over: impl Fn() -> bool, limit: Duration, saver: &Saver, signals: &
     }
     saver.stop();
     let is_recorded = recorder::flush();
-    let until = (Instant::now() + LAST_SAVE_LIMIT).min(start + STOP_LIMIT);
+    let until = Instant::now() + LAST_SAVE_LIMIT;
     if wait(&|| saver.is_finished() && is_recorded(), until) && !saver.is_finished() {
         tracing::warn!("the last save of the tables has timed out");
     }
