@@ -1,12 +1,13 @@
 //! Keeps the record of [absent](super::absent) brokers and topics up to date, and saves it. Only its
-//! own thread touches the file, so a slow disk delays neither the start nor a page.
+//! own thread touches the file, so a slow disk does not delay the start, and a page only by
+//! [`LOAD_PATIENCE`].
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tracing::warn;
 
@@ -26,6 +27,9 @@ use crate::server::shared::SharedRef;
 const PERIOD: Duration = Duration::from_secs(1);
 /// How much longer the changes may wait while the writer is behind, as after the loss of many brokers.
 const BEHIND_DELAY: Duration = Duration::from_secs(10);
+/// For this long after the start, pages wait until the record is loaded. Without it, they would say that
+/// nothing is missing.
+const LOAD_PATIENCE: Duration = Duration::from_secs(2);
 /// Entries that the saving thread prunes per [`PERIOD`], on average. So it prunes a large record
 /// rarely. The file can lag in that, because a start prunes it too.
 const PRUNED_PER_PERIOD: usize = 1000;
@@ -36,6 +40,9 @@ static FLUSH: OnceLock<SyncSender<SyncSender<()>>> = OnceLock::new();
 pub(crate) struct Recorder {
     shared: SharedRef,
     state: Mutex<State>,
+    /// Its sender is dropped when the record is loaded.
+    loading: Mutex<Receiver<()>>,
+    started_at: Instant,
 }
 
 struct State {
@@ -66,7 +73,10 @@ impl Recorder {
         shared: &SharedRef,
         tables_path: Option<TablesPath>,
     ) -> io::Result<Arc<Self>> {
+        let (loader, loading) = sync_channel(0);
         let recorder = Arc::new(Self {
+            loading: Mutex::new(loading),
+            started_at: Instant::now(),
             shared: Arc::clone(shared),
             state: Mutex::new(State {
                 absent: Absent::new(journal_queue::limit_bytes(), shared.clock.now().wall_ms),
@@ -85,6 +95,7 @@ impl Recorder {
             // Without a sender, waiting for a flush would end at once.
             let _sender = flush;
             own.load(&path);
+            drop(loader);
             own.keep_saved(&path, &tables_path, &flushes);
         })?;
         Ok(recorder)
@@ -92,6 +103,7 @@ impl Recorder {
 
     /// Includes every change whose request has got its response.
     pub(crate) fn present(&self) -> Present {
+        self.wait_for_load();
         let (mut state, now) = (self.lock(), self.shared.clock.now());
         self.collect(&mut state, now.wall_ms);
         let snapshot = self.prune(&mut state, now.wall_ms);
@@ -100,6 +112,11 @@ impl Recorder {
             absent: state.absent.clone(),
             now,
         }
+    }
+
+    fn wait_for_load(&self) {
+        let loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ = loading.recv_timeout(LOAD_PATIENCE.saturating_sub(self.started_at.elapsed()));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

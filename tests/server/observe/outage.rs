@@ -354,3 +354,15 @@ fn one_more_absent_topic_does_not_rewrite_the_record() {
     });
     assert_eq!(site.json("/status")["lostTopics"], 2999);
 }
+
+/// The record is so long that loading it takes longer than the first request.
+#[test]
+fn the_first_page_after_a_restart_knows_the_outage() {
+    let site = Site::start();
+    let topics: Vec<_> = (0..10_000).map(|n| format!("topic-{n}")).collect();
+    let topics: Vec<_> = topics.iter().map(String::as_str).collect();
+    drop(master(&site, "gone", &topics));
+    wait_for_missing(&site, 1);
+    let site = site.restart();
+    assert_eq!(site.json("/why?topic=topic-7")["verdict"], "lost");
+}
