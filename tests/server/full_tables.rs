@@ -74,6 +74,9 @@ fn full_tables_warn_refuse_and_survive_a_restart() {
     let refusal = peer.ask(&put_kv("n", "k", &"v".repeat(200_000))).remark;
     assert!(matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit")));
     site.server.wait_for_log(&["WARN", "The tables use"]);
+    let why = site.json("/why?topic=refused");
+    let reason = why["reasons"][0].as_str().unwrap();
+    assert!(reason.starts_with("The tables use"), "{why}");
     assert_eq!(peer.ask(&Request::new(206)).code, 0);
 
     let server = restart_in(site.server, &groups);

@@ -200,6 +200,7 @@ async fn explain(
         let census = shared.census();
         let mut explanation = why::explain(&present, &query, &events, &census, not_ready).await;
         explanation.add_elections(&shared);
+        explanation.add_full_tables(&shared);
         pieces.object(&explanation)
     })
 }

@@ -15,6 +15,7 @@ use super::topics::Absence;
 use crate::server::health::absent::topics::Fate;
 use crate::server::health::controller::Summary;
 use crate::server::health::recorder::Present;
+use crate::server::health::usage;
 use crate::server::health::writable::choice::{Obstacle, Target};
 use crate::server::log::recent::LogEvent;
 use crate::server::shared::Shared;
@@ -108,6 +109,17 @@ impl<'a> Explanation<'a> {
         if let Some((summary, report)) = Summary::of(shared) {
             self.reasons
                 .extend(elections::reasons(&self.without_master, &summary, &report));
+        }
+    }
+
+    /// Full tables refuse a new topic, and a lost one whose broker returns. That reason comes first.
+    pub(super) fn add_full_tables(&mut self, shared: &Shared) {
+        if matches!(
+            self.verdict,
+            Verdict::NeverSeen | Verdict::Lost | Verdict::Removed
+        ) {
+            let warnings = usage::all(shared).filter_map(|usage| usage.warning());
+            self.reasons.splice(..0, warnings);
         }
     }
 }
