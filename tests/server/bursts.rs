@@ -81,9 +81,9 @@ fn a_broker_list_does_not_wait_for_the_reads_that_came_after_it() {
     const READERS: usize = 200;
     need_descriptors(4 * READERS);
     let server = Server::with(&[("namesrv.cores", &cores(1)), ("namesrv.io", "epoll")]);
+    let mut peers: Vec<Peer> = (0..=READERS).map(|_| served_peer(&server)).collect();
     let mut brokers = server.connect();
     register(&mut brokers, 0..600);
-    let mut peers: Vec<Peer> = (0..=READERS).map(|_| served_peer(&server)).collect();
     let (poller, readers) = peers.split_last_mut().unwrap();
     assert_eq!(poller.ask(&Request::new(CLUSTER_INFO)).code, 0);
     server.wait_until_idle();
