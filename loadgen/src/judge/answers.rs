@@ -36,6 +36,16 @@ impl Truth<'_> {
         self.topology.has_acting_masters
             && self.state.presence(master, self.sent, self.arrived) != Presence::Must
     }
+
+    /// Whether a route may lack this whole group. Only the member with the lowest id supplies topics, and
+    /// it may be in the middle of a split registration while the others have finished theirs.
+    fn may_lack_topics(&self, group: u32) -> bool {
+        let presence = |broker| self.state.presence(broker, self.sent, self.arrived);
+        let mut members = self.topology.members(group).map(presence);
+        self.topology.has_split_registrations
+            && members.find(|member| matches!(member, Presence::Must | Presence::May))
+                == Some(Presence::May)
+    }
 }
 
 /// `TopicRouteData`
@@ -85,8 +95,11 @@ pub type Shown = HashSet<u32>;
 /// The first thing that is wrong with it.
 pub fn check_route(truth: &Truth<'_>, topic: u32, code: i32, body: &[u8]) -> Result<(), Finding> {
     let shown = read_route(truth, topic, code, body)?;
-    let mut groups = truth.topology.topic(topic).groups.iter();
-    groups.try_for_each(|group| check_missing(truth, *group, &shown))
+    let is_shown = |group| truth.topology.members(group).any(|b| shown.contains(&b));
+    let groups = truth.topology.topic(topic).groups.iter();
+    groups
+        .filter(|group| !truth.may_lack_topics(**group) || is_shown(**group))
+        .try_for_each(|group| check_missing(truth, *group, &shown))
 }
 
 /// Returns the brokers in a response to GET_ROUTEINFO_BY_TOPIC.

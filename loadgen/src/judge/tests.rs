@@ -103,6 +103,25 @@ fn entries_of_all_brokers() -> KnownEntries {
 }
 
 #[test]
+fn a_slave_needs_no_route_while_its_master_is_within_a_split_registration() {
+    for (split, meanwhile) in [("--split=8", Ok(())), ("--split=0", Err(Fault::Lost))] {
+        let options = Options::parse(["--brokers=2", "--topics=20", split]).unwrap();
+        let run = Run::new(Plan::new(options), ([127, 0, 0, 1], 1).into());
+        let no_route = || judge(&run, 0, 17, &Value::Null);
+        run.state.registering(1, 400);
+        run.state.registered(1, 500);
+        assert_eq!(no_route(), Err(Fault::Lost), "the slave is alone");
+        run.state.registering(0, 400);
+        assert_eq!(no_route(), meanwhile);
+        let mut master_alone = route_body(&run.plan.topology, 0);
+        master_alone["brokerDatas"][0]["brokerAddrs"] = json!({"0": broker_addr(0)});
+        assert_eq!(judge(&run, 0, 0, &master_alone), Err(Fault::Lost));
+        run.state.registered(0, 600);
+        assert_eq!(no_route(), Err(Fault::Lost));
+    }
+}
+
+#[test]
 fn a_right_route_is_right_in_any_order() {
     let run = cluster();
     let mut body = route_body(&run.plan.topology, 0);

@@ -86,6 +86,7 @@ pub struct Topology {
     pub clusters: u32,
     pub topics: Vec<Topic>,
     pub(crate) has_acting_masters: bool,
+    pub(crate) has_split_registrations: bool,
     /// Topics of each group: first its system topics, then the user topics.
     group_topics: Vec<Vec<u32>>,
 }
@@ -103,6 +104,7 @@ impl Topology {
             clusters: clusters.clamp(1, groups),
             topics: Vec::new(),
             has_acting_masters: options.acting_master,
+            has_split_registrations: options.split > 0,
             group_topics: vec![Vec::new(); groups as usize],
         };
         topology.add_system_topics();
