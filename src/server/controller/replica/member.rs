@@ -71,6 +71,13 @@ impl Member {
         self.metrics().membership_config.membership().clone()
     }
 
+    /// The newest membership that no crash can undo. After a start, it is outdated until the node has
+    /// heard from a leader.
+    pub(super) fn committed_membership(&self) -> Membership {
+        let committed = self.metrics().committed_membership_config;
+        committed.membership().clone()
+    }
+
     /// openraft's leader keeps its state without a majority, so the time of the last response from
     /// one decides.
     pub(super) fn is_leader(&self) -> bool {

@@ -134,13 +134,17 @@ impl Shared {
         });
         let own = self.current().standing();
         poll.extend(own.map(|own| (self.options().self_id.clone(), Ok(own))));
+        let shown = match leader {
+            Some(_) => member.committed_membership(),
+            None => membership,
+        };
         self.publish(Status {
             state: State::Running,
             advice: advice.flatten(),
             is_leader: leader.as_ref() == Some(&self.options().self_id),
             leader,
             term: member.metrics().current_term,
-            peers: peer_statuses(self.options(), &poll, &membership),
+            peers: peer_statuses(self.options(), &poll, &shown),
         });
     }
 
@@ -165,7 +169,10 @@ impl Shared {
 }
 
 fn peer_statuses(options: &ReplicaOptions, poll: &Poll, members: &Membership) -> Vec<PeerStatus> {
-    let voters: BTreeSet<_> = members.voter_ids().collect();
+    // Halfway through a change, the old voters must still have a majority among themselves. An
+    // operator who counted the new ones could stop a node that the group cannot spare.
+    let old_voters = members.get_joint_config().first();
+    let voters = old_voters.cloned().unwrap_or_default();
     let names = voters.iter().filter_map(|id| members.get_node(id));
     let unlisted: BTreeSet<_> = names.filter(|id| !options.peers.contains(id)).collect();
     let status = |id: &String| {
@@ -187,4 +194,39 @@ fn peer_statuses(options: &ReplicaOptions, poll: &Poll, members: &Membership) ->
         }
     };
     options.peers.iter().chain(unlisted).map(status).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use std::collections::BTreeMap;
+    use std::time::Duration;
+
+    use super::*;
+
+    fn roles(configs: &[&[u64]]) -> Vec<Role> {
+        let nodes: BTreeMap<u64, String> = (0..3).map(|id| (id, format!("n{id}"))).collect();
+        let options = ReplicaOptions {
+            group: "g".to_owned(),
+            self_id: "n0".to_owned(),
+            peers: nodes.values().cloned().collect(),
+            store_path: "unused".into(),
+            mapped_file_size: 1 << 20,
+            time_unit: Duration::from_millis(40),
+        };
+        let configs = configs.iter().map(|ids| ids.iter().copied().collect());
+        let members = Membership::new(configs.collect(), nodes).unwrap();
+        let statuses = peer_statuses(&options, &Poll::new(), &members);
+        statuses.into_iter().map(|peer| peer.role).collect()
+    }
+
+    /// Halfway through the change, the group cannot spare n0, although it could with three voters.
+    #[test]
+    fn a_peer_is_a_voter_from_the_end_of_its_admission_to_the_end_of_its_removal() {
+        use Role::{Learner, Voter};
+        assert_eq!(roles(&[&[0, 1], &[0, 1, 2]]), [Voter, Voter, Learner]);
+        assert_eq!(roles(&[&[0, 1, 2]]), [Voter, Voter, Voter]);
+        assert_eq!(roles(&[&[0, 1, 2], &[0, 1]]), [Voter, Voter, Voter]);
+    }
 }
