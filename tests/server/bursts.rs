@@ -52,9 +52,9 @@ fn a_read_does_not_wait_until_the_sockets_of_departed_peers_are_closed() {
     });
 }
 
-/// A full server closes each connection as soon as it has accepted it, which shows the order of its work.
-#[test]
-fn a_read_waits_for_only_a_few_accepts() {
+/// How many of 50 new connections, which have each sent `frame`, are accepted before the read of an open
+/// one is served. A full server closes each as soon as it has accepted it, which shows the order.
+fn accepted_before_a_read(frame: &[u8]) -> usize {
     need_descriptors(1024);
     let home = Home::new();
     home.write_settings(&[("namesrv.cores", &cores(1)), ("namesrv.io", "epoll")]);
@@ -68,11 +68,28 @@ fn a_read_waits_for_only_a_few_accepts() {
     server.wait_until_idle();
     server.signal("STOP");
     let mut peers: Vec<Peer> = (0..50).map(|_| server.connect()).collect();
+    for peer in &mut peers {
+        peer.send(frame);
+    }
     let mut reader = brokers.pop().unwrap();
     reader.send(&route("t").json_frame());
     peers.push(reader);
-    let refused = served_before_last(&server, &peers);
-    assert!(refused <= 4, "{refused} came first");
+    served_before_last(&server, &peers)
+}
+
+#[test]
+fn a_read_waits_for_only_a_few_connections_that_bring_a_registration() {
+    let (name, addr) = ("new", "10.0.0.2:1");
+    let topics: Vec<String> = (0..20).map(|number| format!("topic{number}")).collect();
+    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+    let accepted = accepted_before_a_read(&Broker { name, addr }.register(1, &topics).json_frame());
+    assert!(accepted <= 4, "{accepted} came first");
+}
+
+#[test]
+fn connections_that_bring_a_read_are_accepted_in_longer_turns() {
+    let accepted = accepted_before_a_read(&route("t").json_frame());
+    assert!((16..=32).contains(&accepted), "{accepted} came first");
 }
 
 /// The list of 600 brokers is long enough to need a turn.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use rustix::io::ioctl_fionread;
 use socket2::SockRef;
 
 use super::core::Core;
@@ -21,9 +22,21 @@ const BALANCE_RATIO: f64 = 1.1;
 const BALANCE_SLACK: f64 = 8.0;
 /// Pause after a failed accept, because the next one would fail in the same way.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-/// A new connection usually brings a registration, which is far larger than a route read. So a burst
-/// of them waits in the kernel's queue, and not ahead of the requests of open connections.
-const ACCEPTS_PER_TURN: u64 = 4;
+/// A listener's turn ends when the weights of its new connections add up to this.
+const TURN_WEIGHT: u32 = 32;
+/// The weight of a connection that brings [`HEAVY_BYTES`] or more. Any other weighs 1.
+const HEAVY_WEIGHT: u32 = 8;
+/// More than a read has, and less than a broker's usual registration.
+const HEAVY_BYTES: u64 = 1024;
+
+/// A burst of registrations should wait in the kernel's queue, and not ahead of the requests of open
+/// connections. A burst of reads should not: it is as urgent as they are, and as cheap.
+fn weight(connection: &OwnedFd) -> u32 {
+    match ioctl_fionread(connection) {
+        Ok(HEAVY_BYTES..) => HEAVY_WEIGHT,
+        _ => 1,
+    }
+}
 
 impl Core {
     pub(super) fn start_accepting(self: &Rc<Self>, listeners: Vec<OwnedFd>) {
@@ -53,7 +66,8 @@ impl Core {
     }
 
     async fn accept(self: Rc<Self>, index: usize, acceptor: Acceptor) {
-        for number in 1_u64.. {
+        let mut turn = 0;
+        loop {
             let accepted = poll_fn(|cx| {
                 if !self.shared.lifecycle.is_accepting() {
                     return Poll::Ready(None);
@@ -61,12 +75,19 @@ impl Core {
                 let waker = cx.waker().clone();
                 self.acceptors.borrow_mut().insert(index, waker);
                 let may_run_ahead = self.has_descriptors_to_spare();
-                acceptor.poll_accept(cx, may_run_ahead).map(Some)
+                let accepted = acceptor.poll_accept(cx, may_run_ahead);
+                if accepted.is_pending() {
+                    turn = 0;
+                }
+                accepted.map(Some)
             })
             .await;
             match accepted {
                 None => break,
-                Some(Ok(fd)) => self.welcome(fd),
+                Some(Ok(fd)) => {
+                    turn += weight(&fd);
+                    self.welcome(fd);
+                }
                 Some(Err(error)) => {
                     events::accept_failed(&error);
                     rt::sleep(ACCEPT_PAUSE).await;
@@ -76,7 +97,8 @@ impl Core {
                 // An evicted connection must close first.
                 rt::yield_to_io().await;
             }
-            if number % ACCEPTS_PER_TURN == 0 {
+            if turn >= TURN_WEIGHT {
+                turn = 0;
                 rt::yield_now().await;
             }
         }
