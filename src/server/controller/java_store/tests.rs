@@ -27,7 +27,7 @@ struct Store {
 
 impl Store {
     fn empty() -> Self {
-        let home = Home::below(&std::env::temp_dir().join("namesrv-java-store"));
+        let home = Home::below(&std::env::temp_dir());
         let path = home.path("store");
         let folder = path.join("dledger-n0");
         Self {
