@@ -7,17 +7,25 @@ use std::os::fd::OwnedFd;
 use std::task::{Context, Poll};
 
 use super::Listener;
+use crate::rt::kernel::has_reliable_accepts;
 use crate::rt::sockets::Reading;
 use crate::rt::sockets::ring::Ring;
 
 /// Dropping it closes the connections that the ring has accepted ahead. [`Acceptor::finish`] returns
 /// them.
-pub(crate) struct Acceptor(Listener);
+pub(crate) struct Acceptor {
+    listener: Listener,
+    /// Whether the kernel's multishot accept can be trusted. If not, the ring only reports readiness.
+    pub(in crate::rt) has_multishot: bool,
+}
 
 impl Acceptor {
     /// Takes a socket made by [`listen`](super::listen) into this core.
     pub(crate) fn from_fd(fd: OwnedFd) -> io::Result<Self> {
-        Listener::with_reading(fd, Reading::PollOnce).map(Self)
+        Ok(Self {
+            listener: Listener::with_reading(fd, Reading::PollOnce)?,
+            has_multishot: has_reliable_accepts(),
+        })
     }
 
     /// Polls as [`Listener::accept`] waits. With `may_run_ahead`, the ring may open up to
@@ -27,13 +35,13 @@ impl Acceptor {
         cx: &Context<'_>,
         may_run_ahead: bool,
     ) -> Poll<io::Result<OwnedFd>> {
-        let watch = &self.0.watch;
-        self.let_run_ahead(may_run_ahead);
+        let watch = &self.listener.watch;
+        self.let_run_ahead(may_run_ahead && self.has_multishot);
         if let Some(socket) = watch.state().inbox.borrow_mut().pop_socket() {
             return Poll::Ready(Ok(socket));
         }
         if watch.is_readable() {
-            if let Some(socket) = self.0.try_accept()? {
+            if let Some(socket) = self.listener.try_accept()? {
                 return Poll::Ready(Ok(socket));
             }
             if let Some(error) = watch.refused() {
@@ -46,7 +54,7 @@ impl Acceptor {
     }
 
     fn let_run_ahead(&self, may_run_ahead: bool) {
-        self.0.watch.with_ring(|ring: &mut Ring, state| {
+        self.listener.watch.with_ring(|ring: &mut Ring, state| {
             if may_run_ahead {
                 return state.next_reading.set(Reading::Accept);
             }
@@ -61,7 +69,7 @@ impl Acceptor {
     /// stay in the queue of the socket, for another process that has it open.
     pub(crate) async fn finish(self) -> Vec<OwnedFd> {
         self.let_run_ahead(false);
-        let state = self.0.watch.state();
+        let state = self.listener.watch.state();
         poll_fn(|cx| {
             if state.reading.get() != Some(Reading::Accept) {
                 return Poll::Ready(());
@@ -76,6 +84,6 @@ impl Acceptor {
 
 impl Drop for Acceptor {
     fn drop(&mut self) {
-        self.0.watch.submit_requests();
+        self.listener.watch.submit_requests();
     }
 }

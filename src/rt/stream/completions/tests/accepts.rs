@@ -4,8 +4,13 @@ use super::*;
 
 /// An acceptor whose accept is in the kernel, and a copy of its socket, as systemd keeps one.
 fn armed() -> (Acceptor, TcpListener) {
+    waiting(true)
+}
+
+fn waiting(has_multishot: bool) -> (Acceptor, TcpListener) {
     let socket = TcpListener::bind("127.0.0.1:0").unwrap();
-    let acceptor = Acceptor::from_fd(socket.try_clone().unwrap().into()).unwrap();
+    let mut acceptor = Acceptor::from_fd(socket.try_clone().unwrap().into()).unwrap();
+    acceptor.has_multishot = has_multishot;
     let _first = connect(&socket, 1);
     poll_until("the first", || {
         acceptor.poll_accept(&no_task(), true).is_ready()
@@ -84,7 +89,7 @@ fn the_ring_stops_accepting_for_a_task_that_takes_nothing() {
 #[ignore = "tools: needs io_uring, which most containers forbid"]
 fn a_full_completion_queue_loses_no_connection() {
     with_ring_of(1, 2, BUFFERS, || {
-        let (acceptor, socket) = armed();
+        let (acceptor, socket) = waiting(crate::rt::kernel::has_reliable_accepts());
         for _ in 0..3 {
             let _peers = connect(&socket, 20);
             for _ in 0..20 {
@@ -94,5 +99,18 @@ fn a_full_completion_queue_loses_no_connection() {
             assert!(acceptor.poll_accept(&no_task(), true).is_pending());
             poll_events();
         }
+    });
+}
+
+#[test]
+#[ignore = "tools: needs io_uring, which most containers forbid"]
+fn the_ring_of_an_old_kernel_accepts_nothing_itself() {
+    with_each_mode(|| {
+        let (acceptor, socket) = waiting(false);
+        let _peers = connect(&socket, 5);
+        poll_until("a connection", || {
+            acceptor.poll_accept(&no_task(), true).is_ready()
+        });
+        assert_eq!(left_in_queue(&socket), 4);
     });
 }
