@@ -121,6 +121,18 @@ pub(crate) fn map_pages(memory: &mut [std::mem::MaybeUninit<u8>]) {
     let _ = unsafe { rustix::mm::madvise(pages.as_mut_ptr().cast(), pages.len(), advice) };
 }
 
+/// Microseconds since the machine has started. Unlike `Instant`, this goes on during a suspend.
+#[cfg(feature = "server")]
+pub(crate) fn boot_time_us() -> u64 {
+    // SAFETY: zeros are a valid time. The call writes only to it, and every Linux has this clock.
+    let time = unsafe {
+        let mut time: libc::timespec = std::mem::zeroed();
+        libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time);
+        time
+    };
+    time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
+}
+
 /// The soft RLIMIT_MEMLOCK; `None` means no limit.
 #[must_use]
 pub fn memlock_limit_bytes() -> Option<u64> {

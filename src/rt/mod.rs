@@ -63,7 +63,7 @@ pub use host::{
 };
 #[cfg(feature = "server")]
 pub(crate) use host::{
-    map_pages, reserve_descriptors, return_free_memory, return_free_memory_soon,
+    boot_time_us, map_pages, reserve_descriptors, return_free_memory, return_free_memory_soon,
     usable_memory_bytes,
 };
 pub use idle::IdleThread;

@@ -1,8 +1,10 @@
-//! The clock of the tables and of connections: monotonic time, and wall time for display.
+//! The clock of the tables and of connections: monotonic time, and wall time for display. The
+//! monotonic time includes suspends of the machine, so that they are noticed as stalls.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::route::Now;
+use crate::rt;
 
 /// Value of the monotonic clock at the start. It is above 0, because the last heartbeat of a
 /// restored broker may lie before the start.
@@ -10,14 +12,14 @@ const START_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    start: Instant,
+    start_us: u64,
 }
 
 impl Clock {
     /// Starts the monotonic clock.
     pub(crate) fn start() -> Self {
         Self {
-            start: Instant::now(),
+            start_us: rt::boot_time_us(),
         }
     }
 
@@ -38,7 +40,7 @@ impl Clock {
 
     /// The monotonic clock alone, in microseconds.
     pub(crate) fn mono_us(&self) -> u64 {
-        START_MS * 1000 + self.start.elapsed().as_micros() as u64
+        START_MS * 1000 + rt::boot_time_us() - self.start_us
     }
 
     /// The monotonic clock alone.

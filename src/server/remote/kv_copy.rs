@@ -198,7 +198,7 @@ impl KvCopier {
         while !shared.lifecycle.is_stopping() {
             thread::sleep(TICK);
             let now = self.clock.now();
-            // Only the wall clock advances while the machine is suspended.
+            // A pause that stops a guest's clocks shows only when the wall clock is set afterwards.
             let elapsed_ms = (now.mono_ms - last.mono_ms).max(now.wall_ms.abs_diff(last.wall_ms));
             last = now;
             for catch_up in &mut catch_ups {

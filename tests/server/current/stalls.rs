@@ -20,15 +20,34 @@ fn wait_for_close(site: &Site, mut peer: Peer) {
 #[test]
 #[ignore = "waits: the server is frozen for three seconds"]
 fn close_during_a_freeze_leaves_the_broker_unconfirmed() {
-    let site = Site::start();
-    let broker = register(&site, &BROKER.register(1, &["t", "u"]));
+    close_while_frozen(&Site::start());
+}
+
+#[test]
+#[ignore = "waits: the server is suspended for three seconds"]
+fn close_during_a_suspend_leaves_the_broker_unconfirmed() {
+    let home = Home::new();
+    home.write_settings(&[("namesrv.adminAddress", "127.0.0.1:0")]);
+    let mut compiler = std::process::Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "tests/server/current/suspend.c", "-o"]);
+    compiler.arg(home.path("suspend.so"));
+    compiler.arg(format!("-DMARK={:?}", home.path("resumed")));
+    assert!(compiler.status().unwrap().success());
+    let mut command = home.command();
+    command.env("LD_PRELOAD", home.path("suspend.so"));
+    close_while_frozen(&Site::of(Server::run(home, command)));
+}
+
+fn close_while_frozen(site: &Site) {
+    let broker = register(site, &BROKER.register(1, &["t", "u"]));
     site.server.signal("STOP");
     sleep(Duration::from_secs(3));
     broker.finish_sending();
+    File::create(site.server.home.path("resumed")).unwrap();
     site.server.signal("CONT");
-    wait_for_close(&site, broker);
-    assert!(has_route(&site, "t"));
-    let row = broker_row(&site, BROKER);
+    wait_for_close(site, broker);
+    assert!(has_route(site, "t"));
+    let row = broker_row(site, BROKER);
     assert_eq!(
         (&row["source"], &row["isConfirmed"]),
         (&"registered".into(), &false.into())
