@@ -75,7 +75,22 @@ impl Batch {
         if self.output.buf.capacity() <= 2 * needed {
             return (Some(self), None);
         }
-        let rest = Self::new(self.output.take_unsent(self.sent));
-        (Some(rest), Some(self.output))
+        // A shared body stays whole, because that is the memory which it keeps.
+        let sent = self.sent_of_shared_body();
+        let output = self.output.take_unsent(self.sent - sent);
+        (Some(Self { output, sent }), Some(self.output))
+    }
+
+    /// If the next unsent byte lies in a shared body, its position there. Otherwise 0.
+    fn sent_of_shared_body(&self) -> usize {
+        let mut earlier_bytes = 0;
+        for (at, body) in &self.output.shared {
+            let start = at + earlier_bytes;
+            if self.sent < start + body.len() {
+                return self.sent.saturating_sub(start);
+            }
+            earlier_bytes += body.len();
+        }
+        0
     }
 }

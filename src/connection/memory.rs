@@ -5,6 +5,9 @@
 //! longest goes on and exceeds the budget. So incomplete frames cannot block each other for ever,
 //! and only one frame at a time exceeds the budget. A frame that was slow while others waited goes
 //! behind all that were not.
+//!
+//! Slow frames keep what they have overdrawn. So under a memory limit the budget also has a ceiling,
+//! and a frame may exceed the budget only if all of its rest fits below that.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -22,6 +25,8 @@ const SLOW: u64 = 1 << 63;
 pub struct Budget {
     used: AtomicUsize,
     total: usize,
+    /// No overdraft takes `used` above this.
+    ceiling: usize,
     /// The connection that may exceed the total.
     overdrawn_by: AtomicU64,
     /// Size of the incomplete frames whose buffer has its final size. This is only address space, but
@@ -32,7 +37,13 @@ pub struct Budget {
 impl Budget {
     /// A budget of `total` bytes.
     pub fn new(total: usize) -> Self {
+        Self::with_ceiling(total, usize::MAX)
+    }
+
+    /// The largest frame must fit between `total` and `ceiling`.
+    pub(crate) fn with_ceiling(total: usize, ceiling: usize) -> Self {
         Self {
+            ceiling,
             used: AtomicUsize::new(0),
             total,
             overdrawn_by: AtomicU64::new(NOBODY),
@@ -103,6 +114,8 @@ struct Frame {
     age: u64,
     /// Bytes taken from the budget for this frame.
     held: usize,
+    /// An upper limit for the bytes that it still needs.
+    missing: usize,
     /// Its share of [`Budget::reserved`].
     reserved: usize,
     /// When the last memory was granted. `None` while the connection waits for memory, and after
@@ -115,6 +128,11 @@ struct Frame {
 impl FrameMemory {
     /// A connection needs `bytes` more. [`FrameMemory::next_grant`] returns it when it gets them.
     pub fn ask(&mut self, id: u64, bytes: usize, budget: &Budget) {
+        self.ask_for_part(id, bytes, bytes, budget);
+    }
+
+    /// The same for a frame that needs at most `missing` bytes to become complete.
+    pub(crate) fn ask_for_part(&mut self, id: u64, bytes: usize, missing: usize, budget: &Budget) {
         // If this connection exceeded the budget, another one may do so now: the one whose frame is
         // oldest.
         budget.end_overdraft(id);
@@ -123,6 +141,7 @@ impl FrameMemory {
             Frame {
                 age: self.count,
                 held: 0,
+                missing,
                 reserved: 0,
                 receiving_since_ms: None,
                 had_grace: false,
@@ -130,21 +149,34 @@ impl FrameMemory {
         });
         frame.receiving_since_ms = None;
         frame.had_grace = false;
+        frame.missing = missing;
         self.waiting.insert(frame.age, (id, bytes));
     }
 
     /// The next connection that gets memory, and how much.
     pub fn next_grant(&mut self, now_ms: u64, budget: &Budget) -> Option<(u64, usize)> {
-        let (_, &(id, bytes)) = self.waiting.first_key_value()?;
-        if !budget.take(bytes) && !budget.overdraw(id, bytes) {
-            return None;
-        }
-        self.waiting.pop_first();
+        let (&oldest, &(_, bytes)) = self.waiting.first_key_value()?;
+        let age = match budget.take(bytes) {
+            true => oldest,
+            false => self.overdraw(budget)?,
+        };
+        let (id, bytes) = self.waiting.remove(&age)?;
         if let Some(frame) = self.frames.get_mut(&id) {
             frame.held += bytes;
             frame.receiving_since_ms = Some(now_ms);
         }
         Some((id, bytes))
+    }
+
+    /// Exceeds the budget for the oldest waiting frame that can become complete. Returns its age.
+    fn overdraw(&self, budget: &Budget) -> Option<u64> {
+        if budget.overdrawn_by.load(Ordering::Relaxed) != NOBODY {
+            return None;
+        }
+        let room = budget.ceiling.saturating_sub(budget.used());
+        let mut waiting = self.waiting.iter();
+        let (age, &(id, bytes)) = waiting.find(|(_, (id, _))| self.frames[id].missing <= room)?;
+        budget.overdraw(id, bytes).then_some(*age)
     }
 
     /// Whether a connection that has just been granted memory may reserve a buffer for all `bytes` of its
@@ -255,6 +287,19 @@ mod tests {
         assert_eq!(memory.next_grant(0, &budget), Some((2, 30)));
         assert!(memory.keep(2, 0, false, &budget));
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn slow_frames_together_stay_below_the_ceiling_and_one_can_finish() {
+        let (mut memory, budget) = (FrameMemory::default(), Budget::with_ceiling(100, 300));
+        assert!(budget.take(100));
+        memory.ask_for_part(1, 50, 200, &budget);
+        assert_eq!(memory.next_grant(0, &budget), Some((1, 50)));
+        memory.ask_for_part(2, 50, 200, &budget);
+        assert!(memory.stalled(1000, &budget, &limits()).is_empty());
+        assert_eq!(memory.next_grant(1000, &budget), None);
+        memory.ask_for_part(1, 50, 150, &budget);
+        assert_eq!(memory.next_grant(1000, &budget), Some((1, 50)));
     }
 
     #[test]

@@ -18,6 +18,8 @@ mod ahead;
 mod batch;
 mod frame_buffer;
 pub mod memory;
+#[cfg(feature = "server")]
+mod overload;
 mod step;
 
 use std::net::IpAddr;
@@ -25,7 +27,7 @@ use std::net::IpAddr;
 use crate::route::command::{Envelope, Origin, Outcome};
 use crate::session::jobs::Done;
 use crate::session::upstream::UpstreamReply;
-use crate::session::{Env, FrameStart, Next, Session};
+use crate::session::{Env, FrameStart, Next, SHORT_RESPONSE_BYTES, Session};
 use crate::settings::limits::Limits;
 use crate::transport::rest_after;
 use crate::wire::reply::Output;
@@ -67,10 +69,10 @@ pub struct Connection {
 }
 
 /// Memory that a request uses until its job has ended.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct RunningJob {
     granted_bytes: usize,
-    /// Size of the copy of a small frame.
+    /// The copy of a small frame, or the part of a large one that came without a grant.
     copied_bytes: usize,
 }
 
@@ -147,7 +149,7 @@ impl Connection {
     /// The waiting poll has its turn. The request may need another action.
     pub fn answer_poll(&mut self, env: &Env<'_>) -> Option<Action> {
         let next = self.session.answer_poll(env, &mut self.responses);
-        self.follow(next, 0)
+        self.follow(next, RunningJob::default())
     }
 
     /// Handles received requests until one needs an [`Action`] or nothing more can be handled now.
@@ -193,7 +195,7 @@ impl Connection {
                 Next::Receive | Next::Send | Next::Wait => return None,
                 Next::Large(total) => self.large = Some(Box::new(FrameBuffer::new(total))),
                 next => {
-                    if let Some(action) = self.follow(next, 0) {
+                    if let Some(action) = self.follow(next, RunningJob::default()) {
                         return Some(action);
                     }
                     // The session ends the connection, so further bytes are ignored.
@@ -225,10 +227,13 @@ impl Connection {
             self.note_activity(env.now.mono_ms);
         }
         let large = self.large.take_if(|_| is_complete)?;
-        let granted_bytes = large.granted_bytes();
+        let memory = RunningJob {
+            granted_bytes: large.granted_bytes(),
+            copied_bytes: large.ungranted_bytes(),
+        };
         let frame = large.into_bytes();
         let next = self.session.handle_large(&frame, env, &mut self.responses);
-        self.follow(next, granted_bytes)
+        self.follow(next, memory)
     }
 
     /// The peer has closed its sending side.
@@ -262,21 +267,21 @@ impl Connection {
     pub fn job_done(&mut self, done: Done, env: &Env<'_>) -> Option<Action> {
         let ended = self.job.take();
         let next = self.session.job_done(done, env, &mut self.responses);
-        self.follow(next, ended.map_or(0, |job| job.granted_bytes))
+        self.follow(next, ended.unwrap_or_default())
     }
 
-    /// Does what the session asks for. If that is a job, it keeps using `granted_bytes` of memory
-    /// for large frames.
-    fn follow(&mut self, next: Next, granted_bytes: usize) -> Option<Action> {
+    /// Does what the session asks for. If that is a job, it keeps using the `memory` of its frame.
+    fn follow(&mut self, next: Next, memory: RunningJob) -> Option<Action> {
         match next {
             Next::Receive | Next::Send | Next::Wait | Next::Large(_) => None,
             Next::Submit(envelope) => Some(Action::Submit(envelope)),
             Next::UpstreamQuery(query) => Some(Action::UpstreamQuery(query)),
             Next::Run(job) => {
                 debug_assert!(self.job.is_none(), "a read that overtakes needs no job");
+                self.session.begin_job(&job);
                 self.job = Some(RunningJob {
-                    granted_bytes,
-                    copied_bytes: job.own_bytes(),
+                    copied_bytes: job.own_bytes().max(memory.copied_bytes),
+                    ..memory
                 });
                 Some(Action::Run(job))
             }
@@ -374,7 +379,7 @@ impl Connection {
         if let Some(finished) = self.finished {
             return self.discard(finished, now_ms);
         }
-        let waits_for_result = self.waiting_requests() > 0;
+        let waits_for_result = self.job.is_some() || self.has_outstanding() || self.wants_turn();
         if self.order == Order::CloseIfExpired && !waits_for_result {
             if !self.session.has_live_broker() {
                 return Step::End(EndReason::Expired);
@@ -530,8 +535,12 @@ impl Connection {
 
     /// Number of requests that wait for the writer, a job, their turn or another server.
     pub fn waiting_requests(&self) -> usize {
-        let has_poll = self.poll_received_ms().is_some();
-        usize::from(self.job.is_some()) + usize::from(has_poll) + self.session.outstanding()
+        usize::from(self.job.is_some()) + self.session.deferred_reads() + self.session.outstanding()
+    }
+
+    /// Whether a deferred read waits for its turn. Behind unsent responses it waits for the peer instead.
+    pub(crate) fn wants_turn(&self) -> bool {
+        self.session.deferred_reads() > 0 && self.unsent_bytes() <= SHORT_RESPONSE_BYTES
     }
 
     /// Whether a request has gone to the writer or to another server, and its result has not come.
@@ -566,8 +575,8 @@ impl Connection {
 
     /// Whether the next request can be handled now.
     fn may_handle(&self, limits: &Limits) -> bool {
-        let may_pass = || !self.session.waits_for_parser(&self.input, limits);
-        (self.job.is_none() || self.session.is_parsing() && may_pass())
+        let may_pass = || !self.session.waits_for_job(&self.input, limits);
+        (self.job.is_none() || self.session.lets_reads_overtake() && may_pass())
             && !self.is_ending()
             && !self.session.must_wait(limits)
             && self.responses.len() < limits.turn_bytes

@@ -22,7 +22,7 @@ pub enum EndReason {
     StalledFrame,
     /// The last broker that registered on this connection has expired.
     Expired,
-    /// The process kept too many bytes, and this connection had kept its bytes longest.
+    /// Memory was short, and the peer did not read its responses or complete its request.
     Memory,
     Stopping,
     /// The connection waits for no event, which is a bug in this program.

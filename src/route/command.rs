@@ -30,6 +30,12 @@ pub struct Origin {
     pub oneway: bool,
 }
 
+impl Origin {
+    /// The `code` of a [`Command::Gone`] if this server may have caused the close, so that the close
+    /// does not prove the end of a broker.
+    pub(crate) const EXCUSED_CLOSE: i32 = -1;
+}
+
 /// A command with its origin.
 #[derive(Debug)]
 pub struct Envelope {

@@ -52,9 +52,9 @@ pub(crate) use self::{
     core::spawn_core_with,
     engine::IoPath,
     net::acceptor::Acceptor,
-    sockets::{ring::ACCEPTED_AHEAD, uring::Payload, waiter::Span},
+    sockets::{inbox::limit_read_ahead, ring::ACCEPTED_AHEAD, uring::Payload, waiter::Span},
     tcp_info::inspect_accepted,
-    turn::{move_to, wake_ahead, yield_to_other_queues},
+    turn::{has_other_work, move_to, yield_to_other_queues},
 };
 pub use engine::{Engine, NoIoUring};
 pub use host::{

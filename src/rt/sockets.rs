@@ -23,7 +23,7 @@ use ring::Ring;
 use waiter::{Owner, Waiter};
 
 pub(super) mod epoll;
-mod inbox;
+pub(super) mod inbox;
 pub(super) mod ring;
 pub(super) mod uring;
 pub(super) mod waiter;

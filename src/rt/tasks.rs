@@ -301,9 +301,7 @@ impl Core {
     /// Makes tasks runnable whose sockets or timers are ready, or that other threads have woken.
     /// While there is nothing to run, it sleeps.
     pub(super) fn poll_events(&self) {
-        let is_busy = self.runnable.get() > 0
-            || !self.waiting_for_poll.borrow().is_empty()
-            || self.has_ended();
+        let is_busy = self.has_work() || self.has_ended();
         let mut sockets = self.sockets.borrow_mut();
         let sleep = if is_busy || !self.remote.may_sleep() {
             Some(Duration::ZERO)
@@ -326,6 +324,10 @@ impl Core {
             .borrow_mut()
             .drain(..)
             .for_each(Waker::wake);
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.is_idle() || !self.waiting_for_poll.borrow().is_empty()
     }
 
     pub(super) fn is_idle(&self) -> bool {

@@ -60,10 +60,9 @@ pub(crate) async fn yield_to_other_queues() {
     yield_now().await;
 }
 
-/// The tasks of the default queue that `wake` makes runnable run next. The caller must limit their number,
-/// because the rest of that queue waits for them.
-pub(crate) fn wake_ahead(wake: impl FnOnce()) {
-    Core::with(|core| core.schedule.wake_ahead(Queue::Default, wake));
+/// Whether another task of this core can run now, or is between two slices of its work.
+pub(crate) fn has_other_work() -> bool {
+    Core::with(Core::has_work)
 }
 
 /// Waits for at least `duration`; a busy core may add a few milliseconds.
@@ -111,28 +110,6 @@ mod tests {
 
     use super::*;
     use crate::rt::{Engine, spawn, spawn_core};
-
-    #[test]
-    fn tasks_that_are_woken_ahead_run_first_and_in_their_order() {
-        for engine in [Engine::Auto, Engine::Epoll] {
-            let main = move || async move {
-                let steps = Rc::new(RefCell::new(String::new()));
-                let start = |name| {
-                    let steps = Rc::clone(&steps);
-                    let task = async move { steps.borrow_mut().push(name) };
-                    spawn(Queue::Default, task, |_| {});
-                };
-                "abc".chars().for_each(start);
-                wake_ahead(|| "xy".chars().for_each(start));
-                wake_ahead(|| {});
-                start('d');
-                yield_now().await;
-                assert_eq!(*steps.borrow(), "xyabcd");
-            };
-            let core = spawn_core(None, engine, "test", main, |_| {});
-            core.unwrap().join().unwrap();
-        }
-    }
 
     #[test]
     fn pieces_of_work_finish_in_their_order_and_delay_no_other_queue() {

@@ -39,7 +39,7 @@ const HASHED_BYTES_PER_UNIT: usize = 2;
 
 /// The role that an account needs to send a request with this code.
 #[inline]
-pub(super) fn needed_role(code: i32) -> Role {
+pub(crate) fn needed_role(code: i32) -> Role {
     match code {
         request::REGISTER_BROKER
         | request::UNREGISTER_BROKER

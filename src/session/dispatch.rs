@@ -1,6 +1,8 @@
 //! Calls the function for each request code. A request gets its response at once, becomes a command
 //! for the writer or a job, or is refused (`DefaultRequestProcessor`, `ClientRequestProcessor`).
 
+mod deferred;
+
 use bytes::Bytes;
 
 use super::access::needed_role;
@@ -10,7 +12,7 @@ use super::inventory::{list_namespaces, list_times, list_unconfirmed, wants_time
 use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job, OLD_CLIENTS_OF};
 use super::reply::Reply;
 use super::upstream::no_route;
-use super::{Body, Env, Next, Session};
+use super::{Body, Env, Next, SHORT_RESPONSE_BYTES, Session};
 use crate::route::JsonFormat;
 use crate::route::command::{Command, Unregistration};
 use crate::route::read::lists;
@@ -103,6 +105,13 @@ impl Session {
                 return self.submit(header, Command::SetWritePerm { broker_name, add });
             }
             request::PUT_KV_CONFIG => return self.put_kv(header, reply, out),
+            request::GET_KV_CONFIG
+            | request::GET_KVLIST_BY_NAMESPACE
+            | request::GET_NAMESRV_CONFIG
+                if env.is_short_of_memory() =>
+            {
+                reply.busy(out);
+            }
             request::GET_KV_CONFIG => get_kv(header, env, reply, out),
             request::DELETE_KV_CONFIG => return self.delete_kv(header, reply, out),
             request::GET_KVLIST_BY_NAMESPACE
@@ -164,7 +173,13 @@ impl Session {
             {
                 return Some(next);
             }
-            no_route(reply, name, out);
+            // The remark repeats the name.
+            match name.is_some_and(|name| name.len() > SHORT_RESPONSE_BYTES)
+                && env.is_short_of_memory()
+            {
+                true => reply.busy(out),
+                false => no_route(reply, name, out),
+            }
             return None;
         };
         let query = RouteQuery {
@@ -187,8 +202,14 @@ impl Session {
         let shared = &env.snapshot.shared_routes;
         if shared.may_have(id)
             && let Some(body) = key.and_then(|key| shared.read(key, env.now.mono_ms))
+            && env.has_room_for(body.len())
         {
             reply.shared(out, ReplyExt::None, [body]);
+            return None;
+        }
+        if let Some(room_bytes) = env.room_bytes()
+            && self.defer_if_wide(header, (topic, id), query, room_bytes, env)
+        {
             return None;
         }
         let join = |body: &mut Vec<u8>| {
@@ -208,8 +229,8 @@ impl Session {
         None
     }
 
-    /// Responds with the topic list (206) or the system topics (304): at once if the body exists,
-    /// otherwise by a job.
+    /// Responds with the topic list (206) or the system topics (304): at once if the body exists
+    /// and is short, otherwise by a job.
     fn large_response(
         &mut self,
         header: &Header<'_>,
@@ -222,7 +243,10 @@ impl Session {
             return None;
         }
         let shared = kind.shared(reply.env.snapshot);
-        let Some(body) = shared.and_then(|shared| shared.get().cloned()) else {
+        let needs_no_turn =
+            |body: &&Bytes| !self.queues_polls || body.len() <= SHORT_RESPONSE_BYTES;
+        let Some(body) = shared.and_then(|shared| shared.get().filter(needs_no_turn).cloned())
+        else {
             return Some(run(header, kind, reply.env));
         };
         self.send_body(&kind, body, reply, out);

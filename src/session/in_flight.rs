@@ -15,7 +15,10 @@ pub(super) struct InFlight {
     upstream_queries: usize,
     /// Whether the newest command must be written to a file. Later requests wait for it.
     is_writing_file: bool,
-    waiting_poll: Option<Poll>,
+    /// Reads with a long response that wait for their turn, oldest first.
+    pub(super) deferred: VecDeque<Deferred>,
+    /// Whether a job makes a list that reads may overtake.
+    pub(super) is_listing: bool,
     /// Whether a job digests or parses a registration. Only reads may overtake it.
     pub(super) is_parsing: bool,
 }
@@ -42,13 +45,32 @@ pub(super) struct Poll {
     pub(super) received_ms: u64,
 }
 
+/// A route read (105) for whose response there was no memory.
+#[derive(Debug)]
+pub(super) struct WideRoute {
+    pub(super) opaque: i32,
+    pub(super) topic: String,
+    pub(super) zone: Option<String>,
+    pub(super) format: JsonFormat,
+    pub(super) has_order_conf: bool,
+    pub(super) is_raw: bool,
+    /// The estimated size of the response.
+    pub(super) bytes: usize,
+    pub(super) received_ms: u64,
+}
+
+#[derive(Debug)]
+pub(super) enum Deferred {
+    Poll(Poll),
+    Route(Box<WideRoute>),
+}
+
 impl InFlight {
-    /// Whether further requests must wait for an outcome or a poll.
+    /// Whether further requests must wait until an earlier one has its response.
     #[inline]
     pub(super) fn must_wait(&self, limits: &Limits) -> bool {
-        self.is_writing_file
-            || self.waiting_poll.is_some()
-            || self.count() + usize::from(self.is_parsing) >= limits.outstanding_commands
+        let waiting = self.count() + self.deferred.len() + usize::from(self.is_parsing);
+        self.is_writing_file || waiting >= limits.outstanding_commands
     }
 
     /// Number of commands and upstream queries.
@@ -89,14 +111,6 @@ impl InFlight {
     }
 
     pub(super) fn queue_poll(&mut self, poll: Poll) {
-        self.waiting_poll = Some(poll);
-    }
-
-    pub(super) fn waiting_poll(&self) -> Option<&Poll> {
-        self.waiting_poll.as_ref()
-    }
-
-    pub(super) fn take_poll(&mut self) -> Option<Poll> {
-        self.waiting_poll.take()
+        self.deferred.push_back(Deferred::Poll(poll));
     }
 }

@@ -1,6 +1,9 @@
 //! Work that takes too long for one turn: digesting and parsing registrations, and making large
 //! responses. It runs in slices on the core of the connection.
 
+#[cfg(feature = "server")]
+mod cost;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -321,6 +324,7 @@ impl Session {
     /// Continues a request after its job has ended.
     pub fn job_done(&mut self, done: Done, env: &Env<'_>, out: &mut Output) -> Next {
         self.in_flight.is_parsing = false;
+        self.in_flight.is_listing = false;
         match done {
             Done::Verified(frame, is_right) => self.handle_whole(&frame, Some(is_right), env, out),
             Done::Digested(job) => {

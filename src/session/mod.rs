@@ -67,6 +67,9 @@ use reply::Reply;
 use tally::{Audited, RegistrationResult, Tally};
 use upstream::UpstreamQuery;
 
+/// A response of up to this size never waits for a turn or for memory.
+pub(crate) const SHORT_RESPONSE_BYTES: usize = 4096;
+
 /// Everything that a session can read while it handles a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
@@ -92,6 +95,19 @@ pub struct Env<'a> {
 }
 
 impl Env<'_> {
+    #[inline]
+    fn room_bytes(&self) -> Option<usize> {
+        self.tally?.room_bytes.get()
+    }
+
+    fn has_room_for(&self, response_bytes: usize) -> bool {
+        self.room_bytes().is_none_or(|room| response_bytes <= room)
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        !self.has_room_for(SHORT_RESPONSE_BYTES + 1)
+    }
+
     fn count_registration(&self, result: RegistrationResult) {
         if let Some(tally) = self.tally {
             tally.add_registration(result);
@@ -131,8 +147,8 @@ pub enum Next {
     Receive,
     /// Send the output first, because it has become large enough.
     Send,
-    /// Wait for the outcome of a command, because too many are outstanding, for the job of a
-    /// registration, or for the turn of a poll ([`Session::queue_polls`]).
+    /// Wait for the outcome of a command or the turn of a poll ([`Session::queue_polls`]), because
+    /// too many are outstanding, or for a job.
     Wait,
     /// The rest of the input begins a large frame of this size. Collect it in a buffer of its own,
     /// and pass it to [`Session::handle_large`].
@@ -237,7 +253,7 @@ impl Session {
                     next: Next::Send,
                 };
             }
-            if self.must_wait(env.limits) || self.waits_for_parser(rest, env.limits) {
+            if self.must_wait(env.limits) || self.waits_for_job(rest, env.limits) {
                 return Fed {
                     used,
                     next: Next::Wait,
@@ -353,10 +369,20 @@ impl Session {
         self.in_flight.is_parsing
     }
 
-    /// Whether the request at the start of `input` must wait for the job of a registration.
+    pub(crate) fn begin_job(&mut self, job: &Job) {
+        self.in_flight.is_listing = self.queues_polls && matches!(job, Job::Body(_));
+    }
+
+    /// Whether a job runs that reads may overtake.
     #[inline]
-    pub(crate) fn waits_for_parser(&self, input: &[u8], limits: &Limits) -> bool {
-        self.is_parsing() && !could_overtake(input, limits)
+    pub(crate) fn lets_reads_overtake(&self) -> bool {
+        self.in_flight.is_parsing | self.in_flight.is_listing
+    }
+
+    /// Whether the request at the start of `input` must wait for such a job.
+    #[inline]
+    pub(crate) fn waits_for_job(&self, input: &[u8], limits: &Limits) -> bool {
+        self.lets_reads_overtake() && !could_overtake(input, limits)
     }
 
     /// Number of commands and queries without an outcome yet.
@@ -427,6 +453,14 @@ impl Session {
     /// are kept.
     pub fn has_live_broker(&self) -> bool {
         self.accepted.iter().any(|a| a.live.is_alive())
+    }
+
+    /// Keeps the brokers of this connection from expiring while the server leaves its bytes unread.
+    #[cfg(feature = "server")]
+    pub(crate) fn note_unread(&self, now_ms: u64) {
+        self.accepted
+            .iter()
+            .for_each(|a| a.live.note_unread(now_ms));
     }
 
     fn keep_accepted(&mut self, accepted: Accepted, limits: &Limits) {

@@ -25,6 +25,8 @@ pub struct Tally {
     audit: RefCell<Vec<Audited>>,
     pub(super) counter: Counter,
     pub(crate) demand: Demand,
+    /// The longest response for which the core has memory now. `None` allows any.
+    pub(crate) room_bytes: Cell<Option<usize>>,
     pub(super) recent_routes: RecentRoutes,
     /// A buffer for the remark of "no route", so that this response needs no allocation.
     pub(super) spare_remark: RefCell<String>,

@@ -3,6 +3,9 @@
 //! These are fields, not constants, so that tests can lower them. `docs/limits.md` is generated from
 //! their comments and defaults. Limits that only one module needs are constants of that module.
 
+#[cfg(feature = "server")]
+pub(crate) mod memory;
+
 use super::Settings;
 use crate::wire::frame::FrameLimits;
 
@@ -16,12 +19,9 @@ pub const MAX_FRAME_BYTES: usize = 192 * MIB;
 /// Most memory that an idle TLS connection takes.
 const TLS_CONNECTION_BYTES: usize = 20 * KIB;
 
-/// Memory of the program itself, with its threads and its log.
-const PROGRAM_BYTES: usize = 16 * MIB;
-
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Open connections. The number of file descriptors may limit them further.
+    /// Open connections. The number of file descriptors and a memory limit may reduce this.
     pub connections: usize,
     /// Sizes of frame and header. A larger one closes the connection. 16 MiB is Java's default for
     /// `com.rocketmq.remoting.frameMaxLength`; real headers have less than 1 KiB. A frame size above
@@ -67,8 +67,8 @@ pub struct Limits {
     pub small_body_bytes: usize,
     /// Accepted registrations that are cached for one connection. A broker container has a few.
     pub accepted_per_connection: usize,
-    /// Commands of one connection that may be in flight. With more, the server stops reading from
-    /// it.
+    /// Changes and long responses of one connection that may wait. With more, the server stops
+    /// reading from it.
     pub outstanding_commands: usize,
     /// Bytes of responses after which a connection yields to others.
     pub turn_bytes: usize,
@@ -90,7 +90,8 @@ pub struct Limits {
     /// used up, further connections with large frames are not read. With more than 4 GiB of memory,
     /// it grows to a sixteenth of that, and to 1 GiB at most.
     pub large_frames_total_bytes: usize,
-    /// Memory of commands that wait for the writer.
+    /// Memory of commands that wait for the writer. Registrations get three quarters of it, and are
+    /// not parsed while these are used up. Other changes get code 2 when their quarter is.
     pub commands_total_bytes: usize,
     /// Queries to a production environment that may wait (`clusterTest`). Further requests are
     /// refused with "no route" (17) at once.
@@ -140,6 +141,7 @@ impl Limits {
 
     /// Reduces the memory budgets, so that at least half of the memory is left for the tables, and
     /// the number of TLS connections, so that strangers cannot use up that half with idle ones.
+    /// The server itself also reserves memory for its cores and sockets: see `docs/limits.md`.
     #[must_use]
     pub fn fit_into(mut self, memory_bytes: Option<u64>) -> Self {
         let budgets = [
@@ -170,23 +172,6 @@ pub(crate) struct TableMemory {
     /// While tables are restored. No request is in memory then, so a file that was saved under
     /// other limits may use the budgets too.
     pub(crate) restoring_bytes: usize,
-}
-
-impl TableMemory {
-    /// `limits` must fit into `memory_bytes`: see [`Limits::fit_into`].
-    pub(crate) fn within(memory_bytes: u64, limits: &Limits) -> Option<Self> {
-        // Version 1 of control groups writes a number near 2^63 for "no limit".
-        let memory = (memory_bytes < 1 << 60).then_some(memory_bytes as usize)?;
-        let restoring_bytes = memory - PROGRAM_BYTES.min(memory / 8);
-        let budgets = limits.large_frames_total_bytes
-            + limits.commands_total_bytes
-            + limits.changes_waiting_bytes
-            + limits.kept_total_bytes;
-        Some(Self {
-            serving_bytes: restoring_bytes.saturating_sub(budgets),
-            restoring_bytes,
-        })
-    }
 }
 
 impl Default for Limits {
@@ -237,15 +222,6 @@ impl Default for Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tables_get_what_the_budgets_and_the_program_leave() {
-        let within = |bytes| TableMemory::within(bytes, &Limits::default().fit_into(Some(bytes)));
-        let mib = |of: TableMemory| (of.serving_bytes / MIB, of.restoring_bytes / MIB);
-        assert_eq!(within(128 << 20).map(mib), Some((48, 112)));
-        assert_eq!(within(8 << 30).map(mib), Some((7088, 8176)));
-        assert_eq!(within(9_223_372_036_854_771_712).map(mib), None);
-    }
 
     #[test]
     fn large_frames_get_a_sixteenth_of_a_large_memory() {

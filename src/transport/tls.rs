@@ -298,6 +298,12 @@ impl Tls {
         }
     }
 
+    /// Received bytes of a record or handshake message that is not complete.
+    #[cfg(feature = "server")]
+    pub(crate) fn incomplete_bytes(&self) -> usize {
+        self.incoming.len()
+    }
+
     /// Bytes kept between two events.
     pub fn kept_bytes(&self) -> usize {
         let hello_bytes = self

@@ -24,7 +24,7 @@ pub use unread::unread_part;
 
 /// First byte of a zlib stream; JSON never begins with it. Java brokers since 5.0 send compressed
 /// bodies with `compressed=false`.
-const ZLIB_FIRST_BYTE: u8 = 0x78;
+pub(crate) const ZLIB_FIRST_BYTE: u8 = 0x78;
 
 /// The content of a registration that the tables need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

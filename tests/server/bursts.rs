@@ -94,21 +94,19 @@ fn connections_that_bring_a_read_are_accepted_in_longer_turns() {
 
 /// The list of 600 brokers is long enough to need a turn.
 #[test]
-fn a_broker_list_does_not_wait_for_the_reads_that_came_after_it() {
-    const READERS: usize = 200;
-    need_descriptors(4 * READERS);
+fn a_read_does_not_wait_for_the_broker_lists_that_came_before_it() {
+    const POLLERS: usize = 200;
+    need_descriptors(4 * POLLERS);
     let server = Server::with(&[("namesrv.cores", &cores(1)), ("namesrv.io", "epoll")]);
-    let mut peers: Vec<Peer> = (0..=READERS).map(|_| served_peer(&server)).collect();
+    let mut peers: Vec<Peer> = (0..=POLLERS).map(|_| served_peer(&server)).collect();
     let mut brokers = server.connect();
     register(&mut brokers, 0..600);
-    let (poller, readers) = peers.split_last_mut().unwrap();
-    assert_eq!(poller.ask(&Request::new(CLUSTER_INFO)).code, 0);
+    let (reader, pollers) = peers.split_last_mut().unwrap();
     server.wait_until_idle();
     server.signal("STOP");
-    poller.send(&Request::new(CLUSTER_INFO).json_frame());
-    for reader in readers {
-        reader.send(&route("t").json_frame());
+    for poller in pollers {
+        poller.send(&Request::new(CLUSTER_INFO).json_frame());
     }
-    let reads = served_before_last(&server, &peers);
-    assert!(reads < READERS / 4, "{reads} came first");
+    reader.send(&route("missing").json_frame());
+    assert_eq!(served_before_last(&server, &peers), 0);
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use namesrv::rt::usable_cpus;
 
@@ -19,7 +20,9 @@ impl Groups {
     pub(crate) fn new(memory_bytes: u64) -> io::Result<Self> {
         let mount = Path::new("/sys/fs/cgroup");
         let memory = memory_bytes.to_string();
-        let name = format!("namesrv-test-{}-{memory}", std::process::id());
+        static MADE: AtomicUsize = AtomicUsize::new(0);
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let name = format!("namesrv-test-{}-{number}", std::process::id());
         let limits = if mount.join("memory").exists() {
             vec![
                 ("cpu", "cpu.cfs_quota_us", "100000"),
@@ -39,6 +42,11 @@ impl Groups {
             fs::write(group.join(file), value)?;
         }
         Ok(groups)
+    }
+
+    /// A file of the group that limits the memory.
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.0[1].join(name)
     }
 
     /// Starts a server in these groups.
@@ -75,15 +83,15 @@ fn limits_of_a_container_are_followed() {
 #[test]
 #[ignore = "root: makes control groups"]
 fn strangers_cannot_use_up_the_memory_with_tls() {
-    /// Half of the memory has room for so many connections of 20 KiB.
-    const CONNECTIONS: usize = 1638;
+    /// From the table in `docs/overload.md`.
+    const CONNECTIONS: usize = 484;
     let groups = Groups::new(64 << 20).expect("no control group can be made");
     let authority = Authority::new();
     let identity = authority.sign();
     let client = authority.client(None);
     let serve = || {
         let home = Home::new();
-        identity.write_settings(&home, &[]);
+        identity.write_settings(&home, &[("namesrv.cores", "1")]);
         groups.serve(home)
     };
     let connect = |server: &Server| {

@@ -42,7 +42,7 @@ pub(crate) fn with_filters(
 }
 
 /// The start of a frame. Its body of `body_bytes` bytes is sent separately.
-fn frame_head(request: &Request, body_bytes: usize) -> Vec<u8> {
+pub(crate) fn frame_head(request: &Request, body_bytes: usize) -> Vec<u8> {
     let mut head = request.json_frame();
     let length = (head.len() - 4 + body_bytes) as u32;
     head[..4].copy_from_slice(&length.to_be_bytes());
@@ -160,7 +160,7 @@ fn unread_routes_beyond_512_mib_cost_the_oldest_connections() {
     // Outside of zone mode, the connections would share one body.
     let frame = in_zone(route("t")).json_frame();
     let _peers = send_and_do_not_read(&server, 75, |_| frame.clone());
-    server.wait_for_log(&["connection closed", "the server was short of memory"]);
+    is_served_at_the_cost_of_hoarders(&server, &in_zone(route("t")));
     assert!(
         server.peak_growth_mib() < 850,
         "{} MiB",
@@ -186,12 +186,18 @@ fn unread_lists_beyond_512_mib_cost_the_oldest_connections() {
         peer
     };
     let _peers: Vec<Peer> = (0..145).map(ask).collect();
-    server.wait_for_log(&["connection closed", "the server was short of memory"]);
+    is_served_at_the_cost_of_hoarders(&server, &Request::new(224).with("cluster", "c"));
     assert!(
         server.peak_growth_mib() < 750,
         "{} MiB",
         server.peak_growth_mib()
     );
+}
+
+fn is_served_at_the_cost_of_hoarders(server: &Server, request: &Request) {
+    let mut peer = server.connect();
+    wait_until("there is room", PATIENCE, || peer.ask(request).code == 0);
+    server.wait_for_log(&["connection closed", "the server was short of memory"]);
 }
 
 /// So many clients that each send a frame and read nothing.

@@ -1,5 +1,11 @@
 //! Overload: the server refuses some requests with code 2, and serves everything else.
 
+mod crowd;
+mod late;
+mod memory;
+mod mixed;
+mod order;
+
 use std::fs::File;
 use std::sync::Barrier;
 use std::time::Duration;
@@ -219,6 +225,8 @@ fn connections_beyond_the_descriptors_are_refused_and_counted_out() {
     for _ in 0..20 {
         server.connect().is_closed_silently();
     }
+    server.wait_for_log(&["connection refused", "LimitNOFILE", "peer="]);
+    server.wait_for_log(&["sheds load", "no room for more connections"]);
     peers.truncate(most - 10);
     wait_until("all places are taken again", PATIENCE, || {
         let mut peer = server.connect();

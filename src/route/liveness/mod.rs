@@ -71,6 +71,8 @@ pub struct Live {
     heard_here_ms: Latest,
     /// When an earlier process or another NameServer heard the broker.
     heard_elsewhere_ms: Latest,
+    /// When the server last left bytes of the broker's connection unread.
+    unread_ms: Latest,
     /// Index in [`Source::ALL`].
     source: AtomicU8,
     pub(crate) senders: Senders,
@@ -94,6 +96,7 @@ impl Live {
             last_seen_ms: AtomicU64::new(since_ms),
             heard_here_ms: Latest::default(),
             heard_elsewhere_ms: Latest::default(),
+            unread_ms: Latest::default(),
             source: AtomicU8::new(source as u8),
             senders: Senders::default(),
             scheduled_ms: AtomicU64::new(0),
@@ -143,6 +146,16 @@ impl Live {
     pub fn touch(&self, now_ms: u64) -> bool {
         self.heard_here_ms.raise(now_ms);
         self.restart_timeout(now_ms)
+    }
+
+    /// The server is not reading the broker's connection, in which a heartbeat may be waiting.
+    #[cfg(feature = "server")]
+    pub(crate) fn note_unread(&self, now_ms: u64) {
+        self.unread_ms.raise(now_ms);
+    }
+
+    pub(super) fn unread_ms(&self) -> Option<u64> {
+        self.unread_ms.get()
     }
 
     fn restart_timeout(&self, now_ms: u64) -> bool {

@@ -73,6 +73,31 @@ pub(crate) fn write_entries_for(
     out.push(b'}');
 }
 
+/// About how long a route is, without writing it. Zones and hidden brokers make it shorter.
+pub(crate) fn estimate_bytes(
+    snapshot: &Snapshot,
+    topic: &str,
+    id: u32,
+    query: RouteQuery<'_>,
+) -> usize {
+    /// The numbers of a `QueueData`, with their keys.
+    const QUEUE_BYTES: usize = 64;
+    let of_entry = |entry: QueueEntry| {
+        let group = snapshot.group(entry.group)?;
+        let texts = [&group.fragments.broker, &group.fragments.queue_head];
+        let [broker, queue] = texts.map(|text| text.get(query.format).len());
+        Some(broker + queue + QUEUE_BYTES + group.filter_bytes())
+    };
+    let mappings = snapshot.mappings(topic).into_iter();
+    let mappings = mappings.flat_map(|all| all.by_broker.values());
+    let order_conf = query
+        .order_conf
+        .then(|| snapshot.kv.get(ORDER_TOPIC_CONFIG, topic));
+    let entries: usize = snapshot.entries(id).filter_map(of_entry).sum();
+    let mappings: usize = mappings.map(|one| one.json.get(query.format).len()).sum();
+    entries + mappings + order_conf.flatten().map_or(0, |conf| conf.len())
+}
+
 struct RouteWriter<'a> {
     snapshot: &'a Snapshot,
     audience: &'a Audience<'a>,

@@ -38,6 +38,12 @@ pub(crate) struct Size {
 }
 
 impl Size {
+    /// An upper estimate for a list of all topics and brokers.
+    #[cfg(feature = "server")]
+    pub(crate) fn list_bytes(&self) -> usize {
+        self.topic_bytes / 4 + self.broker_bytes / COPIES_OF_BROKER_TEXT
+    }
+
     /// The number that the limit of queue entries applies to.
     pub(crate) fn all_entries(&self) -> usize {
         self.entries + self.mapping_entries

@@ -14,12 +14,15 @@ impl Table {
     /// heartbeats could not arrive, so all deadlines move by that time.
     pub async fn tick(&mut self, now: Now, late_ms: u64, effects: &mut Effects, pace: &Pace) {
         self.note_stall(now, late_ms, effects);
+        let mut excused = Vec::new();
         while let Some((cluster, addr)) = self.brokers.pop_due(now.mono_ms) {
             let Some(entry) = self.next.live(&cluster, &addr).cloned() else {
                 continue;
             };
             let silent_ms = entry.live.silent_ms(now.mono_ms);
-            if entry.live.kill_if_expired(entry.timeout_ms, now.mono_ms) {
+            if self.stalls.excuses_silence(&entry, now) {
+                excused.push(entry);
+            } else if entry.live.kill_if_expired(entry.timeout_ms, now.mono_ms) {
                 self.remove_live(&entry, RemovalReason::Expired { silent_ms }, effects, pace)
                     .await;
                 let is_unused = |conn: &u64| self.brokers.owned_by(*conn).next().is_none();
@@ -27,6 +30,11 @@ impl Table {
             } else {
                 self.brokers.schedule(&entry);
             }
+            pace.step(STEP_UNITS).await;
+        }
+        // Inside the loop they would be due again at once.
+        for entry in excused {
+            self.brokers.schedule(&entry);
             pace.step(STEP_UNITS).await;
         }
         self.end_grace_periods(now, pace).await;

@@ -127,7 +127,7 @@ impl Table {
             }
             Command::Unregister(u) => self.unregister(&u, effects, pace).await,
             Command::Gone => {
-                self.connection_gone(now, envelope.origin.conn, effects, pace)
+                self.connection_gone(now, envelope.origin, effects, pace)
                     .await
             }
             Command::DeleteTopic { topic, cluster } => {

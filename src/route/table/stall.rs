@@ -1,4 +1,5 @@
-//! Protects the brokers after the server has stood still. Its own trouble must remove no living broker.
+//! Protects the brokers when the server has stood still or is behind with its work. Its own trouble must
+//! remove no living broker.
 
 use std::ops::Range;
 
@@ -7,26 +8,41 @@ use crate::route::Now;
 use crate::route::command::{Effects, Event};
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::liveness::readiness::Readiness;
+use crate::route::snapshot::LiveEntry;
 
 /// A longer delay means that the machine was suspended or starved, and heartbeats could not arrive.
-pub(in crate::route) const STALL_MS: u64 = 1000;
+pub(crate) const STALL_MS: u64 = 1000;
 /// A Java broker closes its connection when a request has had no response for 3 s. A stall may look a
 /// second shorter than it was.
 pub(crate) const CLOSING_STALL_MS: u64 = 2000;
 /// The connections that brokers have closed because of a stall end within this time after it.
-const EXCUSED_MS: u64 = 5000;
+pub(crate) const EXCUSED_MS: u64 = 5000;
+/// A report that heartbeats may be waiting holds for this long. It is renewed several times meanwhile.
+const BEHIND_MS: u64 = 2000;
+/// However long the server is behind, a silent broker stays at most this long beyond its timeout.
+const LONGEST_REPRIEVE_MS: i64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Stalls {
     /// The last stall. The writer and each core report it, and it must count once.
     last_ms: Range<u64>,
     closes_excused_until_ms: u64,
+    /// When heartbeats or registrations were last seen to wait for more than [`STALL_MS`].
+    behind_ms: Option<u64>,
 }
 
 impl Stalls {
     /// Whether a connection may have been closed because this server stood still.
     pub(super) fn excuses_close(&self, now: Now) -> bool {
         now.mono_ms < self.closes_excused_until_ms
+    }
+
+    /// Whether a broker may seem silent only because this server has not handled its requests yet.
+    pub(super) fn excuses_silence(&self, entry: &LiveEntry, now: Now) -> bool {
+        let behind_ms = self.behind_ms.max(entry.live.unread_ms());
+        let longest_ms = entry.timeout_ms.saturating_add(LONGEST_REPRIEVE_MS);
+        behind_ms.is_some_and(|behind_ms| now.mono_ms < behind_ms + BEHIND_MS)
+            && !entry.live.is_expired(longest_ms, now.mono_ms)
     }
 
     /// Returns the time in `stall_ms` that no earlier report has covered.
@@ -43,6 +59,11 @@ impl Stalls {
 }
 
 impl Table {
+    #[cfg(feature = "server")]
+    pub(in crate::route) fn note_behind(&mut self, behind_ms: u64) {
+        self.stalls.behind_ms = Some(behind_ms);
+    }
+
     /// No request was handled during the last `late_ms`. Brokers may have reconnected, so a connection
     /// that closes soon leaves its brokers in the tables as unconfirmed.
     pub(in crate::route) fn note_stall(&mut self, now: Now, late_ms: u64, effects: &mut Effects) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::row::Row;
 use super::{CHANGE_UNITS, Table};
 use crate::route::command::{
-    Effects, Event, Identity, MinBrokerIdNotice, Outcome, RemovalReason, Unregistration,
+    Effects, Event, Identity, MinBrokerIdNotice, Origin, Outcome, RemovalReason, Unregistration,
 };
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::Member;
@@ -54,10 +54,12 @@ impl Table {
     pub(super) async fn connection_gone(
         &mut self,
         now: Now,
-        conn: u64,
+        origin: Origin,
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
+        let conn = origin.conn;
+        let is_excused = origin.code == Origin::EXCUSED_CLOSE || self.stalls.excuses_close(now);
         for (cluster, addr) in self.brokers.close_spare(conn) {
             if let Some(entry) = self.next.live(&cluster, &addr).cloned() {
                 self.unconfirm_topics_of(&entry, pace).await;
@@ -68,8 +70,7 @@ impl Table {
             .owned_by(conn)
             .filter_map(|(cluster, addr)| self.next.live(cluster, addr));
         let stays = |entry: &Arc<LiveEntry>| {
-            let may_live =
-                self.stalls.excuses_close(now) || entry.live.senders.has_other_connection();
+            let may_live = is_excused || entry.live.senders.has_other_connection();
             self.brokers.has_spare(entry)
                 || may_live && !self.is_registered_at(&entry.addr, &entry.cluster)
         };

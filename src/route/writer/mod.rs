@@ -141,6 +141,12 @@ impl Writer {
             .note_stall(now, late_ms, self.effects.get_or_insert_default());
     }
 
+    /// At `behind_ms`, heartbeats or registrations had been waiting for this server for a second.
+    #[cfg(feature = "server")]
+    pub(crate) fn note_behind(&mut self, behind_ms: u64) {
+        self.table.note_behind(behind_ms);
+    }
+
     /// Notices a stall wherever it began, if the caller passes each reading of its clock here before it
     /// uses that time. `idle_ms` is the longest that it meant to sleep since the last reading. Returns
     /// whether there was a stall.

@@ -1,11 +1,45 @@
 //! What the ring has taken from a socket, and the socket's task has not taken from the ring.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::Read;
 use std::mem::take;
 use std::os::fd::OwnedFd;
 
 use super::uring::buffers::Buffer;
+
+thread_local! {
+    /// Memory of all [`Copied`] bytes of this core.
+    static COPIED_BYTES: Cell<usize> = const { Cell::new(0) };
+    static COPIED_LIMIT_BYTES: Cell<usize> = const { Cell::new(usize::MAX) };
+}
+
+/// While the inboxes of this core hold more than `bytes`, the kernel gets no buffers back. Its receives
+/// then end, and further bytes stay in their sockets until a task asks for them.
+pub(crate) fn limit_read_ahead(bytes: usize) {
+    COPIED_LIMIT_BYTES.set(bytes);
+}
+
+pub(super) fn may_read_ahead() -> bool {
+    COPIED_BYTES.get() <= COPIED_LIMIT_BYTES.get()
+}
+
+#[derive(Default)]
+pub(in crate::rt) struct Copied(VecDeque<u8>);
+
+impl Copied {
+    fn extend(&mut self, bytes: &[u8]) {
+        let before = self.0.capacity();
+        self.0.extend(bytes);
+        COPIED_BYTES.set(COPIED_BYTES.get() + self.0.capacity() - before);
+    }
+}
+
+impl Drop for Copied {
+    fn drop(&mut self) {
+        COPIED_BYTES.set(COPIED_BYTES.get() - self.0.capacity());
+    }
+}
 
 /// Holds at most one of the shared buffers, so that no peer can take those of the others.
 #[derive(Default)]
@@ -16,7 +50,7 @@ pub(in crate::rt) enum Inbox {
     /// The bytes of one receive.
     Shared(Buffer),
     /// The bytes of several receives, or bytes that had to wait.
-    Copied(Box<VecDeque<u8>>),
+    Copied(Box<Copied>),
     /// The new connections of a listener.
     Accepted(Box<VecDeque<OwnedFd>>),
 }
@@ -27,7 +61,7 @@ impl Inbox {
         match self {
             Self::Empty => 0,
             Self::Shared(buffer) => buffer.len(),
-            Self::Copied(bytes) => bytes.len(),
+            Self::Copied(bytes) => bytes.0.len(),
             Self::Accepted(sockets) => sockets.len(),
         }
     }
@@ -35,7 +69,7 @@ impl Inbox {
     pub(super) fn push_bytes(&mut self, buffer: Buffer) {
         self.release_buffer();
         match self {
-            Self::Copied(bytes) => bytes.extend(&*buffer),
+            Self::Copied(bytes) => bytes.extend(&buffer),
             _ => *self = Self::Shared(buffer),
         }
     }
@@ -43,7 +77,9 @@ impl Inbox {
     /// Moves the bytes out of the shared buffer, and gives that back to the kernel.
     pub(in crate::rt) fn release_buffer(&mut self) {
         if let Self::Shared(buffer) = self {
-            *self = Self::Copied(Box::new(buffer.to_vec().into()));
+            let mut copied = Box::<Copied>::default();
+            copied.extend(buffer);
+            *self = Self::Copied(copied);
         }
     }
 
@@ -63,7 +99,7 @@ impl Inbox {
         let (read, is_all) = match self {
             Self::Empty | Self::Accepted(_) => return 0,
             Self::Shared(buffer) => ((&buffer[..]).read(buf), true),
-            Self::Copied(bytes) => (bytes.read(buf), bytes.is_empty()),
+            Self::Copied(bytes) => (bytes.0.read(buf), bytes.0.is_empty()),
         };
         if is_all {
             *self = Self::Empty;

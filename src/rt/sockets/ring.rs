@@ -25,7 +25,7 @@ use slab::Slab;
 pub(in crate::rt) use super::uring::Mode;
 use super::uring::buffers::Buffer;
 use super::uring::{Completion, Event, Payload, Request, Uring};
-use super::{Reading, State};
+use super::{Reading, State, inbox};
 
 /// Requests that one call can submit.
 const SUBMISSIONS: u32 = 128;
@@ -85,7 +85,7 @@ impl Ring {
 
     /// Enables receives, accepts and sends. Without this the ring only reports readiness.
     pub(in crate::rt) fn provide_buffers(&mut self, count: u16) -> io::Result<()> {
-        self.uring.provide_buffers(count)
+        self.uring.provide_buffers(count, inbox::may_read_ahead)
     }
 
     pub(in crate::rt) fn free_buffers(&self) -> Option<usize> {

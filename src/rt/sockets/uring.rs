@@ -104,6 +104,8 @@ pub(super) struct Uring {
     queued: VecDeque<squeue::Entry>,
     sends: Slab<Sending>,
     pool: Option<Rc<Pool>>,
+    /// Whether the kernel may have the free buffers back.
+    may_refill: fn() -> bool,
     /// When the alarm in flight is due.
     alarm: Option<Instant>,
     /// The kernel reads this when the alarm is submitted.
@@ -164,17 +166,23 @@ impl Uring {
             queued: VecDeque::new(),
             sends: Slab::new(),
             pool: None,
+            may_refill: || true,
             alarm: None,
             alarm_delay: Box::default(),
         })
     }
 
     /// Gives the kernel `count` receive buffers. `count` must be a power of two.
-    pub(super) fn provide_buffers(&mut self, count: u16) -> io::Result<()> {
+    pub(super) fn provide_buffers(
+        &mut self,
+        count: u16,
+        may_refill: fn() -> bool,
+    ) -> io::Result<()> {
         // came with Linux 6.0, as multishot receives did
         if !self.uring.params().is_setup_single_issuer() {
             return Err(io::Error::other("Linux 6.0 is needed"));
         }
+        self.may_refill = may_refill;
         self.pool = Some(Pool::register(&self.uring, count)?);
         Ok(())
     }
@@ -335,7 +343,9 @@ impl Uring {
             self.queued.pop_front();
         }
         // Not earlier: a receive that is about to be cancelled would fill the buffers again.
-        if let Some(pool) = &self.pool {
+        if let Some(pool) = &self.pool
+            && (self.may_refill)()
+        {
             pool.publish();
         }
         true

@@ -64,11 +64,16 @@ impl Stream {
 
     /// Ready if a receive may return something. Otherwise wakes the task when that changes.
     pub(crate) fn poll_input(&self, cx: &Context<'_>) -> Poll<()> {
-        if self.watch.is_readable() || self.buffered_bytes() > 0 {
+        if self.has_input() {
             return Poll::Ready(());
         }
         self.watch.wait(cx);
         Poll::Pending
+    }
+
+    /// Whether a receive may return something.
+    pub(crate) fn has_input(&self) -> bool {
+        self.watch.is_readable() || self.buffered_bytes() > 0
     }
 
     /// Bytes that the ring has received, and the task has not taken.

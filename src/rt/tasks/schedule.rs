@@ -67,14 +67,6 @@ impl Schedule {
         self.runnable.borrow_mut()[queue as usize].push_front(id);
     }
 
-    /// Moves the tasks of `queue` that `wake` makes runnable to its front, in their order.
-    pub(in crate::rt) fn wake_ahead(&self, queue: Queue, wake: impl FnOnce()) {
-        let before = self.runnable.borrow()[queue as usize].len();
-        wake();
-        let runnable = &mut self.runnable.borrow_mut()[queue as usize];
-        runnable.rotate_left(before);
-    }
-
     /// Gives other queues than the running one a turn.
     pub(super) fn change_queue(&self) {
         self.should_change_queue.set(true);

@@ -1,4 +1,4 @@
-//! Periodic log lines, written only if there is something new: refused requests, the key-value
+//! Periodic log lines, written only if there is something new: overload, refused requests, the key-value
 //! tables, and tables that are nearly full.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use super::usage;
 use crate::route::kv::Kv;
 use crate::server::log::events;
 use crate::server::shared::Shared;
+use crate::server::shared::overload::Resource;
 
 const REFUSED_MS: u64 = 60_000;
 /// Time between two listings of the key-value tables, as in Java.
@@ -18,6 +19,8 @@ const FULL_MS: u64 = 600_000;
 pub(crate) struct Summary {
     refused: BTreeMap<&'static str, u64>,
     next_refused_ms: u64,
+    /// The shortages that the log has reported, and not yet their end.
+    is_short: [bool; Resource::ALL.len()],
     kv: Arc<Kv>,
     next_kv_ms: u64,
     next_full_ms: u64,
@@ -28,6 +31,7 @@ impl Summary {
         Self {
             refused: BTreeMap::new(),
             next_refused_ms: REFUSED_MS,
+            is_short: Default::default(),
             kv: Arc::default(),
             next_kv_ms: KV_MS,
             next_full_ms: 0,
@@ -37,6 +41,14 @@ impl Summary {
     /// Writes the lines that are due.
     pub(crate) fn log_changes(&mut self, shared: &Shared) {
         let now_ms = shared.clock.mono_ms();
+        for (resource, was_short) in Resource::ALL.into_iter().zip(&mut self.is_short) {
+            let is_short = shared.overload.is_short_of(resource, now_ms);
+            match (std::mem::replace(was_short, is_short), is_short) {
+                (false, true) => tracing::warn!("{}", resource.warning()),
+                (true, false) => tracing::info!(resource = resource.name(), "the shortage is over"),
+                _ => {}
+            }
+        }
         if now_ms >= self.next_refused_ms {
             self.next_refused_ms = now_ms + REFUSED_MS;
             for (what, count) in increases(&mut self.refused, shared.counters.refused.all()) {

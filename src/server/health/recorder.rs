@@ -141,7 +141,7 @@ impl Recorder {
         let shared = &self.shared;
         shared.lifecycle.is_stopping()
             || journal_queue::is_half_full()
-            || shared.membership.len() > shared.limits.brokers / 2
+            || shared.membership.len() > shared.membership_limit() / 2
     }
 
     /// Empties the queues into the record.

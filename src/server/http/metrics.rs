@@ -23,6 +23,7 @@ use crate::server::shared::budgets::BudgetUse;
 use crate::server::shared::counters::{
     self, CoreNumbers, LATENCY_BOUNDS_US, RequestCounts, request_counts,
 };
+use crate::server::shared::overload::Resource;
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::tally::RegistrationResult;
 use crate::wire::pace::Pace;
@@ -98,7 +99,7 @@ impl Page {
         );
         self.gauge(
             &families::CONNECTIONS_LIMIT,
-            single(shared.max_connections as f64),
+            single(shared.connection_limit() as f64),
         );
         self.counter(
             &families::CONNECTIONS_ACCEPTED_TOTAL,
@@ -186,11 +187,20 @@ impl Page {
             single(counters.upstream_queries.load(Ordering::Relaxed)),
         );
         self.counter_by(&families::REFUSED_TOTAL, counters.refused.all());
+        let is_short = |resource| {
+            shared
+                .overload
+                .is_short_of(resource, shared.clock.mono_ms())
+        };
+        self.gauge_by(
+            &families::SHEDDING_LOAD,
+            Resource::ALL.map(|resource| (resource.name(), f64::from(is_short(resource)))),
+        );
     }
 
     fn queues(&mut self, shared: &Shared) {
         let budget = |bytes: BudgetUse| (bytes.used as f64, bytes.total as f64);
-        let kept = shared.kept_bytes() as f64;
+        let kept = shared.buffers.used() as f64;
         let budgets = [
             ("large_frames", budget(shared.budgets.large_frame_bytes())),
             ("changes", budget(shared.budgets.command_bytes())),

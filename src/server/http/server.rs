@@ -13,6 +13,7 @@ use futures_util::future::join;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::runtime;
 use tokio::task::{AbortHandle, JoinSet, LocalSet, spawn_local};
@@ -30,6 +31,12 @@ use crate::server::shared::SharedRef;
 /// Open connections to one address. One more closes the oldest, so that a flood cannot keep out the
 /// probes of Kubernetes.
 const MAX_CONNECTIONS: usize = 64;
+/// Under a memory limit, one connection is allowed for each so many bytes of it, but at least the six
+/// of a browser and two for probes.
+const LIMIT_BYTES_PER_CONNECTION: usize = 8 << 20;
+const MIN_CONNECTIONS: usize = 8;
+/// Unsent bytes in a socket. Without a limit, the kernel would keep megabytes for a slow reader.
+const UNSENT_BYTES: u32 = 32 * 1024;
 /// Time limit for the header of a request, and for the pause before the next request of the
 /// connection.
 const HEADER_TIME: Duration = Duration::from_secs(10);
@@ -78,14 +85,15 @@ pub(crate) fn start(
     let shared = Arc::clone(shared);
     threads::spawn("namesrv-http", move || {
         let evictions = evict::on_request(Arc::clone(&shared));
-        run(sites, async move {
+        let connections = shared.fit_to_memory(MAX_CONNECTIONS, LIMIT_BYTES_PER_CONNECTION);
+        run(sites, connections.max(MIN_CONNECTIONS), async move {
             join(sample_history(shared, history), evictions).await;
         });
     })?;
     Ok(page)
 }
 
-fn run(sites: Vec<Site>, background: impl Future<Output = ()> + 'static) {
+fn run(sites: Vec<Site>, max_connections: usize, background: impl Future<Output = ()> + 'static) {
     rt::lower_priority();
     let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -97,7 +105,7 @@ fn run(sites: Vec<Site>, background: impl Future<Output = ()> + 'static) {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(background);
         for site in sites {
-            tasks.spawn_local(site.serve());
+            tasks.spawn_local(site.serve(max_connections));
         }
         // Tokio catches the panics of tasks. That is right only for the task of a connection.
         while let Some(result) = tasks.join_next().await {
@@ -137,12 +145,14 @@ impl Site {
         }
         let listener = bound?;
         listener.set_nonblocking(true)?;
+        SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT_BYTES)?;
+        SockRef::from(&listener).set_recv_buffer_size(HEADER_BYTES)?;
         info!("{}: http://{}/", self.name, listener.local_addr()?);
         self.listener = Some(listener);
         Ok(())
     }
 
-    async fn serve(mut self) {
+    async fn serve(mut self, max_connections: usize) {
         let listener = loop {
             match self.listener.take() {
                 Some(listener) => break listener,
@@ -165,7 +175,7 @@ impl Site {
                 continue;
             };
             connections.retain(|connection| !connection.is_finished());
-            if connections.len() == MAX_CONNECTIONS
+            if connections.len() == max_connections
                 && let Some(oldest) = connections.pop_front()
             {
                 oldest.abort();
@@ -190,7 +200,7 @@ async fn serve_connection(stream: TcpStream, router: Router) {
 mod tests {
     #[test]
     fn panic_of_a_permanent_task_reaches_the_thread() {
-        let thread = std::thread::spawn(|| super::run(Vec::new(), async { panic!("planted") }));
+        let thread = std::thread::spawn(|| super::run(Vec::new(), 1, async { panic!("planted") }));
         assert!(thread.join().is_err());
     }
 }

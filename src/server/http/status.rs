@@ -19,6 +19,7 @@ use crate::server::health::{readiness, usage};
 use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
+use crate::server::shared::overload::Resource;
 use crate::session::census::OldClients;
 use crate::wire::pace::Pace;
 
@@ -185,6 +186,10 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
     let mut problems = Vec::new();
     problems.extend(readiness::not_ready(shared).map(|reason| format!("Not ready: {reason}.")));
     problems.extend(linked.iter().map(|(text, _)| text.clone()));
+    let now_ms = shared.clock.mono_ms();
+    let is_short = |resource: &Resource| shared.overload.is_short_of(*resource, now_ms);
+    let shortages = Resource::ALL.into_iter().filter(is_short);
+    problems.extend(shortages.map(|resource| resource.warning().to_owned()));
     if report.busy > 0 {
         problems.push(format!(
             "{} refused in the last minutes because the server was overloaded.",
@@ -192,10 +197,11 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
         ));
     }
     let connections = shared.connections.load(Ordering::Relaxed);
-    if connections as f64 > shared.max_connections as f64 * NEARLY_FULL {
+    let limit = shared.connection_limit();
+    if connections as f64 > limit as f64 * NEARLY_FULL {
         problems.push(format!(
-            "{connections} of {} possible connections are in use: raise LimitNOFILE (ulimit -n).",
-            shared.max_connections
+            "{connections} of {limit} possible connections are in use: raise {}.",
+            shared.connection_limit_source()
         ));
     }
     problems.extend(usage::all(shared).filter_map(|usage| usage.warning()));

@@ -259,7 +259,7 @@ pub(crate) fn connection_ended(
         }
         EndReason::Expired => "its last broker expired".to_owned(),
         EndReason::Memory => {
-            "the server was short of memory, and this connection had kept unfinished data longest"
+            "the server was short of memory, and the peer did not read its responses or finish its request"
                 .to_owned()
         }
     };
@@ -358,6 +358,13 @@ pub(crate) fn connection_panicked(conn: u64, panic: &Panicked) {
 }
 
 /// Logs that a connection could not be accepted, most likely because no descriptor was free.
+pub(crate) fn connection_refused(peer: Option<SocketAddr>, limit: usize, source: &str) {
+    warn!(
+        peer = shown(peer),
+        limit, "connection refused: all are in use and none is idle; raise {source}"
+    );
+}
+
 pub(crate) fn accept_failed(error: &io::Error) {
     warn!(
         %error,

@@ -27,7 +27,7 @@ pub(super) fn table_changed(shared: &Shared, event: Event) {
     }
     let is_membership = matches!(event, Event::BrokerJoined(_) | Event::BrokerLeft(..));
     // Without a status page nobody empties this queue, so its length is limited.
-    if is_membership && shared.membership.len() < shared.limits.brokers {
+    if is_membership && shared.membership.len() < shared.membership_limit() {
         let time = shared.clock.now().wall_ms;
         shared.membership.push((time, event));
     }

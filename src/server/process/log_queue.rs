@@ -14,6 +14,8 @@ use super::escape::escape_controls;
 
 /// Lines that may wait for the disk or for the reader of standard error.
 const WAITING_LINES: usize = 16 * 1024;
+/// Their memory. Usual lines reach the other limit first.
+const WAITING_BYTES: u64 = 4 << 20;
 /// How long the end of the process waits for the log.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the status page reports a loss.
@@ -24,6 +26,7 @@ pub(crate) static LOG_QUEUE: LazyLock<LogQueue> = LazyLock::new(|| LogQueue::new
 pub(crate) struct LogQueue {
     sender: Sender<Entry>,
     receiver: Receiver<Entry>,
+    waiting_bytes: AtomicU64,
     dropped: AtomicU64,
     /// Seconds since 1970.
     last_drop_at: AtomicI64,
@@ -43,6 +46,7 @@ impl LogQueue {
         Self {
             sender,
             receiver,
+            waiting_bytes: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             last_drop_at: AtomicI64::new(0),
             reported: AtomicU64::new(0),
@@ -80,9 +84,13 @@ impl LogQueue {
         };
         for entry in iter::once(first).chain(self.receiver.try_iter().take(WAITING_LINES)) {
             match entry {
-                Entry::Line(line) => target
-                    .write_all(&line)
-                    .unwrap_or_else(|_| self.count_drop()),
+                Entry::Line(line) => {
+                    self.waiting_bytes
+                        .fetch_sub(line.len() as u64, Ordering::Relaxed);
+                    target
+                        .write_all(&line)
+                        .unwrap_or_else(|_| self.count_drop());
+                }
                 Entry::Flush(done) => {
                     self.report_drops(target);
                     let _ = done.send(());
@@ -121,7 +129,10 @@ impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
         let escaped = [escape_controls(&text).as_bytes(), b"\n"].concat();
-        if self.sender.try_send(Entry::Line(escaped)).is_err() {
+        let bytes = escaped.len() as u64;
+        let is_full = self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed) >= WAITING_BYTES;
+        if is_full || self.sender.try_send(Entry::Line(escaped)).is_err() {
+            self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.count_drop();
         }
         Ok(line.len())
@@ -145,6 +156,16 @@ mod tests {
         let mut text = Vec::new();
         queue.write_batch(&mut text);
         String::from_utf8(text).unwrap()
+    }
+
+    #[test]
+    fn long_lines_are_limited_by_their_memory() {
+        let (mut queue, line) = (&LogQueue::new(100), vec![b'x'; 1 << 20]);
+        for dropped in [1, 2] {
+            assert!((0..5).all(|_| queue.write_all(&line).is_ok()));
+            assert_eq!(queue.dropped_lines(), dropped);
+            queue.write_batch(&mut io::sink());
+        }
     }
 
     #[test]

@@ -9,12 +9,8 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
+use super::tuning::{CLOSES_PER_SLICE, WAITING_CLOSES};
 use crate::rt;
-
-/// Limit of sockets that wait to be closed on one core. Further ones are closed at once.
-const WAITING_CLOSES: usize = 2048;
-/// Sockets that are closed between two checks for requests.
-const CLOSES_PER_SLICE: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Closing {

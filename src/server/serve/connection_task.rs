@@ -10,17 +10,26 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use super::core::{Core, LimitedLine};
-use super::link::{Link, Mail};
+use super::job_queue::WantedTurn;
+use super::link::{Link, Mail, Reservation};
+use super::tuning::{SOCKET_CHECK_MS, SWEEP_MS};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::route::Now;
+use crate::route::command::Origin;
 use crate::rt::{self, Queue, Span, Stream};
 use crate::server::log::events;
 use crate::server::remote::upstream;
+use crate::server::shared::buffers::Pressure;
 use crate::session::Env;
+use crate::session::access::needed_role;
+use crate::settings::accounts::Role;
 use crate::transport::{Failure, Opening, Transport};
 use crate::wire::codes::{request, response};
 
-pub(super) mod sending;
+mod buffers;
+mod lateness;
+mod sending;
+mod transport;
 
 /// Serves a connection until it ends. Not an `async fn`, which would keep its arguments beside the
 /// task that they move into.
@@ -41,6 +50,9 @@ pub(crate) fn serve(
         is_broken: false,
         is_slow_reader: false,
         now: Now::default(),
+        pressure: Pressure::None,
+        memory: buffers::Memory::default(),
+        lateness: lateness::Lateness::default(),
         waiting_since_us: VecDeque::new(),
     };
     task.link.address.set(task.peer().map(|peer| peer.ip()));
@@ -52,7 +64,7 @@ pub(crate) fn serve(
                 Some(reason) => break reason,
                 // Large frames are received one after the other. In turns, hundreds of them would use up
                 // their memory while none is complete, and the requests behind them would all wait.
-                None if task.queue() == Queue::Background => rt::yield_to_other_queues().await,
+                None if task.connection.is_receiving_frame() => rt::yield_to_other_queues().await,
                 None => rt::yield_if_needed().await,
             }
         };
@@ -61,22 +73,26 @@ pub(crate) fn serve(
     }
 }
 
-pub(super) struct Task {
-    pub(super) core: Rc<Core>,
-    pub(super) link: Rc<Link>,
-    pub(super) connection: Connection,
-    pub(super) transport: Transport,
+struct Task {
+    core: Rc<Core>,
+    link: Rc<Link>,
+    connection: Connection,
+    transport: Transport,
     /// When a PROXY header or a handshake that has begun must be complete.
-    pub(super) open_until_ms: u64,
+    open_until_ms: u64,
     /// The client's address, if a trusted proxy has named it.
-    pub(super) client: Option<SocketAddr>,
-    pub(super) stream: Stream,
+    client: Option<SocketAddr>,
+    stream: Stream,
     /// The socket has failed.
     is_broken: bool,
     /// The unsent bytes wait for the peer to read, so they say nothing about the network.
     is_slow_reader: bool,
     /// The time at which the current turn began.
-    pub(super) now: Now,
+    now: Now,
+    /// How full the buffers of the process were then.
+    pressure: Pressure,
+    memory: buffers::Memory,
+    lateness: lateness::Lateness,
     /// Arrival times of the requests that wait for the writer, a job or another server.
     waiting_since_us: VecDeque<u64>,
 }
@@ -84,25 +100,25 @@ pub(super) struct Task {
 /// Cleans up when the task ends, also after a panic.
 impl Drop for Task {
     fn drop(&mut self) {
-        self.release();
+        self.release(false);
         self.core.count_closed_socket();
     }
 }
 
 impl Task {
     /// Ends the connection. The writer learns of that at once, even if the socket is closed later.
-    fn close(mut self, reason: EndReason) {
+    fn close(self, reason: EndReason) {
         let core = Rc::clone(&self.core);
         let is_finished = reason == EndReason::Closed && self.connection.unhandled_bytes() == 0;
         let open = core.shared.connections.load(Ordering::Relaxed);
-        if is_finished && core.closing.has_room(open, core.shared.max_connections) {
-            self.release();
+        self.release(self.is_close_excused(reason));
+        if is_finished && core.closing.has_room(open, core.shared.connection_limit()) {
             core.closing.push(Box::new(self));
         }
     }
 
     /// Releases all that the connection holds except its socket, unless that has been done.
-    fn release(&mut self) {
+    fn release(&self, is_excused: bool) {
         let core = &self.core;
         if !core.links.borrow().contains_key(&self.link.id) {
             return;
@@ -112,12 +128,15 @@ impl Task {
         if self.transport.is_tls() {
             core.shared.budgets.release_tls_connection();
         }
-        core.release_buffered_bytes(&self.link);
+        self.release_memory();
         core.shared
             .backlog
             .update(self.link.bytes_under_way.get(), 0, 0);
-        core.keep_frame_memory(self.link.id, 0, false);
-        core.remove(self.link.id, self.connection.end_command());
+        let mut end_command = self.connection.end_command();
+        if let Some(envelope) = end_command.as_mut().filter(|_| is_excused) {
+            envelope.origin.code = Origin::EXCUSED_CLOSE;
+        }
+        core.remove(self.link.id, end_command);
     }
 
     /// Does what is possible now. Returns `Ready(None)` if there may be more to do, and `Pending`
@@ -127,6 +146,8 @@ impl Task {
         ready!(self.stream.poll_sent(cx));
         let began_us = self.core.shared.clock.mono_us();
         self.now = self.core.now_at(began_us);
+        self.pressure = self.core.shared.buffers.pressure();
+        self.note_lateness();
         self.connection.lend(self.core.spare.take());
         let queue = self.queue();
         let turn = match self.work(cx) {
@@ -137,7 +158,10 @@ impl Task {
             Poll::Ready(Ok(ended)) => Poll::Ready(ended),
             Poll::Pending => Poll::Pending,
         };
-        self.core.spare.set(self.connection.reclaim());
+        let spare = self.connection.reclaim();
+        if spare.buf.capacity() <= self.core.spare_limit_bytes {
+            self.core.spare.set(spare);
+        }
         if turn.is_pending() {
             self.stream.pause(cx);
             if self.connection.waiting_requests() == 0 {
@@ -148,30 +172,37 @@ impl Task {
             rt::move_to(self.queue());
         }
         self.account();
-        self.count_responses(began_us);
+        let has_responded = self.count_responses(began_us);
+        self.count_memory(has_responded);
         turn
     }
 
-    /// Receiving a large frame is background work, like parsing it.
+    /// Receiving a large frame is background work, like parsing it. So is the rest of a long response.
     fn queue(&self) -> Queue {
-        match self.connection.is_receiving_frame() {
+        match self.connection.is_receiving_frame() || self.connection.is_behind() {
             true => Queue::Background,
             false => Queue::Default,
         }
     }
 
-    /// Counts the responses of this turn, which began at `began_us`.
-    fn count_responses(&mut self, began_us: u64) {
+    /// Counts the responses of this turn, which began at `began_us`. Returns whether it had any.
+    fn count_responses(&mut self, began_us: u64) -> bool {
         let (tally, numbers) = (&self.core.tally, &self.core.own_shared().numbers);
         let waiting = &mut self.waiting_since_us;
         let responses = tally.take_answered();
-        if !responses.is_empty() {
+        let has_responded = !responses.is_empty();
+        if has_responded {
             let now_us = self.core.shared.clock.mono_us();
             for (kind, count) in responses {
-                if kind.response == Some(response::SYSTEM_BUSY)
-                    && kind.request == request::GET_BROKER_CLUSTER_INFO
-                {
-                    self.core.shared.counters.refused.add_many("poll", count);
+                if kind.response == Some(response::SYSTEM_BUSY) {
+                    let refused = &self.core.shared.counters.refused;
+                    match kind.request {
+                        request::GET_BROKER_CLUSTER_INFO => refused.add_many("poll", count),
+                        code if needed_role(code) == Role::Client => {
+                            refused.add_many("read", count)
+                        }
+                        _ => {}
+                    }
                 }
                 if !kind.waited {
                     numbers.add_answered(kind, count, now_us - began_us);
@@ -187,6 +218,7 @@ impl Task {
         }
         let waiting_requests = self.connection.waiting_requests();
         self.waiting_since_us.resize(waiting_requests, began_us);
+        has_responded
     }
 
     fn record_tally(&self) {
@@ -228,12 +260,13 @@ impl Task {
             return self.end_turn(cx);
         }
         self.flush(cx)?;
-        if self.now.mono_ms >= self.open_until_ms {
+        if self.now.mono_ms >= self.opening_deadline_ms() {
             let reason = EndReason::Transport(Failure::TooSlow);
             return Poll::Ready(Ok(Some(reason)));
         }
-        let limits = &self.core.shared.limits;
+        let limits = self.core.shared.buffers.limits(self.pressure);
         match self.connection.next_step(self.now.mono_ms, limits) {
+            Step::Proceed if self.must_await_acknowledgement() => Poll::Pending,
             Step::Proceed => {
                 self.handle(&[]);
                 Poll::Ready(Ok(None))
@@ -242,6 +275,7 @@ impl Task {
             Step::End(EndReason::Transport(_)) if self.connection.has_outstanding() => {
                 Poll::Pending
             }
+            Step::End(EndReason::Closed | EndReason::Stopping) if self.lingers() => Poll::Pending,
             Step::End(reason) => {
                 if reason == EndReason::Closed {
                     // The peer may be gone already.
@@ -271,14 +305,15 @@ impl Task {
         if events.is_none() {
             return Poll::Ready(Ok(Some(EndReason::Stuck)));
         }
-        if let Some(bytes) = events.memory {
-            let granted = self.core.ask_frame_memory(self.link.id, bytes);
-            if granted > 0 {
-                self.grant(granted);
-                return Poll::Ready(Ok(None));
-            }
+        let of_record = || self.wanted_record_bytes().filter(|_| events.bytes);
+        if let Some(bytes) = events.memory.or_else(of_record) {
+            return match self.ask_frame_memory(bytes) {
+                true => Poll::Ready(Ok(None)),
+                false => Poll::Pending,
+            };
         }
-        if events.bytes && !matches!(self.transport, Transport::TlsBusy { .. }) {
+        let is_busy = matches!(self.transport, Transport::TlsBusy { .. });
+        if events.bytes && !is_busy && !self.must_await_acknowledgement() {
             ready!(self.receive(cx))?;
             if !self.queue_batch() {
                 self.flush(cx)?;
@@ -286,18 +321,6 @@ impl Task {
             return self.end_turn(cx);
         }
         Poll::Pending
-    }
-
-    fn grant(&mut self, bytes: usize) {
-        self.connection.grant(bytes);
-        let Some(frame) = self.connection.large_frame() else {
-            return;
-        };
-        let total_bytes = frame.total_bytes();
-        if self.core.may_reserve_whole_frame(self.link.id, total_bytes) {
-            frame.reserve_all();
-        }
-        rt::map_pages(frame.untouched_room());
     }
 
     /// Ends a turn that has offered its responses to the socket. Usually the next turn would only
@@ -323,7 +346,8 @@ impl Task {
         } else {
             let core = Rc::clone(&self.core);
             let mut buffer = core.receive_buffer.borrow_mut();
-            let received = ready!(self.stream.poll_recv(cx, &mut buffer))?;
+            let room = &mut buffer[..self.receivable_bytes()];
+            let received = ready!(self.stream.poll_recv(cx, room))?;
             self.handle_received(&mut buffer[..received]);
             received
         };
@@ -346,7 +370,7 @@ impl Task {
     }
 
     /// Handles the requests in `received` and those that had to wait.
-    pub(super) fn handle(&mut self, mut received: &[u8]) {
+    fn handle(&mut self, mut received: &[u8]) {
         while let Some(action) = self.call(|connection, env| connection.handle(&mut received, env))
         {
             self.perform(Some(action));
@@ -361,12 +385,14 @@ impl Task {
             Mail::UpstreamReplied(reply) => {
                 self.call(|connection, env| connection.upstream_replied(reply, env));
             }
-            Mail::JobDone(done) => {
+            Mail::JobRefused(job) => self.call(|connection, env| connection.job_refused(&job, env)),
+            Mail::JobDone(done, memory) => {
+                self.memory.reservations.extend(memory);
                 let action = self.call(|connection, env| connection.job_done(done, env));
                 self.perform(action);
             }
             Mail::SendFellShort(short) => self.take_back(*short),
-            Mail::PollTurn => self.respond_to_poll(),
+            Mail::Turn(memory) => self.take_turn(memory),
             Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
             Mail::Granted(bytes) => self.grant(bytes),
             Mail::BrokerExpired => self.connection.broker_expired(),
@@ -375,16 +401,22 @@ impl Task {
         }
     }
 
-    /// Other lists may have caused a backlog since the poll got its turn. It then waits for another.
-    fn respond_to_poll(&mut self) {
-        let (backlog, now_ms) = (&self.core.shared.backlog, self.now.mono_ms);
-        if let Some(received_ms) = self.connection.poll_received_ms()
-            && !backlog.delays(received_ms, now_ms)
-        {
-            backlog.end_wait(received_ms, now_ms);
-            self.link.poll_ticket.set(None);
-            let action = self.call(Connection::answer_poll);
+    fn take_turn(&mut self, memory: Option<Reservation>) {
+        self.link.turn_ticket.set(None);
+        let refuses_polls = memory.is_none();
+        self.memory.reservations.extend(memory);
+        // A refusal applies to the reads behind the first too, so that their waits do not add up.
+        while self.connection.wants_turn() {
+            let action = self.call(|connection, env| {
+                connection.answer_poll(&Env {
+                    refuses_polls,
+                    ..*env
+                })
+            });
             self.perform(action);
+            if !refuses_polls {
+                break;
+            }
         }
     }
 
@@ -392,14 +424,16 @@ impl Task {
         let core = &self.core;
         match action {
             None => {}
-            Some(Action::Run(job)) => core.jobs.push(Rc::clone(&self.link), job),
+            Some(Action::Run(job)) => {
+                self.link.queued_ms.set(self.now.mono_ms);
+                core.jobs.push(Rc::clone(&self.link), job);
+            }
             Some(Action::UpstreamQuery(query)) => {
                 upstream::ask(&core.shared, core.upstream.as_ref(), query)
             }
             Some(Action::Submit(envelope)) => {
                 if let Err(envelope) = core.submit(envelope) {
-                    core.shared.counters.refused.add("change");
-                    self.call(|connection, env| connection.command_refused(envelope.origin, env));
+                    self.refuse_command(&envelope);
                 }
             }
         }
@@ -408,14 +442,15 @@ impl Task {
     /// Calls `call` with the newest snapshot.
     fn call<T>(&mut self, call: impl FnOnce(&mut Connection, &Env<'_>) -> T) -> T {
         let shared = &self.core.shared;
+        self.core.tally.room_bytes.set(self.room_bytes());
         self.core.with_snapshot(|snapshot| {
             let env = Env {
                 snapshot,
-                limits: &shared.limits,
+                limits: shared.buffers.limits(self.pressure),
                 keys: &shared.keys,
                 now: self.now,
                 leaving: shared.lifecycle.has_announced_stop(),
-                refuses_polls: shared.backlog.is_long(),
+                refuses_polls: false,
                 cluster_test: self.core.upstream.is_some(),
                 skips_unchanged: true,
                 tally: Some(&self.core.tally),
@@ -424,24 +459,26 @@ impl Task {
         })
     }
 
-    /// Updates the deadline, the memory and the poll of the connection until its next turn.
-    fn account(&self) {
+    /// Records what the connection waits for until its next turn.
+    fn account(&mut self) {
+        let is_paused = self.note_delays();
         let (core, link, connection) = (&self.core, &self.link, &self.connection);
-        let mut deadline_ms = connection.deadline_ms(self.now.mono_ms);
-        if link.bytes_under_way.get() > 0 {
-            // No event tells that the peer's window has closed.
-            deadline_ms = deadline_ms.min(self.now.mono_ms + 1);
+        let now_ms = self.now.mono_ms;
+        let mut deadline_ms = connection
+            .deadline_ms(now_ms)
+            .min(self.opening_deadline_ms());
+        if link.bytes_under_way.get() > 0 || self.has_unacknowledged() {
+            // No event tells that the peer's window has closed, or that it has acknowledged bytes.
+            deadline_ms = deadline_ms.min(now_ms + SOCKET_CHECK_MS);
+        } else if is_paused {
+            deadline_ms = deadline_ms.min(now_ms + SWEEP_MS);
         }
-        core.deadlines
-            .set(link, deadline_ms.min(self.open_until_ms));
-        if let Some(received_ms) = connection.poll_received_ms() {
-            core.jobs.push_poll(Rc::clone(link), received_ms);
+        core.deadlines.set(link, deadline_ms);
+        if connection.wants_turn() {
+            let (since_ms, bytes) = (now_ms, connection.turn_bytes());
+            core.jobs.push_turn(link, WantedTurn { since_ms, bytes });
         }
         link.evictable_since_ms.set(connection.evictable_since_ms());
-        let granted = connection.granted_bytes();
-        core.keep_frame_memory(link.id, granted, connection.is_receiving_frame());
-        let wrapped_bytes = self.transport.kept_bytes() + self.stream.buffered_bytes();
-        core.count_buffered_bytes(link, connection, wrapped_bytes, self.now.mono_ms);
     }
 
     fn report(&self, reason: EndReason) {

@@ -18,6 +18,7 @@ use super::evict::Evictions;
 use super::job_queue::Jobs;
 use super::link::{Link, Mail};
 use super::parcels::Parcels;
+use super::tuning::{RECEIVE_BYTES, SPARE_BYTES};
 use super::unsent::UnsentBodies;
 use crate::connection::EndReason;
 use crate::connection::memory::FrameMemory;
@@ -28,18 +29,12 @@ use crate::route::table::stall::CLOSING_STALL_MS;
 use crate::rt;
 use crate::server::log::line_limit::LineLimit;
 use crate::server::remote::upstream::QuerySender;
+use crate::server::shared::budgets::CommandCost;
 use crate::server::shared::{CoreShared, SharedRef};
 use crate::session::census::{Capacity, Counter};
 use crate::session::tally::Tally;
 use crate::transport::Failure;
 use crate::wire::reply::Output;
-
-/// Size of one receive. Only parts of large frames are received into other buffers.
-const RECEIVE_BYTES: usize = 64 * 1024;
-
-/// Time between two sweeps of a core without connections. Also the longest time for which it keeps
-/// an old snapshot in memory.
-pub(crate) const IDLE_SWEEP_MS: u64 = 2000;
 
 type Handle = Cache<Arc<arc_swap::ArcSwap<Snapshot>>, Arc<Snapshot>>;
 
@@ -48,8 +43,19 @@ type Handle = Cache<Arc<arc_swap::ArcSwap<Snapshot>>, Arc<Snapshot>>;
 pub(crate) enum LimitedLine {
     /// A request was refused.
     Refusal,
-    /// A connection was closed.
+    /// A connection was closed or refused.
     Connection,
+}
+
+/// Waits whose length shows that heartbeats or registrations lie unread.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Wait {
+    /// Of a probe in the queue of connections.
+    DefaultQueue,
+    /// Of a probe in the queue of long work.
+    BackgroundQueue,
+    /// Of large frames, until none waits any more.
+    FrameMemory,
 }
 
 pub(crate) struct Core {
@@ -61,6 +67,8 @@ pub(crate) struct Core {
     pub(crate) plain: Cell<Vec<u8>>,
     /// An empty output buffer, lent to the connection that is running.
     pub(crate) spare: Cell<Output>,
+    /// A larger buffer is freed after its use.
+    pub(super) spare_limit_bytes: usize,
     pub(super) parcels: Rc<Parcels>,
     pub(crate) jobs: Jobs,
     pub(crate) frame_memory: RefCell<FrameMemory>,
@@ -75,15 +83,17 @@ pub(crate) struct Core {
     pub(crate) deadlines: Deadlines,
     pub(super) evictions: RefCell<Evictions>,
     pub(super) closing: Closing,
-    /// When the task that sweeps should run next. If it is much later, the core has stood still.
-    pub(super) sweeper_due_ms: Cell<u64>,
+    /// For each [`Wait`], when it began, unless it is over.
+    waits: [Cell<Option<u64>>; 3],
+    /// When reads were last seen to wait for the CPU for more than a second.
+    pub(super) late_ms: Cell<u64>,
     /// The waker of each listener's task, by the index of the listener.
     pub(super) acceptors: RefCell<BTreeMap<usize, Waker>>,
     /// Wakes the task that sweeps an idle core, when the core gets a connection or the process
     /// begins to stop.
     pub(crate) sweeper: Cell<Option<Waker>>,
     /// Wall clock minus monotonic clock.
-    wall_offset_ms: Cell<i64>,
+    pub(super) wall_offset_ms: Cell<i64>,
     /// Connections in a TLS handshake, the oldest connection first.
     handshakes: RefCell<BTreeSet<u64>>,
     /// One for each [`LimitedLine`].
@@ -97,14 +107,21 @@ impl Core {
     pub(crate) fn new(index: usize, shared: SharedRef, upstream: Option<QuerySender>) -> Self {
         let snapshot = RefCell::new(Cache::new(Arc::clone(&shared.published)));
         let all = shared.cores.iter().map(|core| Arc::clone(&core.census));
-        let counter = Counter::new(Capacity::of_one_in(shared.cores.len())).among(all.collect());
+        let cores = shared.cores.len();
+        // Below 256 MiB, the tables of clients shrink with the memory limit.
+        let census_parts = 32 / shared.fit_to_memory(32, 8 << 20).max(1);
+        let spare_limit_bytes = shared.fit_to_memory(SPARE_BYTES, 128 * cores);
+        rt::limit_read_ahead(shared.limits.kept_total_bytes / 8 / cores);
+        let counter = Counter::new(Capacity::of_one_in(cores * census_parts)).among(all.collect());
         let census = &shared.cores[index].census;
         census.get_or_init(|| Arc::clone(counter.census()));
         Self {
             index,
             evictions: RefCell::default(),
             closing: Closing::default(),
-            sweeper_due_ms: Cell::new(u64::MAX),
+            waits: Default::default(),
+            late_ms: Cell::new(0),
+            spare_limit_bytes,
             acceptors: RefCell::default(),
             sweeper: Cell::default(),
             wall_offset_ms: Cell::new(shared.clock.now().wall_offset_ms()),
@@ -113,7 +130,7 @@ impl Core {
             receive_buffer: RefCell::new(vec![0; RECEIVE_BYTES]),
             plain: Cell::default(),
             spare: Cell::default(),
-            parcels: Parcels::new(Arc::clone(&shared), index),
+            parcels: Parcels::new(Arc::clone(&shared), index, spare_limit_bytes),
             jobs: Jobs::default(),
             frame_memory: RefCell::default(),
             bodies: UnsentBodies::new(shared.hasher.clone()),
@@ -186,8 +203,8 @@ impl Core {
     /// Sends a command to the writer, after the waiting ends of connections.
     pub(crate) fn submit(&self, envelope: Envelope) -> Result<(), Envelope> {
         let has_room = self.commands_in_flight.get() < self.shared.writer_inbox.command_capacity();
-        let parsed = envelope.command.size_bytes();
-        if !self.flush_gone() || !has_room || !self.shared.budgets.try_reserve_command(parsed) {
+        let cost = CommandCost::of(&envelope.command);
+        if !self.flush_gone() || !has_room || !self.shared.budgets.try_reserve(cost) {
             return Err(envelope);
         }
         if matches!(envelope.command, Command::Persist(_)) {
@@ -195,7 +212,7 @@ impl Core {
             self.report_stall();
         }
         self.send_to_writer(envelope)
-            .inspect_err(|_| self.shared.budgets.release_command(parsed))?;
+            .inspect_err(|_| self.shared.budgets.release(cost))?;
         self.commands_in_flight.update(|commands| commands + 1);
         Ok(())
     }
@@ -225,11 +242,7 @@ impl Core {
 
     /// Tells the writer if this core is so late that brokers may have given up their connections.
     pub(super) fn report_stall(&self) {
-        let late_ms = self
-            .shared
-            .clock
-            .mono_ms()
-            .saturating_sub(self.sweeper_due_ms.get());
+        let late_ms = self.own_shared().stalled_ms(self.shared.clock.mono_ms());
         if late_ms >= CLOSING_STALL_MS {
             self.shared.writer_inbox.report_core_stall(late_ms);
         }
@@ -258,26 +271,13 @@ impl Core {
         self.links.borrow().values().for_each(act);
     }
 
-    /// Regular work: closes connections that are silent or keep too much memory, and wakes those
-    /// whose deadline has passed.
-    pub(crate) async fn sweep(&self) {
-        // Drops the old snapshot, which an idle core would otherwise keep in memory.
-        self.with_snapshot(|_| ());
-        let now = self.shared.clock.now();
-        self.wall_offset_ms.set(now.wall_offset_ms());
-        if self.index == 0 {
-            self.shared.backlog.fade();
-        }
-        if !self.has_descriptors_to_spare() {
-            // A listener without new connections has not noticed that.
-            self.wake_acceptors();
-        }
-        self.close_stalled_frames();
-        self.evict_over_budget();
-        let wake = || {
-            self.deadlines
-                .wake_overdue(&self.links.borrow(), now.mono_ms)
-        };
+    pub(super) fn waiting_since_ms(&self, wait: Wait) -> &Cell<Option<u64>> {
+        &self.waits[wait as usize]
+    }
+
+    /// Wakes the connections whose deadline has passed.
+    pub(super) async fn wake_overdue(&self, now_ms: u64) {
+        let wake = || self.deadlines.wake_overdue(&self.links.borrow(), now_ms);
         while !wake() {
             rt::yield_to_io().await;
         }

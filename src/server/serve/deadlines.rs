@@ -9,11 +9,7 @@ use std::rc::Rc;
 use ahash::RandomState;
 
 use super::link::Link;
-
-/// Time between two checks of silent connections.
-pub(crate) const SWEEP_MS: u64 = 250;
-/// Overdue connections that are woken without a pause.
-const PER_SLICE: usize = 256;
+use super::tuning::{SWEEP_MS, WAKES_PER_SLICE};
 
 /// Each entry is a time and the connection to check at that time. Of a connection's entries, only the
 /// one at [`Link::next_check_ms`] counts. The others are ignored, and removed when their time comes.
@@ -41,7 +37,7 @@ impl Deadlines {
         links: &HashMap<u64, Rc<Link>, RandomState>,
         now_ms: u64,
     ) -> bool {
-        for _ in 0..PER_SLICE {
+        for _ in 0..WAKES_PER_SLICE {
             let Some((time_ms, conn)) = self.next(now_ms) else {
                 return true;
             };

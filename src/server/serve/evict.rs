@@ -8,14 +8,8 @@ use std::rc::Rc;
 use ahash::RandomState;
 
 use super::link::{Link, Mail};
+use super::tuning::{CONNECTIONS_PER_CHOSEN, CONNECTIONS_PER_PAUSE_MS, IDLE_MS};
 use crate::connection::EndReason;
-
-/// A connection without a request for this long is idle.
-const IDLE_MS: u64 = 1000;
-/// A search visits all connections of the core. So it chooses up to one in this many.
-const CONNECTIONS_PER_CHOSEN: usize = 64;
-/// After a search, the next one waits a millisecond for each so many connections.
-const CONNECTIONS_PER_PAUSE_MS: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct Evictions {

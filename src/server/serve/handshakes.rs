@@ -16,17 +16,8 @@ use futures_util::future::{Either, select};
 use super::core::Core;
 use super::handshake_step::HandshakeStep;
 use super::link::{Link, Mail};
+use super::tuning::{FLOOD_STEPS, FLOOD_TIME, HANDSHAKE_PAUSE, THREAD_TIMEOUT};
 use crate::rt::{self, IdleThread};
-
-/// So many steps within [`FLOOD_TIME`] are a flood. Fewer delay less than 1 % of the route reads.
-const FLOOD_STEPS: usize = 8;
-const FLOOD_TIME: Duration = Duration::from_secs(1);
-/// If the thread has not finished a step within this time, the CPU has no idle time. Then the core
-/// computes steps itself, so that clients can still connect.
-const THREAD_TIMEOUT: Duration = Duration::from_millis(10);
-/// While the thread is late, the core computes for this long and then pauses for as long. Without
-/// pauses a flood would leave no idle time, and the thread would stay late.
-const PAUSE: Duration = Duration::from_millis(2);
 
 impl Core {
     pub(crate) async fn shake_hands(self: Rc<Self>) {
@@ -78,10 +69,10 @@ impl Core {
             }
             loop {
                 let start = Instant::now();
-                while start.elapsed() < PAUSE {
+                while start.elapsed() < HANDSHAKE_PAUSE {
                     self.compute_next_step().await;
                 }
-                rt::sleep(PAUSE).await;
+                rt::sleep(HANDSHAKE_PAUSE).await;
             }
         });
         if let Either::Left((done, _)) = select(pin!(thread.run(step)), while_late).await

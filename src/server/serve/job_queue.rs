@@ -4,21 +4,28 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use super::handshake_step::HandshakeStep;
 use super::link::{Link, Ticket};
+use crate::route::snapshot::Snapshot;
 use crate::session::jobs::{BodyJob, Job};
 
-/// Each connection has at most one job and one poll. They are removed when their connection ends.
+/// Each connection has at most one job and one turn. They are removed when their connection ends.
 #[derive(Default)]
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
-    /// Waiting polls of the broker list (106), each with the time of its arrival in milliseconds.
-    pub(crate) polls: Waiting<u64>,
+    pub(crate) turns: Waiting<WantedTurn>,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,
+}
+
+pub(crate) struct WantedTurn {
+    pub(super) since_ms: u64,
+    /// The memory of the response, without its shared parts.
+    pub(super) bytes: usize,
 }
 
 pub(crate) struct Waiting<J> {
@@ -45,12 +52,13 @@ impl Jobs {
         }
     }
 
-    /// Queues the poll of a connection. One that was queued before keeps its position.
-    pub(crate) fn push_poll(&self, connection: Rc<Link>, received_ms: u64) {
-        let earlier = connection.poll_ticket.get();
-        let ticket = earlier.unwrap_or_else(|| self.take_ticket());
-        connection.poll_ticket.set(Some(ticket));
-        self.polls.push(ticket, connection, received_ms);
+    /// Asks for a turn, unless the connection is already waiting for one.
+    pub(crate) fn push_turn(&self, connection: &Rc<Link>, wanted: WantedTurn) {
+        if connection.turn_ticket.get().is_none() {
+            let ticket = self.take_ticket();
+            connection.turn_ticket.set(Some(ticket));
+            self.turns.push(ticket, Rc::clone(connection), wanted);
+        }
     }
 
     pub(crate) fn push_handshake(&self, connection: Rc<Link>, step: Box<HandshakeStep>) {
@@ -83,8 +91,8 @@ impl Jobs {
             self.bodies.jobs.borrow_mut().remove(&ticket);
             self.handshakes.jobs.borrow_mut().remove(&ticket);
         }
-        if let Some(ticket) = connection.poll_ticket.take() {
-            self.polls.jobs.borrow_mut().remove(&ticket);
+        if let Some(ticket) = connection.turn_ticket.take() {
+            self.turns.jobs.borrow_mut().remove(&ticket);
         }
     }
 }
@@ -101,13 +109,17 @@ impl<J> Waiting<J> {
         self.wait_for(|| self.pop()).await
     }
 
-    /// Waits for a job, and leaves it in the queue.
-    pub(crate) async fn peek(&self) -> J
-    where
-        J: Copy,
-    {
-        self.wait_for(|| Some(self.jobs.borrow().first_key_value()?.1.1))
+    /// Waits for a job, and returns what `inspect` finds. The job stays in the queue.
+    pub(crate) async fn peek<T>(&self, inspect: impl Fn(&J) -> T) -> T {
+        self.wait_for(|| Some(inspect(&self.jobs.borrow().first_key_value()?.1.1)))
             .await
+    }
+
+    /// When the oldest job was queued. It is at one of the two ends.
+    pub(crate) fn oldest_ms(&self) -> Option<u64> {
+        let jobs = self.jobs.borrow();
+        let ends = jobs.values().take(1).chain(jobs.values().next_back());
+        ends.map(|(connection, _)| connection.queued_ms.get()).min()
     }
 
     pub(crate) fn pop(&self) -> Option<(Rc<Link>, J)> {
@@ -131,6 +143,13 @@ impl<J> Waiting<J> {
 }
 
 impl Waiting<BodyJob> {
+    /// Makes the jobs let go of older snapshots.
+    pub(crate) fn renew(&self, snapshot: &Arc<Snapshot>) {
+        for (_, job) in self.jobs.borrow_mut().values_mut() {
+            job.renew(Arc::clone(snapshot));
+        }
+    }
+
     /// Removes and returns all jobs with a ticket before `end` that need the same response as
     /// `wanted`.
     pub(crate) fn take_same(&self, wanted: &BodyJob, end: Ticket) -> Vec<(Rc<Link>, BodyJob)> {
@@ -146,8 +165,6 @@ impl Waiting<BodyJob> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use ahash::RandomState;
 
     use super::*;
@@ -166,18 +183,6 @@ mod tests {
         let connection = Rc::new(Link::new(conn));
         jobs.push(Rc::clone(&connection), Job::Body(job(kind)));
         connection
-    }
-
-    #[test]
-    fn a_poll_that_waits_again_stays_before_younger_ones() {
-        let jobs = Jobs::default();
-        let [old, young] = [1, 2].map(|conn| Rc::new(Link::new(conn)));
-        jobs.push_poll(Rc::clone(&old), 10);
-        jobs.push_poll(young, 20);
-        jobs.polls.pop();
-        jobs.push_poll(old, 10);
-        let order = std::iter::from_fn(|| jobs.polls.pop());
-        assert!(order.map(|(_, received_ms)| received_ms).eq([10, 20]));
     }
 
     #[test]

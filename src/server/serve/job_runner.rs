@@ -7,22 +7,35 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::core::Core;
-use super::link::Mail;
+use super::link::{Mail, Reservation};
+use super::tuning::ROOM_CHECK;
+use super::turns::Gate;
 use crate::rt;
 use crate::server::process::slices::in_slices;
 use crate::wire::pace::Pace;
 
 impl Core {
-    /// Digests and parses registrations, one after the other.
+    /// Digests and parses registrations, one after the other, and no faster than the writer takes them.
     pub(crate) async fn parse_jobs(self: Rc<Self>) {
-        let pace = Pace::default();
+        let (pace, shared, queue) = (Pace::default(), &self.shared, &self.jobs.registrations);
         loop {
-            let (connection, job) = self.jobs.registrations.next().await;
-            let shared = &self.shared;
-            let wall_ms = self.now().wall_ms;
-            let done = in_slices(job.run(&shared.keys, &shared.limits, wall_ms, &pace)).await;
-            connection.send(Mail::JobDone(done));
+            let parsed_bytes = queue.peek(|job| job.parsed_bytes(&shared.limits)).await;
+            let memory = parsed_bytes.and_then(|bytes| self.reserve_for_parser(bytes));
+            if parsed_bytes.is_some() && memory.is_none() {
+                rt::sleep(ROOM_CHECK).await;
+            } else if let Some((connection, job)) = queue.pop() {
+                let wall_ms = self.now().wall_ms;
+                let done = in_slices(job.run(&shared.keys, &shared.limits, wall_ms, &pace)).await;
+                connection.send(Mail::JobDone(done, memory));
+            }
         }
+    }
+
+    fn reserve_for_parser(&self, bytes: usize) -> Option<Reservation> {
+        let inbox = &self.shared.writer_inbox;
+        // The other half of the queue remains for other changes, and for the ends of connections.
+        let has_room = 2 * inbox.waiting_commands() < inbox.command_capacity();
+        has_room.then(|| Reservation::for_registration(&self.shared, bytes))?
     }
 
     /// Builds the bodies of wide routes. No request waits for that, and each takes as long as one read
@@ -48,16 +61,28 @@ impl Core {
     /// before it was begun. So a request waits for at most two responses of its kind, however many
     /// connections ask while the tables change.
     pub(crate) async fn body_jobs(self: Rc<Self>) {
-        let pace = Pace::default();
+        let (pace, mut gate) = (Pace::default(), Gate::default());
         loop {
             let (connection, mut job) = self.jobs.bodies.next().await;
+            job.renew(self.with_snapshot(Arc::clone));
+            let bytes = job.body_bytes();
+            let Some(memory) = gate.admit(&self, connection.queued_ms.get(), bytes).await else {
+                connection.send(Mail::JobRefused(job));
+                rt::yield_if_needed().await;
+                continue;
+            };
             let end = self.jobs.next_ticket();
             job.renew(self.with_snapshot(Arc::clone));
             let body = in_slices(job.make(&pace)).await;
-            for (other, same) in self.jobs.bodies.take_same(&job, end) {
-                other.send(Mail::JobDone(same.done(body.clone())));
+            let others = self.jobs.bodies.take_same(&job, end);
+            connection.send(Mail::JobDone(job.done(body.clone()), Some(memory)));
+            let made_ms = self.now().mono_ms;
+            for (other, same) in others {
+                other.send(match gate.admit(&self, made_ms, 0).await {
+                    None => Mail::JobRefused(same),
+                    memory => Mail::JobDone(same.done(body.clone()), memory),
+                });
             }
-            connection.send(Mail::JobDone(job.done(body)));
         }
     }
 }

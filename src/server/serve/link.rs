@@ -3,13 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::task::Waker;
 
 use super::handshake_step::HandshakeStep;
 use super::unsent::HeldBodies;
 use crate::connection::{Batch, EndReason};
-use crate::server::shared::AddressedOutcome;
-use crate::session::jobs::Done;
+use crate::server::shared::{AddressedOutcome, Shared, SharedRef};
+use crate::session::jobs::{BodyJob, Done};
 use crate::session::upstream::UpstreamReply;
 
 /// Position of a job in its queue.
@@ -21,16 +22,52 @@ pub(crate) enum Mail {
     CommandDone(AddressedOutcome),
     /// The production environment has replied.
     UpstreamReplied(UpstreamReply),
-    JobDone(Done),
+    /// The reservation covers the result until the connection has counted it.
+    JobDone(Done, Option<Reservation>),
+    JobRefused(BodyJob),
     SendFellShort(Box<ShortSend>),
-    /// The waiting poll may get its response.
-    PollTurn,
+    /// The oldest deferred read may get its response. Without memory, it is refused.
+    Turn(Option<Reservation>),
     HandshakeStepDone(Box<HandshakeStep>),
     /// The connection's large frame may use this many more bytes of memory.
     Granted(usize),
     BrokerExpired,
     Stop,
     Close(EndReason),
+}
+
+/// Memory of a budget, which returns when this is dropped.
+pub(crate) struct Reservation {
+    shared: SharedRef,
+    bytes: usize,
+    release: fn(&Shared, usize),
+}
+
+impl Reservation {
+    pub(super) fn for_response(shared: &SharedRef, own_bytes: usize, now_ms: u64) -> Option<Self> {
+        Some(Self {
+            bytes: shared.buffers.try_reserve(own_bytes, now_ms)?,
+            shared: Arc::clone(shared),
+            release: |shared, bytes| shared.buffers.update(bytes, 0),
+        })
+    }
+
+    pub(super) fn for_registration(shared: &SharedRef, bytes: usize) -> Option<Self> {
+        shared
+            .budgets
+            .try_reserve_registration(bytes)
+            .then(|| Self {
+                shared: Arc::clone(shared),
+                bytes,
+                release: |shared, bytes| shared.budgets.release_registration(bytes),
+            })
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        (self.release)(&self.shared, self.bytes);
+    }
 }
 
 /// A batch of which the ring has sent only a part.
@@ -49,16 +86,20 @@ pub(crate) struct Link {
     mail: RefCell<Vec<Mail>>,
     /// Ticket of the connection's waiting job.
     pub(crate) ticket: Cell<Option<Ticket>>,
-    /// Ticket of the waiting poll, which keeps its position if it must wait for another turn.
-    pub(crate) poll_ticket: Cell<Option<Ticket>>,
+    /// When that job was queued.
+    pub(crate) queued_ms: Cell<u64>,
+    /// Set from the request for a turn until [`Mail::Turn`] is handled.
+    pub(crate) turn_ticket: Cell<Option<Ticket>>,
     /// Time at which the task must be woken even if nothing happens.
     pub(crate) deadline_ms: Cell<u64>,
     /// Time of the next check whether the deadline has passed.
     pub(crate) next_check_ms: Cell<u64>,
     /// Unsent bytes of this connection, as counted in the backlog.
     pub(crate) bytes_under_way: Cell<usize>,
-    /// Since when the connection has buffered bytes between turns, and how many.
-    pub(crate) kept: Cell<Option<(u64, usize)>>,
+    /// Its bytes in the budget of buffers, without shared bodies.
+    pub(crate) buffered_bytes: Cell<usize>,
+    /// Since when it has had bytes there that only the peer can free.
+    pub(crate) hoarding_since_ms: Cell<Option<u64>>,
     /// The peer's address, if it is known.
     pub(crate) address: Cell<Option<IpAddr>>,
     /// See [`Connection::evictable_since_ms`](crate::connection::Connection::evictable_since_ms).
@@ -74,11 +115,13 @@ impl Link {
             waker: RefCell::default(),
             mail: RefCell::default(),
             ticket: Cell::default(),
-            poll_ticket: Cell::default(),
+            queued_ms: Cell::default(),
+            turn_ticket: Cell::default(),
             deadline_ms: Cell::new(u64::MAX),
             next_check_ms: Cell::new(u64::MAX),
             bytes_under_way: Cell::default(),
-            kept: Cell::default(),
+            buffered_bytes: Cell::default(),
+            hoarding_since_ms: Cell::default(),
             address: Cell::default(),
             evictable_since_ms: Cell::default(),
             bodies: HeldBodies::default(),

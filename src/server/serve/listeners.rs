@@ -1,33 +1,25 @@
 //! Accepts the connections of a core's listeners, and spreads them over the cores.
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
-use std::time::Duration;
 
 use rustix::io::ioctl_fionread;
 use socket2::SockRef;
 
-use super::core::Core;
+use super::core::{Core, LimitedLine};
+use super::tuning::{
+    ACCEPT_PAUSE, BALANCE_RATIO, BALANCE_SLACK, HEAVY_BYTES, HEAVY_WEIGHT, TURN_WEIGHT,
+};
+use crate::route::table::stall::STALL_MS;
 use crate::rt::{self, ACCEPTED_AHEAD, Acceptor, Queue};
 use crate::server::log::events;
 use crate::server::process::threads;
+use crate::server::shared::overload::Resource;
 use crate::server::shared::{CoreShared, count};
-
-/// A core passes a new connection to another core if it has more than `mean * BALANCE_RATIO +
-/// BALANCE_SLACK` connections.
-const BALANCE_RATIO: f64 = 1.1;
-const BALANCE_SLACK: f64 = 8.0;
-/// Pause after a failed accept, because the next one would fail in the same way.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-/// A listener's turn ends when the weights of its new connections add up to this.
-const TURN_WEIGHT: u32 = 32;
-/// The weight of a connection that brings [`HEAVY_BYTES`] or more. Any other weighs 1.
-const HEAVY_WEIGHT: u32 = 8;
-/// More than a read has, and less than a broker's usual registration.
-const HEAVY_BYTES: u64 = 1024;
 
 /// A burst of registrations should wait in the kernel's queue, and not ahead of the requests of open
 /// connections. A burst of reads should not: it is as urgent as they are, and as cheap.
@@ -62,11 +54,11 @@ impl Core {
     pub(super) fn has_descriptors_to_spare(&self) -> bool {
         let shared = &self.shared;
         let ahead = shared.lifecycle.acceptors() * ACCEPTED_AHEAD;
-        shared.connections.load(Ordering::Relaxed) + ahead <= shared.max_connections
+        shared.connections.load(Ordering::Relaxed) + ahead <= shared.connection_limit()
     }
 
     async fn accept(self: Rc<Self>, index: usize, acceptor: Acceptor) {
-        let mut turn = 0;
+        let (mut turn, mut busy_since_ms) = (0, None);
         loop {
             let accepted = poll_fn(|cx| {
                 if !self.shared.lifecycle.is_accepting() {
@@ -77,7 +69,7 @@ impl Core {
                 let may_run_ahead = self.has_descriptors_to_spare();
                 let accepted = acceptor.poll_accept(cx, may_run_ahead);
                 if accepted.is_pending() {
-                    turn = 0;
+                    (turn, busy_since_ms) = (0, None);
                 }
                 accepted.map(Some)
             })
@@ -93,12 +85,17 @@ impl Core {
                     rt::sleep(ACCEPT_PAUSE).await;
                 }
             }
-            if self.shared.connections.load(Ordering::Relaxed) > self.shared.max_connections {
+            if self.shared.connections.load(Ordering::Relaxed) > self.shared.connection_limit() {
                 // An evicted connection must close first.
                 rt::yield_to_io().await;
             }
             if turn >= TURN_WEIGHT {
                 turn = 0;
+                let now_ms = self.shared.clock.mono_ms();
+                if now_ms > *busy_since_ms.get_or_insert(now_ms) + STALL_MS {
+                    // The heartbeats of brokers that have reconnected wait in the listener's queue.
+                    self.shared.overload.note_behind(Resource::Cpu, now_ms);
+                }
                 rt::yield_now().await;
             }
         }
@@ -113,10 +110,15 @@ impl Core {
     fn welcome(self: &Rc<Self>, fd: OwnedFd) {
         count(&self.shared.counters.accepted);
         let total = self.shared.connections.fetch_add(1, Ordering::SeqCst);
-        if total >= self.shared.max_connections && !self.evict_for(&fd) {
-            self.shared.connections.fetch_sub(1, Ordering::SeqCst);
-            self.shared.counters.refused.add("connection");
-            return;
+        if total >= self.shared.connection_limit() {
+            let peer = SockRef::from(&fd)
+                .peer_addr()
+                .ok()
+                .and_then(|peer| peer.as_socket());
+            let peer = peer.map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()));
+            if !self.evict_for(peer) {
+                return self.refuse(peer);
+            }
         }
         let cores = &self.shared.cores;
         let own = self.own_shared().connections.load(Ordering::Relaxed);
@@ -139,10 +141,26 @@ impl Core {
         self.adopt(fd);
     }
 
-    fn evict_for(&self, newcomer: &OwnedFd) -> bool {
-        let address = SockRef::from(newcomer).peer_addr().ok();
-        let address = address.and_then(|address| Some(address.as_socket()?.ip().to_canonical()));
+    fn refuse(&self, peer: Option<SocketAddr>) {
+        let shared = &self.shared;
+        shared.connections.fetch_sub(1, Ordering::SeqCst);
+        shared.counters.refused.add("connection");
+        if self.may_log(LimitedLine::Connection, shared.clock.mono_ms()) {
+            events::connection_refused(
+                peer,
+                shared.connection_limit(),
+                shared.connection_limit_source(),
+            );
+        }
+    }
+
+    /// Closes an idle connection to make room for a new one. Returns false if there is none.
+    pub(super) fn evict_for(&self, newcomer: Option<SocketAddr>) -> bool {
+        let address = newcomer.map(|peer| peer.ip());
         let (now_ms, mut evictions) = (self.shared.clock.mono_ms(), self.evictions.borrow_mut());
+        self.shared
+            .overload
+            .note_shed(Resource::Connections, now_ms);
         let is_evicted = evictions.evict(&self.links.borrow(), address, now_ms);
         if is_evicted {
             self.shared.counters.refused.add("idle_connection");

@@ -1,8 +1,9 @@
 //! The life of a serving core: it starts its tasks and connections, handles messages from other threads, and
 //! checks silent connections.
 //!
-//! Connections are tasks of the default queue, and of the background while a large frame arrives. Messages from other threads are handled by one task
-//! of the urgent queue.
+//! `ARCHITECTURE.md` lists the queue of each kind of work.
+
+mod sweep;
 
 use std::future::poll_fn;
 use std::os::fd::{AsFd, OwnedFd};
@@ -14,74 +15,35 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::connection_task;
-use super::core::{Core, IDLE_SWEEP_MS};
-use super::deadlines::SWEEP_MS;
+use super::core::Core;
 use super::link::{Link, Mail};
+use super::tuning::{IDLE_SWEEP_MS, RETRY_MS, RETURN_MEMORY_MS, SWEEP_MS};
 use crate::connection::Connection;
 use crate::route::liveness::connections::{Arrival, Ticket};
 use crate::rt::{self, Queue, Stream};
 use crate::server::process::threads;
 
-/// Pause before another attempt to tell the writer about closed connections, when its queue was
-/// full.
-const RETRY_MS: u64 = 2;
-/// How often a core returns its free memory to the kernel.
-const RETURN_MEMORY_MS: u64 = 2000;
-
 impl Core {
     /// Serves until the process stops and all connections of all cores have ended.
     pub(crate) async fn serve(self: Rc<Self>, listeners: Vec<OwnedFd>) {
-        let die = |what: &'static str| move |panic: rt::Panicked| threads::die(what, &panic);
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Urgent,
-            core.events(),
-            die("the task for messages from other threads"),
+        use Queue::{Background, Urgent};
+        let beat = async |core: Rc<Self>| core.own_shared().beat.keep().await;
+        let close = async |core: Rc<Self>| core.closing.run().await;
+        self.spawn(
+            Urgent,
+            "the task for messages from other threads",
+            Self::events,
         );
-        let core = Rc::clone(&self);
-        let beat = async move { core.own_shared().beat.keep().await };
-        rt::spawn(
-            Queue::Urgent,
-            beat,
-            die("the task that the watchdog checks"),
-        );
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Urgent,
-            core.give_polls_turns(),
-            die("the task that gives polls their turns"),
-        );
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Background,
-            core.parse_jobs(),
-            die("the task that parses registrations"),
-        );
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Background,
-            core.body_jobs(),
-            die("the task that makes large responses"),
-        );
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Background,
-            core.share_routes(),
-            die("the task that builds wide routes"),
-        );
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Background,
-            core.shake_hands(),
-            die("the task that computes TLS handshakes"),
-        );
-        let core = Rc::clone(&self);
-        rt::spawn(
-            Queue::Background,
-            async move { core.closing.run().await },
-            die("the task that closes sockets"),
-        );
+        self.spawn(Urgent, "the task that the watchdog checks", beat);
+        self.spawn(Urgent, "the task that gives turns", Self::give_turns);
+        self.spawn(Background, "the parser of registrations", Self::parse_jobs);
+        self.spawn(Background, "the task that makes lists", Self::body_jobs);
+        self.spawn(Background, "the builder of wide routes", Self::share_routes);
+        self.spawn(Background, "the task for TLS handshakes", Self::shake_hands);
+        self.spawn(Background, "the task that closes sockets", close);
         self.start_accepting(listeners);
+        // There a late sweep shows a stall, and not just a long queue of connections.
+        rt::move_to(Urgent);
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
         let mut next_memory_return = 0;
         loop {
@@ -90,8 +52,10 @@ impl Core {
             } else {
                 SWEEP_MS
             };
-            self.sweeper_due_ms
-                .set(self.shared.clock.mono_ms() + longest_ms);
+            let due_ms = self.shared.clock.mono_ms() + longest_ms;
+            self.own_shared()
+                .sweep_due_ms
+                .store(due_ms, Ordering::Relaxed);
             if !self.gone.borrow().is_empty() {
                 rt::sleep(Duration::from_millis(RETRY_MS)).await;
             } else if self.is_idle() {
@@ -126,6 +90,16 @@ impl Core {
         }
         // Lets the event loop run once more, so that the last FINs are sent.
         rt::sleep(Duration::from_millis(1)).await;
+    }
+
+    /// Starts a task whose panic ends the process.
+    fn spawn<F>(self: &Rc<Self>, queue: Queue, name: &'static str, task: impl FnOnce(Rc<Self>) -> F)
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        rt::spawn(queue, task(Rc::clone(self)), move |panic| {
+            threads::die(name, &panic)
+        });
     }
 
     fn is_idle(&self) -> bool {
@@ -197,6 +171,8 @@ impl Core {
 
     fn poll_events(self: &Rc<Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.own_shared().waker.register(cx.waker());
+        // The writer may be waiting for the old snapshot.
+        self.with_snapshot(|_| ());
         while let Some(conn) = self.own_shared().closing.pop() {
             self.send(conn, Mail::BrokerExpired);
         }

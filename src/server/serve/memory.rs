@@ -1,20 +1,24 @@
-//! Memory that the connections of a core use. Memory for large frames must be granted first. All
-//! other bytes are only counted; if there are too many, the connections that have kept theirs
-//! longest are closed.
+//! Memory that the connections of a core use: grants for large frames, and their bytes in the budget of
+//! [`Buffers`](crate::server::shared::buffers::Buffers). Only a peer that holds others up loses its
+//! connection for memory.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use super::core::Core;
+use super::core::{Core, Wait};
 use super::link::{Link, Mail};
-use crate::connection::{Connection, EndReason};
+use super::tuning::{HOARDING_MS, TURN_PATIENCE_MS};
+use crate::connection::EndReason;
+use crate::server::shared::overload::Resource;
 
 impl Core {
     /// Asks for memory for a large frame. Returns the bytes that are available at once. If that is
     /// 0, they are granted later by [`Mail::Granted`].
-    pub(crate) fn ask_frame_memory(&self, id: u64, bytes: usize) -> usize {
+    pub(crate) fn ask_frame_memory(&self, id: u64, bytes: usize, missing: usize) -> usize {
         let budget = self.shared.budgets.large_frames();
-        self.frame_memory.borrow_mut().ask(id, bytes, budget);
+        self.frame_memory
+            .borrow_mut()
+            .ask_for_part(id, bytes, missing, budget);
         self.grant_frame_memory(Some(id))
     }
 
@@ -74,68 +78,36 @@ impl Core {
     fn note_waiting(&self, waiting: usize) {
         let waiters = &self.own_shared().frames_waiting;
         waiters.store(waiting, Ordering::Relaxed);
-    }
-
-    /// Counts the bytes that a connection buffers until its next turn. Its transport and its
-    /// stream buffer `wrapped_bytes` more.
-    pub(crate) fn count_buffered_bytes(
-        &self,
-        link: &Link,
-        connection: &Connection,
-        wrapped_bytes: usize,
-        now_ms: u64,
-    ) {
-        let total = &self.own_shared().kept_bytes;
-        let has_bodies = self
-            .bodies
-            .hold(total, &link.bodies, connection.shared_bodies());
-        let bytes = connection.kept_bytes() + wrapped_bytes;
-        let keeps = (bytes > 0 || has_bodies).then_some(bytes);
-        let before = link.kept.get();
-        if keeps == before.map(|(_, bytes)| bytes) {
-            return;
-        }
-        total.fetch_add(bytes, Ordering::Relaxed);
-        total.fetch_sub(before.map_or(0, |(_, bytes)| bytes), Ordering::Relaxed);
-        let since = before.map_or(now_ms, |(since, _)| since);
-        link.kept.set(keeps.map(|bytes| (since, bytes)));
+        let since = self.waiting_since_ms(Wait::FrameMemory);
+        since.set((waiting > 0).then(|| since.get().unwrap_or_else(|| self.now().mono_ms)));
     }
 
     /// Stops counting the bytes of a connection that has ended or is being closed.
     pub(crate) fn release_buffered_bytes(&self, link: &Link) {
-        let total = &self.own_shared().kept_bytes;
-        self.bodies.release(total, &link.bodies);
-        let kept = link.kept.take().map_or(0, |(_, bytes)| bytes);
-        total.fetch_sub(kept, Ordering::Relaxed);
+        let buffers = &self.shared.buffers;
+        self.bodies.release(buffers, &link.bodies);
+        buffers.update(link.buffered_bytes.take(), 0);
+        link.hoarding_since_ms.set(None);
     }
 
-    /// If all connections together keep too many bytes, closes those that have kept theirs longest.
-    /// Each core does this for its own connections, and only while it has more than its share. So
-    /// at least one core can act, and cores with little to free are spared. A closed connection
-    /// stops counting at once, so the cores together close no more than necessary.
-    pub(crate) fn evict_over_budget(&self) {
-        let shared = &self.shared;
-        let limit = shared.limits.kept_total_bytes;
-        let part = limit / shared.cores.len();
-        let own = &self.own_shared().kept_bytes;
-        let is_too_much = || shared.kept_bytes() > limit && own.load(Ordering::Relaxed) > part;
-        if !is_too_much() {
+    /// While others wait for buffers, closes the connections whose peers have hoarded theirs longest. A
+    /// closed connection stops counting at once, so the cores together close no more than necessary.
+    pub(crate) fn evict_hoarders(&self, now_ms: u64) {
+        let is_contended = || self.shared.buffers.is_contended(now_ms - TURN_PATIENCE_MS);
+        if !is_contended() {
             return;
         }
-        let mut keeping: Vec<(u64, Rc<Link>)> = Vec::new();
+        let mut hoarders: Vec<Rc<Link>> = Vec::new();
         self.each_link(|link| {
-            keeping.extend(
-                link.kept
-                    .get()
-                    .map(|(since_ms, _)| (since_ms, Rc::clone(link))),
-            );
-        });
-        keeping.sort_by_key(|(since_ms, _)| *since_ms);
-        for (_, link) in keeping {
-            if !is_too_much() {
-                break;
+            let is_old = |since_ms: u64| now_ms >= since_ms + HOARDING_MS;
+            if link.hoarding_since_ms.get().is_some_and(is_old) {
+                hoarders.push(Rc::clone(link));
             }
-            self.release_buffered_bytes(&link);
+        });
+        hoarders.sort_by_key(|link| link.hoarding_since_ms.get());
+        for link in hoarders.iter().take_while(|_| is_contended()) {
+            self.shared.overload.note_shed(Resource::Memory, now_ms);
+            self.release_buffered_bytes(link);
             link.send(Mail::Close(EndReason::Memory));
         }
     }

@@ -14,6 +14,6 @@ mod listeners;
 mod main_loop;
 pub(super) mod memory;
 mod parcels;
-mod polls;
-mod transport;
+mod tuning;
+mod turns;
 pub(super) mod unsent;

@@ -12,14 +12,12 @@ use crate::connection::Batch;
 use crate::rt::Payload;
 use crate::server::shared::SharedRef;
 
-/// Limits the memory of a core's spare parcels.
-const SPARE_BYTES: usize = 1024 * 1024;
-
 /// Keeps sent parcels with their buffers, so that a route read does not allocate.
 pub(super) struct Parcels {
     #[expect(clippy::vec_box, reason = "the ring takes a box")]
     spare: RefCell<Vec<Box<Parcel>>>,
     spare_bytes: Cell<usize>,
+    limit_bytes: usize,
     shared: SharedRef,
     core: usize,
 }
@@ -34,8 +32,9 @@ pub(super) struct Parcel {
 }
 
 impl Parcels {
-    pub(super) fn new(shared: SharedRef, core: usize) -> Rc<Self> {
+    pub(super) fn new(shared: SharedRef, core: usize, limit_bytes: usize) -> Rc<Self> {
         Rc::new(Self {
+            limit_bytes,
             spare: RefCell::default(),
             spare_bytes: Cell::new(0),
             shared,
@@ -74,7 +73,7 @@ impl Parcels {
         parcel.batch.clear();
         parcel.records = Vec::new();
         let bytes = self.spare_bytes.get() + parcel.memory_bytes();
-        if bytes <= SPARE_BYTES {
+        if bytes <= self.limit_bytes {
             self.spare_bytes.set(bytes);
             self.spare.borrow_mut().push(parcel);
         }

@@ -1,28 +1,29 @@
 //! Counts the memory of shared response bodies that are not completely sent.
 //!
-//! Thousands of connections may send the same body, which is in memory once. So each core counts it
-//! once, until its last connection has sent it; two cores count it twice. Without this limit, a
-//! peer that sends requests but does not read could keep any number of old bodies in memory.
+//! Thousands of connections may send the same body, which is in memory once. So it counts once, until
+//! the last connection of all cores has sent it. Without this limit, a peer that sends requests but
+//! does not read could keep any number of old bodies in memory.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ahash::RandomState;
 use bytes::Bytes;
 
+use crate::server::shared::buffers::{BodyHold, Buffers};
+
 /// Unsent bodies of all connections of a core.
-pub(crate) struct UnsentBodies(RefCell<HashMap<usize, BodyUse, RandomState>>);
+pub(crate) struct UnsentBodies(RefCell<HashMap<u64, BodyUse, RandomState>>);
 
 struct BodyUse {
     count: usize,
-    bytes: usize,
+    hold: BodyHold,
 }
 
 /// Unsent bodies of one connection.
 #[derive(Default)]
 pub(crate) struct HeldBodies {
-    keys: RefCell<Vec<usize>>,
+    keys: RefCell<Vec<u64>>,
 }
 
 impl UnsentBodies {
@@ -30,11 +31,10 @@ impl UnsentBodies {
         Self(RefCell::new(HashMap::with_hasher(hasher)))
     }
 
-    /// Updates the bodies that a connection holds. Each body is added to `total` once for this
-    /// core. Returns whether the connection holds any.
+    /// Updates the bodies that a connection holds. Returns whether the connection holds any.
     pub(crate) fn hold<'a>(
         &self,
-        total: &AtomicUsize,
+        total: &Buffers,
         held: &HeldBodies,
         bodies: impl Iterator<Item = &'a Bytes>,
     ) -> bool {
@@ -46,13 +46,10 @@ impl UnsentBodies {
         let mut known = self.0.borrow_mut();
         let mut keys = Vec::new();
         for body in bodies {
-            let key = end_address(body);
-            let holders = known.entry(key).or_insert_with(|| {
-                total.fetch_add(body.len(), Ordering::Relaxed);
-                BodyUse {
-                    count: 0,
-                    bytes: body.len(),
-                }
+            let key = known.hasher().hash_one((body.as_ptr().addr(), body.len()));
+            let holders = known.entry(key).or_insert_with(|| BodyUse {
+                count: 0,
+                hold: total.hold_body(key, body.len()),
             });
             holders.count += 1;
             keys.push(key);
@@ -65,11 +62,11 @@ impl UnsentBodies {
     }
 
     /// Stops counting all bodies of a connection.
-    pub(crate) fn release(&self, total: &AtomicUsize, held: &HeldBodies) {
+    pub(crate) fn release(&self, total: &Buffers, held: &HeldBodies) {
         self.release_keys(total, held.keys.take());
     }
 
-    fn release_keys(&self, total: &AtomicUsize, keys: Vec<usize>) {
+    fn release_keys(&self, total: &Buffers, keys: Vec<u64>) {
         let mut known = self.0.borrow_mut();
         for key in keys {
             let Some(holders) = known.get_mut(&key) else {
@@ -77,66 +74,55 @@ impl UnsentBodies {
             };
             holders.count -= 1;
             if holders.count == 0 {
-                total.fetch_sub(holders.bytes, Ordering::Relaxed);
+                total.release_body(&holders.hold);
                 known.remove(&key);
             }
         }
     }
 }
 
-/// Address of a body's end. It identifies the body, however much of the front a connection has
-/// already sent.
-fn end_address(body: &Bytes) -> usize {
-    body.as_ptr() as usize + body.len()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::limits::Limits;
 
     fn response(bytes: usize) -> Bytes {
         Bytes::from(vec![b'x'; bytes])
     }
 
-    /// The unsent part of a response.
-    fn rest(response: &Bytes, sent: usize) -> Bytes {
-        response.slice(sent..)
+    fn core() -> UnsentBodies {
+        UnsentBodies::new(RandomState::with_seeds(1, 2, 3, 4))
     }
 
     #[test]
-    fn a_body_of_many_connections_counts_once_until_the_last_has_sent_it() {
-        let (core, total) = (
-            UnsentBodies::new(RandomState::with_seeds(1, 2, 3, 4)),
-            AtomicUsize::new(7),
-        );
-        let (first, second) = (HeldBodies::default(), HeldBodies::default());
-        let shared = response(1000);
-        core.hold(&total, &first, [rest(&shared, 10)].iter());
-        core.hold(&total, &second, [rest(&shared, 400)].iter());
-        assert_eq!(total.load(Ordering::Relaxed), 7 + 990);
-        core.release(&total, &first);
-        assert_eq!(total.load(Ordering::Relaxed), 7 + 990);
-        core.release(&total, &second);
-        core.release(&total, &second);
-        assert_eq!(total.load(Ordering::Relaxed), 7);
+    fn a_body_of_many_connections_and_cores_counts_once_until_the_last_has_sent_it() {
+        let (cores, total) = ([core(), core()], Buffers::new(&Limits::default()));
+        let connections = [0, 0, 1].map(|core| (&cores[core], HeldBodies::default()));
+        let shared = [response(1000)];
+        for (core, held) in &connections {
+            core.hold(&total, held, shared.iter());
+        }
+        for (core, held) in &connections {
+            assert_eq!(total.used(), 1000);
+            core.release(&total, held);
+            core.release(&total, held);
+        }
+        assert_eq!(total.used(), 0);
     }
 
     #[test]
     fn bodies_that_are_added_later_count_once_each() {
-        let (core, total) = (
-            UnsentBodies::new(RandomState::with_seeds(1, 2, 3, 4)),
-            AtomicUsize::new(0),
-        );
+        let (core, total) = (core(), Buffers::new(&Limits::default()));
         let held = HeldBodies::default();
         let mut bodies = vec![response(100)];
         core.hold(&total, &held, bodies.iter());
         core.hold(&total, &held, bodies.iter());
         bodies.push(response(20));
         core.hold(&total, &held, bodies.iter());
-        assert_eq!(total.load(Ordering::Relaxed), 120);
+        assert_eq!(total.used(), 120);
         core.release(&total, &held);
-        assert_eq!(total.load(Ordering::Relaxed), 0);
+        assert_eq!(total.used(), 0);
         core.hold(&total, &held, bodies[1..].iter());
-        assert_eq!(total.load(Ordering::Relaxed), 20);
+        assert_eq!(total.used(), 20);
     }
 }

@@ -8,17 +8,11 @@
 //! One peer cannot cause that. Bytes that wait for a slow reader are not counted at all, and a peer behind
 //! a slow link of its own counts for too little.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Up to this many unsent bytes are no backlog: 20 Mbit/s carry them in less than half a second. No
 /// connection counts for more.
 const FREE_BYTES: usize = 1024 * 1024;
-
-/// A poll that has waited this long for the end of a backlog is refused.
-const POLL_WAIT_MS: u64 = 500;
-/// After such a wait in vain, polls are refused at once for this long, because a waiting poll also
-/// delays the heartbeats and registrations behind it.
-const NO_WAIT_MS: u64 = 5000;
 
 /// Unsent and recently sent bytes of all connections.
 #[derive(Debug, Default)]
@@ -26,7 +20,6 @@ pub(crate) struct Backlog {
     unsent: AtomicUsize,
     /// Decays within about a second, so it shows how much the network carries in that time.
     sent: AtomicUsize,
-    no_wait_until_ms: AtomicU64,
 }
 
 impl Backlog {
@@ -49,24 +42,12 @@ impl Backlog {
         unsent > FREE_BYTES && unsent > self.sent.load(Relaxed) / 4
     }
 
-    /// Whether a poll that arrived at `received_ms` should go on waiting for the backlog to end.
-    pub(crate) fn delays(&self, received_ms: u64, now_ms: u64) -> bool {
-        self.is_long()
-            && now_ms < received_ms + POLL_WAIT_MS
-            && now_ms >= self.no_wait_until_ms.load(Relaxed)
-    }
-
-    /// Call this before a poll gets its response. If it has waited in vain, [`NO_WAIT_MS`] begins.
-    pub(crate) fn end_wait(&self, received_ms: u64, now_ms: u64) {
-        if self.is_long() && now_ms >= received_ms + POLL_WAIT_MS {
-            self.no_wait_until_ms.store(now_ms + NO_WAIT_MS, Relaxed);
-        }
-    }
-
-    /// Lets the count of sent bytes decay. Call this every 250 ms.
-    pub(crate) fn fade(&self) {
-        self.sent
-            .fetch_sub(self.sent.load(Relaxed).div_ceil(4), Relaxed);
+    /// Lets the count of sent bytes decay. Call this every `period_ms`, several times a second.
+    pub(crate) fn fade(&self, period_ms: u64) {
+        self.sent.fetch_sub(
+            self.sent.load(Relaxed).div_ceil(1000 / period_ms as usize),
+            Relaxed,
+        );
     }
 }
 
@@ -93,7 +74,7 @@ mod tests {
                 }
             }
             if ms % 250 == 0 {
-                backlog.fade();
+                backlog.fade(250);
             }
             assert!(ms < 500 || !backlog.is_long(), "after {ms} ms");
         }
@@ -106,18 +87,6 @@ mod tests {
         assert!(!backlog.is_long());
         backlog.update(20 * RESPONSE_BYTES, 0, 0);
         assert_eq!(backlog.unsent.load(Relaxed), 0);
-    }
-
-    #[test]
-    fn after_a_wait_in_vain_no_poll_waits_for_a_while() {
-        let backlog = Backlog::default();
-        backlog.end_wait(0, POLL_WAIT_MS);
-        (0..2).for_each(|_| backlog.update(0, 0, RESPONSE_BYTES));
-        assert!(backlog.delays(1000, 1499) && !backlog.delays(1000, 1500));
-        backlog.end_wait(1000, 1500);
-        assert!(!backlog.delays(1499, 1500));
-        backlog.end_wait(6499, 6499);
-        assert!(!backlog.delays(6499, 6499) && backlog.delays(6500, 6500));
     }
 
     #[test]

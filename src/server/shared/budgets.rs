@@ -1,16 +1,43 @@
 //! The limits that all cores draw on together: TLS connections, handshakes, and the memory of large
 //! frames and of commands.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use crate::connection::memory::Budget;
+use crate::route::command::Command;
 use crate::settings::limits::Limits;
+use crate::settings::limits::memory::TLS_BYTES;
+
+/// The memory of a waiting command beside its content: its names, its log record and its outcome.
+const COMMAND_BYTES: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct Budgets {
     tls_connections: Budget,
     handshakes: Budget,
     large_frames: Budget,
-    /// Memory of the commands that wait for the writer.
+    /// Memory of the commands that wait for the writer, except registrations.
     commands: Budget,
+    /// Memory of the registrations that are being parsed, or wait for the writer.
+    registration_bytes: AtomicUsize,
+    registrations_total_bytes: usize,
+    /// Receive buffers beyond the size with which connections begin.
+    grown_socket_bytes: AtomicUsize,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CommandCost {
+    is_registration: bool,
+    size_bytes: usize,
+}
+
+impl CommandCost {
+    pub(crate) fn of(command: &Command) -> Self {
+        Self {
+            is_registration: matches!(command, Command::Register(_)),
+            size_bytes: command.size_bytes(),
+        }
+    }
 }
 
 /// How much of a budget is in use.
@@ -31,13 +58,20 @@ impl BudgetUse {
 
 /// Each `try_reserve_*` returns false, and reserves nothing, if the limit is reached.
 impl Budgets {
-    pub(crate) fn new(limits: &Limits, max_connections: usize) -> Self {
+    pub(crate) fn new(limits: &Limits, max_connections: usize, has_memory_limit: bool) -> Self {
+        let frames_ceiling = match has_memory_limit {
+            true => limits.large_frames_total_bytes + limits.frame.frame_bytes,
+            false => usize::MAX,
+        };
         let tls_connections = limits.tls_connections.min(max_connections);
         Self {
             tls_connections: Budget::new(tls_connections),
             handshakes: Budget::new(limits.handshakes.min(tls_connections / 2)),
-            large_frames: Budget::new(limits.large_frames_total_bytes),
-            commands: Budget::new(limits.commands_total_bytes),
+            large_frames: Budget::with_ceiling(limits.large_frames_total_bytes, frames_ceiling),
+            commands: Budget::new(limits.commands_total_bytes / 4),
+            registration_bytes: AtomicUsize::new(0),
+            registrations_total_bytes: limits.commands_total_bytes / 4 * 3,
+            grown_socket_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -58,11 +92,58 @@ impl Budgets {
     }
 
     pub(crate) fn try_reserve_command(&self, size_bytes: usize) -> bool {
-        self.commands.take(size_bytes)
+        self.commands.take(COMMAND_BYTES + size_bytes)
     }
 
     pub(crate) fn release_command(&self, size_bytes: usize) {
-        self.commands.give(size_bytes);
+        self.commands.give(COMMAND_BYTES + size_bytes);
+    }
+
+    /// The last reservation may exceed the budget, so small registrations cannot starve a large one.
+    pub(crate) fn try_reserve_registration(&self, size_bytes: usize) -> bool {
+        let total = self.registrations_total_bytes;
+        let add = |used: usize| (used < total).then_some(used + COMMAND_BYTES + size_bytes);
+        self.registration_bytes
+            .fetch_update(Relaxed, Relaxed, add)
+            .is_ok()
+    }
+
+    pub(crate) fn release_registration(&self, size_bytes: usize) {
+        self.registration_bytes
+            .fetch_sub(COMMAND_BYTES + size_bytes, Relaxed);
+    }
+
+    /// Reserves the memory of a command until the writer has applied it. A registration always gets it,
+    /// because its parser has waited for that.
+    pub(crate) fn try_reserve(&self, cost: CommandCost) -> bool {
+        if !cost.is_registration {
+            return self.try_reserve_command(cost.size_bytes);
+        }
+        self.registration_bytes
+            .fetch_add(COMMAND_BYTES + cost.size_bytes, Relaxed);
+        true
+    }
+
+    pub(crate) fn release(&self, cost: CommandCost) {
+        match cost.is_registration {
+            true => self.release_registration(cost.size_bytes),
+            false => self.release_command(cost.size_bytes),
+        }
+    }
+
+    /// A connection's receive buffer has grown by `after` bytes in place of `before`.
+    pub(crate) fn update_socket(&self, before: usize, after: usize) {
+        self.grown_socket_bytes
+            .fetch_add(after.wrapping_sub(before), Relaxed);
+    }
+
+    pub(crate) fn grown_socket_bytes(&self) -> usize {
+        self.grown_socket_bytes.load(Relaxed)
+    }
+
+    /// The memory that connections use beyond that of plain new ones.
+    pub(crate) fn extra_connection_bytes(&self) -> usize {
+        self.grown_socket_bytes() + TLS_BYTES * self.tls_connections.used()
     }
 
     /// The budget that each core's [`FrameMemory`](crate::connection::memory::FrameMemory) divides
@@ -76,6 +157,9 @@ impl Budgets {
     }
 
     pub(crate) fn command_bytes(&self) -> BudgetUse {
-        BudgetUse::of(&self.commands)
+        BudgetUse {
+            used: self.commands.used() + self.registration_bytes.load(Relaxed),
+            total: self.commands.total() + self.registrations_total_bytes,
+        }
     }
 }

@@ -3,6 +3,7 @@
 
 pub(super) mod backlog;
 pub(super) mod budgets;
+pub(super) mod buffers;
 #[cfg_attr(
     not(feature = "controller"),
     allow(dead_code, reason = "only the controller reads all of it")
@@ -11,6 +12,7 @@ pub(super) mod controller;
 pub(super) mod counters;
 pub(super) mod lifecycle;
 pub mod mailbox;
+pub(super) mod overload;
 mod reload_gate;
 pub(super) mod save_status;
 pub(super) mod writer_inbox;
@@ -34,13 +36,16 @@ use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::Settings;
 use crate::settings::limits::Limits;
+use crate::settings::limits::memory::MemoryPlan;
 use crate::transport::ServerConfigs;
 use backlog::Backlog;
 use budgets::Budgets;
+use buffers::Buffers;
 use controller::ControllerRef;
 use counters::{CoreNumbers, Latencies, NamedCounters};
 use lifecycle::Lifecycle;
 use mailbox::Mailbox;
+use overload::Overload;
 use save_status::Saving;
 use writer_inbox::WriterInbox;
 
@@ -50,6 +55,8 @@ pub(super) type AddressedOutcome = (Origin, Outcome);
 pub(super) struct Shared {
     pub(super) clock: Clock,
     pub(super) limits: Limits,
+    /// `None` without a memory limit.
+    pub(super) memory: Option<MemoryPlan>,
     pub(super) keys: DigestKeys,
     /// Hashes names from peers with random keys.
     pub(super) hasher: RandomState,
@@ -61,7 +68,7 @@ pub(super) struct Shared {
     /// Shows the watchdog that the writer still runs.
     pub(super) writer_beat: ProgressCounter,
     pub(super) cores: Vec<CoreShared>,
-    /// Connections that may exist at once.
+    /// Plain connections that may exist at once: see [`Shared::connection_limit`].
     pub(super) max_connections: usize,
     pub(super) connections: AtomicUsize,
     /// The last `Ticket` that a core has taken for a new connection.
@@ -72,7 +79,9 @@ pub(super) struct Shared {
     /// The configuration of new TLS connections; `None` when TLS is disabled.
     pub(super) tls: Option<ArcSwap<ServerConfigs>>,
     pub(super) budgets: Budgets,
+    pub(super) buffers: Buffers,
     pub(super) backlog: Backlog,
+    pub(super) overload: Overload,
     pub(super) lifecycle: Lifecycle,
     pub(super) counters: Counters,
     /// Brokers that joined and left, with the time, for the status page.
@@ -97,8 +106,8 @@ pub(super) struct CoreShared {
     pub(super) waker: AtomicWaker,
     /// Number of open connections.
     pub(super) connections: CachePadded<AtomicUsize>,
-    /// Bytes that the connections of the core keep between turns. Only the core changes it.
-    pub(super) kept_bytes: CachePadded<AtomicUsize>,
+    /// When the core should sweep next. If it is much later, the core has stood still.
+    pub(super) sweep_due_ms: AtomicU64,
     /// Large frames of the core that wait for memory.
     pub(super) frames_waiting: AtomicUsize,
     /// Shows the watchdog that the core still runs.
@@ -122,13 +131,20 @@ impl Default for CoreShared {
             incoming: ArrayQueue::new(INCOMING_CAPACITY),
             waker: AtomicWaker::new(),
             connections: CachePadded::default(),
-            kept_bytes: CachePadded::default(),
+            sweep_due_ms: AtomicU64::new(u64::MAX),
             frames_waiting: AtomicUsize::new(0),
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
             census: SharedCensus::default(),
             io: OnceLock::new(),
         }
+    }
+}
+
+impl CoreShared {
+    /// For how long the core has not run although it should have.
+    pub(super) fn stalled_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.sweep_due_ms.load(Ordering::Relaxed))
     }
 }
 
@@ -150,7 +166,7 @@ impl Shared {
         self.wake_cores();
     }
 
-    fn wake_cores(&self) {
+    pub(super) fn wake_cores(&self) {
         for core in &self.cores {
             core.waker.wake();
         }
@@ -183,10 +199,44 @@ impl Shared {
         started.cloned().collect()
     }
 
-    /// Bytes that all connections keep between turns.
-    pub(super) fn kept_bytes(&self) -> usize {
-        let of_core = |core: &CoreShared| core.kept_bytes.load(Ordering::Relaxed);
-        self.cores.iter().map(of_core).sum()
+    /// Connections that may exist now. Under a memory limit, this falls as the tables grow,
+    /// and with TLS and grown receive buffers.
+    pub(super) fn connection_limit(&self) -> usize {
+        self.max_connections.min(self.connections_in_memory())
+    }
+
+    /// The setting of the host that an operator must raise for more connections.
+    pub(super) fn connection_limit_source(&self) -> &'static str {
+        match self.connections_in_memory() <= self.max_connections {
+            true => "the memory limit",
+            false => "LimitNOFILE (ulimit -n)",
+        }
+    }
+
+    /// Connections that could exist now if there were enough descriptors.
+    pub(super) fn connections_in_memory(&self) -> usize {
+        let Some(memory) = &self.memory else {
+            return usize::MAX;
+        };
+        let of_controller = self
+            .controller
+            .as_ref()
+            .map_or(0, |c| c.connections.load(Ordering::Relaxed));
+        let tables_bytes = self.published.load().size.bytes;
+        let all = memory.connections(tables_bytes, self.budgets.extra_connection_bytes());
+        all.saturating_sub(of_controller)
+    }
+
+    /// `ample`, but under a memory limit no more than one for each `limit_bytes_each` of it.
+    pub(super) fn fit_to_memory(&self, ample: usize, limit_bytes_each: usize) -> usize {
+        self.memory.map_or(ample, |memory| {
+            ample.min(memory.limit_bytes / limit_bytes_each)
+        })
+    }
+
+    /// The most events that may wait in [`Self::membership`].
+    pub(super) fn membership_limit(&self) -> usize {
+        self.fit_to_memory(self.limits.brokers, 8 * 1024)
     }
 
     /// Wakes the cores where a large frame waits for memory.

@@ -20,9 +20,11 @@ use crate::server::process::progress::ProgressCounter;
 use crate::server::process::threads;
 use crate::server::shared::backlog::Backlog;
 use crate::server::shared::budgets::Budgets;
+use crate::server::shared::buffers::Buffers;
 use crate::server::shared::controller::{ControllerShared, Descriptors};
 use crate::server::shared::lifecycle::Lifecycle;
 use crate::server::shared::mailbox::Mailbox;
+use crate::server::shared::overload::Overload;
 use crate::server::shared::save_status::Saving;
 use crate::server::shared::writer_inbox::WriterInbox;
 use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
@@ -67,7 +69,10 @@ pub(super) fn share(
         saving: Saving::default(),
         refused_reload: ArcSwapOption::empty(),
         tls: tls.server.clone().map(ArcSwap::new),
-        budgets: Budgets::new(limits, all_connections),
+        budgets: Budgets::new(limits, all_connections, plan.memory.is_some()),
+        buffers: Buffers::new(limits),
+        overload: Overload::default(),
+        memory: plan.memory,
         backlog: Backlog::default(),
         lifecycle: Lifecycle::default(),
         counters: Counters::default(),

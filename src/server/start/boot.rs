@@ -23,7 +23,8 @@ use crate::server::tls::client_tls;
 use crate::server::{complain, say};
 use crate::settings::controller::Program;
 use crate::settings::launch::Launch;
-use crate::settings::limits::{Limits, TableMemory};
+use crate::settings::limits::Limits;
+use crate::settings::limits::memory::MemoryPlan;
 use crate::settings::print;
 use crate::settings::values::LogTarget;
 
@@ -187,10 +188,16 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
         ..
     } = inputs.review(&content);
     warnings.extend(options.warnings());
-    let memory_bytes = rt::memory_limit_bytes();
-    let limits = Limits::with_settings(&settings)
-        .grow_into(rt::usable_memory_bytes())
-        .fit_into(memory_bytes);
+    let mut limits = Limits::with_settings(&settings).grow_into(rt::usable_memory_bytes());
+    let cores = checks::serving_cores(&settings);
+    let memory = MemoryPlan::divide(rt::memory_limit_bytes(), cores, &mut limits);
+    if limits.frame.frame_bytes < settings.frame_max_length as usize {
+        warnings.push(format!(
+            "a request may have only {} KiB, a sixteenth of the memory limit; raise that limit if a \
+             broker sends larger registrations",
+            limits.frame.frame_bytes >> 10
+        ));
+    }
     match (!settings.is_controller_alone()).then(|| load_kv(&settings, &limits)) {
         Some(Ok((_, warning))) => warnings.extend(warning),
         Some(Err(problem)) => problems.push(problem),
@@ -208,7 +215,7 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
     let vet = Arc::new(move |old: &[u8], new: &[u8]| for_requests.vet(old, new));
     let plan = Plan {
         settings,
-        table_memory: memory_bytes.and_then(|bytes| TableMemory::within(bytes, &limits)),
+        memory,
         limits,
         launch,
         vet,

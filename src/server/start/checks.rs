@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 
-use super::port::{Inherited, Port};
+use super::port::{Inherited, Port, SocketBuffers};
 use crate::rt;
 use crate::server::shared::controller::Descriptors;
 use crate::server::tls::Tls;
 use crate::settings::Settings;
 use crate::settings::launch::Launch;
-use crate::settings::limits::{Limits, TableMemory};
+use crate::settings::limits::Limits;
+use crate::settings::limits::memory::{MemoryPlan, affordable_cores};
 use crate::settings::values::{Cores, WriterCore};
 
 /// Largest number of cores with `namesrv.cores=auto`. One core is enough for 5,000 brokers and
@@ -42,11 +43,25 @@ pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
     pub(crate) limits: Limits,
-    pub(crate) table_memory: Option<TableMemory>,
+    pub(crate) memory: Option<MemoryPlan>,
     pub(crate) launch: Launch,
     pub(crate) vet: Vet,
     /// For the log, once it is open.
     pub(crate) warnings: Vec<String>,
+}
+
+impl Plan {
+    /// Under a memory limit, connections begin with the receive buffer that it allows.
+    pub(super) fn socket_buffers(&self) -> SocketBuffers {
+        let size = |bytes: u32| (bytes > 0).then_some(bytes as usize);
+        let wanted = size(self.settings.server_socket_rcv_buf_size);
+        // The kernel doubles this number.
+        let allowed = self.memory.map(|memory| memory.receive_bytes / 2);
+        SocketBuffers {
+            send_bytes: size(self.settings.server_socket_snd_buf_size),
+            receive_bytes: wanted.into_iter().chain(allowed).min(),
+        }
+    }
 }
 
 /// Gets the old and the new content of the settings file, and may refuse the new one.
@@ -124,7 +139,7 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     let addrs = addr
         .into_iter()
         .chain(view_ports.into_iter().filter_map(at_port));
-    let with_listeners = |addr| (addr, inherited.take_matching(addr, &plan.settings));
+    let with_listeners = |addr| (addr, inherited.take_matching(addr, plan.socket_buffers()));
     let wanted: Vec<_> = addrs.map(with_listeners).collect();
     // Closes the listeners that the settings no longer ask for.
     drop(inherited);
@@ -166,7 +181,7 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
 
 /// Returns the CPUs, and the number of connections that there are descriptors for.
 pub(super) fn check_machine(plan: &Plan, problems: &mut Vec<String>) -> (Cpus, usize) {
-    let cpus = assign_cpus(plan, problems);
+    let cpus = assign_cpus(&plan.settings, problems);
     // A view's port has a listener on each core, and two sockets that reserve it.
     let of_views = plan.settings.view_ports().len() * (cpus.serving.len() + 2);
     let own = OTHER_DESCRIPTORS + CORE_DESCRIPTORS * cpus.serving.len() + of_views;
@@ -242,16 +257,25 @@ fn reserve_port(addr: SocketAddr, inherited: &mut Inherited) -> io::Result<Port>
     }
 }
 
-fn assign_cpus(plan: &Plan, problems: &mut Vec<String>) -> Cpus {
+pub(super) fn serving_cores(settings: &Settings) -> usize {
+    match settings.is_controller_alone() {
+        true => 0,
+        false => assign_cpus(settings, &mut Vec::new()).serving.len(),
+    }
+}
+
+fn assign_cpus(settings: &Settings, problems: &mut Vec<String>) -> Cpus {
     let usable = rt::usable_cpus().unwrap_or_else(|error| {
         problems.push(format!("cannot find out which CPUs are usable: {error}"));
         Vec::new()
     });
     // This also respects the CPU quota of the control group.
     let granted = thread::available_parallelism().map_or(1, NonZero::get);
-    let wanted = match &plan.settings.cores {
+    let wanted = match &settings.cores {
         Cores::Auto => {
-            let count = granted.min(ENOUGH_CORES);
+            let count = granted
+                .min(ENOUGH_CORES)
+                .min(affordable_cores(rt::memory_limit_bytes()));
             usable.iter().copied().take(count).collect()
         }
         Cores::All => usable.clone(),
@@ -266,8 +290,8 @@ fn assign_cpus(plan: &Plan, problems: &mut Vec<String>) -> Cpus {
         }
         Cores::List(cpus) => cpus.iter().map(|cpu| usize::from(*cpu)).collect(),
     };
-    let are_fixed = granted >= usable.len() || matches!(plan.settings.cores, Cores::List(_));
-    let cpus = Cpus::assign(wanted, plan.settings.writer_core, are_fixed);
+    let are_fixed = granted >= usable.len() || matches!(settings.cores, Cores::List(_));
+    let cpus = Cpus::assign(wanted, settings.writer_core, are_fixed);
     let named: BTreeSet<_> = cpus.serving.iter().chain(&cpus.writer).collect();
     for cpu in named {
         if !usable.contains(cpu) {

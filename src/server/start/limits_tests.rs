@@ -41,7 +41,7 @@ impl Running {
         let plan = Plan {
             settings,
             limits,
-            table_memory: None,
+            memory: None,
             launch: Default::default(),
             vet: std::sync::Arc::new(|_, _| Ok(())),
             warnings: Vec::new(),
@@ -96,7 +96,7 @@ impl Running {
         wait_until("the connections have ended", || {
             shared.connections.load(Ordering::Relaxed) == 0
         });
-        assert_eq!(shared.kept_bytes(), 0);
+        assert_eq!(shared.buffers.used(), 0);
         assert_eq!(shared.budgets.command_bytes().used, 0);
         assert_eq!(shared.budgets.large_frame_bytes().used, 0);
     }
@@ -270,14 +270,12 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     // Now other commands have used up the budget.
     let others = 64 * KIB - 10;
     assert!(server.shared.budgets.try_reserve_command(others));
-    peer.send(&many);
-    assert_eq!(peer.response(), busy);
+    let used = server.shared.budgets.command_bytes().used;
     let queues = format!(
         "{{\"queueDatas\":[{{\"brokerName\":\"{}\"}}]}}",
         "x".repeat(100)
     );
     let commands = [
-        registration("few", &body(3, 0)),
         frame(217, "\"topic\":\"t\"", queues.as_bytes(), false),
         frame(216, "\"topic\":\"a long name of a topic\"", b"", false),
         frame(
@@ -299,14 +297,14 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
         assert_eq!(peer.response(), busy);
     }
     let refused = server.refused("change");
-    assert_eq!(refused, 1 + commands.len() as u64);
-    let oneway = frame(103, &identity("few"), &body(4, 0), true);
+    assert_eq!(refused, commands.len() as u64);
+    let oneway = frame(104, &identity("few"), b"", true);
     peer.send(&oneway);
     peer.is_served();
     wait_until("the one-way is dropped and counted", || {
         server.refused("change") == refused + 1
     });
-    assert_eq!(server.shared.budgets.command_bytes().used, others);
+    assert_eq!(server.shared.budgets.command_bytes().used, used);
     server.shared.budgets.release_command(others);
     peer.send(&commands[0]);
     assert_eq!(peer.response().0, response::SUCCESS);
@@ -315,73 +313,79 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
 }
 
 #[test]
-fn half_frames_beyond_what_all_may_keep_cost_the_oldest() {
+fn parsers_wait_for_the_writer() {
+    let limits = Limits {
+        commands_total_bytes: 16 * KIB,
+        ..Limits::default()
+    };
+    let server = Running::start(7, limits);
+    assert!(server.shared.budgets.try_reserve_registration(16 * KIB));
+    let mut peers: Vec<Peer> = (0..50).map(|_| server.connect()).collect();
+    for (number, peer) in peers.iter_mut().enumerate() {
+        peer.send(&registration(&number.to_string(), &body(200, 0)));
+        peer.is_served();
+    }
+    assert_eq!(server.shared.published.load().counts().2, 0);
+    server.shared.budgets.release_registration(16 * KIB);
+    for mut peer in peers {
+        assert_eq!(peer.response().0, response::SUCCESS);
+    }
+    server.holds_nothing();
+}
+
+#[test]
+fn half_frames_beyond_the_buffers_get_the_memory_of_large_frames() {
     let limits = Limits {
         kept_total_bytes: 100 * KIB,
         ..Limits::default()
     };
     let server = Running::start(1, limits);
-    let mut peers: Vec<Peer> = (0..3).map(|_| server.connect()).collect();
-    for (i, peer) in peers.iter_mut().enumerate() {
+    let mut peers: Vec<Peer> = (0..10).map(|_| server.connect()).collect();
+    for (count, peer) in (1..).zip(&mut peers) {
         peer.send(&half_frame(30 * KIB));
-        wait_until("it is kept", || {
-            server.shared.kept_bytes() == (i + 1) * 30 * KIB
+        wait_until("it is read", || {
+            server.received_bytes() == count * 30 * KIB as u64
         });
-        // The next connection has kept its bytes for a shorter time.
-        let (clock, kept_ms) = (server.shared.clock, server.shared.clock.mono_ms());
-        wait_until("the clock moves", || clock.mono_ms() > kept_ms);
     }
-    let mut bystander = server.connect();
-    bystander.is_served();
-    let mut last = server.connect();
-    last.send(&half_frame(30 * KIB));
-    assert!(peers[0].is_closed());
-    wait_until("it is counted", || server.closed_for_memory() == 1);
-    assert_eq!(server.shared.kept_bytes(), 90 * KIB);
-    // The connections that were not closed are served to the end.
-    bystander.is_served();
-    drop(bystander);
-    for mut peer in peers.drain(1..).chain([last]) {
-        assert!(!peer.is_closed_now());
+    assert!(server.shared.buffers.used() <= 30 * KIB);
+    for mut peer in peers {
         let whole = registration("half", &vec![b' '; 60 * KIB]);
         peer.send(&whole[30 * KIB..]);
         assert_eq!(peer.response().0, response::SYSTEM_ERROR);
     }
-    assert_eq!(server.closed_for_memory(), 1);
+    assert_eq!(server.closed_for_memory(), 0);
     server.holds_nothing();
 }
 
 #[test]
-#[ignore = "waits: several checks of each core"]
+#[ignore = "waits: until peers count as hoarders"]
 fn cores_together_close_no_more_than_is_too_much() {
     const PEERS: usize = 40;
     let limits = Limits {
-        kept_total_bytes: 300 * KIB,
+        kept_total_bytes: 4000 * KIB,
         ..Limits::default()
     };
     let server = Running::start(4, limits);
-    // The limit is exceeded only when all of them have sent.
+    let buffers = &server.shared.buffers;
     let mut peers: Vec<Peer> = (0..PEERS).map(|_| server.connect()).collect();
-    let start = half_frame(10 * KIB);
-    let (some, rest) = start.split_at(7 * KIB);
-    peers.iter_mut().for_each(|peer| peer.send(some));
-    wait_until("all are kept", || {
-        server.shared.kept_bytes() == PEERS * 7 * KIB
-    });
-    peers.iter_mut().for_each(|peer| peer.send(rest));
-    wait_until("some are closed", || {
-        server.shared.kept_bytes() <= 300 * KIB
-    });
+    peers
+        .iter_mut()
+        .for_each(|peer| peer.send(&half_frame(10 * KIB)));
+    wait_until("all are kept", || buffers.used() == PEERS * 10 * KIB);
+    // Other holders leave room for 30 of them below three quarters of the budget.
+    (0..2).for_each(|_| buffers.update(0, 1350 * KIB));
+    wait_until("some are closed", || buffers.used() <= 3000 * KIB);
     // Time for every core to check its connections several times.
     std::thread::sleep(Duration::from_secs(1));
     let closed = server.closed_for_memory();
-    // 10 of 40 must be closed. Cores that check at the same moment may close a few more.
+    // Cores that check at the same moment may close a few more.
     assert!((10..=13).contains(&closed), "{closed} of {PEERS}");
     let gone = peers
         .iter_mut()
         .map(Peer::is_closed_now)
         .filter(|gone| *gone);
     assert_eq!(gone.count() as u64, closed);
+    (0..2).for_each(|_| buffers.update(1350 * KIB, 0));
     drop(peers);
     server.holds_nothing();
 }
@@ -401,7 +405,7 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
         peer.send(&registration("small", body));
     }
     let kept: usize = bodies.iter().map(Vec::len).sum();
-    wait_until("all wait", || server.shared.kept_bytes() == kept);
+    wait_until("all wait", || server.shared.buffers.used() == kept);
     // One client leaves while its job is waiting.
     drop(peers.remove(0));
     assert_eq!(peers[0].response().0, response::SUCCESS);
@@ -409,39 +413,35 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
     for long in &mut long {
         assert_eq!(long.response().0, response::SUCCESS);
     }
-    wait_until("nothing is kept", || server.shared.kept_bytes() == 0);
+    wait_until("nothing is kept", || server.shared.buffers.used() == 0);
     drop((long, peers));
     server.holds_nothing();
 }
 
 #[test]
-#[ignore = "heavy: keeps the parser busy with 48 MiB"]
-fn registrations_that_wait_for_the_parser_count_against_the_limit() {
-    // While the long registrations arrive, they may hold all receive buffers of the ring. The limit is
-    // higher than that, so only the small registrations can exceed it.
-    const PEERS: usize = 52;
+#[ignore = "waits: longer than a peer may hoard"]
+fn registrations_that_wait_for_the_parser_stay_within_the_budgets_and_connected() {
     let limits = Limits {
-        kept_total_bytes: (PEERS - 2) * 60 * KIB,
+        kept_total_bytes: 500 * KIB,
+        large_frames_total_bytes: 500 * KIB,
         ..Limits::default()
     };
     let server = Running::start(1, limits);
-    let closed = || server.closed_for_memory();
-    // The parser may finish before the check runs, so this may take several attempts.
-    wait_until("one is closed", || {
-        let mut peers: Vec<Peer> = (0..PEERS).map(|_| server.connect()).collect();
-        let mut long = keep_parser_busy(&server);
-        for peer in &mut peers {
-            peer.send(&registration("small", &body(2, 60 * KIB)));
-        }
-        for long in &mut long {
-            assert_eq!(long.response().0, response::SUCCESS);
-        }
-        let served = peers.iter_mut().filter_map(Peer::response_or_end);
-        let responses: Vec<i32> = served.map(|(code, _)| code).collect();
-        assert_eq!(responses.len() as u64, PEERS as u64 - closed());
-        assert!(responses.iter().all(|code| *code == response::SUCCESS));
-        closed() > 0
-    });
+    let (budgets, buffers) = (&server.shared.budgets, &server.shared.buffers);
+    assert!(budgets.try_reserve_registration(1 << 30));
+    let mut peers: Vec<Peer> = (0..50).map(|_| server.connect()).collect();
+    for peer in &mut peers {
+        peer.send(&registration("small", &body(2, 40 * KIB)));
+    }
+    wait_until("frames wait", || server.shared.is_frame_memory_short());
+    assert!(buffers.used() + budgets.large_frame_bytes().used < 1000 * KIB);
+    (0..2).for_each(|_| buffers.update(0, 250 * KIB));
+    std::thread::sleep(Duration::from_secs(4));
+    (0..2).for_each(|_| buffers.update(250 * KIB, 0));
+    budgets.release_registration(1 << 30);
+    for mut peer in peers {
+        assert_eq!(peer.response().0, response::SUCCESS);
+    }
     server.holds_nothing();
 }
 
@@ -455,7 +455,7 @@ fn a_stop_waits_for_what_other_cores_have_read() {
     let body = body(2, 10 * KIB);
     peer.send(&registration("small", &body));
     wait_until("it waits for the parser", || {
-        server.shared.kept_bytes() == body.len()
+        server.shared.buffers.used() == body.len()
     });
     server.shared.stop();
     assert_eq!(peer.response().0, response::SUCCESS);

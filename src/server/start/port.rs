@@ -22,7 +22,6 @@ use socket2::SockRef;
 
 use crate::rt::{self, ListenOptions, PortProbe};
 use crate::server::process::{systemd, threads};
-use crate::settings::Settings;
 
 /// Waiting connections of each listener; the kernel caps it at `net.core.somaxconn`.
 const BACKLOG: u16 = 4096;
@@ -30,6 +29,13 @@ const BACKLOG: u16 = 4096;
 const NAME_PREFIX: &str = "listener-";
 /// How long connections wait for a start. A Java client waits no longer for its response.
 const START_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The buffer sizes that accepted sockets inherit. The kernel chooses those that are `None`.
+#[derive(Clone, Copy)]
+pub(super) struct SocketBuffers {
+    pub(super) send_bytes: Option<usize>,
+    pub(super) receive_bytes: Option<usize>,
+}
 
 /// The listeners of the previous process, with their names.
 #[derive(Default)]
@@ -45,8 +51,8 @@ impl Inherited {
     }
 
     /// Takes out the listeners that are as the settings ask for.
-    pub(super) fn take_matching(&mut self, addr: SocketAddr, settings: &Settings) -> Self {
-        let wanted = name(settings);
+    pub(super) fn take_matching(&mut self, addr: SocketAddr, buffers: SocketBuffers) -> Self {
+        let wanted = name(buffers);
         let matching = self.0.extract_if(.., |(name, listener)| {
             *name == wanted && listens_on(listener, addr)
         });
@@ -59,11 +65,9 @@ impl Inherited {
 }
 
 /// Contains the buffer sizes, because a socket does not tell whether the kernel or a setting chose them.
-fn name(settings: &Settings) -> String {
-    let (send, receive) = (
-        settings.server_socket_snd_buf_size,
-        settings.server_socket_rcv_buf_size,
-    );
+fn name(buffers: SocketBuffers) -> String {
+    let [send, receive] =
+        [buffers.send_bytes, buffers.receive_bytes].map(Option::unwrap_or_default);
     format!("{NAME_PREFIX}{send}-{receive}")
 }
 
@@ -139,14 +143,13 @@ impl Port {
     pub(super) fn listen(
         &self,
         addr: SocketAddr,
-        settings: &Settings,
+        buffers: SocketBuffers,
         cores: usize,
     ) -> io::Result<Vec<Vec<OwnedFd>>> {
-        let size = |bytes: u32| (bytes > 0).then_some(bytes as usize);
         let options = ListenOptions {
             backlog: BACKLOG,
-            send_buffer_bytes: size(settings.server_socket_snd_buf_size),
-            recv_buffer_bytes: size(settings.server_socket_rcv_buf_size),
+            send_buffer_bytes: buffers.send_bytes,
+            recv_buffer_bytes: buffers.receive_bytes,
         };
         let mut listeners = take(&mut *lock(&self.inherited));
         while listeners.len() < cores {
@@ -158,7 +161,7 @@ impl Port {
             of_cores[index % cores].push(listener);
         }
         for port in &self.of_views {
-            let more = port.listen(SocketAddr::new(addr.ip(), port.port), settings, cores)?;
+            let more = port.listen(SocketAddr::new(addr.ip(), port.port), buffers, cores)?;
             for (listeners, more) in of_cores.iter_mut().zip(more) {
                 listeners.extend(more);
             }
@@ -167,12 +170,12 @@ impl Port {
     }
 
     /// Leaves the listeners with systemd, once the start has succeeded. Returns whether they were sent.
-    pub(super) fn store(&self, settings: &Settings) -> bool {
+    pub(super) fn store(&self, buffers: SocketBuffers) -> bool {
         let ports = self.of_views.iter().chain([self]);
         let listeners = ports.flat_map(|port| take(&mut *lock(&port.unstored)));
         let listeners: Vec<_> = listeners.collect();
         let fds: Vec<_> = listeners.iter().map(AsFd::as_fd).collect();
-        systemd::store(&name(settings), &fds)
+        systemd::store(&name(buffers), &fds)
     }
 }
 

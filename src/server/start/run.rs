@@ -191,7 +191,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     })?;
     let controller = Controller::start(&shared, checked.addr.ip(), checked.tls.client.clone())?;
     is_starting.store(false, Ordering::Relaxed);
-    let is_port_stored = checked.port.store(&plan.settings);
+    let is_port_stored = checked.port.store(plan.socket_buffers());
     let serialize = plan.settings.serialize_type;
     let (host, port) = (&plan.settings.bind_address, checked.port.port);
     // Scripts wait for exactly this line of Java's.
@@ -382,8 +382,8 @@ fn empty_table(plan: &Plan, checked: &Checked, hasher: &RandomState) -> Result<T
     // Read now that the port is reserved: until then the server before this one may have changed it.
     let kv = Arc::new(load_kv(&plan.settings, &plan.limits)?.0);
     let mut table = Table::new(hasher.clone(), settings, kv, &plan.limits);
-    if let Some(memory) = plan.table_memory {
-        table.limit_memory(memory);
+    if let Some(memory) = plan.memory {
+        table.limit_memory(memory.tables);
     }
     Ok(table)
 }
@@ -414,7 +414,7 @@ fn start_cores(
     let addr = checked.addr;
     let listeners = checked
         .port
-        .listen(addr, &plan.settings, cpus.serving.len());
+        .listen(addr, plan.socket_buffers(), cpus.serving.len());
     let listeners = listeners.map_err(|error| format!("cannot listen on {addr}: {error}"))?;
     for (index, (cpu, listeners)) in cpus.serving.iter().zip(listeners).enumerate() {
         let (shared, upstream) = (Arc::clone(shared), upstream.clone());

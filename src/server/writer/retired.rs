@@ -44,9 +44,13 @@ impl RetiredSnapshots {
         }
         // If the mailbox is full, the HTTP thread has the request already.
         let _ = shared.release_snapshots.push(());
+        // An idle core keeps its last snapshot until something wakes it.
+        shared.wake_cores();
         let deadline_ms = shared.clock.mono_ms() + RELEASE_LIMIT_MS;
         while shared.clock.mono_ms() < deadline_ms {
             rt::sleep(RELEASE_POLL).await;
+            // Otherwise the whole wait would pass for a stall.
+            writer.note_running(shared.clock.now(), 0);
             self.free_unused().await;
             if self.recount(writer, shared) {
                 return;

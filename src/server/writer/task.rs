@@ -12,15 +12,18 @@ use super::retired::RetiredSnapshots;
 use crate::route::Now;
 use crate::route::command::{Command, Effects, Outcome};
 use crate::route::liveness::connections::core_of;
+use crate::route::table::stall::STALL_MS;
 use crate::route::writer::{Action, Phase, Writer};
 use crate::rt;
 use crate::server::files::config::{Files, Written};
 use crate::server::log::{events, journal_queue, table_changed};
 use crate::server::process::progress::BEAT;
 use crate::server::process::slices::in_slices;
+use crate::server::shared::budgets::CommandCost;
 use crate::server::shared::controller::CONTROLLER_CORE;
+use crate::server::shared::overload::Resource;
 use crate::server::shared::writer_inbox::{Message, Submitted};
-use crate::server::shared::{AddressedOutcome, SharedRef};
+use crate::server::shared::{AddressedOutcome, CoreShared, SharedRef};
 use crate::wire::codes::response;
 use crate::wire::pace::Pace;
 
@@ -53,6 +56,11 @@ impl WriterTask {
             let idle_ms = self.idle_ms(next_tick);
             let woken = self.wait(idle_ms).await;
             let (now, has_stalled) = self.read_clock(idle_ms);
+            if let Woken::Message(Message::Command((at_us, _))) = &woken
+                && now.mono_ms > at_us / 1000 + STALL_MS
+            {
+                self.shared.overload.note_behind(Resource::Cpu, now.mono_ms);
+            }
             if now.mono_ms >= next_tick {
                 self.tick(now).await;
                 next_tick = self.shared.clock.mono_ms() + self.tick_ms;
@@ -125,10 +133,14 @@ impl WriterTask {
             // timed here.
             self.submitted_us
                 .extend((!matches!(envelope.command, Command::Persist(_))).then_some(at_us));
-            let size_bytes = envelope.command.size_bytes();
+            // The end of a connection must never be refused, so it has reserved nothing.
+            let cost = (!matches!(envelope.command, Command::Gone))
+                .then(|| CommandCost::of(&envelope.command));
             let (now, _) = self.read_clock(0);
             in_slices(self.writer.apply(envelope, now, self.phase(), &pace)).await;
-            self.shared.budgets.release_command(size_bytes);
+            if let Some(cost) = cost {
+                self.shared.budgets.release(cost);
+            }
             if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
                 next = self.shared.writer_inbox.pop_command();
             }
@@ -137,6 +149,13 @@ impl WriterTask {
     }
 
     async fn tick(&mut self, now: Now) {
+        // A core that does not run cannot report that it is behind.
+        let is_stalled = |core: &CoreShared| core.stalled_ms(now.mono_ms) > STALL_MS;
+        self.writer
+            .note_behind(match self.shared.cores.iter().any(is_stalled) {
+                true => now.mono_ms,
+                false => self.shared.overload.last_behind_ms(),
+            });
         in_slices(self.writer.tick(now, 0, self.phase(), &Pace::default())).await;
         self.act().await;
     }

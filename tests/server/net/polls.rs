@@ -69,7 +69,7 @@ fn peers_that_do_not_read_cost_nobody_a_list() {
 }
 
 #[test]
-#[ignore = "alone: a poll waits only half a second"]
+#[ignore = "alone: a poll waits only a second"]
 fn a_poll_waits_until_a_short_backlog_has_left() {
     let site = Site::with(&[("namesrv.cores", "1")]);
     let (mut brokers, readers) = cause_backlog(&site);
@@ -96,9 +96,16 @@ fn polls_behind_a_lasting_backlog_are_refused_and_their_connections_go_on() {
         peer.send(&route("missing").json_frame());
     }
     for peer in &mut peers {
-        assert_eq!(peer.answer().1, busy());
         assert_eq!(peer.answer().1, no_route("missing"));
+        assert_eq!(peer.answer().1, busy());
     }
+    let problems = site.json("/status")["problems"].to_string();
+    assert!(
+        problems.contains("sheds load because the network"),
+        "{problems}"
+    );
+    site.server
+        .wait_for_log(&["WARN", "sheds load because the network"]);
     let refused = "rocketmq_nameserver_refused_total";
     site.reaches(refused, &[("what", "poll")], 21.0);
 }

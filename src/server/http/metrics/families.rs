@@ -46,7 +46,7 @@ families! {
     CONNECTIONS: GAUGE, "rocketmq_nameserver_connections", &[],
         "Open connections.";
     CONNECTIONS_LIMIT: GAUGE, "rocketmq_nameserver_connections_limit", &[],
-        "Connections that may be open at once. Limited by file descriptors and by the server.";
+        "Connections that may be open at once. Limited by file descriptors and by memory.";
     CONNECTIONS_ACCEPTED_TOTAL: COUNTER, "rocketmq_nameserver_connections_accepted_total", &[],
         "Accepted connections.";
     CONNECTIONS_MOVED_TOTAL: COUNTER, "rocketmq_nameserver_connections_moved_total", &[],
@@ -92,6 +92,9 @@ families! {
     REFUSED_TOTAL: COUNTER, "rocketmq_nameserver_refused_total", &["what"],
         "Requests, notices and connections that were refused or dropped, mostly because of \
          overload.";
+    SHEDDING_LOAD: GAUGE, "rocketmq_nameserver_shedding_load", &["resource"],
+        "1 if work was refused or waited for over a second in the last 30 seconds, by the resource \
+         that was short: cpu, memory, network or connections.";
     LOG_LINES_DROPPED_TOTAL: COUNTER, "rocketmq_nameserver_log_lines_dropped_total", &[],
         "Log lines, audit lines included, that were dropped because the log was blocked or could \
          not be written.";

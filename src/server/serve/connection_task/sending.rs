@@ -30,7 +30,10 @@ impl Task {
         let Some(batch) = self.connection.next_batch() else {
             return false;
         };
+        let bytes = batch.unsent_bytes();
+        let may_assume = self.may_assume_sent(bytes);
         let records = match &mut self.transport {
+            _ if !may_assume => None,
             Transport::Tls(tls) => tls.encrypt_whole(&batch.slices(), &self.core.shared.limits),
             Transport::TlsBusy { .. } => None,
             Transport::Opening(_) | Transport::Plain => Some(Vec::new()),
@@ -42,6 +45,7 @@ impl Task {
         let (parcel, spare) = self.core.parcels.pack(&self.link, batch, records);
         self.connection.assume_sent(spare, self.now.mono_ms);
         self.stream.queue_send(parcel);
+        self.count_sent(bytes);
         true
     }
 
@@ -76,6 +80,7 @@ impl Task {
                 break;
             }
         }
+        self.count_sent(total);
         self.count_backlog(total);
         Ok(())
     }
@@ -94,7 +99,7 @@ impl Task {
 }
 
 /// Sends as much as the kernel takes.
-pub(in crate::server::serve) fn send(
+pub(super) fn send(
     core: &Core,
     stream: &mut Stream,
     slices: &[IoSlice<'_>],

@@ -215,3 +215,22 @@ fn the_ring_begins_to_receive_after_a_first_small_request() {
         assert_eq!(*stream.take_buffer().unwrap(), *b"second");
     });
 }
+
+#[test]
+#[ignore = "tools: needs io_uring, which most containers forbid"]
+fn beyond_the_limit_of_a_core_bytes_stay_in_their_sockets() {
+    with_ring_of(128, 1024, 4, || {
+        crate::rt::sockets::inbox::limit_read_ahead(4000);
+        let mut pairs = pairs(40);
+        for (stream, peer) in &mut pairs {
+            peer.write_all(&[7; 1000]).unwrap();
+            poll_until("the bytes", || stream.poll_input(&no_task()).is_ready());
+            stream.pause(&no_task());
+        }
+        let ahead: usize = pairs.iter().map(|pair| pair.0.buffered_bytes()).sum();
+        assert!((4000..=9000).contains(&ahead), "{ahead}");
+        for (stream, _) in &mut pairs {
+            assert_eq!(receive(stream).unwrap(), [7; 1000]);
+        }
+    });
+}

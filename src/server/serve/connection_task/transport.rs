@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
 
-use super::connection_task::Task;
-use super::connection_task::sending::send;
-use super::handshake_step::HandshakeStep;
+use super::Task;
+use super::sending::send;
 use crate::connection::{Batch, EndReason};
+use crate::server::serve::handshake_step::HandshakeStep;
 use crate::settings::values::TlsMode;
 use crate::transport::{Failure, Protocol, Tls, Transport};
 
@@ -97,6 +97,10 @@ impl Task {
                     return Err(Failure::TooManyTls);
                 }
                 self.transport = Transport::Tls(Box::new(tls));
+                if !self.make_room_for_tls() {
+                    shared.counters.refused.add("tls_connection");
+                    return Err(Failure::TooManyTls);
+                }
                 self.core.begin_handshake(self.link.id)?;
                 self.open_until_ms = self.now.mono_ms + shared.limits.handshake_ms;
                 self.queue_handshake_step(received);
@@ -105,17 +109,28 @@ impl Task {
         }
     }
 
+    /// When the peer must have completed its PROXY header or handshake, unless it waits for the server.
+    pub(super) fn opening_deadline_ms(&self) -> u64 {
+        match self.transport {
+            Transport::TlsBusy { .. } => u64::MAX,
+            _ => self.open_until_ms,
+        }
+    }
+
     fn queue_handshake_step(&mut self, received: &[u8]) {
         let kept_bytes = self.transport.kept_bytes() + received.len();
         let busy = Transport::TlsBusy { kept_bytes };
         if let Transport::Tls(tls) = std::mem::replace(&mut self.transport, busy) {
             let step = HandshakeStep::new(tls, received, Arc::clone(&self.core.shared));
+            self.link.queued_ms.set(self.now.mono_ms);
             self.core.jobs.push_handshake(Rc::clone(&self.link), step);
         }
     }
 
     pub(super) fn finish_handshake_step(&mut self, step: HandshakeStep) {
         let result = step.result.unwrap_or_else(|panic| resume_unwind(panic));
+        // The peer is not to blame for the time that the step has waited.
+        self.open_until_ms += self.now.mono_ms - self.link.queued_ms.get();
         if !step.tls.is_shaking_hands() {
             self.core.end_handshake(self.link.id);
             self.open_until_ms = u64::MAX;

@@ -1,0 +1,74 @@
+//! The regular work of a core: it measures how far behind it is, closes connections that hold others up,
+//! and wakes those whose deadline has passed.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+
+use crate::route::table::stall::STALL_MS;
+use crate::rt::Queue;
+use crate::server::serve::core::{Core, Wait};
+use crate::server::serve::tuning::{HOARDING_MS, SWEEP_MS};
+use crate::server::shared::overload::Resource;
+
+impl Core {
+    pub(super) async fn sweep(self: &Rc<Self>) {
+        // Drops old snapshots, which an idle core or a waiting job would otherwise keep in memory.
+        self.with_snapshot(|snapshot| self.jobs.bodies.renew(snapshot));
+        let now = self.shared.clock.now();
+        self.wall_offset_ms.set(now.wall_offset_ms());
+        if self.index == 0 {
+            self.shared.backlog.fade(SWEEP_MS);
+        }
+        if !self.has_descriptors_to_spare() {
+            // A listener without new connections has not noticed that.
+            self.wake_acceptors();
+        }
+        // Tables that grow take back the memory that connections have borrowed.
+        let open = self.shared.connections.load(Ordering::Relaxed);
+        let excess = open.saturating_sub(self.shared.connections_in_memory());
+        for _ in 0..excess.div_ceil(self.shared.cores.len()) {
+            if !self.evict_for(None) {
+                break;
+            }
+        }
+        // While tasks wait for the CPU, a peer that seems slow may be waiting for them.
+        if self.measure_waits(now.mono_ms) {
+            self.close_stalled_frames();
+            self.evict_hoarders(now.mono_ms);
+        }
+        self.wake_overdue(now.mono_ms).await;
+    }
+
+    /// Reports work that has waited too long. Returns whether the tasks of connections run in time.
+    fn measure_waits(self: &Rc<Self>, now_ms: u64) -> bool {
+        let is_old = |since_ms: Option<u64>| since_ms.is_some_and(|ms| now_ms > ms + STALL_MS);
+        let reads_wait = is_old(self.probe(Wait::DefaultQueue, Queue::Default, now_ms));
+        let frames_wait = is_old(self.probe(Wait::BackgroundQueue, Queue::Background, now_ms));
+        let jobs = [
+            self.jobs.registrations.oldest_ms(),
+            self.jobs.handshakes.oldest_ms(),
+        ];
+        if reads_wait {
+            self.late_ms.set(now_ms);
+        }
+        if reads_wait || frames_wait || jobs.into_iter().any(is_old) {
+            self.shared.overload.note_behind(Resource::Cpu, now_ms);
+        }
+        if is_old(self.waiting_since_ms(Wait::FrameMemory).get()) {
+            self.shared.overload.note_behind(Resource::Memory, now_ms);
+        }
+        let has_stalled = self.own_shared().stalled_ms(now_ms) > STALL_MS;
+        !has_stalled && !frames_wait && now_ms > self.late_ms.get() + HOARDING_MS
+    }
+
+    /// Puts an empty task at the end of a queue. If the last one is still there, returns since when.
+    fn probe(self: &Rc<Self>, wait: Wait, queue: Queue, now_ms: u64) -> Option<u64> {
+        let since_ms = self.waiting_since_ms(wait).get();
+        if since_ms.is_none() {
+            self.waiting_since_ms(wait).set(Some(now_ms));
+            let probe = |core: Rc<Self>| async move { core.waiting_since_ms(wait).set(None) };
+            self.spawn(queue, "a probe of a queue", probe);
+        }
+        since_ms
+    }
+}

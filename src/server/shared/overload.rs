@@ -1,0 +1,96 @@
+//! Records that the server sheds load, and which resource is short.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// A shortage is reported for this long after its last sign, so that each scrape of the metrics sees it.
+const REPORTED_MS: u64 = 30_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Cpu,
+    Memory,
+    Network,
+    Connections,
+}
+
+impl Resource {
+    /// In the order of their declaration.
+    pub(crate) const ALL: [Self; 4] = [Self::Cpu, Self::Memory, Self::Network, Self::Connections];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Cpu => "cpu",
+            Self::Memory => "memory",
+            Self::Network => "network",
+            Self::Connections => "connections",
+        }
+    }
+
+    /// For the status page and the log.
+    pub(crate) fn warning(self) -> &'static str {
+        match self {
+            Self::Cpu => {
+                "The server sheds load because it is short of CPU time: lists and changes wait, and \
+                 late lists are refused. Give it more CPU, or move other programs off its CPUs."
+            }
+            Self::Memory => {
+                "The server sheds load because it is short of memory for buffers: large requests \
+                 wait, and long responses are refused. Raise its memory limit, and look in the log \
+                 for peers that do not read."
+            }
+            Self::Network => {
+                "The server sheds load because the network cannot carry its responses: late lists \
+                 are refused. Give it more bandwidth."
+            }
+            Self::Connections => {
+                "The server sheds load because it has no room for more connections: it closes idle \
+                 ones or refuses new ones. Raise LimitNOFILE (ulimit -n) or the memory limit, or \
+                 find the client that leaks connections."
+            }
+        }
+    }
+}
+
+/// Times on the monotonic clock, which starts far above 0.
+#[derive(Debug, Default)]
+pub(crate) struct Overload {
+    short_ms: [AtomicU64; Resource::ALL.len()],
+    behind_ms: AtomicU64,
+}
+
+impl Overload {
+    /// Work was refused for lack of `resource`.
+    pub(crate) fn note_shed(&self, resource: Resource, now_ms: u64) {
+        self.short_ms[resource as usize].fetch_max(now_ms, Relaxed);
+    }
+
+    /// Heartbeats or registrations are waiting for `resource`, so silence proves no broker dead.
+    pub(crate) fn note_behind(&self, resource: Resource, now_ms: u64) {
+        self.note_shed(resource, now_ms);
+        self.behind_ms.fetch_max(now_ms, Relaxed);
+    }
+
+    pub(crate) fn last_behind_ms(&self) -> u64 {
+        self.behind_ms.load(Relaxed)
+    }
+
+    pub(crate) fn is_short_of(&self, resource: Resource, now_ms: u64) -> bool {
+        now_ms < self.short_ms[resource as usize].load(Relaxed) + REPORTED_MS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortage_is_reported_for_its_resource_and_ends() {
+        let (overload, start_ms) = (Overload::default(), 1_000_000);
+        overload.note_shed(Resource::Memory, start_ms);
+        let short =
+            |ms| Resource::ALL.map(|resource| overload.is_short_of(resource, start_ms + ms));
+        assert_eq!(short(REPORTED_MS - 1), [false, true, false, false]);
+        assert_eq!(short(REPORTED_MS), [false; 4]);
+        assert_eq!(overload.last_behind_ms(), 0);
+    }
+}

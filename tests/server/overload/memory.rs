@@ -1,0 +1,143 @@
+//! Single causes that press on a memory limit. The server survives, and closes nobody who waits for it.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use testkit::harness::{PATIENCE, wait_until};
+use testkit::peer::Peer;
+use testkit::requests::{BROKER, accepted, route};
+
+use super::crowd::{Limited, Member, in_zone, registration, run, topics_body};
+use crate::net::brokers::{register, with_broker};
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn slow_readers_of_a_wide_route_harm_only_each_other() {
+    for (mib, clients, cores, io) in [
+        (128, 1000, 1, "auto"),
+        (128, 1000, 7, "epoll"),
+        (512, 2000, 7, "auto"),
+    ] {
+        let mut server = Limited::start(mib, cores, io);
+        let mut readers: Vec<Peer> = (0..clients).map(|_| server.site.server.connect()).collect();
+        let request = in_zone(route("t"));
+        readers
+            .iter_mut()
+            .for_each(|peer| peer.offer(&request.json_frame()));
+        server.still_serves();
+        readers.iter().for_each(Peer::wait_for_bytes);
+        server.still_serves();
+        server
+            .site
+            .server
+            .wait_for_log(&["sheds load", "short of memory"]);
+        let shedding = "rocketmq_nameserver_shedding_load";
+        assert_eq!(server.site.metric(shedding, &[("resource", "memory")]), 1.0);
+        assert_eq!(
+            server.site.metric(shedding, &[("resource", "connections")]),
+            0.0
+        );
+        let mut healthy = server.site.server.connect();
+        wait_until("the slow readers make room", PATIENCE, || {
+            healthy.ask(&request).code == 0
+        });
+        server.print_peaks();
+    }
+}
+
+/// Connected brokers send a heartbeat, and then all register 600 KB at once, `rounds` times.
+fn register_at_once(server: &mut Limited, brokers: usize, rounds: i64) {
+    let connect = |_| {
+        let mut peer = server.site.server.connect();
+        assert_eq!(peer.ask(&BROKER.heartbeat()).code, 0);
+        Member::new(peer)
+    };
+    let mut members: Vec<_> = (0..brokers).map(connect).collect();
+    for round in 0..rounds {
+        // Mostly blanks, because so many topics would not fit into the tables.
+        let body = Bytes::from([&vec![b' '; 580_000], &topics_body(100, round)[..]].concat());
+        for (number, member) in members.iter_mut().enumerate() {
+            member.send(registration(number, &body), 1);
+        }
+        run(&mut members);
+    }
+    let is_served = |member: &&Member| member.codes == vec![0; rounds as usize];
+    assert_eq!(members.iter().filter(is_served).count(), brokers);
+    server.still_serves();
+    server.print_peaks();
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn brokers_that_register_at_once_wait_and_are_all_served() {
+    register_at_once(&mut Limited::start(128, 7, "auto"), 450, 1);
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn waiting_registrations_take_little_memory_in_sockets() {
+    let mut server = Limited::start(64, 1, "auto");
+    register_at_once(&mut server, 200, 2);
+    assert!(server.uncharged_socket_mib() < 16);
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn leaked_connections_meet_their_limit_before_that_of_the_memory() {
+    let mut server = Limited::start(48, 7, "auto");
+    let began = Instant::now();
+    let _leaked: Vec<Peer> = (0..10_000).map(|_| server.site.connect_from(2)).collect();
+    server.still_serves();
+    let process = &server.site.server;
+    process.wait_for_log(&["connection refused", "raise the memory limit"]);
+    let lines = process.log().matches("connection refused").count() as u64;
+    assert!(lines <= 7 * 10 * (began.elapsed().as_secs() + 2), "{lines}");
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn growing_tables_take_their_memory_back_from_idle_connections() {
+    let mut server = Limited::start(128, 1, "auto");
+    let [open, limit] = ["", "_limit"].map(|end| format!("rocketmq_nameserver_connections{end}"));
+    let most = server.site.metric(&limit, &[]);
+    let _idle: Vec<Peer> = (1..most as usize)
+        .map(|_| server.site.connect_from(2))
+        .collect();
+    server.site.reaches(&open, &[], most);
+    register(&mut server.broker, 0..1000);
+    let lower = server.site.metric(&limit, &[]);
+    assert!(lower < most - 100.0, "{lower} {most}");
+    wait_until("idle ones are closed", PATIENCE, || {
+        server.site.metric(&open, &[]) <= lower
+    });
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn the_writer_does_not_wait_for_idle_cores_to_drop_their_snapshots() {
+    let server = Limited::start(128, 7, "auto");
+    let (site, mut brokers) = (&server.site, server.site.server.connect());
+    let mut count = 0;
+    while site.metric(
+        "rocketmq_nameserver_tables_usage_ratio",
+        &[("limit", "memory")],
+    ) < 0.75
+    {
+        register(&mut brokers, count..count + 500);
+        count += 500;
+    }
+    let mut waits = Vec::new();
+    for number in 0..2000 {
+        if number % 200 == 0 {
+            // Some core takes the current snapshot, and falls idle.
+            assert_eq!(site.server.connect().ask(&route("x")).code, 17);
+        }
+        let began = Instant::now();
+        let request = with_broker(number, |broker| broker.register(2, &["t", "u"]));
+        assert_eq!(brokers.ask(&in_zone(request)), accepted());
+        waits.push(began.elapsed());
+    }
+    let longest = waits.into_iter().max().unwrap();
+    assert!(longest < Duration::from_millis(1200), "{longest:?}");
+    assert!(!site.server.log().contains("stood still"));
+}
