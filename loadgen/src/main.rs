@@ -14,11 +14,10 @@ use loadgen::compare::{
 use loadgen::drive::server::default_target;
 use loadgen::find_max::{FindMaxArgs, find_max};
 use loadgen::host::description;
-use loadgen::options::{Options, expand_scenario};
+use loadgen::options::{ExtraOptions, Options, expand_scenario};
 use loadgen::report::metric::METRICS;
 use loadgen::report::page::{page, parse_path, picture};
 use loadgen::report::result::RunResult;
-use loadgen::report::text::summary;
 use loadgen::run::Target;
 use loadgen::self_test::self_test;
 use loadgen::units::{SECOND, Time};
@@ -52,6 +51,8 @@ struct Cli {
     output: Output,
     #[command(flatten)]
     options: Options,
+    #[command(flatten)]
+    extra: ExtraOptions,
 }
 
 #[derive(Subcommand)]
@@ -187,7 +188,13 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                 );
             }
             choose_server(&mut options)?;
-            run_once(options, &cli.output, baseline, cli.hlog.as_deref())
+            run_once(
+                options,
+                cli.extra,
+                &cli.output,
+                baseline,
+                cli.hlog.as_deref(),
+            )
         }
     }
 }
@@ -216,6 +223,7 @@ fn draw(
 
 fn run_once(
     options: Options,
+    extra: ExtraOptions,
     output: &Output,
     baseline: Option<RunResult>,
     hlog: Option<&Path>,
@@ -228,11 +236,12 @@ fn run_once(
         }
     }
     output.check_folders()?;
-    let result = Target::new(&options)?.run(options, output.quiet, hlog)?;
-    print!("{}", summary(&result));
+    let extended = Target::new(&options)?.run_extended(options, extra, output.quiet, hlog)?;
+    print!("{}", extended.summary());
     let earlier = baseline.iter().map(|baseline| ("baseline", baseline));
-    let runs: Vec<_> = earlier.chain([("this run", &result)]).collect();
-    output.write(&result, &runs)?;
+    let runs: Vec<_> = earlier.chain([("this run", &extended.result)]).collect();
+    output.write(&extended, &runs)?;
+    let result = extended.result;
     let mut exit_code = result.exit_code;
     let primary = primary_of(&[], baseline.as_ref().unwrap_or(&result));
     let rounds = [[baseline.into_iter().collect(), vec![result]]];

@@ -38,6 +38,10 @@ nameserver-restart  The NameServer is killed and started again, and a few broker
                  --restart=kill --lose=1% --heartbeat-timeout=10s
 controller-failover  Brokers are in controller mode, a fifth of the masters dies at once, and every \
                  election is checked: --lose=20% --lose-how=close
+overload         The server has too little CPU time for its broker lists while a few masters die, and \
+                 peers close their connections after a timeout: --lose=2% --lose-after=10s \
+                 --lose-spread=30s --duration=115s --heartbeat-timeout=10s --slow=100ms \
+                 --removal-window=60s --expiry-window=60s --watch=1s
 slow-readers     Some connections request the largest answers and hardly read them: --slow-readers=50
 reads            Clients read routes as fast as the server answers, and nothing else happens: \
                  --closed --brokers=100 --clients=32 --heartbeat=0 --cluster-poll=0";
@@ -79,9 +83,10 @@ pub struct Options {
     /// Named set of options; options that you also give on the command line win
     #[arg(long, default_value = "steady", value_parser = scenario_parser())]
     pub scenario: String,
-    /// NameServer under test: host:port, or one that the tool starts: the path of a namesrv binary, or a
-    /// command with {port} or {addr}, and {dir} for an empty folder. If this is not given and nothing
-    /// listens at the default, the tool starts the namesrv beside it or on the PATH
+    /// NameServer under test: host:port, or one that the tool starts: the path of a namesrv binary with any
+    /// -Dkey=value after it, or a command with {port} or {addr}, and {dir} for an empty folder.
+    /// If this is not given and nothing listens at the default, the tool starts the namesrv beside
+    /// it or on the PATH
     #[arg(long, alias = "addr", default_value = "127.0.0.1:9876")]
     pub server: String,
     /// Process of a running server, if it is not the one that listens on the port
@@ -185,7 +190,7 @@ pub struct Options {
     /// Time over which the first registrations of a cold start are spread
     #[arg(long, default_value = "0")]
     pub start_spread: Time,
-    /// Share of the brokers that are lost; in controller-failover, of the masters
+    /// Share of the brokers that are lost; in controller-failover and overload, of the masters
     #[arg(long, default_value = "0", value_parser = parse_share)]
     pub lose: f64,
     /// How these brokers are lost
@@ -195,7 +200,7 @@ pub struct Options {
     /// [default: a third of --duration]
     #[arg(long)]
     pub lose_after: Option<Time>,
-    /// Time over which the losses are spread
+    /// Time over which the losses are spread; in overload, the server's CPU is scarce for this time
     #[arg(long, default_value = "0")]
     pub lose_spread: Time,
     /// Time after which the loss is repeated; 0 repeats nothing
@@ -251,6 +256,30 @@ pub struct Options {
     pub check_share: Option<f64>,
 }
 
+/// Options that only a single run takes. They lie beside [`Options`], whose fields are fixed.
+#[derive(Args, Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExtraOptions {
+    /// In the scenario overload, broker lists need this multiple of the CPU time that the server can
+    /// get; 0 leaves the server alone [default: 3]
+    #[arg(long, value_name = "MULTIPLE", value_parser = parse_multiple)]
+    pub overload: Option<f64>,
+}
+
+impl ExtraOptions {
+    pub(crate) fn overload_multiple(&self) -> f64 {
+        self.overload.unwrap_or(3.0)
+    }
+}
+
+fn parse_multiple(text: &str) -> Result<f64, &'static str> {
+    let is_valid = |multiple: &f64| *multiple == 0.0 || (0.1..=100.0).contains(multiple);
+    text.parse()
+        .ok()
+        .filter(is_valid)
+        .ok_or("write a number from 0.1 to 100, or 0")
+}
+
 impl Default for Options {
     fn default() -> Self {
         Self::parse([]).unwrap_or_else(|error| unreachable!("{error}"))
@@ -301,6 +330,17 @@ impl Options {
         self.scenario == "controller-failover"
     }
 
+    /// Whether the server's CPU becomes scarce, and peers give up as Java's do. Only the scenario
+    /// selects that.
+    pub(crate) fn has_overload(&self) -> bool {
+        self.scenario == "overload"
+    }
+
+    /// `--lose-after`, or its default.
+    pub(crate) fn first_loss(&self) -> Nanos {
+        self.lose_after.map_or(self.duration.0 / 3, |after| after.0)
+    }
+
     /// These options without those that name the server, the machine or the user's files.
     pub fn portable(&self) -> Self {
         Self {
@@ -317,7 +357,7 @@ impl Options {
 
     /// Equal for two runs that send the same requests.
     pub(crate) fn load(&self) -> Self {
-        let lose_after = self.lose_after.map_or(self.duration.0 / 3, |after| after.0);
+        let lose_after = self.first_loss();
         Self {
             account: self.account.as_ref().map(|_| String::new()),
             rate: self.rate.filter(|rate| *rate > 0.0),

@@ -19,8 +19,10 @@ use crate::failover::{self, Failover};
 use crate::host;
 use crate::judge::run::Run;
 use crate::judge::verdict::Machine;
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
+use crate::overload;
 use crate::plan::Plan;
+use crate::report::extended::ExtendedResult;
 use crate::report::hlog::HistogramLog;
 use crate::report::result::RunResult;
 use crate::units::{Nanos, Time};
@@ -91,6 +93,31 @@ impl Target {
         is_quiet: bool,
         hlog: Option<&Path>,
     ) -> Result<RunResult, Box<dyn Error>> {
+        let extended = self.run_extended(options, ExtraOptions::default(), is_quiet, hlog)?;
+        Ok(extended.result)
+    }
+
+    /// Like [`Self::run`], with the options and figures that only a single run has.
+    ///
+    /// # Errors
+    /// The run could not take place, or was aborted.
+    pub fn run_extended(
+        &mut self,
+        options: Options,
+        extra: ExtraOptions,
+        is_quiet: bool,
+        hlog: Option<&Path>,
+    ) -> Result<ExtendedResult, Box<dyn Error>> {
+        if extra.overload.is_some() && !options.has_overload() {
+            return Err("--overload needs --scenario=overload".into());
+        }
+        if options.has_overload() && extra.overload_multiple() > 0.0 && !self.server.is_ours() {
+            return Err(
+                "overload throttles only a --server that the tool starts. For another one, \
+                        give --overload=0 and limit its CPU time yourself"
+                    .into(),
+            );
+        }
         let addr = self.server.addr;
         wait_until_gone(addr, &self.access, |_| true)?;
         let hlog = hlog.map(HistogramLog::create).transpose()?;
@@ -103,6 +130,7 @@ impl Target {
         };
         let mut run = Run::new(Plan::new(options), addr);
         run.access = self.access.clone();
+        run.extra = extra;
         let run = &Arc::new(run);
         let failover = self.start_failover(run, is_quiet)?;
         let collector = Collector::new(run, &mut self.server, machine, hlog, is_quiet);
@@ -120,11 +148,11 @@ impl Target {
             let gone = gone.inspect_err(|why| eprintln!("{why}"));
             self.last_run = gone.is_ok().then(|| Arc::clone(run));
         }
-        let mut result = run.abort_reason().map_or(result, |why| Err(why.into()))?;
+        let mut extended = run.abort_reason().map_or(result, |why| Err(why.into()))?;
         if let Some(failover) = failover {
-            failover.finish(&mut result)?;
+            failover.finish(&mut extended.result)?;
         }
-        Ok(result)
+        Ok(extended)
     }
 
     fn start_failover(
@@ -182,6 +210,9 @@ fn check(options: &Options) -> Result<(), Box<dyn Error>> {
     if options.has_controller() {
         failover::check(options)?;
         needed += failover::descriptors(options);
+    }
+    if options.has_overload() {
+        overload::check(options)?;
     }
     let (allowed, _) = raise_descriptor_limit(u64::MAX);
     if allowed < needed {

@@ -7,11 +7,12 @@
 use crate::judge::measure::{Milestone, Sent};
 use crate::judge::run::Run;
 use crate::options::LoseHow;
+use crate::plan::deaths::{Death, SUCCESSOR_ID};
 use crate::plan::encode::chunks;
 use crate::plan::request::{Op, Part, Registration, Request};
 use crate::plan::schedule::Action;
 use crate::plan::topology::HOT_TOPICS;
-use crate::units::{Nanos, SECOND};
+use crate::units::{MILLISECOND, Nanos, SECOND};
 
 pub const RECONNECT_AFTER: Nanos = SECOND;
 /// Java brokers begin to register periodically 10 s after their start.
@@ -53,6 +54,8 @@ pub struct Broker {
     is_refused: bool,
     /// When the topic change in flight was due.
     change: Option<Nanos>,
+    /// When this slave was due to become the master, until the server has acknowledged that.
+    promotion: Option<Nanos>,
 }
 
 fn send(op: Op, request: Request) -> Vec<Effect> {
@@ -61,9 +64,9 @@ fn send(op: Op, request: Request) -> Vec<Effect> {
 
 /// Until the plan starts, each heartbeat causes the next one. Otherwise the server could remove the first
 /// brokers before the last ones have registered.
-fn next_heartbeat(run: &Run) -> Option<Effect> {
+fn next_heartbeat(run: &Run, broker: u32) -> Option<Effect> {
     let period = run.plan.options.heartbeat.0;
-    let is_needed = period > 0 && run.started_at().is_none();
+    let is_needed = period > 0 && run.started_at().is_none() && run.plan.has_heartbeats(broker);
     is_needed.then_some(Effect::Retry(Action::Heartbeat, period))
 }
 
@@ -77,6 +80,7 @@ impl Broker {
             chunks: 0,
             is_refused: false,
             change: None,
+            promotion: None,
         }
     }
 
@@ -126,7 +130,13 @@ impl Broker {
             (Action::Heartbeat, Life::Up) => {
                 self.refreshed_at = now;
                 let beat = Effect::Send(Op::Heartbeat, self.version(run), None);
-                [beat].into_iter().chain(next_heartbeat(run)).collect()
+                [beat]
+                    .into_iter()
+                    .chain(next_heartbeat(run, self.number))
+                    .collect()
+            }
+            (Action::Change, Life::Up) if is_idle && run.plan.is_successor(self.number) => {
+                self.promote(run, due, now)
             }
             (Action::Change, Life::Up) if is_idle => self.begin_change(run, due, count),
             _ => vec![Effect::Skip],
@@ -169,8 +179,12 @@ impl Broker {
             // A broker does not react to the restart of a NameServer. Its next request connects again, and
             // it registers when that is due.
             Life::Up | Life::Registering if by_restart => {
-                (self.chunks, self.change) = (0, None);
+                self.abandon_requests();
                 Vec::new()
+            }
+            Life::Up if run.plan.options.has_overload() => {
+                self.abandon_requests();
+                vec![Effect::ReportClosed]
             }
             // The server closes the connection of a silent broker when it removes the broker.
             Life::Silent | Life::Absent => {
@@ -190,6 +204,21 @@ impl Broker {
                 ]
             }
         }
+    }
+
+    /// The connection has ended, but the broker lives on. It registers again when that is due.
+    pub(super) const fn abandon_requests(&mut self) {
+        (self.chunks, self.change) = (0, None);
+    }
+
+    fn promote(&mut self, run: &Run, due: Nanos, now: Nanos) -> Vec<Effect> {
+        // The old master may belong to another core, which may be late.
+        if run.state.down_from(self.number - SUCCESSOR_ID).is_none() {
+            return vec![Effect::Retry(Action::Change, MILLISECOND)];
+        }
+        self.promotion = Some(due);
+        run.state.promoting(self.number, now);
+        self.register(run)
     }
 
     fn leave(&mut self, run: &Run, now: Nanos) {
@@ -261,15 +290,23 @@ impl Broker {
                 run.state.changed(self.number, group, index, *version, now);
             }
         }
+        let request = Request::Route(topology.member_topic(group));
+        if let Some(due) = self.promotion.take() {
+            run.state.promoted(self.number, now);
+            let milestone = Some((Milestone::ChangeVisible, due));
+            return vec![Effect::Send(Op::RouteCheck, request, milestone)];
+        }
         if self.life != Life::Registering {
             return Vec::new();
         }
         self.life = Life::Up;
         run.state.registered(self.number, now);
         let milestone = Some((Milestone::BrokerVisible, self.started_at));
-        let request = Request::Route(topology.member_topic(group));
         let check = Effect::Send(Op::RouteCheck, request, milestone);
-        [check].into_iter().chain(next_heartbeat(run)).collect()
+        [check]
+            .into_iter()
+            .chain(next_heartbeat(run, self.number))
+            .collect()
     }
 
     fn begin_change(&mut self, run: &Run, due: Nanos, count: u32) -> Vec<Effect> {
@@ -313,12 +350,18 @@ impl Broker {
 
     fn lose(&mut self, run: &Run, now: Nanos) -> Vec<Effect> {
         let how = run.plan.options.lose_how;
-        if how == LoseHow::Silence && self.is_up() {
+        let is_dead = run.plan.death(run.plan.topology.group(self.number)) == Some(Death::Silent);
+        if (how == LoseHow::Silence || is_dead) && self.is_up() {
             self.life = Life::Silent;
             let timeout = run.plan.broker_timeout();
             let by = now + timeout + run.plan.options.expiry_window.0;
-            run.state
-                .silent(self.number, self.refreshed_at + timeout, by);
+            // In an overload, its last heartbeats may have been lost with a connection.
+            let from = if is_dead {
+                now
+            } else {
+                self.refreshed_at + timeout
+            };
+            run.state.silent(self.number, from, by);
             return Vec::new();
         }
         run.state.leaving(self.number, now);

@@ -10,7 +10,8 @@ use rustls::ClientConnection;
 use crate::drive::inbound::Inbound;
 use crate::judge::measure::{Sent, Timing};
 use crate::judge::run::Run;
-use crate::plan::encode::encode_signed;
+use crate::plan::encode::encode_in_role;
+use crate::plan::request::{Op, Registration, Request};
 use crate::plan::schedule::Action;
 use crate::units::{Nanos, SECOND};
 
@@ -97,13 +98,19 @@ impl Conn {
                 && is_new_batch
                 && let Some(InFlight { opaque, sent, .. }) = self.waiting.pop_front()
             {
-                encode_signed(
+                let is_promoted = match sent.request {
+                    Request::Register(Registration { broker, .. })
+                    | Request::Version(broker, _) => run.state.may_be_promoted(broker),
+                    _ => false,
+                };
+                encode_in_role(
                     bytes,
                     &run.plan,
                     &run.access,
                     &sent.request,
                     sent.op,
                     opaque,
+                    is_promoted,
                 )
                 .map_err(io::Error::other)?;
             }
@@ -136,6 +143,12 @@ impl Conn {
         let mut requests = self.in_flight.iter();
         let at = requests.position(|request| request.opaque == opaque)?;
         Some(self.in_flight.swap_remove(at))
+    }
+
+    pub(super) fn awaits_list(&self) -> bool {
+        self.in_flight
+            .iter()
+            .any(|request| request.sent.op == Op::BrokerList)
     }
 
     /// Whether a server may close the connection because nobody uses it.
@@ -184,7 +197,6 @@ pub(super) fn decrypt(tls: &mut ClientConnection, mut records: &[u8]) -> io::Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::request::{Op, Request};
 
     #[test]
     fn only_an_unused_connection_is_idle() {

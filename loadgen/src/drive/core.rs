@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
+
 use super::Message;
 use super::broker::{Broker, Effect};
 use super::buffers::Buffers;
@@ -17,7 +19,7 @@ use crate::host;
 use crate::judge::lists::KnownEntries;
 use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
 use crate::judge::run::Run;
-use crate::judge::{Fault, JudgeQueue, KnownAnswers, herd};
+use crate::judge::{Fault, JudgeQueue, KnownAnswers, WATCH_BY_ROUTE, herd};
 use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer, Schedule, peers};
 use crate::units::{Nanos, SECOND};
@@ -59,6 +61,11 @@ pub(super) struct Core {
     pub(super) recorder: Recorder,
     pub(super) known: KnownAnswers,
     pub(super) lists: KnownEntries,
+    /// The last full list, only in `overload`. Dead brokers may stay for a minute there, so no list is
+    /// known to be right for long, but most equal the one before.
+    pub(super) last_list: Option<Bytes>,
+    /// When the requests in flight were last checked for timeouts.
+    pub(super) scanned_at: Nanos,
     pub(super) desk: JudgeQueue,
     pub(super) messages: mpsc::Sender<Message>,
     receive_buffer: Vec<u8>,
@@ -134,6 +141,8 @@ impl Core {
                 started: 0,
                 ready: 0,
             },
+            last_list: None,
+            scanned_at: 0,
             second: 0,
             second_began: (0, 0),
             weak_self: Weak::new(),
@@ -189,6 +198,7 @@ impl Core {
             }
             Stage::Running(start) => {
                 self.send_due(now, start);
+                self.close_timed_out(now);
                 self.end_second(now, start);
                 if now >= start + self.run.phases.end {
                     self.stage = Stage::Draining;
@@ -290,7 +300,10 @@ impl Core {
             let expected = |opaque| {
                 let mut requests = conn.in_flight.iter();
                 let request = requests.find(|request| request.opaque == opaque)?;
-                self.known.body(&request.sent.request)
+                match (request.sent.request, &self.last_list) {
+                    (Request::BrokerList, Some(last)) => Some(last.clone()),
+                    (request, _) => self.known.body(&request),
+                }
             };
             match conn
                 .inbound
@@ -377,7 +390,15 @@ impl Core {
         if !matches!(peer, Peer::Broker(_)) {
             self.connect(slot);
         }
+        let has_overload = self.run.plan.options.has_overload();
         match peer {
+            Peer::Broker(_)
+                if has_overload
+                    && action == Action::ReadBrokerList
+                    && self.conns[slot].awaits_list() =>
+            {
+                self.recorder.now.skipped += 1
+            }
             Peer::Broker(_) => {
                 let run = Arc::clone(&self.run);
                 let effects = self.brokers[slot].act(&run, action, due, count, host::now());
@@ -399,6 +420,10 @@ impl Core {
                 }
             }
             Peer::Client(client) => self.read(slot, client, count, due),
+            Peer::Watcher if has_overload => {
+                let (op, request) = WATCH_BY_ROUTE;
+                self.submit(slot, op, request, due, None);
+            }
             Peer::Watcher => self.submit(slot, Op::BrokerListCheck, Request::BrokerList, due, None),
             Peer::SlowReader(_) => {
                 self.conns[slot].allowance = Some(SLOW_BYTES);
@@ -490,6 +515,7 @@ impl Core {
                 open.extend(sent.milestone);
                 // A request from before the measured time counts too, but none of a slow reader.
                 sent.is_measured |= conn.allowance.is_none();
+                self.run.count_timeout(&sent);
                 self.recorder
                     .finish_timed(sent, timing, now, End::Unanswered);
             }

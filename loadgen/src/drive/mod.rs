@@ -16,6 +16,7 @@ mod react;
 pub(crate) mod real_brokers;
 pub mod server;
 mod setup;
+mod timeouts;
 
 use std::cell::RefCell;
 use std::io;

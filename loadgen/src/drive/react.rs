@@ -39,6 +39,7 @@ impl Core {
         let now = host::now();
         let is_refused = answer.code == response::SYSTEM_BUSY;
         let end = if is_refused {
+            self.run.count_refusal(&sent);
             End::Refused
         } else {
             End::Answered
@@ -61,6 +62,14 @@ impl Core {
                 body: answer.body,
                 arrived: now,
             };
+            if sent.request == Request::BrokerList && !is_refused {
+                let bytes = case.body.len() as u64;
+                self.run.tally.list_bytes_so_far.add(bytes);
+                self.run.tally.longest_list_bytes.raise_to(bytes);
+                if self.run.plan.options.has_overload() {
+                    self.last_list = Some(case.body.clone());
+                }
+            }
             if (is_refused || !self.judge_body(case)) && sent.milestone.is_some() {
                 self.conns[slot].unjudged.push(sent);
             }
@@ -94,7 +103,7 @@ impl Core {
     /// judge. Returns false if the judge has no time for it.
     fn judge_body(&mut self, case: Case) -> bool {
         let is_measured = case.sent.is_measured;
-        let is_for_judge = case.sent.milestone.is_some() || case.sent.op == Op::BrokerListCheck;
+        let is_for_judge = case.sent.milestone.is_some() || case.is_watch();
         if !is_for_judge && self.known.accepts(&self.run, &case) {
             self.recorder.findings.equal += u64::from(is_measured);
             return true;
@@ -149,7 +158,13 @@ impl Core {
         let master = topology.members(topology.group(broker)).start;
         let presence = self.run.state.presence(master, sent, now);
         let addr = broker_addr(broker);
+        let is_new_master = |other: u32| {
+            other != broker
+                && topology.members(topology.group(broker)).contains(&other)
+                && self.run.state.may_be_promoted(other)
+        };
         let fault = match named {
+            Some(named) if parse_addr(named).is_some_and(is_new_master) => return Ok(()),
             None if broker != master && presence == Presence::Must => Fault::Lost,
             None => return Ok(()),
             Some(named) if broker == master || parse_addr(named) != Some(master) => Fault::Wrong,

@@ -79,11 +79,10 @@ impl Server {
             });
         }
         let mut words = shlex::split(target).ok_or("--server: a quote is missing")?;
-        if words.len() == 1 {
-            words.extend(NAMESRV.split(' ').map(str::to_owned));
+        if is_binary(&words) {
+            words.splice(1..1, NAMESRV.split(' ').map(str::to_owned));
         }
-        let is_place = |word: &String| word.contains("{port}") || word.contains("{addr}");
-        if !words.iter().any(is_place) {
+        if !words.iter().any(|word| has_port(word)) {
             return Err("--server: write {port} or {addr} where the command needs it".into());
         }
         let folder = TempDir::with_prefix("loadgen-")?.keep();
@@ -164,6 +163,13 @@ impl Server {
         self.process.is_some()
     }
 
+    /// The process group of a server that the tool started.
+    pub(crate) fn group(&self) -> Option<i32> {
+        self.process
+            .as_ref()
+            .map(|process| process.child.id() as i32)
+    }
+
     /// Ends the process and starts another one at the same address, with the same files. Returns its id
     /// without waiting for a response. Does nothing if the server ran before.
     ///
@@ -187,6 +193,18 @@ impl Drop for Server {
             let _ = process.child.wait();
         }
     }
+}
+
+fn has_port(word: &str) -> bool {
+    word.contains("{port}") || word.contains("{addr}")
+}
+
+/// Whether a command is only a namesrv binary with settings, so that the tool must add the port.
+fn is_binary(words: &[String]) -> bool {
+    let is_setting = |word: &String| word.starts_with("-D") && !has_port(word);
+    words
+        .split_first()
+        .is_some_and(|(_, rest)| rest.iter().all(is_setting))
 }
 
 /// The server to test if none is given: `addr` if something listens there, otherwise the `namesrv`
@@ -215,7 +233,7 @@ pub fn default_target(addr: &str) -> Result<String, String> {
 /// The command that starts `target` with an embedded controller. A controller keeps its groups for
 /// ever, so the tool tests none that ran before.
 pub(crate) fn with_controller(target: &str) -> Result<String, String> {
-    let is_binary = shlex::split(target).is_some_and(|words| words.len() == 1);
+    let is_binary = shlex::split(target).is_some_and(|words| is_binary(&words));
     if target.contains("{controller}") {
         Ok(target.to_owned())
     } else if is_binary && target.to_socket_addrs().is_err() {

@@ -10,6 +10,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::judge::state::{ClusterState, Presence};
 use crate::judge::{Fault, Finding};
+use crate::plan::deaths::SUCCESSOR_ID;
 use crate::plan::topology::{
     SHAPES_IN_TURN, Topology, broker_addr, cluster_name, group_name, parse_addr, parse_group,
 };
@@ -45,6 +46,36 @@ impl Truth<'_> {
         self.topology.has_split_registrations
             && members.find(|member| matches!(member, Presence::Must | Presence::May))
                 == Some(Presence::May)
+    }
+}
+
+/// The brokers in one entry of a broker list.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Members {
+    /// A bit for each broker, at the id with which it started.
+    pub(super) ids: u64,
+    /// Whether the master's successor has the id 0.
+    pub(super) is_promoted: bool,
+}
+
+impl Members {
+    /// The first broker of the group that this entry lacks, must not have, or has in the wrong role.
+    pub(super) fn fault(self, truth: &Truth<'_>, group: u32) -> Option<(Fault, u32)> {
+        (0..)
+            .zip(truth.topology.members(group))
+            .find_map(|(id, broker)| {
+                let is_listed = self.ids >> id & 1 == 1;
+                let fault = match truth.state.presence(broker, truth.sent, truth.arrived) {
+                    Presence::Must if !is_listed => Fault::Lost,
+                    _ if !is_listed => return None,
+                    Presence::Gone => Fault::Ghost,
+                    Presence::Never => Fault::Wrong,
+                    _ if id != SUCCESSOR_ID || self.is_promoted => return None,
+                    _ if truth.state.must_be_promoted(broker, truth.sent) => Fault::Stale,
+                    _ => return None,
+                };
+                Some((fault, broker))
+            })
     }
 }
 
@@ -94,12 +125,16 @@ pub type Shown = HashSet<u32>;
 /// # Errors
 /// The first thing that is wrong with it.
 pub fn check_route(truth: &Truth<'_>, topic: u32, code: i32, body: &[u8]) -> Result<(), Finding> {
-    let shown = read_route(truth, topic, code, body)?;
+    check_complete(truth, topic, &read_route(truth, topic, code, body)?)
+}
+
+/// Checks that a route with these brokers lacks none.
+pub(super) fn check_complete(truth: &Truth<'_>, topic: u32, shown: &Shown) -> Result<(), Finding> {
     let is_shown = |group| truth.topology.members(group).any(|b| shown.contains(&b));
     let groups = truth.topology.topic(topic).groups.iter();
     groups
         .filter(|group| !truth.may_lack_topics(**group) || is_shown(**group))
-        .try_for_each(|group| check_missing(truth, *group, &shown))
+        .try_for_each(|group| check_missing(truth, *group, shown))
 }
 
 /// Returns the brokers in a response to GET_ROUTEINFO_BY_TOPIC.
@@ -187,17 +222,34 @@ pub fn broker_names(body: &[u8]) -> Result<Vec<String>, Finding> {
 }
 
 /// Checks one entry of `brokerAddrTable`, with its key. Returns its group and its brokers, or `None`
-/// if it is wrong or shows a slave under the id of its master.
-pub(super) fn read_list_entry(truth: &Truth<'_>, entry: &[u8]) -> Option<(u32, Shown)> {
+/// if it is wrong or shows an acting master.
+pub(super) fn read_list_entry(truth: &Truth<'_>, entry: &[u8]) -> Option<(u32, Members)> {
     let table: HashMap<String, BrokerData> = parse(&[b"{", entry, b"}"].concat()).ok()?;
     let (name, data) = table.iter().next().filter(|_| table.len() == 1)?;
+    read_members(truth, name, data).ok()
+}
+
+fn read_members(
+    truth: &Truth<'_>,
+    name: &str,
+    data: &BrokerData,
+) -> Result<(u32, Members), Finding> {
     let mut shown = Shown::new();
-    let group = check_group(truth, data, &mut shown).ok()?;
-    let has_own_id = |(id, addr): (&String, &String)| {
-        parse_addr(addr).is_some_and(|broker| id.parse() == Ok(truth.topology.broker_id(broker)))
+    let group = check_group(truth, data, &mut shown)?;
+    if name != data.broker_name {
+        return Err(wrong(format!("{} under the name {name}", data.broker_name)));
+    }
+    let master = data.broker_addrs.get("0").and_then(|addr| parse_addr(addr));
+    let promoted = master.filter(|broker| truth.topology.broker_id(*broker) != 0);
+    if promoted.is_some_and(|broker| !truth.state.may_be_promoted(broker)) {
+        return Err(wrong(format!("{name} has a slave under the id 0")));
+    }
+    let bit = |broker: &u32| 1_u64 << truth.topology.broker_id(*broker);
+    let members = Members {
+        ids: shown.iter().map(bit).sum(),
+        is_promoted: promoted.is_some(),
     };
-    (*name == data.broker_name && data.broker_addrs.iter().all(has_own_id))
-        .then_some((group, shown))
+    Ok((group, members))
 }
 
 /// Checks the brokers of one group, and adds them to `shown`. Returns the group.
@@ -217,7 +269,8 @@ fn check_group(truth: &Truth<'_>, data: &BrokerData, shown: &mut Shown) -> Resul
         let broker = parse_addr(addr).filter(|broker| topology.members(group).contains(broker));
         let broker = broker.filter(|broker| {
             id.parse() == Ok(topology.broker_id(*broker))
-                || id == "0" && truth.may_have_acting_master(group)
+                || id == "0"
+                    && (truth.may_have_acting_master(group) || truth.state.may_be_promoted(*broker))
         });
         let Some(broker) = broker else {
             return Err(wrong(format!("{name} has no broker {id} at {addr}")));
@@ -229,6 +282,10 @@ fn check_group(truth: &Truth<'_>, data: &BrokerData, shown: &mut Shown) -> Resul
         };
         if let Some(fault) = fault {
             return Err(Finding::new(fault, format!("{name} at {addr} is shown")));
+        }
+        if id != "0" && truth.state.must_be_promoted(broker, truth.sent) {
+            let detail = format!("{name} shows its new master {addr} as a slave");
+            return Err(Finding::new(Fault::Stale, detail));
         }
         shown.insert(broker);
     }

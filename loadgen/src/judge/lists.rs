@@ -8,47 +8,38 @@
 use bytes::Bytes;
 use namesrv::wire::codes::response;
 
-use crate::judge::answers::{Shown, Truth, read_list_entry};
-use crate::judge::state::Presence;
+use crate::judge::answers::{Members, Shown, Truth, read_list_entry};
 use crate::plan::topology::{Topology, cluster_name};
 
 /// Entries that are kept for one group. A master and a slave make three.
 const ENTRIES_PER_GROUP: usize = 8;
 
-/// The brokers in a list. Each group has a bit for each broker id.
+/// The brokers in a list, by group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed(Vec<u64>);
+pub(crate) struct Listed(Vec<Members>);
 
 impl Listed {
     pub(super) fn new(topology: &Topology, shown: &Shown) -> Self {
-        let mut groups = vec![0; topology.groups as usize];
+        let mut groups = vec![Members::default(); topology.groups as usize];
         for broker in shown {
-            groups[topology.group(*broker) as usize] |= 1 << topology.broker_id(*broker);
+            groups[topology.group(*broker) as usize].ids |= 1 << topology.broker_id(*broker);
         }
         Self(groups)
     }
 
     pub(super) fn brokers(&self) -> u32 {
-        self.0.iter().map(|ids| ids.count_ones()).sum()
+        self.0.iter().map(|members| members.ids.count_ones()).sum()
     }
 
     pub(super) fn contains(&self, topology: &Topology, broker: u32) -> bool {
-        self.0[topology.group(broker) as usize] >> topology.broker_id(broker) & 1 == 1
+        self.0[topology.group(broker) as usize].ids >> topology.broker_id(broker) & 1 == 1
     }
 
     /// Whether it has every broker that it must have, and none that it must not have.
     fn is_allowed(&self, truth: &Truth<'_>) -> bool {
-        (0..).zip(&self.0).all(|(group, ids)| {
-            let mut members = truth.topology.members(group).enumerate();
-            members.all(|(id, broker)| {
-                let is_listed = ids >> id & 1 == 1;
-                match truth.state.presence(broker, truth.sent, truth.arrived) {
-                    Presence::Must => is_listed,
-                    Presence::May => true,
-                    Presence::Gone | Presence::Never => !is_listed,
-                }
-            })
-        })
+        (0..)
+            .zip(&self.0)
+            .all(|(group, members)| members.fault(truth, group).is_none())
     }
 }
 
@@ -56,7 +47,7 @@ impl Listed {
 #[derive(Debug)]
 struct Entry {
     text: Box<[u8]>,
-    ids: u64,
+    members: Members,
 }
 
 #[derive(Debug)]
@@ -86,7 +77,8 @@ impl KnownEntries {
         if !self.last.as_ref().is_some_and(|(last, _)| is_same(last)) {
             self.last = Some((body.clone(), self.read(truth, body)?));
         }
-        let (_, listed) = self.last.as_ref()?;
+        let (last, listed) = self.last.as_mut()?;
+        last.clone_from(body);
         (code == response::SUCCESS && listed.is_allowed(truth)).then(|| listed.clone())
     }
 
@@ -108,7 +100,7 @@ impl KnownEntries {
     fn read_entries(&mut self, truth: &Truth<'_>, rest: &mut Cursor<'_>) -> Option<Listed> {
         let groups = truth.topology.groups as usize;
         self.groups.resize_with(groups, Vec::new);
-        let (mut listed, mut may_parse) = (vec![0; groups], self.new_per_list);
+        let (mut listed, mut may_parse) = (vec![Members::default(); groups], self.new_per_list);
         rest.items(b"}", |rest| {
             let group = Cursor(rest.0).group()?;
             let known = self.groups.get_mut(group)?;
@@ -120,7 +112,7 @@ impl KnownEntries {
             }
             let entry = &known[found.unwrap_or(0)];
             rest.0 = &rest.0[entry.text.len()..];
-            (std::mem::replace(&mut listed[group], entry.ids) == 0).then_some(())
+            (std::mem::replace(&mut listed[group], entry.members).ids == 0).then_some(())
         })?;
         Some(Listed(listed))
     }
@@ -135,18 +127,17 @@ impl Entry {
             depth += i32::from(*byte == b'{') - i32::from(*byte == b'}');
             *byte == b'}' && depth == 0
         })?;
-        let (found, brokers) = read_list_entry(truth, &text[..=end])?;
-        let bit = |broker: &u32| 1_u64 << truth.topology.broker_id(*broker);
+        let (found, members) = read_list_entry(truth, &text[..=end])?;
         (found as usize == group).then(|| Self {
             text: text[..=end].into(),
-            ids: brokers.iter().map(bit).sum(),
+            members,
         })
     }
 }
 
 /// Checks that `clusterAddrTable` has each listed group once, in its own cluster.
 fn check_clusters(topology: &Topology, listed: &Listed, rest: &mut Cursor<'_>) -> Option<()> {
-    let mut is_missing: Vec<bool> = listed.0.iter().map(|ids| *ids != 0).collect();
+    let mut is_missing: Vec<bool> = listed.0.iter().map(|members| members.ids != 0).collect();
     let mut is_seen = vec![false; topology.clusters as usize];
     rest.items(b"}", |rest| {
         let cluster = Cursor(rest.0).name(b"\"cluster-")?.0;

@@ -13,6 +13,7 @@ pub mod run;
 mod sentinel;
 pub mod stalls;
 pub mod state;
+pub(crate) mod tally;
 pub mod verdict;
 
 use std::collections::HashMap;
@@ -30,11 +31,12 @@ use rtrb::{Consumer, Producer, RingBuffer};
 use serde::{Deserialize, Serialize};
 
 use crate::host;
-use crate::judge::answers::{Truth, check_broker_list, check_route};
+use crate::judge::answers::{Truth, check_broker_list, check_complete, check_route, read_route};
 use crate::judge::lists::{KnownEntries, Listed};
 use crate::judge::measure::{Findings, Milestone, Sent};
 use crate::judge::run::Run;
 use crate::plan::request::{Op, Request};
+use crate::plan::topology::AUTO_CREATE_TOPIC;
 use crate::units::Nanos;
 
 /// Bytes of responses that can wait for a judge. While brokers come and go, thousands of different
@@ -50,6 +52,11 @@ const LISTED_POINTS: Nanos = 1000;
 const POLL: Duration = Duration::from_millis(2);
 /// Limits the pauses of `--check-share`, so that they do not delay the end of a run.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
+/// An overloaded server may refuse all broker lists. So there the tool watches a route that has every
+/// broker.
+pub(crate) const WATCH_BY_ROUTE: (Op, Request) =
+    (Op::RouteCheck, Request::Route(AUTO_CREATE_TOPIC));
 
 /// Everything that can be wrong with a response, or with its absence. Users read the comments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -120,6 +127,12 @@ pub struct Case {
 }
 
 impl Case {
+    /// Whether the tool reads this response to see brokers appear and disappear.
+    pub(crate) fn is_watch(&self) -> bool {
+        let Sent { op, request, .. } = self.sent;
+        op == Op::BrokerListCheck || (op, request) == WATCH_BY_ROUTE
+    }
+
     /// Memory that the case takes in the judge's queue.
     pub fn size(&self) -> usize {
         self.body.len() + size_of::<Self>()
@@ -297,7 +310,7 @@ impl Judge {
 
     pub fn judge(&mut self, case: &Case) {
         let run = Arc::clone(&self.run);
-        let must_read = case.sent.op == Op::BrokerListCheck;
+        let must_read = case.is_watch();
         if !must_read && self.known.accepts(&run, case) {
             self.findings.equal += u64::from(case.sent.is_measured);
             self.reach(case);
@@ -307,6 +320,7 @@ impl Judge {
         let epoch = self.known.epoch(&run, case);
         let truth = run.truth(case.sent.at, case.arrived);
         let checked = match case.sent.request {
+            Request::Route(topic) if must_read => self.check_watched_route(&truth, topic, case),
             Request::Route(topic) => check_route(&truth, topic, case.code, &case.body),
             _ => self.check_list(&truth, case),
         };
@@ -332,6 +346,17 @@ impl Judge {
         }
     }
 
+    fn check_watched_route(
+        &mut self,
+        truth: &Truth<'_>,
+        topic: u32,
+        case: &Case,
+    ) -> Result<(), Finding> {
+        let shown = read_route(truth, topic, case.code, &case.body)?;
+        self.look(case, &Listed::new(truth.topology, &shown));
+        check_complete(truth, topic, &shown)
+    }
+
     fn check_list(&mut self, truth: &Truth<'_>, case: &Case) -> Result<(), Finding> {
         let Case { code, body, .. } = case;
         let listed = match self.lists.check(truth, *code, body) {
@@ -353,7 +378,7 @@ impl Judge {
         let step = self.run.plan.options.duration.0 / LISTED_POINTS + 1;
         let at = case.arrived / step * step;
         self.findings.listed.insert(at, listed.brokers());
-        if case.sent.op != Op::BrokerListCheck {
+        if !case.is_watch() {
             return;
         }
         for broker in 0..self.run.plan.topology.brokers {

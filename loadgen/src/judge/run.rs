@@ -9,8 +9,12 @@ use crate::host;
 use crate::judge::Finding;
 use crate::judge::answers::Truth;
 use crate::judge::herd::Herds;
+use crate::judge::measure::Sent;
 use crate::judge::stalls::Stalls;
 use crate::judge::state::ClusterState;
+use crate::judge::tally::{Failed, RECOVERY_TIME, Tally};
+use crate::options::ExtraOptions;
+use crate::plan::request::Op;
 use crate::plan::{Phases, Plan};
 use crate::units::{MILLISECOND, Nanos};
 
@@ -27,6 +31,8 @@ pub struct Run {
     pub state: ClusterState,
     pub stalls: Arc<Stalls>,
     pub(crate) herds: Herds,
+    pub(crate) extra: ExtraOptions,
+    pub(crate) tally: Tally,
     /// When the plan starts; 0 until all brokers and clients are connected.
     start: AtomicU64,
     /// When the NameServer was last stopped; 0 if it never was.
@@ -49,6 +55,8 @@ impl Run {
             plan,
             stalls: Arc::default(),
             herds: Herds::default(),
+            extra: ExtraOptions::default(),
+            tally: Tally::default(),
             start: AtomicU64::new(0),
             stopped_at: AtomicU64::new(0),
             back_at: AtomicU64::new(0),
@@ -78,6 +86,28 @@ impl Run {
 
     pub(crate) fn first_wrong(&self) -> Option<&Finding> {
         self.first_wrong.get()
+    }
+
+    pub(crate) fn count_refusal(&self, sent: &Sent) {
+        let failed = self.failed_in_phase_of(sent);
+        let counter = match sent.op {
+            Op::BrokerList => &failed.refused_lists,
+            Op::Route => &failed.refused_routes,
+            _ => &failed.refused_others,
+        };
+        counter.add(sent.is_measured.into());
+    }
+
+    pub(crate) fn count_timeout(&self, sent: &Sent) {
+        self.failed_in_phase_of(sent)
+            .timeouts
+            .add(sent.is_measured.into());
+    }
+
+    fn failed_in_phase_of(&self, sent: &Sent) -> &Failed {
+        let (start, until) = (self.start.load(SeqCst), self.phases.disturbed_until);
+        let ends = [self.phases.disturbed_from, until, until + RECOVERY_TIME];
+        &self.tally.failed[ends.partition_point(|end| start + end <= sent.due)]
     }
 
     /// The expected cluster for a response.

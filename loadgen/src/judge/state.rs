@@ -37,6 +37,9 @@ struct Broker {
     down_from: AtomicU64,
     /// From this time the server must have removed the broker.
     down_by: AtomicU64,
+    /// When this slave first registered as the master, and when that was acknowledged. 0 before that.
+    promotion_sent: AtomicU64,
+    promotion_acked: AtomicU64,
     /// Changes with the broker, and with the topics of its group.
     epoch: AtomicU32,
 }
@@ -105,6 +108,28 @@ impl ClusterState {
         self.broker(broker).down_by.store(by, SeqCst);
         self.broker(broker).down_from.store(timeout, SeqCst);
         self.bump(broker);
+    }
+
+    /// A slave is about to register as the master.
+    pub(crate) fn promoting(&self, broker: u32, now: Nanos) {
+        self.broker(broker).promotion_sent.store(now, SeqCst);
+        self.bump(broker);
+    }
+
+    /// The first registration of a slave as the master was acknowledged.
+    pub(crate) fn promoted(&self, broker: u32, now: Nanos) {
+        self.broker(broker).promotion_acked.store(now, SeqCst);
+        self.bump(broker);
+    }
+
+    /// Whether a response may show this slave as the master.
+    pub(crate) fn may_be_promoted(&self, broker: u32) -> bool {
+        self.broker(broker).promotion_sent.load(SeqCst) != 0
+    }
+
+    /// Whether the response to a request sent at `sent` must show this slave as the master.
+    pub(crate) fn must_be_promoted(&self, broker: u32, sent: Nanos) -> bool {
+        (1..=sent).contains(&self.broker(broker).promotion_acked.load(SeqCst))
     }
 
     /// A change of a topic is about to be sent by `broker`.
@@ -213,7 +238,10 @@ impl Broker {
         match self.up_acked.load(SeqCst) {
             _ if is_leaving => self.down_by.load(SeqCst),
             0 if self.up_sent.load(SeqCst) != 0 => NEVER,
-            acked => acked,
+            acked => match self.promotion_acked.load(SeqCst) {
+                0 if self.promotion_sent.load(SeqCst) != 0 => NEVER,
+                promoted => acked.max(promoted),
+            },
         }
     }
 }

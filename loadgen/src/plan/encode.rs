@@ -49,21 +49,35 @@ pub(crate) fn encode_signed(
     op: Op,
     opaque: i32,
 ) -> Result<(), EncodeError> {
+    encode_in_role(out, plan, access, request, op, opaque, false)
+}
+
+/// [`encode_signed`] for a peer that may be a promoted slave. That one has the id 0 and, as after an
+/// election, a higher state version than the old master.
+pub(crate) fn encode_in_role(
+    out: &mut Vec<u8>,
+    plan: &Plan,
+    access: &Access,
+    request: &Request,
+    op: Op,
+    opaque: i32,
+    is_promoted: bool,
+) -> Result<(), EncodeError> {
     let mut body = Vec::new();
     let topic = |name: String| vec![("topic", name)];
     let ext = match request {
         Request::Register(registration) => {
-            write_body(&mut body, plan, registration);
-            register_fields(plan, registration.broker, &body)
+            write_body(&mut body, plan, registration, is_promoted);
+            register_fields(plan, registration.broker, is_promoted, &body)
         }
-        Request::Unregister(broker) => identity(plan, *broker),
+        Request::Unregister(broker) => identity(plan, *broker, is_promoted),
         Request::Route(number) => topic(plan.topology.topic(*number).name.clone()),
         Request::AbsentRoute(number) => topic(format!("no-such-topic-{number}")),
         Request::BrokerList => Vec::new(),
         Request::Version(broker, versions) => {
             let last = chunks(plan, plan.topology.group(*broker)) - 1;
-            body = data_version(versions, last).into_bytes();
-            identity(plan, *broker)
+            body = data_version(versions, last, is_promoted).into_bytes();
+            identity(plan, *broker, is_promoted)
         }
     };
     let is_old = op == Op::Route && plan.options.has_old_producers();
@@ -110,31 +124,36 @@ fn chunk_size(plan: &Plan) -> u32 {
 
 type Fields = Vec<(&'static str, String)>;
 
-fn identity(plan: &Plan, broker: u32) -> Fields {
+fn identity(plan: &Plan, broker: u32, is_promoted: bool) -> Fields {
+    let id = if is_promoted {
+        0
+    } else {
+        plan.topology.broker_id(broker)
+    };
     let group = plan.topology.group(broker);
     vec![
-        ("brokerId", plan.topology.broker_id(broker).to_string()),
+        ("brokerId", id.to_string()),
         ("clusterName", cluster_name(plan.topology.cluster(group))),
         ("brokerAddr", broker_addr(broker)),
         ("brokerName", group_name(group)),
     ]
 }
 
-fn register_fields(plan: &Plan, broker: u32, body: &[u8]) -> Fields {
-    let mut fields = identity(plan, broker);
+fn register_fields(plan: &Plan, broker: u32, is_promoted: bool, body: &[u8]) -> Fields {
+    let mut fields = identity(plan, broker, is_promoted);
     let crc = crc32fast::hash(body) & 0x7fff_ffff;
     fields.push(("bodyCrc32", crc.to_string()));
     fields.push(("enableActingMaster", plan.options.acting_master.to_string()));
     fields.push(("haServerAddr", ha_addr(broker)));
     fields.push(("compressed", plan.options.compressed.to_string()));
     let timeout_ms = plan.options.heartbeat_timeout.0 / 1_000_000;
-    if timeout_ms > 0 {
+    if timeout_ms > 0 && plan.has_heartbeats(broker) {
         fields.push(("heartbeatTimeoutMillis", timeout_ms.to_string()));
     }
     fields
 }
 
-fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration) {
+fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration, is_promoted: bool) {
     let topology = &plan.topology;
     let group = topology.group(what.broker);
     let all = topology.topics_of(group);
@@ -157,7 +176,7 @@ fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration) {
         let version = hot.map_or(0, |index| what.versions[index]);
         (topic.name.as_str(), topic.shape.at_version(version))
     });
-    let data_version = data_version(&what.versions, chunk);
+    let data_version = data_version(&what.versions, chunk, is_promoted);
     // Writing into memory cannot fail.
     let _ = if plan.options.compressed {
         write_compressed(out, topics, &data_version)
@@ -225,10 +244,11 @@ fn write_compressed<'a>(
 
 /// `DataVersion`. It changes with every change of a topic and, as in Java, with every request of a
 /// split registration.
-fn data_version(versions: &[u32; HOT_TOPICS], chunk: u32) -> String {
+fn data_version(versions: &[u32; HOT_TOPICS], chunk: u32, is_promoted: bool) -> String {
+    let state = u8::from(is_promoted);
     let counter = versions.iter().map(|v| u64::from(*v)).sum::<u64>() + u64::from(chunk);
     let timestamp = FIRST_TIMESTAMP_MS + counter;
-    format!(r#"{{"counter":{counter},"stateVersion":0,"timestamp":{timestamp}}}"#)
+    format!(r#"{{"counter":{counter},"stateVersion":{state},"timestamp":{timestamp}}}"#)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! times at which they are due. The same options give the same plan, whatever the number of
 //! threads.
 
+pub(crate) mod deaths;
 pub mod encode;
 pub mod request;
 pub mod schedule;
@@ -79,15 +80,15 @@ impl Plan {
         let (from, until) = if options.cold_start {
             let last = measure_from + options.start_spread.0;
             (measure_from, last + 5 * DISTURBANCE_TAIL)
+        } else if options.has_overload() {
+            let from = measure_from + options.first_loss();
+            (from, from + options.lose_spread.0)
         } else if options.lose > 0.0 || !options.restart.is_empty() {
-            let after = options
-                .lose_after
-                .map_or(options.duration.0 / 3, |time| time.0);
             let gone = match options.lose_how {
                 LoseHow::Silence => self.broker_timeout() + options.expiry_window.0,
                 LoseHow::Close | LoseHow::Unregister => self.removal_window(),
             };
-            let from = measure_from + after;
+            let from = measure_from + options.first_loss();
             let lost = options.return_after.0.max(gone);
             let lost = if options.lose > 0.0 { lost } else { 0 };
             // After a restart every broker registers again within the time of `--register`.
@@ -109,11 +110,23 @@ impl Plan {
         }
     }
 
-    /// Whether the master of a group dies in `controller-failover`. These groups are evenly spread,
-    /// so that their number is exact.
+    /// Whether the master of a group dies in `controller-failover` or `overload`. These groups are
+    /// evenly spread, so that their number is exact.
     pub(crate) fn loses_master(&self, group: u32) -> bool {
-        let lost_before = |group: u32| (f64::from(group) * self.options.lose + 1e-6) as u32;
-        lost_before(group + 1) > lost_before(group) && self.topology.members(group).len() > 1
+        self.masters_lost_before(group + 1) > self.masters_lost_before(group)
+            && self.topology.members(group).len() > 1
+    }
+
+    fn masters_lost_before(&self, group: u32) -> u32 {
+        (f64::from(group) * self.options.lose + 1e-6) as u32
+    }
+
+    /// When brokers begin to poll the broker list. `overload` first measures the server without lists.
+    pub(crate) fn lists_from(&self) -> Nanos {
+        match self.options.has_overload() {
+            true => self.options.warmup.0 / 2,
+            false => 0,
+        }
     }
 
     /// The server removes a broker after so long without a heartbeat.

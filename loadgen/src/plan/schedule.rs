@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use fastrand::Rng;
 
 use crate::options::Options;
+use crate::plan::deaths::ELECTION_TIME;
 use crate::plan::{Phases, Plan, random};
 use crate::units::{MILLISECOND, Nanos, SECOND};
 
@@ -46,6 +47,7 @@ pub enum Action {
     Register,
     Heartbeat,
     ReadBrokerList,
+    /// A master changes a topic, or a slave becomes the master.
     Change,
     /// A client reads a route, or a broker that of its group.
     Read,
@@ -105,7 +107,9 @@ impl Schedule {
             if event.action == Action::Lose {
                 let mut rng = random_of(plan, event.peer, Action::Lose, event.count.into());
                 let is_lost = match event.peer {
-                    Peer::Broker(broker) if plan.options.has_controller() => {
+                    Peer::Broker(broker)
+                        if plan.options.has_controller() || plan.options.has_overload() =>
+                    {
                         plan.topology.broker_id(broker) == 0
                             && plan.loses_master(plan.topology.group(broker))
                     }
@@ -167,19 +171,27 @@ impl Schedule {
             let gap = -(1.0 - random_of(plan, peer, action, number).f64()).ln() / per_second;
             (per_second > 0.0).then_some(last + (gap * SECOND as f64) as Nanos)
         };
+        let first_loss = |broker: u32| {
+            let share = f64::from(broker) / f64::from(options.brokers);
+            self.phases.disturbed_from + (options.lose_spread.0 as f64 * share) as Nanos
+        };
         match (peer, action) {
             (Peer::Broker(_), Action::Start) => (options.cold_start && count == 0)
                 .then(|| self.phases.measure_from + offset(options.start_spread.0)),
             (Peer::Broker(broker), Action::Lose) => {
-                let share = f64::from(broker) / f64::from(options.brokers);
-                let first =
-                    self.phases.disturbed_from + (options.lose_spread.0 as f64 * share) as Nanos;
                 let is_due = options.lose > 0.0 && (count == 0 || options.lose_every.0 > 0);
-                is_due.then_some(first + number * options.lose_every.0)
+                is_due.then_some(first_loss(broker) + number * options.lose_every.0)
             }
             (Peer::Broker(_), Action::Register) => every(options.register.0),
-            (Peer::Broker(_), Action::Heartbeat) => every(options.heartbeat.0),
-            (Peer::Broker(_), Action::ReadBrokerList) => every(options.cluster_poll.0),
+            (Peer::Broker(broker), Action::Heartbeat) if plan.has_heartbeats(broker) => {
+                every(options.heartbeat.0)
+            }
+            (Peer::Broker(_), Action::ReadBrokerList) => {
+                every(options.cluster_poll.0).map(|at| plan.lists_from() + at)
+            }
+            (Peer::Broker(broker), Action::Change) if plan.is_successor(broker) => {
+                (count == 0).then(|| first_loss(broker) + ELECTION_TIME)
+            }
             (Peer::Broker(broker), Action::Change) if plan.topology.broker_id(broker) == 0 => {
                 at_random(options.churn / f64::from(plan.topology.groups))
             }
@@ -204,6 +216,9 @@ impl Schedule {
                 (period > 0).then_some(round * period + within)
             }
             (Peer::SlowReader(_), Action::ReadBrokerList) => every(SECOND),
+            (Peer::Watcher, Action::ReadBrokerList) if options.has_overload() => {
+                every(options.watch.0)
+            }
             (Peer::Watcher, Action::ReadBrokerList) => {
                 let at = self.phases.disturbed_from + number * options.watch.0;
                 (at < self.phases.disturbed_until).then_some(at)

@@ -25,7 +25,7 @@ const GLOBAL_TOPICS: [(&str, Shape); 8] = [
     ("rmq_sys_wheel_timer", Shape::new(1, 6)),
 ];
 /// The number of TBW102, the template of topics that brokers create automatically.
-pub(super) const AUTO_CREATE_TOPIC: u32 = 0;
+pub(crate) const AUTO_CREATE_TOPIC: u32 = 0;
 /// Topics named after the cluster, on each of its brokers.
 const CLUSTER_TOPICS: u32 = 3;
 /// Topics named after the group.

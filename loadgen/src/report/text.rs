@@ -8,6 +8,11 @@ use crate::report::result::{Quantiles, RunResult, Second};
 use crate::units::{count_text, latency_text, meaning};
 
 pub fn summary(result: &RunResult) -> String {
+    summary_with(result, [])
+}
+
+/// The summary with further lines before the verdict.
+pub(super) fn summary_with(result: &RunResult, more: impl IntoIterator<Item = String>) -> String {
     let mut lines = vec![
         requests(result),
         format!("Machine      {}", machine(result)),
@@ -27,7 +32,7 @@ pub fn summary(result: &RunResult) -> String {
         let [p50, p99, max] = [of.p50_us, of.p99_us, of.max_us].map(us);
         lines.push(format!(
             "Cluster      {} after {p50} (median), {p99} (p99), {max} (last of {})",
-            meaning(milestone),
+            milestone_text(result, *milestone),
             of.count
         ));
     }
@@ -39,7 +44,17 @@ pub fn summary(result: &RunResult) -> String {
              during, {after} after"
         ));
     }
+    lines.extend(more);
     lines.join("\n") + "\n\n" + &verdict(result) + "\n"
+}
+
+fn milestone_text(result: &RunResult, milestone: Milestone) -> String {
+    match milestone {
+        Milestone::ChangeVisible if result.options.has_overload() => {
+            "a new master is in its route".to_owned()
+        }
+        _ => meaning(&milestone),
+    }
 }
 
 /// The verdict with its reasons.
@@ -121,7 +136,7 @@ fn excuses(result: &RunResult) -> Option<String> {
         .map(|(share, cause)| format!("{} {cause}", percent(*share)))
         .collect();
     let (slow, limit) = (percent(of.slow_share), result.options.slow);
-    (!causes.is_empty() && !result.options.closed).then(|| {
+    (!causes.is_empty() && !result.options.closed && !result.options.has_overload()).then(|| {
         format!(
             "{slow} of all requests took over {limit} (excused: {})",
             causes.join(", ")
@@ -159,7 +174,7 @@ fn p99(of: &Quantiles) -> String {
     }
 }
 
-fn percent(share: f64) -> String {
+pub(super) fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
 

@@ -16,7 +16,10 @@ use crate::judge::run::Run;
 use crate::judge::verdict::{Machine, decide};
 use crate::judge::{Finding, herd};
 use crate::options::Restart;
+use crate::overload::verdict::{Evidence, figures};
+use crate::overload::{Started, make_cpu_scarce};
 use crate::plan::schedule::peers;
+use crate::report::extended::{ExtendedResult, ScarceCpu};
 use crate::report::hlog::HistogramLog;
 use crate::report::result::{Disturbance, Quantiles, RunResult, Second, ServerUse};
 use crate::report::text;
@@ -110,15 +113,31 @@ impl<'a> Collector<'a> {
     }
 
     /// Starts the cores, and waits for the end of the run.
-    pub(super) fn measure(mut self) -> Result<RunResult, Box<dyn Error>> {
+    pub(super) fn measure(mut self) -> Result<ExtendedResult, Box<dyn Error>> {
         let (messages, judges) = drive::start(&self.run, &self.machine.tool_cpus)?;
         watch_threads(&self.run, self.machine.server_pid);
         self.run.stalls.watch_cpus(&self.cpus);
-        self.collect(&messages)?;
+        let throttle = self.start_throttle();
+        let collected = self
+            .collect(&messages)
+            .inspect_err(|error| self.run.abort(error.to_string()));
+        // Also after an error, so that no signal is sent once the server has ended.
+        let cpu = throttle.and_then(|thread| thread.join().ok()?);
+        collected?;
         for judge in judges.into_iter().chain(self.gap.take()) {
             self.add_findings(judge)?;
         }
-        Ok(self.result())
+        Ok(self.result(cpu))
+    }
+
+    fn start_throttle(&self) -> Option<JoinHandle<Option<ScarceCpu>>> {
+        let (run, multiple) = (Arc::clone(&self.run), self.run.extra.overload_multiple());
+        let server = Started {
+            group: self.server.group()?,
+            pid: self.machine.server_pid?,
+        };
+        (run.plan.options.has_overload() && multiple > 0.0)
+            .then(|| thread::spawn(move || make_cpu_scarce(&run, server, multiple)))
     }
 
     /// Collects until the cores have ended.
@@ -302,7 +321,7 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn result(mut self) -> RunResult {
+    fn result(mut self, cpu: Option<ScarceCpu>) -> ExtendedResult {
         let Run { plan, phases, .. } = &*self.run;
         let mut server = None;
         if let [began, ended] = self.samples[..] {
@@ -373,8 +392,24 @@ impl<'a> Collector<'a> {
                 after,
             }
         });
-        let (verdict, mut reasons) =
-            decide(&plan.options, &self.total, &self.findings, &self.machine);
+        let overload = plan.options.has_overload().then(|| figures(&self.run, cpu));
+        let (verdict, mut reasons) = match &overload {
+            Some(overload) => {
+                // The report counts refusals and timeouts by phase instead.
+                self.findings
+                    .examples
+                    .retain(|found| found.fault.is_wrong());
+                let evidence = Evidence {
+                    options: &plan.options,
+                    total: &self.total,
+                    findings: &self.findings,
+                    machine: &self.machine,
+                    overload,
+                };
+                evidence.decide()
+            }
+            None => decide(&plan.options, &self.total, &self.findings, &self.machine),
+        };
         if plan.options.lose > 0.0
             && !self
                 .findings
@@ -386,7 +421,7 @@ impl<'a> Collector<'a> {
                     .to_owned(),
             );
         }
-        RunResult {
+        let result = RunResult {
             exit_code: verdict.exit_code(),
             verdict,
             reasons,
@@ -400,6 +435,7 @@ impl<'a> Collector<'a> {
                 &self.findings,
                 self.machine,
             )
-        }
+        };
+        ExtendedResult { result, overload }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -64,6 +64,12 @@ pub(crate) enum Fault {
     FailedRegistration,
     /// Every registration closes its connection.
     CloseAtRegistration,
+    /// Brokers get code 2 for their lists, for so long after the first connection.
+    RefusedListsFor(Duration),
+    /// Brokers get no response to their lists.
+    UnansweredLists,
+    /// A slave that registers as the master stays a slave.
+    IgnoredPromotion,
 }
 
 impl Fault {
@@ -77,7 +83,7 @@ impl Fault {
 
 struct Server {
     fault: Fault,
-    began: Instant,
+    began: LazyLock<Instant>,
     inside: Mutex<Inside>,
 }
 
@@ -94,7 +100,7 @@ pub(crate) fn serve(fault: Fault) -> SocketAddr {
     let addr = listener.local_addr().unwrap();
     let server = Arc::new(Server {
         fault,
-        began: Instant::now(),
+        began: LazyLock::new(Instant::now),
         inside: Mutex::default(),
     });
     thread::spawn(move || {
@@ -117,7 +123,7 @@ impl Server {
         let mut topics = HashMap::new();
         let mut requests = Vec::new();
         let mut piece = vec![0; 64 << 10];
-        let mut answered = 0;
+        let (mut answered, mut is_broker) = (0, false);
         while let Ok(got @ 1..) = stream.read(&mut piece) {
             requests.extend_from_slice(&piece[..got]);
             let mut answers = Vec::new();
@@ -128,7 +134,15 @@ impl Server {
                 if self.fault == Fault::CloseAtRegistration && code == 103 {
                     return;
                 }
-                let whole: Vec<u8> = requests.drain(..total).collect();
+                let mut whole: Vec<u8> = requests.drain(..total).collect();
+                if self.fault == Fault::IgnoredPromotion {
+                    demote(&mut whole);
+                }
+                is_broker |= code == 103;
+                let is_poll = is_broker && code == 106;
+                if is_poll && self.fault == Fault::UnansweredLists {
+                    continue;
+                }
                 let mut one = inside.node.receive(peer, &whole, self.now_ms());
                 if !one.is_empty() {
                     answered += 1;
@@ -212,6 +226,10 @@ impl Server {
                 text = text.replace("\"code\":0", "\"code\":2");
                 body.clear();
             }
+            Fault::RefusedListsFor(time) if code == 106 && self.began.elapsed() < time => {
+                text = text.replace("\"code\":0", "\"code\":2");
+                body.clear();
+            }
             Fault::WrongMaster => {
                 text = text.replace("\"masterAddr\":\"192.0.2.", "\"masterAddr\":\"198.51.100.");
             }
@@ -241,6 +259,14 @@ fn note_topic(frame: &Frame<'_>, topics: &mut HashMap<i32, String>) -> i32 {
         topics.insert(header.opaque, topic.to_owned());
     }
     header.code
+}
+
+/// Gives the request of a promoted slave the slave's id again.
+fn demote(request: &mut Vec<u8>) {
+    if String::from_utf8_lossy(request).contains(r#""stateVersion":1"#) {
+        let text = request.split_off(8);
+        request.extend(replace(&text, r#""brokerId":"0""#, r#""brokerId":"1""#));
+    }
 }
 
 fn replace(body: &[u8], from: &str, to: &str) -> Vec<u8> {

@@ -7,6 +7,7 @@ mod failover;
 mod faults;
 mod faulty;
 mod first_run;
+mod overload;
 mod released;
 mod scenarios;
 mod stalls;

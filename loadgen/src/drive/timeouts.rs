@@ -1,0 +1,51 @@
+//! In the scenario `overload`, a peer closes its connection when a request times out, as Java's
+//! `NettyRemotingClient` does. Its next request connects again.
+
+use super::core::Core;
+use crate::judge::measure::{End, Sent};
+use crate::units::{MILLISECOND, Nanos};
+
+const SCAN_EVERY: Nanos = 100 * MILLISECOND;
+
+impl Core {
+    pub(super) fn close_timed_out(&mut self, now: Nanos) {
+        if !self.run.plan.options.has_overload() || now < self.scanned_at + SCAN_EVERY {
+            return;
+        }
+        self.scanned_at = now;
+        for slot in 0..self.conns.len() {
+            let conn = &self.conns[slot];
+            let mut requests = conn.in_flight.iter();
+            if requests.any(|request| self.has_timed_out(&request.sent, now))
+                && conn.allowance.is_none()
+                && self.brokers.get(slot).is_none_or(|broker| broker.is_up())
+            {
+                self.give_up(slot, now);
+            }
+        }
+    }
+
+    fn has_timed_out(&self, sent: &Sent, now: Nanos) -> bool {
+        now >= sent.at + sent.op.time_limit(&self.run.plan.options)
+    }
+
+    fn give_up(&mut self, slot: usize, now: Nanos) {
+        let mut unjudged = std::mem::take(&mut self.conns[slot].unjudged);
+        for request in self.conns[slot].close() {
+            let sent = request.sent;
+            let end = if self.has_timed_out(&sent, now) {
+                self.run.count_timeout(&sent);
+                End::Unanswered
+            } else {
+                End::Dropped
+            };
+            self.recorder.finish_timed(sent, request.timing, now, end);
+            unjudged.extend(sent.milestone.map(|_| sent));
+        }
+        self.conns[slot].unjudged = unjudged;
+        if let Some(broker) = self.brokers.get_mut(slot) {
+            broker.abandon_requests();
+            self.release_held(slot);
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The scenario `overload`: measures the CPU time that broker lists cost the server, and then leaves
+//! it only a part of that time.
+//!
+//! The peers' behaviour is in `plan/deaths.rs` and `drive/timeouts.rs`.
+
+mod throttle;
+pub(crate) mod verdict;
+
+use std::thread;
+use std::time::Duration;
+
+pub(crate) use self::throttle::Started;
+use self::throttle::throttle;
+use crate::host;
+use crate::judge::run::Run;
+use crate::judge::tally::RECOVERY_TIME;
+use crate::options::{LoseHow, Options};
+use crate::report::extended::ScarceCpu;
+use crate::units::{Nanos, SECOND, Time, round};
+
+const POLL: Duration = Duration::from_millis(20);
+/// The cost of a list is known if the server has sent this share of the bytes of full lists.
+const LEAST_SENT_SHARE: f64 = 0.25;
+
+/// Refuses the options with which the scenario cannot reach its verdict.
+pub(crate) fn check(options: &Options) -> Result<(), String> {
+    let unsupported = [
+        ("--replicas=1", options.replicas.min(options.brokers) < 2),
+        ("--restart", !options.restart.is_empty()),
+        ("--cold-start", options.cold_start),
+        ("--closed", options.closed),
+        ("--churn", options.churn > 0.0),
+        ("--return-after", options.return_after.0 > 0),
+        ("--lose-every", options.lose_every.0 > 0),
+        ("--lose-how", options.lose_how != LoseHow::Close),
+        ("--lose-spread=0", options.lose_spread.0 == 0),
+        ("--cluster-poll=0", options.cluster_poll.0 == 0),
+        ("--register=0", options.register.0 == 0),
+        ("--clients=0", options.clients == 0),
+        ("--watch=0", options.watch.0 == 0),
+    ];
+    if let Some((option, _)) = unsupported.iter().find(|(_, is_given)| *is_given) {
+        return Err(format!("overload does not work with {option}"));
+    }
+    let needed = Time(options.first_loss() + options.lose_spread.0 + RECOVERY_TIME + SECOND);
+    if options.duration.0 < needed.0 {
+        return Err(format!(
+            "the run ends before the server must have recovered: use at least --duration={needed}"
+        ));
+    }
+    Ok(())
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: Nanos,
+    cpu: Nanos,
+    list_bytes: u64,
+}
+
+impl Sample {
+    /// Waits until `offset` after the start of the plan. `None` if the run or the server ends first.
+    fn take_at(run: &Run, pid: i32, offset: Nanos) -> Option<Self> {
+        while run
+            .started_at()
+            .is_none_or(|start| host::now() < start + offset)
+        {
+            if run.abort_reason().is_some() {
+                return None;
+            }
+            thread::sleep(POLL);
+        }
+        Some(Self {
+            at: host::now(),
+            cpu: host::process_cpu(pid)?,
+            list_bytes: run.tally.list_bytes_so_far.get(),
+        })
+    }
+
+    fn cpu_share_until(self, end: Self) -> f64 {
+        end.cpu.saturating_sub(self.cpu) as f64 / (end.at - self.at) as f64
+    }
+}
+
+/// The share of a CPU that the server needs to respond to every poll with a full list. `None` if it
+/// has sent too few of them between the samples.
+fn lists_share(
+    [from, until]: [Sample; 2],
+    others_share: f64,
+    full_bytes_per_ns: f64,
+) -> Option<f64> {
+    let full_bytes = full_bytes_per_ns * (until.at - from.at) as f64;
+    let sent_share = (until.list_bytes - from.list_bytes) as f64 / full_bytes;
+    let share = from.cpu_share_until(until) - others_share;
+    (sent_share >= LEAST_SENT_SHARE && share > 0.0).then(|| share / sent_share)
+}
+
+/// Throttles the server during the disturbance, so that full lists need `multiple` times the CPU time
+/// that it can get. Returns `None` if their cost could not be measured.
+pub(crate) fn make_cpu_scarce(run: &Run, server: Started, multiple: f64) -> Option<ScarceCpu> {
+    // On the tool's CPUs, this thread would wait behind the load.
+    let _ = host::pin(&host::cpus_of(server.pid));
+    let (options, phases) = (&run.plan.options, run.phases);
+    let sample = |offset| Sample::take_at(run, server.pid, offset);
+    let settled = sample(run.plan.lists_from() / 4)?;
+    let first_poll = sample(run.plan.lists_from())?;
+    let warm = sample(phases.measure_from)?;
+    let last = sample(phases.disturbed_from)?;
+
+    let others_share = settled.cpu_share_until(first_poll);
+    let round_bytes = run.tally.longest_list_bytes.get() * u64::from(options.brokers);
+    let full_bytes_per_ns = round_bytes as f64 / options.cluster_poll.0 as f64;
+    // A server that sends only changes has sent everything in the first polls.
+    let mut spans = [[warm, last], [first_poll, warm]].into_iter();
+    let lists_share = spans.find_map(|span| lists_share(span, others_share, full_bytes_per_ns))?;
+
+    let until = run.started_at()? + phases.disturbed_until;
+    let goes_on = || host::now() < until && run.abort_reason().is_none();
+    let total = throttle(server, lists_share / multiple, goes_on).filter(|total| total.wall > 0)?;
+    let share = |time: Nanos| time as f64 / total.wall as f64;
+    Some(ScarceCpu {
+        reached_multiple: round(lists_share / share(total.granted)),
+        lists_share: round(lists_share),
+        others_share: round(others_share),
+        granted_share: round(share(total.granted)),
+        used_share: round(share(total.used)),
+        longest_pause_ms: round(total.longest_pause as f64 / 1e6),
+    })
+}
+
+#[cfg(test)]
+mod tests;

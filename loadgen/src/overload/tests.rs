@@ -1,0 +1,142 @@
+//! Each rule of the verdict says no to a run that breaks only that rule.
+
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+use super::verdict::Evidence;
+use super::*;
+use crate::judge::measure::{Findings, Interval, Milestone};
+use crate::judge::verdict::{Machine, Verdict};
+use crate::judge::{Fault, Finding};
+use crate::plan::request::Op;
+use crate::report::extended::Overload;
+use crate::units::MILLISECOND;
+
+#[derive(Default)]
+struct Outcome {
+    total: Interval,
+    findings: Findings,
+    machine: Machine,
+    overload: Overload,
+}
+
+impl Outcome {
+    fn read(&mut self, period: usize, count: u32, ms: Nanos) {
+        let all = self.total.ops.entry(Op::Route).or_default();
+        for _ in 0..count {
+            all.with_stalls.record(ms * MILLISECOND);
+            self.total.periods[period].record(ms * MILLISECOND);
+        }
+    }
+
+    fn reach(&mut self, reached_multiple: f64) {
+        self.overload.cpu.get_or_insert_default().reached_multiple = reached_multiple;
+    }
+}
+
+/// Plants a fault in a good run, in which the server refused many lists.
+#[track_caller]
+fn expect(verdict: Verdict, reason: &str, plant: fn(&mut Outcome)) {
+    let mut run = Outcome::default();
+    (0..3).for_each(|period| run.read(period, 1000, 99));
+    run.reach(2.9);
+    run.overload.wanted_multiple = 3.0;
+    (run.overload.dead_masters, run.overload.new_masters) = (1, 1);
+    run.overload.during.refused_lists = 9000;
+    run.overload.recovering.refused_lists = 1000;
+    run.findings.faults.insert(Fault::Overloaded, 10_000);
+    run.findings.reach(Milestone::ChangeVisible, 0, SECOND);
+    run.findings.reach(Milestone::BrokerGone, 0, SECOND);
+    plant(&mut run);
+    let evidence = Evidence {
+        options: &Options::parse(["--scenario=overload"]).unwrap(),
+        total: &run.total,
+        findings: &run.findings,
+        machine: &run.machine,
+        overload: &run.overload,
+    };
+    let (found, reasons) = evidence.decide();
+    assert_eq!(found, verdict, "{reasons:?}");
+    assert!(reasons.concat().contains(reason), "{reasons:?}");
+}
+
+#[test]
+fn one_in_a_hundred_route_reads_may_be_slow_or_refused() {
+    expect(Verdict::Ok, "", |run| run.read(1, 10, 101));
+    expect(Verdict::Slow, "during the overload, 11", |run| {
+        run.read(1, 11, 101)
+    });
+    expect(Verdict::Slow, "in the run, 31", |run| run.read(2, 31, 101));
+    expect(Verdict::Slow, "11 were refused", |run| {
+        run.overload.during.refused_routes = 11
+    });
+}
+
+#[test]
+fn nothing_may_fail_after_the_recovery() {
+    expect(Verdict::Saturated, "10s after", |run| {
+        run.overload.after.refused_lists = 1
+    });
+    expect(Verdict::Saturated, "10s after", |run| {
+        run.overload.after.timeouts = 1
+    });
+}
+
+#[test]
+fn every_new_master_must_be_visible_in_time() {
+    expect(Verdict::Slow, "1 of 2 new", |run| {
+        run.overload.new_masters = 2
+    });
+    expect(Verdict::Slow, "--visible-within", |run| {
+        run.findings.reach(Milestone::ChangeVisible, 0, 6 * SECOND);
+    });
+}
+
+#[test]
+fn a_run_that_proves_too_little_has_no_verdict() {
+    expect(Verdict::Unclear, "only 2.00", |run| run.reach(2.0));
+    expect(Verdict::Unclear, "not be measured", |run| {
+        run.overload.cpu = None
+    });
+    expect(Verdict::Unclear, "--duration=112s", |run| {
+        run.overload.dead_masters = 2
+    });
+    expect(Verdict::Unclear, "no route read", |run| {
+        run.total = Interval::default()
+    });
+}
+
+#[test]
+fn a_busy_machine_excuses_slow_reads_but_no_lost_broker() {
+    expect(Verdict::Unclear, "quieter", |run| {
+        run.machine.stolen_share = 0.2;
+        run.read(1, 11, 101);
+    });
+    expect(Verdict::Unclear, "keep up", |run| {
+        run.machine.tool_busy_share = 0.99;
+        run.read(1, 11, 101);
+    });
+    expect(Verdict::WrongAnswers, "is missing", |run| {
+        run.machine.stolen_share = 0.2;
+        run.findings.fault(Finding::new(Fault::Lost, ""));
+    });
+}
+
+#[test]
+fn the_cost_of_lists_includes_those_that_were_not_sent() {
+    let sample = |at, cpu, list_bytes| Sample {
+        at,
+        cpu,
+        list_bytes,
+    };
+    let share = |cpu, bytes| lists_share([sample(0, 0, 0), sample(1000, cpu, bytes)], 0.25, 1.0);
+    assert_eq!([share(750, 1000), share(750, 500)], [Some(0.5), Some(1.0)]);
+    assert_eq!([share(750, 100), share(200, 1000)], [None, None]);
+}
+
+#[test]
+fn a_run_must_outlast_the_recovery() {
+    let checked = |word| check(&Options::parse(["--scenario=overload", word]).unwrap());
+    assert_eq!(checked("--duration=51s"), Ok(()));
+    assert!(checked("--duration=50s").unwrap_err().ends_with("=51s"));
+    assert!(checked("--closed").unwrap_err().ends_with("--closed"));
+}

@@ -1,0 +1,116 @@
+//! The parts of a result file that lie beside [`RunResult`], whose fields are fixed. Earlier releases
+//! ignore them.
+
+use serde::Serialize;
+
+use crate::judge::tally::{Failed, RECOVERY_TIME};
+use crate::report::result::RunResult;
+use crate::report::text::{percent, summary_with};
+use crate::units::Time;
+
+/// Everything that `--json` writes about a single run.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ExtendedResult {
+    #[serde(flatten)]
+    pub result: RunResult,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) overload: Option<Overload>,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Overload {
+    pub(crate) wanted_multiple: f64,
+    /// `None` if the tool did not throttle the server.
+    pub(crate) cpu: Option<ScarceCpu>,
+    pub(crate) dead_masters: u64,
+    pub(crate) new_masters: u64,
+    pub(crate) before: Failures,
+    pub(crate) during: Failures,
+    pub(crate) recovering: Failures,
+    pub(crate) after: Failures,
+}
+
+/// All shares are those of one CPU.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct ScarceCpu {
+    /// `lists_share` divided by `granted_share`.
+    pub(crate) reached_multiple: f64,
+    /// The server's need for full broker lists, measured before the overload.
+    pub(crate) lists_share: f64,
+    /// Its need for all other requests.
+    pub(crate) others_share: f64,
+    pub(crate) granted_share: f64,
+    pub(crate) used_share: f64,
+    pub(crate) longest_pause_ms: f64,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Failures {
+    pub(crate) refused_lists: u64,
+    pub(crate) refused_routes: u64,
+    pub(crate) refused_others: u64,
+    pub(crate) timeouts: u64,
+}
+
+impl Failures {
+    pub(crate) fn of(failed: &Failed) -> Self {
+        Self {
+            refused_lists: failed.refused_lists.get(),
+            refused_routes: failed.refused_routes.get(),
+            refused_others: failed.refused_others.get(),
+            timeouts: failed.timeouts.get(),
+        }
+    }
+
+    pub(crate) const fn total(&self) -> u64 {
+        self.refused_lists + self.refused_routes + self.refused_others + self.timeouts
+    }
+
+    fn text(&self) -> String {
+        if self.total() == 0 {
+            return "no request was refused or timed out".to_owned();
+        }
+        format!(
+            "code 2 for {} lists, {} route reads and {} other requests; {} timeouts",
+            self.refused_lists, self.refused_routes, self.refused_others, self.timeouts
+        )
+    }
+}
+
+impl ExtendedResult {
+    /// The report that a run prints.
+    pub fn summary(&self) -> String {
+        let lines = self.overload.iter().flat_map(Overload::lines);
+        summary_with(&self.result, lines)
+    }
+}
+
+impl Overload {
+    pub(crate) const fn phases(&self) -> [&Failures; 4] {
+        [&self.before, &self.during, &self.recovering, &self.after]
+    }
+
+    fn lines(&self) -> [String; 5] {
+        let cpu = match &self.cpu {
+            None => "the tool did not throttle the server".to_owned(),
+            Some(cpu) => format!(
+                "full lists need {} of a CPU, {:.2} times the {} that the server could get; it used {}, \
+                 and was paused for {:.0} ms at most",
+                percent(cpu.lists_share),
+                cpu.reached_multiple,
+                percent(cpu.granted_share),
+                percent(cpu.used_share),
+                cpu.longest_pause_ms
+            ),
+        };
+        let [before, during, recovering, after] = self.phases().map(Failures::text);
+        [
+            format!("Overload     {cpu}"),
+            format!("  before     {before}"),
+            format!("  during     {during}"),
+            format!("  next {}   {recovering}", Time(RECOVERY_TIME)),
+            format!("  after      {after}"),
+        ]
+    }
+}
