@@ -264,6 +264,9 @@ pub struct ExtraOptions {
     /// get; 0 leaves the server alone [default: 3]
     #[arg(long, value_name = "MULTIPLE", value_parser = parse_multiple)]
     pub overload: Option<f64>,
+    /// The warm-up begins only when every broker has its first broker list. They fetch it a few at a time
+    #[arg(long, conflicts_with = "cold_start")]
+    pub first_lists: bool,
 }
 
 impl ExtraOptions {

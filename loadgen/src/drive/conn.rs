@@ -54,6 +54,10 @@ pub(super) struct Conn {
     /// Requests that wait for a milestone, and whose responses were refused or not judged.
     pub(super) unjudged: Vec<Sent>,
     pub(super) inbound: Inbound,
+    /// Whether a registration was sent on this connection.
+    pub(super) has_registered: bool,
+    /// Whether a broker list has arrived, and the last one was not marked as incomplete.
+    pub(super) has_whole_list: bool,
     /// Wakes the task that reads from the connection.
     pub(super) waker: Option<Waker>,
     /// Bytes that a slow reader may receive now; `None` for all other peers.
@@ -76,6 +80,7 @@ impl Conn {
     /// Queues a request; [`flush`](Self::flush) sends it.
     pub(super) fn submit(&mut self, sent: Sent, timing: Timing) {
         self.last_sent_at = sent.at;
+        self.has_registered |= matches!(sent.request, Request::Register(_));
         self.last_opaque = self.last_opaque.wrapping_add(1);
         let request = InFlight {
             opaque: self.last_opaque,

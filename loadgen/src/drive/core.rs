@@ -18,6 +18,7 @@ use super::inbound::{Denied, TooLarge};
 use crate::host;
 use crate::judge::lists::KnownEntries;
 use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
+use crate::judge::merged::MergedTables;
 use crate::judge::run::Run;
 use crate::judge::{Fault, JudgeQueue, KnownAnswers, WATCH_BY_ROUTE, herd};
 use crate::plan::request::{Op, Request};
@@ -61,6 +62,11 @@ pub(super) struct Core {
     pub(super) recorder: Recorder,
     pub(super) known: KnownAnswers,
     pub(super) lists: KnownEntries,
+    pub(super) tables: MergedTables,
+    /// With `--first-lists`, the slots of the brokers that the setup still waits for.
+    pub(super) without_list: Vec<usize>,
+    /// Received bytes that are not in the run's tally yet.
+    received_bytes: u64,
     /// The last full list, only in `overload`. Dead brokers may stay for a minute there, so no list is
     /// known to be right for long, but most equal the one before.
     pub(super) last_list: Option<Bytes>,
@@ -121,11 +127,17 @@ impl Core {
         let (options, groups) = (&run.plan.options, run.plan.topology.groups as usize);
         let list_bytes = groups * LISTED_BYTES + options.brokers as usize * LISTED_MEMBER_BYTES;
         let has_changing_lists = options.cold_start || options.lose > 0.0;
+        let brokers: Vec<Broker> = peers.iter().map_while(broker).collect();
         Self {
             buffers: Buffers::prepared(if has_changing_lists { list_bytes } else { 0 }),
             conns: peers.iter().map(conn).collect(),
             is_set_up: vec![false; peers.len()],
-            brokers: peers.iter().map_while(broker).collect(),
+            tables: MergedTables::new(brokers.len()),
+            without_list: (0..brokers.len())
+                .filter(|_| run.extra.first_lists)
+                .collect(),
+            received_bytes: 0,
+            brokers,
             slots: peers.iter().copied().zip(0..).collect(),
             schedule: Schedule::new(&run.plan, &peers),
             retries: BinaryHeap::new(),
@@ -183,6 +195,10 @@ impl Core {
                 }
                 _ => self.act(peer, action, at, 0),
             }
+        }
+        let received_bytes = std::mem::take(&mut self.received_bytes);
+        if self.run.started_at().is_some() && now >= self.run.measured_from() {
+            self.run.tally.received_bytes.add(received_bytes);
         }
         match self.stage {
             Stage::Setup { .. } => self.set_up(now),
@@ -280,6 +296,7 @@ impl Core {
 
     /// Handles received bytes. Returns a description if they are invalid.
     fn received(&mut self, slot: usize, bytes: usize) -> Option<String> {
+        self.received_bytes += bytes as u64;
         if let Some(allowance) = &mut self.conns[slot].allowance {
             *allowance -= bytes;
         }

@@ -12,6 +12,7 @@ use namesrv::wire::frame::{FrameLimits, HEAD_BYTES, cut_head};
 use namesrv::wire::header::Header;
 
 use super::buffers::Buffers;
+use crate::judge::merged::ListKind;
 
 /// Larger than any response of a NameServer.
 const LIMITS: FrameLimits = FrameLimits {
@@ -55,11 +56,13 @@ pub struct Inbound {
     head: Vec<u8>,
     /// The response whose body is arriving.
     current: Option<Partial>,
+    list_kind: ListKind,
 }
 
 #[derive(Debug)]
 struct Partial {
     answer: Answer,
+    list_kind: ListKind,
     missing: usize,
     /// The expected body, and the number of bytes that were equal so far. `None` after a
     /// difference.
@@ -93,6 +96,7 @@ impl Inbound {
             let Some(started) = self.start(input)? else {
                 return Ok(None);
             };
+            self.list_kind = started.list_kind;
             self.current = Some(started);
             if let Some(partial) = &mut self.current
                 && partial.missing > 0
@@ -112,6 +116,11 @@ impl Inbound {
             }
         }
         Ok(self.current.take().map(|partial| partial.finish(buffers)))
+    }
+
+    /// How the last response was marked.
+    pub(super) const fn list_kind(&self) -> ListKind {
+        self.list_kind
     }
 
     /// Whether the stream may end here.
@@ -167,8 +176,15 @@ fn read_head(input: &[u8]) -> Result<Option<(Partial, usize)>, Invalid> {
         master_addr: header.ext.get("masterAddr").map(str::to_owned),
         body: Bytes::new(),
     };
+    let is_set = |field| header.ext.get(field) == Some("true");
+    let list_kind = match is_set("partial") {
+        true if is_set("incomplete") => ListKind::Incomplete,
+        true => ListKind::Changes,
+        false => ListKind::Full,
+    };
     let partial = Partial {
         answer,
+        list_kind,
         missing: frame.total_bytes - used,
         expected: None,
         collected: Vec::new(),

@@ -11,6 +11,7 @@ mod conn;
 mod core;
 pub mod gap;
 pub mod inbound;
+mod lists;
 pub mod probe;
 mod react;
 pub(crate) mod real_brokers;

@@ -62,13 +62,8 @@ impl Core {
                 body: answer.body,
                 arrived: now,
             };
-            if sent.request == Request::BrokerList && !is_refused {
-                let bytes = case.body.len() as u64;
-                self.run.tally.list_bytes_so_far.add(bytes);
-                self.run.tally.longest_list_bytes.raise_to(bytes);
-                if self.run.plan.options.has_overload() {
-                    self.last_list = Some(case.body.clone());
-                }
+            if sent.request == Request::BrokerList && self.take_list(slot, &case) {
+                return;
             }
             if (is_refused || !self.judge_body(case)) && sent.milestone.is_some() {
                 self.conns[slot].unjudged.push(sent);
@@ -259,6 +254,7 @@ impl Core {
         for effect in effects {
             match effect {
                 Effect::Close => {
+                    self.tables.clear(slot);
                     for InFlight { sent, timing, .. } in self.conns[slot].close() {
                         self.recorder
                             .finish_timed(sent, timing, host::now(), End::Dropped);

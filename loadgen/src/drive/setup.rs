@@ -12,12 +12,14 @@ use super::conn::Link;
 use super::core::{ConnTurn, Core, Stage};
 use super::{Message, report_panic};
 use crate::host;
-use crate::plan::request::Op;
+use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer};
 use crate::units::{MILLISECOND, Nanos, SECOND};
 
 /// Peers of one core that connect at the same time during the setup.
 const SETUP_AT_ONCE: usize = 64;
+/// Brokers of one core that fetch their first list at the same time.
+const FIRST_LISTS_AT_ONCE: usize = 16;
 /// Topics of the brokers that start at the same time. Starting them takes about a millisecond.
 const STARTING_TOPICS: u32 = 800;
 /// Limit of reconnects in flight. Each costs loadgen about 0.1 ms of CPU time.
@@ -31,6 +33,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for the setup. With `--heartbeat=0`, registered brokers send nothing until the plan
 /// starts, and a NameServer removes a broker after 120 s without a heartbeat.
 const SETUP_LIMIT: Nanos = 100 * SECOND;
+/// Time limit for a setup with `--first-lists`, if heartbeats keep all brokers registered.
+const LONG_SETUP_LIMIT: Nanos = 900 * SECOND;
 /// A small `--timeout` is meant for the run, not for the first requests to a cold server.
 const LEAST_SETUP_WAIT: Nanos = 20 * SECOND;
 
@@ -116,12 +120,14 @@ impl Core {
         }
     }
 
-    /// Whether a broker's next request needs a new connection, as after a restart of the server.
+    /// Whether a broker's next request must wait for its turn to connect, as after a restart.
+    /// Reconnects after timeouts are not paced, because the wait would silence living brokers.
     pub(super) fn must_reconnect(&self, peer: Peer) -> bool {
         let slot = self.slots[&peer];
         matches!(self.conns[slot].link, Link::Closed)
             && self.brokers[slot].is_up()
             && !self.run.is_server_away()
+            && !self.run.plan.options.has_overload()
     }
 
     /// Ends the setup of a peer: it has connected, and registered if it is a broker. A wrong response
@@ -131,6 +137,10 @@ impl Core {
             && !std::mem::replace(&mut self.is_set_up[slot], true)
         {
             *ready += 1;
+            self.run
+                .tally
+                .set_up_brokers
+                .add((slot < self.brokers.len()).into());
             let _ = self.messages.send(Message::Connected);
         }
     }
@@ -159,8 +169,11 @@ impl Core {
                 .abort("the server stopped answering before the run began".to_owned());
         }
         if ready >= self.peers.len() {
-            self.stage = Stage::Ready;
-            let _ = self.messages.send(Message::Ready);
+            self.fetch_first_lists(began, now);
+            if self.without_list.is_empty() {
+                self.stage = Stage::Ready;
+                let _ = self.messages.send(Message::Ready);
+            }
         } else if now > began + SETUP_LIMIT {
             let last = self.recorder.findings.examples.last();
             let text = format!(
@@ -172,6 +185,43 @@ impl Core {
             let _ = self.messages.send(Message::Failed(text));
             self.stage = Stage::Over;
         }
+    }
+
+    /// Once the brokers of all cores have registered, lets a few at a time poll until they have the
+    /// whole list.
+    fn fetch_first_lists(&mut self, began: Nanos, now: Nanos) {
+        let options = &self.run.plan.options;
+        if self.run.tally.set_up_brokers.get() < options.brokers.into() {
+            return;
+        }
+        let (limit, advice) = match options.heartbeat.0 {
+            _ if options.has_overload() => (SETUP_LIMIT, ""),
+            0 => (
+                SETUP_LIMIT,
+                ". With --heartbeat=10s, the setup may take longer",
+            ),
+            _ => (LONG_SETUP_LIMIT, ""),
+        };
+        let first = self
+            .without_list
+            .len()
+            .saturating_sub(2 * FIRST_LISTS_AT_ONCE);
+        let mut next = self.without_list.split_off(first);
+        next.retain(|slot| self.brokers[*slot].is_up() && !self.conns[*slot].has_whole_list);
+        if !next.is_empty() && now > began + limit {
+            let limit = limit / SECOND;
+            self.run.abort(format!(
+                "not all brokers had their first list within {limit} s{advice}"
+            ));
+        }
+        for slot in next.iter().rev().take(FIRST_LISTS_AT_ONCE).copied() {
+            if !self.conns[slot].awaits_list() {
+                self.connect(slot);
+                self.submit(slot, Op::BrokerList, Request::BrokerList, now, None);
+                self.flush(slot);
+            }
+        }
+        self.without_list.append(&mut next);
     }
 
     /// The source address of a connection. One address has only a limited number of ports, so

@@ -212,6 +212,21 @@ pub fn check_broker_list(truth: &Truth<'_>, code: i32, body: &[u8]) -> Result<Sh
     Ok(shown)
 }
 
+/// The groups in a partial broker list, or the first thing that is wrong with what it shows.
+pub(super) fn read_partial_list(
+    truth: &Truth<'_>,
+    body: &[u8],
+) -> Result<Vec<(u32, Members)>, Finding> {
+    let info: ClusterInfo = parse(body)?;
+    if !info.cluster_addr_table.is_empty() {
+        return Err(wrong("a partial list has entries in clusterAddrTable"));
+    }
+    let entries = info.broker_addr_table.iter();
+    entries
+        .map(|(name, data)| read_members(truth, name, data))
+        .collect()
+}
+
 /// The names in a response to GET_BROKER_CLUSTER_INFO.
 ///
 /// # Errors

@@ -27,6 +27,10 @@ impl Listed {
         Self(groups)
     }
 
+    pub(super) fn groups(&self) -> impl Iterator<Item = (u32, Members)> {
+        (0..).zip(self.0.iter().copied())
+    }
+
     pub(super) fn brokers(&self) -> u32 {
         self.0.iter().map(|members| members.ids.count_ones()).sum()
     }
@@ -37,8 +41,7 @@ impl Listed {
 
     /// Whether it has every broker that it must have, and none that it must not have.
     fn is_allowed(&self, truth: &Truth<'_>) -> bool {
-        (0..)
-            .zip(&self.0)
+        self.groups()
             .all(|(group, members)| members.fault(truth, group).is_none())
     }
 }
@@ -88,19 +91,40 @@ impl KnownEntries {
         (self.groups, self.new_per_list) = (Vec::new(), 0);
     }
 
-    fn read(&mut self, truth: &Truth<'_>, body: &[u8]) -> Option<Listed> {
-        let mut rest = Cursor(body);
-        rest.skip(br#"{"brokerAddrTable":{"#)?;
-        let listed = self.read_entries(truth, &mut rest)?;
-        rest.skip(br#","clusterAddrTable":{"#)?;
+    pub(super) fn read(&mut self, truth: &Truth<'_>, body: &[u8]) -> Option<Listed> {
+        let mut listed = Listed(vec![Members::default(); truth.topology.groups as usize]);
+        let mut rest = self.read_entries(truth, body, |group, members| {
+            (std::mem::replace(&mut listed.0[group], members).ids == 0).then_some(())
+        })?;
         check_clusters(truth.topology, &listed, &mut rest)?;
         (rest.0 == b"}").then_some(listed)
     }
 
-    fn read_entries(&mut self, truth: &Truth<'_>, rest: &mut Cursor<'_>) -> Option<Listed> {
-        let groups = truth.topology.groups as usize;
-        self.groups.resize_with(groups, Vec::new);
-        let (mut listed, mut may_parse) = (vec![Members::default(); groups], self.new_per_list);
+    /// The groups of a partial list; `None` if an entry is wrong or the list has an unusual form.
+    pub(super) fn read_partial(
+        &mut self,
+        truth: &Truth<'_>,
+        body: &[u8],
+    ) -> Option<Vec<(u32, Members)>> {
+        let mut groups = Vec::new();
+        let rest = self.read_entries(truth, body, |group, members| {
+            groups.push((group as u32, members));
+            Some(())
+        })?;
+        (rest.0 == b"}}").then_some(groups)
+    }
+
+    /// Passes each entry of `brokerAddrTable` to `take`, and stops inside `clusterAddrTable`.
+    fn read_entries<'a>(
+        &mut self,
+        truth: &Truth<'_>,
+        body: &'a [u8],
+        mut take: impl FnMut(usize, Members) -> Option<()>,
+    ) -> Option<Cursor<'a>> {
+        self.groups
+            .resize_with(truth.topology.groups as usize, Vec::new);
+        let (mut rest, mut may_parse) = (Cursor(body), self.new_per_list);
+        rest.skip(br#"{"brokerAddrTable":{"#)?;
         rest.items(b"}", |rest| {
             let group = Cursor(rest.0).group()?;
             let known = self.groups.get_mut(group)?;
@@ -112,9 +136,10 @@ impl KnownEntries {
             }
             let entry = &known[found.unwrap_or(0)];
             rest.0 = &rest.0[entry.text.len()..];
-            (std::mem::replace(&mut listed[group], entry.members).ids == 0).then_some(())
+            take(group, entry.members)
         })?;
-        Some(Listed(listed))
+        rest.skip(br#","clusterAddrTable":{"#)?;
+        Some(rest)
     }
 }
 

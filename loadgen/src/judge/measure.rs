@@ -434,6 +434,7 @@ impl Recorder {
         }
         let fault = match end {
             End::Refused => Fault::Overloaded,
+            End::Unanswered if self.options.has_overload() => Fault::Late,
             End::Unanswered => Fault::Unanswered,
             _ if latency > explained + sent.op.time_limit(&self.options) => Fault::Late,
             _ => return,

@@ -9,6 +9,7 @@ pub mod answers;
 pub(crate) mod herd;
 pub(crate) mod lists;
 pub mod measure;
+pub(crate) mod merged;
 pub mod run;
 mod sentinel;
 pub mod stalls;

@@ -91,7 +91,7 @@ impl Run {
     pub(crate) fn count_refusal(&self, sent: &Sent) {
         let failed = self.failed_in_phase_of(sent);
         let counter = match sent.op {
-            Op::BrokerList => &failed.refused_lists,
+            Op::BrokerList | Op::BrokerListCheck => &failed.refused_lists,
             Op::Route => &failed.refused_routes,
             _ => &failed.refused_others,
         };

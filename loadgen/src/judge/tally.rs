@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use crate::judge::merged::ListKind;
 use crate::units::{Nanos, SECOND};
 
 /// So long after an overload, the server must respond to every request again.
@@ -15,7 +16,7 @@ impl Counter {
         self.0.fetch_add(count, Relaxed);
     }
 
-    pub(crate) fn raise_to(&self, value: u64) {
+    fn raise_to(&self, value: u64) {
         self.0.fetch_max(value, Relaxed);
     }
 
@@ -40,4 +41,21 @@ pub(crate) struct Tally {
     /// The bodies of all broker lists so far, also outside the measured time.
     pub(crate) list_bytes_so_far: Counter,
     pub(crate) longest_list_bytes: Counter,
+    /// The lists of the measured time, in the order of [`ListKind`].
+    pub(crate) lists: [Counter; 3],
+    pub(crate) list_bytes: Counter,
+    /// All bytes from the server in the measured time, with headers and TLS records.
+    pub(crate) received_bytes: Counter,
+    pub(crate) set_up_brokers: Counter,
+}
+
+impl Tally {
+    pub(crate) fn count_list(&self, kind: ListKind, bytes: u64, is_measured: bool) {
+        self.list_bytes_so_far.add(bytes);
+        self.longest_list_bytes.raise_to(bytes);
+        if is_measured {
+            self.lists[kind as usize].add(1);
+            self.list_bytes.add(bytes);
+        }
+    }
 }

@@ -3,10 +3,10 @@
 
 use serde::Serialize;
 
-use crate::judge::tally::{Failed, RECOVERY_TIME};
+use crate::judge::tally::{Counter, Failed, RECOVERY_TIME, Tally};
 use crate::report::result::RunResult;
 use crate::report::text::{percent, summary_with};
-use crate::units::Time;
+use crate::units::{Time, count_text};
 
 /// Everything that `--json` writes about a single run.
 #[derive(Clone, Debug, Serialize)]
@@ -14,8 +14,53 @@ use crate::units::Time;
 pub struct ExtendedResult {
     #[serde(flatten)]
     pub result: RunResult,
+    pub(crate) traffic: Traffic,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) overload: Option<Overload>,
+}
+
+/// The server's responses in the measured time.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Traffic {
+    received_bytes_per_s: u64,
+    /// Only the bodies of broker lists.
+    list_bytes_per_s: u64,
+    full_lists: u64,
+    change_lists: u64,
+    incomplete_lists: u64,
+    refused_lists: u64,
+}
+
+impl Traffic {
+    pub(crate) fn of(tally: &Tally, duration: Time) -> Self {
+        let per_s = |bytes: &Counter| (bytes.get() as f64 * 1e9 / duration.0 as f64) as u64;
+        let [full_lists, change_lists, incomplete_lists] = tally.lists.each_ref().map(Counter::get);
+        Self {
+            received_bytes_per_s: per_s(&tally.received_bytes),
+            list_bytes_per_s: per_s(&tally.list_bytes),
+            full_lists,
+            change_lists,
+            incomplete_lists,
+            refused_lists: tally
+                .failed
+                .iter()
+                .map(|phase| phase.refused_lists.get())
+                .sum(),
+        }
+    }
+
+    fn line(&self) -> String {
+        format!(
+            "Traffic      the server sent {} bytes a second, {} of them in broker lists: {} full, {} \
+             with changes, {} incomplete, {} refused",
+            count_text(self.received_bytes_per_s as f64),
+            count_text(self.list_bytes_per_s as f64),
+            self.full_lists,
+            self.change_lists,
+            self.incomplete_lists,
+            self.refused_lists
+        )
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -82,7 +127,7 @@ impl ExtendedResult {
     /// The report that a run prints.
     pub fn summary(&self) -> String {
         let lines = self.overload.iter().flat_map(Overload::lines);
-        summary_with(&self.result, lines)
+        summary_with(&self.result, [self.traffic.line()].into_iter().chain(lines))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::options::Restart;
 use crate::overload::verdict::{Evidence, figures};
 use crate::overload::{Started, make_cpu_scarce};
 use crate::plan::schedule::peers;
-use crate::report::extended::{ExtendedResult, ScarceCpu};
+use crate::report::extended::{ExtendedResult, ScarceCpu, Traffic};
 use crate::report::hlog::HistogramLog;
 use crate::report::result::{Disturbance, Quantiles, RunResult, Second, ServerUse};
 use crate::report::text;
@@ -436,6 +436,10 @@ impl<'a> Collector<'a> {
                 self.machine,
             )
         };
-        ExtendedResult { result, overload }
+        ExtendedResult {
+            result,
+            traffic: Traffic::of(&self.run.tally, plan.options.duration),
+            overload,
+        }
     }
 }

@@ -13,6 +13,8 @@ use namesrv::wire::frame::{Frame, FrameLimits, cut};
 use namesrv::wire::header::Header;
 use serde_json::Value;
 
+use crate::changes::{Changes, SentEntries};
+
 const LIMITS: FrameLimits = FrameLimits {
     frame_bytes: 1 << 24,
     header_bytes: 1 << 20,
@@ -70,13 +72,18 @@ pub(crate) enum Fault {
     UnansweredLists,
     /// A slave that registers as the master stays a slave.
     IgnoredPromotion,
+    /// Brokers get only the groups that have changed.
+    Partial(Changes),
 }
 
 impl Fault {
     const fn is_from_the_start(self) -> bool {
         matches!(
             self,
-            Self::TooLarge(_) | Self::WrongMaster | Self::FailedRegistration
+            Self::TooLarge(_)
+                | Self::UnansweredLists
+                | Self::WrongMaster
+                | Self::FailedRegistration
         )
     }
 }
@@ -121,6 +128,7 @@ impl Server {
     fn talk(&self, mut stream: TcpStream) {
         let peer = self.inside.lock().unwrap().node.connect();
         let mut topics = HashMap::new();
+        let mut sent_entries = SentEntries::default();
         let mut requests = Vec::new();
         let mut piece = vec![0; 64 << 10];
         let (mut answered, mut is_broker) = (0, false);
@@ -140,10 +148,14 @@ impl Server {
                 }
                 is_broker |= code == 103;
                 let is_poll = is_broker && code == 106;
-                if is_poll && self.fault == Fault::UnansweredLists {
-                    continue;
-                }
                 let mut one = inside.node.receive(peer, &whole, self.now_ms());
+                if let Fault::Partial(how) = self.fault
+                    && (is_poll || code == 106 && how == Changes::ToEveryPeer)
+                {
+                    let full = cut(&one, &LIMITS).unwrap().unwrap();
+                    let (header, body) = sent_entries.shorten(how, full.header, full.body);
+                    one = encode(&header, body.as_bytes());
+                }
                 if !one.is_empty() {
                     answered += 1;
                     if answered > RIGHT_AT_FIRST || self.fault.is_from_the_start() {
@@ -230,6 +242,8 @@ impl Server {
                 text = text.replace("\"code\":0", "\"code\":2");
                 body.clear();
             }
+            // The tool's probes before and after a run have the opaque 0.
+            Fault::UnansweredLists if code == 106 && opaque != 0 => return Vec::new(),
             Fault::WrongMaster => {
                 text = text.replace("\"masterAddr\":\"192.0.2.", "\"masterAddr\":\"198.51.100.");
             }
@@ -242,14 +256,18 @@ impl Server {
             }
             _ => {}
         }
-        let mut out = Vec::new();
-        let length = u32::try_from(4 + text.len() + body.len()).unwrap();
-        out.extend_from_slice(&length.to_be_bytes());
-        out.extend_from_slice(&u32::try_from(text.len()).unwrap().to_be_bytes());
-        out.extend_from_slice(text.as_bytes());
-        out.extend_from_slice(&body);
-        out
+        encode(&text, &body)
     }
+}
+
+fn encode(header: &str, body: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    let length = u32::try_from(4 + header.len() + body.len()).unwrap();
+    out.extend_from_slice(&length.to_be_bytes());
+    out.extend_from_slice(&u32::try_from(header.len()).unwrap().to_be_bytes());
+    out.extend_from_slice(header.as_bytes());
+    out.extend_from_slice(body);
+    out
 }
 
 /// Remembers the topic that a request asks for. Returns the request's code.

@@ -2,11 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod changes;
 mod compare;
 mod failover;
 mod faults;
 mod faulty;
 mod first_run;
+mod lists;
 mod overload;
 mod released;
 mod scenarios;

@@ -1,0 +1,50 @@
+//! Counts broker lists by kind, and keeps the table of each broker.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use namesrv::wire::codes::response;
+
+use super::core::Core;
+use crate::judge::merged::ListKind;
+use crate::judge::{Case, Fault, Finding};
+
+impl Core {
+    /// Takes the response to a 106. Returns true if it was a partial list, which needs no judge.
+    pub(super) fn take_list(&mut self, slot: usize, case: &Case) -> bool {
+        if case.code != response::SUCCESS {
+            return false;
+        }
+        let conn = &mut self.conns[slot];
+        let kind = conn.inbound.list_kind();
+        conn.has_whole_list = kind != ListKind::Incomplete;
+        self.run
+            .tally
+            .count_list(kind, case.body.len() as u64, case.sent.is_measured);
+        let truth = self.run.truth(case.sent.at, case.arrived);
+        if kind == ListKind::Full {
+            if slot < self.brokers.len() {
+                self.tables.replace(slot, &truth, &case.body);
+            }
+            if self.run.plan.options.has_overload() {
+                self.last_list = Some(case.body.clone());
+            }
+            return false;
+        }
+        let checked = match conn.has_registered {
+            true => self.tables.merge(slot, &truth, kind, &case.body),
+            false => Err(Finding::new(
+                Fault::Wrong,
+                "a partial list on a connection where no broker has registered",
+            )),
+        };
+        self.recorder.findings.read += u64::from(case.sent.is_measured);
+        if let Err(Finding { fault, detail }) = checked {
+            self.run
+                .has_unknown_entry
+                .fetch_or(fault == Fault::Wrong, Relaxed);
+            self.recorder
+                .fault(fault, format!("{}: {detail}", case.sent.op.title()));
+        }
+        true
+    }
+}

@@ -1,0 +1,300 @@
+//! Checks partial broker lists by the table that each broker would hold.
+//!
+//! A broker merges every list into its table by broker name, and removes nothing
+//! (`ClientMetadata.refreshClusterInfo`). No list may be skipped, so the core does this check itself.
+//! A table has one bit for each broker, and equal tables share their memory.
+
+use std::cell::OnceCell;
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+
+use bytes::Bytes;
+
+use crate::judge::answers::{Members, Truth, read_partial_list};
+use crate::judge::lists::KnownEntries;
+use crate::judge::state::Presence;
+use crate::judge::{Fault, Finding};
+use crate::plan::topology::{Topology, broker_addr, group_name};
+use crate::units::{MILLISECOND, Nanos};
+
+/// Different full lists that are kept unread until the first partial list arrives.
+const UNREAD_LISTS: usize = 16;
+/// The expected table is computed at most so often. A younger change is checked in the next poll.
+const EXPECTED_FOR: Nanos = 50 * MILLISECOND;
+
+/// What the ext fields `partial` and `incomplete` say about a broker list.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ListKind {
+    #[default]
+    Full,
+    /// After this list, the broker's table must be right.
+    Changes,
+    /// Further groups follow in later polls.
+    Incomplete,
+}
+
+/// For each group, the bits of [`Members::ids`] and then [`Members::is_promoted`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Table {
+    words: Vec<u64>,
+    replicas: usize,
+    /// Whether the broker had a full list that the tool has not read. A group without bits may then
+    /// be in its table.
+    has_unknown_groups: bool,
+}
+
+impl Table {
+    fn new(topology: &Topology, has_unknown_groups: bool) -> Self {
+        let replicas = topology.replicas as usize;
+        Self {
+            words: vec![0; (topology.groups as usize * (replicas + 1)).div_ceil(64)],
+            replicas,
+            has_unknown_groups,
+        }
+    }
+
+    fn get(&self, group: u32) -> Members {
+        let first = group as usize * (self.replicas + 1);
+        let bit = |at: usize| self.words[at / 64] >> (at % 64) & 1;
+        Members {
+            ids: (0..self.replicas).map(|id| bit(first + id) << id).sum(),
+            is_promoted: bit(first + self.replicas) == 1,
+        }
+    }
+
+    fn set(&mut self, group: u32, members: Members) {
+        let first = group as usize * (self.replicas + 1);
+        let ids = (0..self.replicas).map(|id| members.ids >> id & 1);
+        for (at, bit) in (first..).zip(ids.chain([members.is_promoted.into()])) {
+            let word = &mut self.words[at / 64];
+            *word = *word & !(1 << (at % 64)) | bit << (at % 64);
+        }
+    }
+}
+
+/// The bits of a right table at one moment. They only select the groups that get the exact check.
+#[derive(Debug)]
+struct Expected {
+    at: Nanos,
+    bits: Table,
+    /// The bits that may have only one value.
+    certain: Table,
+}
+
+impl Expected {
+    fn new(truth: &Truth<'_>) -> Self {
+        let (topology, at) = (truth.topology, truth.arrived);
+        let (mut bits, mut certain) = (Table::new(topology, false), Table::new(topology, false));
+        for group in 0..topology.groups {
+            let (mut members, mut ids) = (Members::default(), 0);
+            for (id, broker) in topology.members(group).enumerate() {
+                let presence = truth.state.presence(broker, at, at);
+                members.ids |= u64::from(presence == Presence::Must) << id;
+                members.is_promoted |= truth.state.must_be_promoted(broker, at);
+                ids |= u64::from(presence != Presence::May) << id;
+            }
+            if members.ids != 0 {
+                bits.set(group, members);
+                certain.set(group, Members { ids, ..members });
+            }
+        }
+        Self { at, bits, certain }
+    }
+
+    fn check(&self, truth: &Truth<'_>, table: &Table) -> Result<(), Finding> {
+        let expected = self.bits.words.iter().zip(&self.certain.words);
+        for (index, (word, (bits, certain))) in table.words.iter().zip(expected).enumerate() {
+            let mut different = (word ^ bits) & certain;
+            while different != 0 {
+                let at = index * 64 + different.trailing_zeros() as usize;
+                different &= different - 1;
+                let group = (at / (table.replicas + 1)) as u32;
+                let members = table.get(group);
+                if (members.ids != 0 || !table.has_unknown_groups) && is_current(truth, group) {
+                    check_entry(truth, group, members, "the merged table")?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the server must have this group. A broker keeps its last entry of any other group.
+fn is_current(truth: &Truth<'_>, group: u32) -> bool {
+    let mut members = truth.topology.members(group);
+    members.any(|broker| truth.state.presence(broker, truth.sent, truth.arrived) == Presence::Must)
+}
+
+fn check_entry(
+    truth: &Truth<'_>,
+    group: u32,
+    members: Members,
+    place: &str,
+) -> Result<(), Finding> {
+    let Some((fault, broker)) = members.fault(truth, group) else {
+        return Ok(());
+    };
+    let what = match fault {
+        Fault::Lost => "is missing",
+        Fault::Stale => "is still a slave",
+        _ => "is shown",
+    };
+    let (name, addr) = (group_name(group), broker_addr(broker));
+    Err(Finding::new(
+        fault,
+        format!("{name} at {addr} {what} in {place}"),
+    ))
+}
+
+/// A full list, which the judge checks. It is read here only if partial lists build on it.
+#[derive(Debug)]
+struct FullList {
+    body: Bytes,
+    sent: Nanos,
+    arrived: Nanos,
+    table: OnceCell<Rc<Table>>,
+}
+
+impl FullList {
+    fn table(&self, truth: &Truth<'_>, entries: &mut KnownEntries) -> Rc<Table> {
+        let (sent, arrived) = (self.sent, self.arrived);
+        Rc::clone(self.table.get_or_init(|| {
+            let listed = entries.read(
+                &Truth {
+                    sent,
+                    arrived,
+                    ..*truth
+                },
+                &self.body,
+            );
+            let mut table = Table::new(truth.topology, listed.is_none());
+            for (group, members) in listed.iter().flat_map(|listed| listed.groups()) {
+                table.set(group, members);
+            }
+            Rc::new(table)
+        }))
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+enum BrokerTable {
+    #[default]
+    Empty,
+    Unread(Weak<FullList>),
+    Merged(Rc<Table>),
+}
+
+/// The tables of one core's brokers, by slot.
+#[derive(Debug)]
+pub(crate) struct MergedTables {
+    tables: Vec<BrokerTable>,
+    entries: KnownEntries,
+    /// The newest one is last.
+    full_lists: VecDeque<Rc<FullList>>,
+    has_partial_lists: bool,
+    /// The last right table. Brokers with an equal one share it.
+    shared: Option<Rc<Table>>,
+    expected: Option<Expected>,
+}
+
+impl MergedTables {
+    pub(crate) fn new(brokers: usize) -> Self {
+        Self {
+            tables: vec![BrokerTable::Empty; brokers],
+            entries: KnownEntries::new(usize::MAX),
+            full_lists: VecDeque::new(),
+            has_partial_lists: false,
+            shared: None,
+            expected: None,
+        }
+    }
+
+    /// The broker's process has ended.
+    pub(crate) fn clear(&mut self, slot: usize) {
+        self.tables[slot] = BrokerTable::Empty;
+    }
+
+    /// Makes a full list the broker's table.
+    pub(crate) fn replace(&mut self, slot: usize, truth: &Truth<'_>, body: &Bytes) {
+        // Comparing the bytes saves time only where the list would be read.
+        let is_same = |last: &mut Rc<FullList>| {
+            std::ptr::eq(&*last.body, &**body) || self.has_partial_lists && last.body == body
+        };
+        let list = self.full_lists.pop_back_if(is_same).unwrap_or_else(|| {
+            Rc::new(FullList {
+                body: body.clone(),
+                sent: truth.sent,
+                arrived: truth.arrived,
+                table: OnceCell::new(),
+            })
+        });
+        self.tables[slot] = match self.has_partial_lists {
+            true => BrokerTable::Merged(list.table(truth, &mut self.entries)),
+            false => BrokerTable::Unread(Rc::downgrade(&list)),
+        };
+        // From the first partial list on, only the last one is replaced. Brokers still need the others.
+        if self.full_lists.len() == UNREAD_LISTS {
+            self.full_lists.remove(if self.has_partial_lists {
+                UNREAD_LISTS - 1
+            } else {
+                0
+            });
+        }
+        self.full_lists.push_back(list);
+    }
+
+    /// Merges a partial list into the broker's table. Returns the first fault of the list or the table.
+    pub(crate) fn merge(
+        &mut self,
+        slot: usize,
+        truth: &Truth<'_>,
+        kind: ListKind,
+        body: &[u8],
+    ) -> Result<(), Finding> {
+        self.has_partial_lists = true;
+        let groups = match self.entries.read_partial(truth, body) {
+            Some(groups) => groups,
+            None => read_partial_list(truth, body)?,
+        };
+        let mut table = self.take(slot, truth);
+        let mut checked = Ok(());
+        for (group, members) in groups {
+            checked = checked.and_then(|()| check_entry(truth, group, members, "a partial list"));
+            if table.get(group) != members {
+                Rc::make_mut(&mut table).set(group, members);
+            }
+        }
+        if kind == ListKind::Changes && checked.is_ok() {
+            checked = self.check_and_share(truth, &mut table);
+        }
+        self.tables[slot] = BrokerTable::Merged(table);
+        checked
+    }
+
+    fn take(&mut self, slot: usize, truth: &Truth<'_>) -> Rc<Table> {
+        match std::mem::take(&mut self.tables[slot]) {
+            BrokerTable::Empty => Rc::new(Table::new(truth.topology, false)),
+            BrokerTable::Unread(list) => match list.upgrade() {
+                Some(list) => list.table(truth, &mut self.entries),
+                None => Rc::new(Table::new(truth.topology, true)),
+            },
+            BrokerTable::Merged(table) => table,
+        }
+    }
+
+    fn check_and_share(&mut self, truth: &Truth<'_>, table: &mut Rc<Table>) -> Result<(), Finding> {
+        self.expected
+            .take_if(|expected| truth.arrived >= expected.at + EXPECTED_FOR);
+        self.expected
+            .get_or_insert_with(|| Expected::new(truth))
+            .check(truth, table)?;
+        match &self.shared {
+            Some(shared) if shared == table => *table = Rc::clone(shared),
+            _ => self.shared = Some(Rc::clone(table)),
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,122 @@
+//! Partial broker lists: right ones are accepted and counted, and each fault is named.
+
+use loadgen::judge::verdict::Verdict;
+use serde_json::Value;
+use testkit::harness::binary;
+
+use crate::changes::Changes;
+use crate::faulty::{Fault, serve};
+use crate::overload;
+use crate::tool::{SMALL, loadgen, output, start};
+
+/// Returns the part `traffic` of the result file.
+fn expect(how: Changes, words: &str, verdict: Verdict, reason: &str) -> Value {
+    let words: Vec<&str> = words.split_ascii_whitespace().collect();
+    let (code, text, json) = start(serve(Fault::Partial(how)), &words).end();
+    assert!(
+        code == verdict.exit_code() && text.contains(reason),
+        "{text}"
+    );
+    serde_json::from_str::<Value>(&json).unwrap()["traffic"].take()
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn right_partial_lists_are_ok_while_brokers_come_and_go() {
+    let words = "--lose=30% --return-after=500ms --duration=3s";
+    let traffic = expect(Changes::Right, words, Verdict::Ok, "Traffic");
+    for kind in [
+        "full_lists",
+        "change_lists",
+        "incomplete_lists",
+        "list_bytes_per_s",
+    ] {
+        assert!(traffic[kind].as_u64() > Some(0), "{traffic}");
+    }
+    assert!(traffic["received_bytes_per_s"].as_u64() > traffic["list_bytes_per_s"].as_u64());
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn the_first_lists_can_be_part_of_the_setup() {
+    let traffic = expect(
+        Changes::Right,
+        "--first-lists --warmup=0",
+        Verdict::Ok,
+        "0 incomplete",
+    );
+    assert_eq!(
+        [&traffic["full_lists"], &traffic["incomplete_lists"]],
+        [0, 0]
+    );
+    // For two seconds, 40 brokers get an empty list of 44 bytes twice a second.
+    assert_eq!(
+        [&traffic["change_lists"], &traffic["list_bytes_per_s"]],
+        [160, 80 * 44]
+    );
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn a_partial_list_must_be_marked() {
+    expect(
+        Changes::Unmarked,
+        "",
+        Verdict::WrongAnswers,
+        "lost: broker list",
+    );
+    expect(
+        Changes::NeverIncomplete,
+        "",
+        Verdict::WrongAnswers,
+        "is missing in the merged table",
+    );
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn only_a_registered_broker_may_get_a_partial_list() {
+    expect(
+        Changes::ToEveryPeer,
+        "--lose=10%",
+        Verdict::WrongAnswers,
+        "no broker has registered",
+    );
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn a_missed_change_is_wrong() {
+    let words = "--first-lists --lose=30% --lose-after=0 --removal-window=1s --watch=0";
+    expect(
+        Changes::Missed,
+        words,
+        Verdict::WrongAnswers,
+        "is shown in the merged table",
+    );
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn the_scenario_overload_accepts_partial_lists() {
+    let result = overload::expect(
+        Fault::Partial(Changes::Right),
+        "",
+        Verdict::Ok,
+        "a new master",
+    );
+    assert!(
+        result["traffic"]["change_lists"].as_u64() > Some(0),
+        "{result}"
+    );
+}
+
+#[test]
+fn settings_after_a_binary_reach_the_server() {
+    let server = format!("--server={} -Dnamesrv.cores=plenty", binary());
+    let (code, text) = output(loadgen().arg(server).args(SMALL));
+    assert!(
+        code == 1 && text.contains("ended") && text.contains("namesrv.cores"),
+        "{text}"
+    );
+}
