@@ -66,7 +66,10 @@ impl Session {
             request::UNREGISTER_BROKER => {
                 return self.submit(header, Command::Unregister(unregistration(&header.ext)));
             }
-            request::GET_BROKER_CLUSTER_INFO => return self.poll(header, reply, out),
+            request::GET_BROKER_CLUSTER_INFO => {
+                self.identify_poller(frame, header);
+                return self.poll(header, reply, out);
+            }
             request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {
                 if !env.snapshot.settings.enable_all_topic_list {
                     reply.error(out, remark::DISABLED);

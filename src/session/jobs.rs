@@ -339,6 +339,10 @@ impl Session {
                 let reply = Reply::later(job.kind.request_code(), job.opaque, false, env);
                 match job.copy_at {
                     Some(_) => reply.tables(out, body),
+                    None if matches!(job.kind, BodyKind::ClusterInfo(_)) => {
+                        let write = |out: &mut Output| reply.made(out, body);
+                        self.send_full_list(Some(&job.snapshot), env, out, write);
+                    }
                     None => self.send_body(&job.kind, body, reply, out),
                 }
                 Next::Receive

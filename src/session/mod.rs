@@ -104,6 +104,10 @@ impl Env<'_> {
         self.room_bytes().is_none_or(|room| response_bytes <= room)
     }
 
+    fn fit_to_room(&self, response_bytes: usize) -> usize {
+        response_bytes.min(self.room_bytes().unwrap_or(usize::MAX))
+    }
+
     fn is_short_of_memory(&self) -> bool {
         !self.has_room_for(SHORT_RESPONSE_BYTES + 1)
     }
@@ -213,6 +217,7 @@ pub struct Session {
     /// connection ends.
     registered: bool,
     peer: Peer,
+    poller: Option<Box<poll::Poller>>,
     in_flight: InFlight,
     /// See [`Session::queue_polls`].
     queues_polls: bool,
@@ -227,6 +232,7 @@ impl Session {
             accepted: Vec::new(),
             registered: false,
             peer: Peer::default(),
+            poller: None,
             in_flight: InFlight::default(),
             queues_polls: false,
         }

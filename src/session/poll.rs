@@ -1,5 +1,10 @@
 //! The broker list (106), which every broker polls.
 
+mod changes;
+mod position;
+
+pub(super) use changes::Poller;
+
 use super::audience::wants_raw_tables;
 use super::dispatch::requested_format;
 use super::in_flight::Poll;
@@ -32,6 +37,9 @@ impl Session {
             is_raw: wants_raw_tables(header),
             received_ms: env.now.mono_ms,
         };
+        if self.try_short_changes(poll, reply, out) {
+            return None;
+        }
         if self.queues_polls
             && (env.refuses_polls
                 || env.is_short_of_memory()
@@ -49,15 +57,20 @@ impl Session {
         reply: Reply<'_>,
         out: &mut Output,
     ) -> Option<Next> {
+        if self.try_changes(poll, reply, out) {
+            return None;
+        }
         let (env, format) = (reply.env, poll.format);
         let snapshot = env.snapshot;
         let audience = self.audience(snapshot, poll.is_raw);
         if env.refuses_polls {
             reply.busy(out);
         } else if let Some(parts) = audience.mapped_broker_list(snapshot, format) {
-            reply.shared(out, ReplyExt::None, parts);
+            let write = |out: &mut Output| reply.shared(out, ReplyExt::None, parts);
+            self.send_full_list(None, env, out, write);
         } else if let Some(joined) = snapshot.cluster_info.get(format).get() {
-            reply.made(out, joined.clone());
+            let write = |out: &mut Output| reply.made(out, joined.clone());
+            self.send_full_list(Some(snapshot), env, out, write);
         } else if !self.is_parsing() && snapshot.broker_list.count_request() {
             let kind = BodyKind::ClusterInfo(format);
             let job = BodyJob::new(poll.opaque, kind, snapshot.clone(), env.limits);
@@ -65,9 +78,12 @@ impl Session {
                 return Some(Next::Run(Job::Body(job)));
             }
             // The connection may have a job already, and joining takes no longer than sending.
-            reply.made(out, run_to_end(job.make(&Pace::default())));
+            let joined = run_to_end(job.make(&Pace::default()));
+            self.send_full_list(Some(snapshot), env, out, |out| reply.made(out, joined));
         } else {
-            reply.shared(out, ReplyExt::None, snapshot.broker_list.parts(format));
+            let parts = snapshot.broker_list.parts(format);
+            let write = |out: &mut Output| reply.shared(out, ReplyExt::None, parts);
+            self.send_full_list(Some(snapshot), env, out, write);
         }
         None
     }

@@ -22,6 +22,8 @@ pub struct Tally {
     earlier: RefCell<SmallVec<[(Answered, u64); 4]>>,
     registrations: [Cell<u64>; RegistrationResult::ALL.len()],
     too_large: Cell<u64>,
+    /// By [`ListKind`]; `None` in the many turns without a list.
+    lists: RefCell<Option<[SentLists; ListKind::NAMES.len()]>>,
     audit: RefCell<Vec<Audited>>,
     pub(super) counter: Counter,
     pub(crate) demand: Demand,
@@ -69,6 +71,27 @@ impl RegistrationResult {
         (Self::Limit, "limit"),
         (Self::Malformed, "malformed"),
     ];
+}
+
+/// The content of a broker list (106).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ListKind {
+    Full,
+    /// A partial list that brings its broker up to date.
+    Changes,
+    /// A partial list that leaves some groups for later polls.
+    Incomplete,
+}
+
+impl ListKind {
+    /// In the order of the declaration.
+    pub(crate) const NAMES: [&str; 3] = ["full", "changes", "incomplete"];
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SentLists {
+    pub(crate) count: u64,
+    pub(crate) bytes: u64,
 }
 
 /// A request that has changed something, or was refused.
@@ -170,6 +193,13 @@ impl Tally {
         count.set(count.get() + 1);
     }
 
+    pub(super) fn add_list(&self, kind: ListKind, bytes: usize) {
+        let mut lists = self.lists.borrow_mut();
+        let sent = &mut lists.get_or_insert_default()[kind as usize];
+        sent.count += 1;
+        sent.bytes += bytes as u64;
+    }
+
     pub(super) fn add_too_large(&self) {
         self.too_large.set(self.too_large.get() + 1);
     }
@@ -188,6 +218,12 @@ impl Tally {
     /// How many registrations had each result since the last call.
     pub fn take_registrations(&self) -> [u64; RegistrationResult::ALL.len()] {
         std::array::from_fn(|result| self.registrations[result].take())
+    }
+
+    /// The broker lists of each kind since the last call, if there were any.
+    #[cfg(feature = "server")]
+    pub(crate) fn take_lists(&self) -> Option<[SentLists; ListKind::NAMES.len()]> {
+        self.lists.take()
     }
 
     /// How many responses were too large since the last call.

@@ -15,6 +15,7 @@
 //! `NettySystemConfig`, `TlsSystemConfig` of 5.3.3.
 
 pub mod accounts;
+pub(crate) mod broker_lists;
 #[cfg_attr(
     not(feature = "controller"),
     allow(dead_code, reason = "only the controller reads most of its settings")
@@ -49,6 +50,7 @@ use values::{
 pub(crate) const ADMIN_PORT_DISTANCE: u16 = 10;
 
 const ENABLE_CONTROLLER: &str = "enableControllerInNamesrv";
+const PIN_THREADS: &str = "namesrv.pinThreads";
 
 /// Values from the environment. Each can be replaced by a JVM property.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -163,7 +165,8 @@ pub struct Settings {
     pub warm_from: Servers,
 
     /// Keys without a field that were set, with their values in Java's format: those without effect
-    /// here, the controller's, `tls.protocols`, `tls.ciphers`, and `namesrv.views` with the content of its file.
+    /// here, the controller's, `tls.protocols`, `tls.ciphers`, `namesrv.pinThreads`, those of broker
+    /// lists, and `namesrv.views` with the content of its file.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that the settings listing (319) shows: unknown
     /// ones, and known ones that are not fields of Java's classes. Values are not trimmed, as in
@@ -232,6 +235,11 @@ impl Settings {
     /// `tls.ciphers`: names of the allowed cipher suites. Empty means all.
     pub(crate) fn tls_ciphers(&self) -> Vec<&str> {
         self.names("tls.ciphers")
+    }
+
+    /// `namesrv.pinThreads`: whether a thread may be bound to one CPU.
+    pub(crate) fn pins_threads(&self) -> bool {
+        self.stored(PIN_THREADS).unwrap_or(true)
     }
 
     fn names(&self, key: &str) -> Vec<&str> {

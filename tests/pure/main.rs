@@ -1,6 +1,7 @@
 //! Tests that need no socket and no process: the layers below `server`, and the sources themselves.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod broker_lists;
 mod controller;
 mod field;
 mod fuzz;

@@ -126,6 +126,25 @@ fn check_warns_of_a_log_that_cannot_be_written() {
 
 /// Settings are checked before the running server restarts with them.
 #[test]
+#[ignore = "heavy: needs two CPUs"]
+fn pinning_can_be_turned_off() {
+    let [_, cpu, ..] = usable_cpus().unwrap()[..] else {
+        panic!("this test needs two CPUs");
+    };
+    for pins in [true, false] {
+        let server = Server::with(&[
+            ("namesrv.cores", &cores(2)),
+            ("namesrv.writerCore", &cpu.to_string()),
+            ("namesrv.pinThreads", &pins.to_string()),
+        ]);
+        let cpus = server.thread_cpus();
+        for thread in ["namesrv-0", "namesrv-writer"] {
+            assert_eq!(cpus[thread].parse::<u16>().is_ok(), pins, "{cpus:?}");
+        }
+    }
+}
+
+#[test]
 #[ignore = "waits: a start waits for a port that is in use"]
 fn check_passes_beside_the_running_server() {
     let server = Server::start();

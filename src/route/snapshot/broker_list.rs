@@ -39,11 +39,16 @@ pub(crate) struct BrokerList {
 /// Adds or replaces the entry of a group.
 pub(super) fn list_group(listing: &mut Listing<Name>, group: &Group) {
     listing.set(group.name.clone(), |format, out| {
-        out.push(b',');
-        format.write_string(out, &group.name);
-        out.push(b':');
-        out.extend_from_slice(&group.fragments.broker.get(format)[1..]);
+        write_entry(group, format, out)
     });
+}
+
+/// Appends `,"name":{…}`.
+pub(super) fn write_entry(group: &Group, format: JsonFormat, out: &mut Vec<u8>) {
+    out.push(b',');
+    format.write_string(out, &group.name);
+    out.push(b':');
+    out.extend_from_slice(&group.fragments.broker.get(format)[1..]);
 }
 
 impl BrokerListWriter {

@@ -4,6 +4,7 @@
 //! leaves makes exactly the room that it needs to return. Each figure includes the copy that an old
 //! snapshot may keep, and the memory for saving the tables and for listing them.
 
+use super::change_log;
 use super::group::Group;
 
 /// A record of 10 bytes that shares nothing, its place in the writer's set of pages, and the file.
@@ -15,12 +16,13 @@ pub(in crate::route) const SHAPE_BYTES: usize = 400;
 pub(in crate::route) const KV_BYTES_PER_ENCODED_BYTE: usize = 8;
 /// A bucket, and a share of a page of names and of the nodes above both.
 pub(in crate::route) const DISCARDED_BY_NAME: u64 = 400;
-/// A chunk of the broker list in two formats, and nodes of the indices.
-pub(in crate::route) const DISCARDED_BY_GROUP: u64 = 64 * 1024;
-/// The entries of a broker in the indices and in the writer's maps, and its HA address.
-const BROKER_BYTES: usize = 4096;
-/// The text of a broker is in its fragments and in the broker list, each in two formats.
-const COPIES_OF_BROKER_TEXT: usize = 16;
+/// A chunk of the broker list in two formats, one of the change log, and nodes of the indices.
+pub(in crate::route) const DISCARDED_BY_GROUP: u64 = 64 * 1024 + change_log::CHUNK_BYTES as u64;
+/// The entries of a broker in the indices, the change log and the writer's maps, and its HA address.
+const BROKER_BYTES: usize = 4096 + 256;
+/// The text of a broker is in its fragments and in the broker list, each in two formats, and in the
+/// change log.
+const COPIES_OF_BROKER_TEXT: usize = 18;
 
 /// The size of the tables, and its limit.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,6 +1,7 @@
 //! The immutable view of the tables that every core reads.
 
 pub(super) mod broker_list;
+pub(crate) mod change_log;
 pub mod group;
 pub(super) mod memory;
 pub(super) mod overlay;
@@ -27,6 +28,7 @@ use crate::settings::Settings;
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;
 use broker_list::BrokerList;
+use change_log::ChangeLog;
 use group::{Group, PermMark};
 use memory::Size;
 use overlay::Overlay;
@@ -69,6 +71,7 @@ pub struct Snapshot {
     pub(super) groups_with_filter_servers: usize,
     pub(super) hasher: RandomState,
     pub(crate) broker_list: BrokerList,
+    pub(crate) change_log: ChangeLog,
     pub(crate) overlay: Option<Arc<Overlay>>,
     pub(crate) shared_routes: SharedRoutes,
     pub(crate) size: Size,
@@ -146,6 +149,7 @@ impl Snapshot {
             groups_with_filter_servers: 0,
             hasher,
             broker_list: BrokerList::default(),
+            change_log: ChangeLog::default(),
             overlay: None,
             shared_routes: SharedRoutes::default(),
             size: Size::default(),

@@ -22,6 +22,8 @@ pub(super) struct Membership {
     /// Digest of a list of topics whose queues the group has exactly as listed. Storing that list again
     /// would change nothing. Any change of the group's entries clears it.
     pub(super) stored_digest: Option<u64>,
+    /// The number of its entry in the change log.
+    last_change: Option<u64>,
 }
 
 impl Table {
@@ -51,6 +53,7 @@ impl Table {
                 pages,
                 clusters: SmallVec::new(),
                 stored_digest: None,
+                last_change: None,
             },
         );
         self.dirty = true;
@@ -63,6 +66,9 @@ impl Table {
             return;
         };
         if let Some(membership) = self.memberships.remove(&id) {
+            if let Some(number) = membership.last_change {
+                self.next.change_log.remove(number);
+            }
             for cluster in membership.clusters {
                 self.leave_cluster(&cluster, &group.name);
             }
@@ -107,6 +113,9 @@ impl Table {
         group.render();
         group.epoch = epoch;
         self.broker_list.set_group(group);
+        if let Some(membership) = self.memberships.get_mut(&id) {
+            membership.last_change = Some(self.next.change_log.set(membership.last_change, group));
+        }
         let has = (group.fragments.has_filter_servers, group.filter_bytes());
         self.next.groups_with_filter_servers += usize::from(has.0);
         self.next.groups_with_filter_servers -= usize::from(had.0);

@@ -11,11 +11,14 @@ use serde::Serialize;
 use crate::server::log::recent::{self, LogEvent};
 use crate::server::shared::Shared;
 use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, request_counts};
+use crate::session::tally::ListKind;
 
 /// Time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of samples that are kept: 15 minutes.
 const SAMPLES: usize = 180;
+/// The bandwidth of full broker lists is the mean over this many intervals: one minute.
+const BANDWIDTH_INTERVALS: usize = 12;
 /// Number of events that are kept. As many warnings are kept separately, so that a thousand
 /// registrations do not push them out.
 const EVENTS: usize = 200;
@@ -30,6 +33,7 @@ pub(super) struct History {
 /// The counters at one moment.
 struct Sample {
     at_ms: u64,
+    full_list_bytes: u64,
     buckets: [u64; BUCKETS],
     /// Requests refused because of overload.
     busy: u64,
@@ -41,6 +45,8 @@ struct Sample {
 pub(super) struct Report {
     /// Requests that were refused for overload.
     pub(super) busy: u64,
+    #[serde(skip)]
+    pub(super) full_list_mbit_per_second: u64,
     events: Vec<LogEvent>,
     /// From the oldest sample to the newest.
     load: Vec<Load>,
@@ -63,8 +69,11 @@ pub(super) fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
 impl History {
     /// Adds what has happened since the last call.
     pub(super) fn update(&mut self, shared: &Shared) {
+        let cores = shared.numbers().into_iter();
+        let full_list_bytes = cores.map(|core| core.list_bytes[ListKind::Full as usize].get());
         let mut sample = Sample {
             at_ms: shared.clock.mono_ms(),
+            full_list_bytes: full_list_bytes.sum(),
             buckets: [0; BUCKETS],
             busy: 0,
         };
@@ -100,12 +109,20 @@ impl History {
         events
     }
 
+    fn full_list_mbit_per_second(&self) -> Option<u64> {
+        let mut recent = self.samples.iter().rev().take(BANDWIDTH_INTERVALS + 1);
+        let (to, from) = (recent.next()?, recent.next_back()?);
+        let bits = 8 * (to.full_list_bytes - from.full_list_bytes);
+        bits.checked_div(1000 * (to.at_ms - from.at_ms))
+    }
+
     pub(super) fn report(&mut self) -> Report {
         let events = self.events();
         let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
         let busy = |sample: Option<&Sample>| sample.map_or(0, |sample| sample.busy);
         Report {
             busy: busy(self.samples.back()) - busy(self.samples.front()),
+            full_list_mbit_per_second: self.full_list_mbit_per_second().unwrap_or(0),
             events,
             load: pairs.map(|(from, to)| load(from, to)).collect(),
         }
@@ -153,11 +170,13 @@ mod tests {
     fn load_is_what_happened_between_two_samples() {
         let mut from = Sample {
             at_ms: 1000,
+            full_list_bytes: 0,
             buckets: [7; BUCKETS],
             busy: 0,
         };
         let mut to = Sample {
             at_ms: 3000,
+            full_list_bytes: 0,
             buckets: [7; BUCKETS],
             busy: 0,
         };

@@ -25,7 +25,7 @@ use crate::server::shared::counters::{
 };
 use crate::server::shared::overload::Resource;
 use crate::server::shared::{Shared, SharedRef};
-use crate::session::tally::RegistrationResult;
+use crate::session::tally::{ListKind, RegistrationResult};
 use crate::wire::pace::Pace;
 use families::Family;
 
@@ -37,6 +37,7 @@ pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
     let mut page = Page::default();
     if !present.snapshot.settings.is_controller_alone() {
         page.requests(&shared);
+        page.broker_lists(&shared);
         page.connections(&shared);
         page.tables(&shared).await;
         page.outage(&Outage::of(&present).await);
@@ -88,6 +89,21 @@ impl Page {
             (*name, cores.iter().map(of_core).sum())
         });
         self.counter_by(&families::REGISTRATIONS_TOTAL, registrations);
+    }
+
+    fn broker_lists(&mut self, shared: &Shared) {
+        let cores = shared.numbers();
+        let by_kind = |count: fn(&CoreNumbers, usize) -> u64| {
+            let sum = |kind| cores.iter().map(|core| count(core, kind)).sum::<u64>();
+            let kinds = ListKind::NAMES.into_iter().enumerate();
+            kinds
+                .map(|(kind, name)| (name, sum(kind)))
+                .collect::<Vec<_>>()
+        };
+        let lists = by_kind(|core, kind| core.lists[kind].get());
+        self.counter_by(&families::BROKER_LISTS_TOTAL, lists);
+        let bytes = by_kind(|core, kind| core.list_bytes[kind].get());
+        self.counter_by(&families::BROKER_LIST_BYTES_TOTAL, bytes);
     }
 
     fn connections(&mut self, shared: &Shared) {

@@ -21,10 +21,13 @@ use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
 use crate::server::shared::overload::Resource;
 use crate::session::census::OldClients;
+use crate::settings::broker_lists::BrokerLists;
 use crate::wire::pace::Pace;
 
 /// From this share of a limit on, the page warns.
 const NEARLY_FULL: f64 = 0.9;
+/// From this bandwidth of full broker lists on, the page names the setting that saves it.
+const COSTLY_LISTS_MBIT_PER_SECOND: u64 = 100;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,7 +39,8 @@ pub(super) struct Status<'a> {
     uptime_seconds: u64,
     /// Problems that an operator should solve; empty if all is well.
     problems: Vec<String>,
-    /// Unconfirmed brokers, drains and gaps in views. They may be intended, so they are no problems.
+    /// Unconfirmed brokers, drains, gaps in views and costly broker lists. They may be intended,
+    /// so they are no problems.
     notices: Vec<String>,
     /// For a problem or notice that has one: the part of the status page that lists what it concerns.
     links: BTreeMap<String, &'static str>,
@@ -84,6 +88,7 @@ pub(super) async fn status<'a>(
     let problems = problems(shared, &linked, &report);
     let mut notices = notices(snapshot);
     notices.extend(old_clients(shared, snapshot).await);
+    notices.extend(costly_lists(settings.broker_lists(), &report));
     Status {
         version: env!("CARGO_PKG_VERSION"),
         io: shared
@@ -171,6 +176,21 @@ fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {
         }
     }
     notices
+}
+
+fn costly_lists(lists: BrokerLists, report: &Report) -> Option<(String, &'static str)> {
+    let mbit = report.full_list_mbit_per_second;
+    let advice = match lists {
+        BrokerLists::Auto | BrokerLists::Full => {
+            "Set namesrv.brokerLists=changes to send brokers only what has changed."
+        }
+        BrokerLists::Changes => {
+            "They go to tools, to brokers that have not registered yet, or to releases that \
+             namesrv.brokerListReleases would have to name."
+        }
+    };
+    let text = format!("Full broker lists take {mbit} Mbit/s. {advice}");
+    (mbit >= COSTLY_LISTS_MBIT_PER_SECOND).then_some((text, "#clients"))
 }
 
 async fn old_clients(shared: &Shared, snapshot: &Snapshot) -> Option<(String, &'static str)> {

@@ -228,6 +228,7 @@ impl Task {
                 count.add(more);
             }
         }
+        numbers.collect_lists(tally);
         let too_large = tally.take_too_large();
         if too_large > 0 {
             let refused = &self.core.shared.counters.refused;

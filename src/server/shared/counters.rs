@@ -4,7 +4,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::session::tally::{Answered, RegistrationResult};
+use crate::session::tally::{Answered, ListKind, RegistrationResult, Tally};
 use crate::wire::codes::{request, response};
 
 /// Upper bounds of the buckets in which latencies are counted. From one millisecond on they are
@@ -42,6 +42,9 @@ pub(crate) struct CoreNumbers {
     pub(crate) sent_bytes: Count,
     /// By [`RegistrationResult`].
     pub(crate) registrations: [Count; RegistrationResult::ALL.len()],
+    /// Broker lists by [`ListKind`].
+    pub(crate) lists: [Count; ListKind::NAMES.len()],
+    pub(crate) list_bytes: [Count; ListKind::NAMES.len()],
     /// By request and response; see [`index`].
     latencies: Box<[Latencies]>,
 }
@@ -103,6 +106,8 @@ impl Default for CoreNumbers {
             received_bytes: Count::default(),
             sent_bytes: Count::default(),
             registrations: Default::default(),
+            lists: Default::default(),
+            list_bytes: Default::default(),
             latencies: std::iter::repeat_with(Latencies::default)
                 .take(REQUESTS * RESPONSES)
                 .collect(),
@@ -111,6 +116,18 @@ impl Default for CoreNumbers {
 }
 
 impl CoreNumbers {
+    /// Moves the broker lists of `tally` to these counters.
+    #[inline]
+    pub(crate) fn collect_lists(&self, tally: &Tally) {
+        let Some(lists) = tally.take_lists() else {
+            return;
+        };
+        for (kind, sent) in lists.iter().enumerate() {
+            self.lists[kind].add(sent.count);
+            self.list_bytes[kind].add(sent.bytes);
+        }
+    }
+
     /// Counts `count` requests that took `latency_us` each.
     pub(crate) fn add_answered(&self, kind: Answered, count: u64, latency_us: u64) {
         self.latencies[index(kind)].add(latency_us, count);

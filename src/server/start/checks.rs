@@ -81,7 +81,7 @@ pub(crate) struct Checked {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cpus {
     /// Whether threads are pinned to their CPUs. They are not if a control group limits the CPU
-    /// time: then the kernel can choose free CPUs.
+    /// time, or with `namesrv.pinThreads=false`: then the kernel can choose free CPUs.
     pub(super) are_fixed: bool,
     /// One CPU for each serving core.
     pub(super) serving: Vec<usize>,
@@ -290,7 +290,8 @@ fn assign_cpus(settings: &Settings, problems: &mut Vec<String>) -> Cpus {
         }
         Cores::List(cpus) => cpus.iter().map(|cpu| usize::from(*cpu)).collect(),
     };
-    let are_fixed = granted >= usable.len() || matches!(settings.cores, Cores::List(_));
+    let owns_cpus = granted >= usable.len() || matches!(settings.cores, Cores::List(_));
+    let are_fixed = owns_cpus && settings.pins_threads();
     let cpus = Cpus::assign(wanted, settings.writer_core, are_fixed);
     let named: BTreeSet<_> = cpus.serving.iter().chain(&cpus.writer).collect();
     for cpu in named {

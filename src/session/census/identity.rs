@@ -49,7 +49,7 @@ impl Identity {
 }
 
 /// The parsers of headers drop the language, because only a connection's first request needs it.
-fn language(frame: &Frame<'_>) -> Option<&'static str> {
+pub(in crate::session) fn language(frame: &Frame<'_>) -> Option<&'static str> {
     const KEY: &[u8] = b"\"language\"";
     if frame.serialize == SerializeType::RocketMq {
         return LANGUAGES.get(usize::from(*frame.header.get(2)?)).copied();

@@ -2,11 +2,10 @@
 //! order of `-p`.
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
-use crate::settings::ENABLE_CONTROLLER;
-use crate::settings::Settings;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
+use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings, broker_lists};
 
 use Effect::{AtOnce, AtRestart, Never};
 use Group::{Jvm, Namesrv, NettyClient, NettyServer, Own};
@@ -320,6 +319,12 @@ pub static KEYS: &[Key] = &[
         AtRestart, "CPUs that serve connections; a CPU that is listed twice runs two cores"),
     key("namesrv.writerCore", Own, form!("auto or the number of a CPU", writer_core), AtRestart,
         "CPU of the thread that changes the tables"),
+    key(PIN_THREADS, Own,
+        Kind::Bool(Place {
+            get: Settings::pins_threads,
+            set: |s, pins| drop(s.inert.insert(PIN_THREADS, pins.to_string())),
+        }),
+        AtRestart, "bind each core to its CPU; false lets the kernel move threads, for shared hosts"),
     key("namesrv.io", Own,
         Kind::Formatted {
             form: "auto, io_uring, io_uring_readiness or epoll",
@@ -371,4 +376,19 @@ pub static KEYS: &[Key] = &[
         AtOnce,
         "file of the views, which give some clients other addresses for the brokers",
     ),
+    key(broker_lists::KEY, Own,
+        Kind::Formatted {
+            form: "auto, changes or full",
+            get: |s| s.broker_lists().to_string(),
+            set: Settings::set_broker_lists,
+        },
+        AtOnce, "whether brokers get the full broker list (106) or its changes; auto sends changes \
+                 only while the server is short of capacity"),
+    key(broker_lists::RELEASES_KEY, Own,
+        Kind::Formatted {
+            form: "releases from 5.0.0 to 5.9.9, like 5.5.2,5.6.0",
+            get: |s| s.vouched_releases().to_owned(),
+            set: Settings::set_vouched_releases,
+        },
+        AtOnce, "further releases of RocketMQ whose brokers may get changes instead of full lists"),
 ];

@@ -39,6 +39,11 @@ families! {
         "Bytes received from brokers and clients.";
     SENT_BYTES_TOTAL: COUNTER, "rocketmq_nameserver_sent_bytes_total", &[],
         "Bytes sent to brokers and clients.";
+    BROKER_LISTS_TOTAL: COUNTER, "rocketmq_nameserver_broker_lists_total", &["kind"],
+        "Broker lists (106) that were sent: full, changes, or incomplete if some groups were left for \
+         later polls.";
+    BROKER_LIST_BYTES_TOTAL: COUNTER, "rocketmq_nameserver_broker_list_bytes_total", &["kind"],
+        "Bytes of the responses with broker lists, before encryption.";
     REGISTRATIONS_TOTAL: COUNTER, "rocketmq_nameserver_registrations_total", &["result"],
         "Registrations of brokers, by result. An applied one was stored in the tables. An unchanged one \
          repeated the previous registration, and did not need the writer. All others were refused or \

@@ -1,0 +1,72 @@
+//! The settings that decide which brokers get only the changes of the broker list (106).
+
+use strum::{Display, EnumString};
+
+use super::Settings;
+use super::text::list_items;
+use crate::wire::codes::version::V5_0_0;
+
+pub(super) const KEY: &str = "namesrv.brokerLists";
+pub(super) const RELEASES_KEY: &str = "namesrv.brokerListReleases";
+
+/// Minor and patch numbers of the 5.x releases whose brokers are known to merge lists.
+/// `docs/broker-lists.md` says what to check before adding one.
+#[rustfmt::skip]
+const CHECKED_RELEASES: [(u8, u8); 14] = [
+    (0, 0),
+    (1, 0), (1, 1), (1, 2), (1, 3), (1, 4),
+    (2, 0),
+    (3, 0), (3, 1), (3, 2), (3, 3),
+    (4, 0),
+    (5, 0), (5, 1),
+];
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum BrokerLists {
+    /// The full list, or the changes instead of code 2.
+    #[default]
+    Auto,
+    Changes,
+    /// The full list, or code 2.
+    Full,
+}
+
+impl Settings {
+    pub(crate) fn broker_lists(&self) -> BrokerLists {
+        self.stored(KEY).unwrap_or_default()
+    }
+
+    pub(super) fn set_broker_lists(&mut self, text: &str) -> Option<()> {
+        let lists: BrokerLists = text.parse().ok()?;
+        self.inert.insert(KEY, lists.to_string());
+        Some(())
+    }
+
+    /// Whether a Java broker with this number of `MQVersion` merges each list into its table.
+    pub(crate) fn merges_lists(&self, version: i32) -> bool {
+        let vouched = list_items(self.vouched_releases()).filter_map(parse_release);
+        let mut releases = CHECKED_RELEASES.into_iter().chain(vouched);
+        // In `MQVersion`, each release follows its snapshot.
+        releases.any(|(minor, patch)| version == V5_0_0 + 2 * i32::from(10 * minor + patch))
+    }
+
+    pub(super) fn vouched_releases(&self) -> &str {
+        self.inert.get(RELEASES_KEY).map_or("", String::as_str)
+    }
+
+    pub(super) fn set_vouched_releases(&mut self, text: &str) -> Option<()> {
+        let names = list_items(text).map(|name| parse_release(name).map(|_| name));
+        let names: Vec<_> = names.collect::<Option<_>>()?;
+        self.inert.insert(RELEASES_KEY, names.join(","));
+        Some(())
+    }
+}
+
+/// The minor and patch numbers. `MQVersion` has no release after 5.9.9.
+fn parse_release(name: &str) -> Option<(u8, u8)> {
+    match name.strip_prefix("5.")?.as_bytes() {
+        [minor @ b'0'..=b'9', b'.', patch @ b'0'..=b'9'] => Some((minor - b'0', patch - b'0')),
+        _ => None,
+    }
+}
