@@ -117,10 +117,6 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(peer: Peer) -> Self {
         peer.stream.set_nonblocking(true).unwrap();
-        // Otherwise the kernel would take megabytes from each member.
-        socket2::SockRef::from(&peer.stream)
-            .set_send_buffer_size(64 << 10)
-            .unwrap();
         Self {
             stream: peer.stream,
             tls: None,

@@ -57,8 +57,13 @@ fn register_at_once(server: &mut Limited, brokers: usize, rounds: i64) {
         // Mostly blanks, because so many topics would not fit into the tables.
         let body = Bytes::from([&vec![b' '; 580_000], &topics_body(100, round)[..]].concat());
         for (number, member) in members.iter_mut().enumerate() {
-            member.send(registration(number, &body), 1);
+            member.send(registration(number, &body), 0);
         }
+        // One thread cannot send at once, so the server must not read meanwhile.
+        server.site.server.signal("STOP");
+        run(&mut members);
+        server.site.server.signal("CONT");
+        members.iter_mut().for_each(|member| member.send([], 1));
         run(&mut members);
     }
     let is_served = |member: &&Member| member.codes == vec![0; rounds as usize];
