@@ -92,6 +92,14 @@ groups:
           summary: "{{ $labels.instance }} refuses requests"
           description: "Compare rocketmq_nameserver_memory_used_bytes and rocketmq_nameserver_writer_queue_length with their limits."
 
+      - alert: NameServerShedsLoad
+        expr: rocketmq_nameserver_shedding_load == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} sheds load, and is short of {{ $labels.resource }}"
+          description: "Heartbeats and route reads go first, and lists wait or are refused. The status page says what to raise."
+
       - alert: NameServerSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(rocketmq_rpc_latency_microseconds_bucket{request_code="get_routeinfo_by_topic"}[5m]))) > 10000
         for: 2m
@@ -106,7 +114,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of a limit"
-          description: "For connections raise LimitNOFILE (ulimit -n). Beyond a limit new connections or large requests are refused."
+          description: "For connections raise LimitNOFILE (ulimit -n) or the memory limit. Beyond a limit new connections or large requests are refused."
 
       - alert: NameServerTablesNearlyFull
         expr: rocketmq_nameserver_tables_usage_ratio >= 0.8

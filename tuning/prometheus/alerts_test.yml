@@ -126,6 +126,19 @@ tests:
           - { labels: '{alertname="NameServerSlow"}', value: 1 }
           - { labels: '{alertname="NameServerNearItsLimits"}', value: 1 }
 
+  - name: only a lasting shortage fires, and names its resource
+    interval: 15s
+    input_series:
+      - series: rocketmq_nameserver_shedding_load{instance="a", resource="cpu"}
+        values: 1x20
+      - series: rocketmq_nameserver_shedding_load{instance="a", resource="memory"}
+        values: 0x5 1 1 1 0x10
+    promql_expr_test:
+      - expr: count by (alertname, resource) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="NameServerShedsLoad", resource="cpu"}', value: 1 }
+
   - name: tables fire from 80 %
     interval: 15s
     input_series:

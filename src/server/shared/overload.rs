@@ -31,7 +31,7 @@ impl Resource {
         match self {
             Self::Cpu => {
                 "The server sheds load because it is short of CPU time: lists and changes wait, and \
-                 late lists are refused. Give it more CPU, or move other programs off its CPUs."
+                 late lists are refused. Give it more CPU, or set namesrv.brokerLists=changes."
             }
             Self::Memory => {
                 "The server sheds load because it is short of memory for buffers: large requests \
@@ -40,7 +40,7 @@ impl Resource {
             }
             Self::Network => {
                 "The server sheds load because the network cannot carry its responses: late lists \
-                 are refused. Give it more bandwidth."
+                 are refused. Give it more bandwidth, or set namesrv.brokerLists=changes."
             }
             Self::Connections => {
                 "The server sheds load because it has no room for more connections: it closes idle \
