@@ -299,6 +299,8 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_writer_queue_limit",
     "rocketmq_nameserver_up",
     "rocketmq_nameserver_build_info",
+    "rocketmq_nameserver_broker_lists_total",
+    "rocketmq_nameserver_broker_list_bytes_total",
     "rocketmq_nameserver_drained_broker_groups",
     "rocketmq_nameserver_missing_brokers",
     "rocketmq_nameserver_lost_topics",
