@@ -1,4 +1,5 @@
 # Finds out whether a new C compiler or C library breaks the build, before users have it.
+# Also runs a test with real brokers that is too slow for every change.
 name: weekly
 on:
   schedule:
@@ -17,3 +18,15 @@ jobs:
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y debian-archive-keyring mmdebstrap
       - run: rustup toolchain install # that of rust-toolchain.toml
       - run: sudo --preserve-env env "PATH=$PATH" .ci/debian-testing
+
+  static-topic:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 17
+      - run: rustup toolchain install
+      - run: cargo test --locked --test external -- --ignored a_static_topic_follows

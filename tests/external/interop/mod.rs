@@ -8,6 +8,7 @@
 //! - a slave that stays a slave, or acts as master, when its master dies (`standby.rs`);
 //! - peers that sign their requests, and a server that refuses all others (`signed.rs`);
 //! - two of our servers that restart while brokers and clients work (`restarts.rs`);
+//! - a remapped static topic, while brokers get only the changes of the list (`static_topic.rs`);
 //! - TLS with certificates on both sides (`secure.rs`);
 //! - the queues that a producer chooses, compared with `why` (`drain/choice.rs`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
@@ -54,6 +55,7 @@ mod server;
 pub(crate) mod shell;
 pub(crate) mod signed;
 mod standby;
+mod static_topic;
 mod traffic;
 mod twins;
 mod views;
@@ -113,6 +115,12 @@ fn peers_use_tls_with_certificates_on_both_sides() {
 #[ignore = "java: runs real brokers and clients"]
 fn peers_with_accounts_are_served() {
     with_ours(signed::run);
+}
+
+#[test]
+#[ignore = "manual: needs Java and minutes"]
+fn a_static_topic_follows_a_moved_master_with_partial_lists() {
+    with_ours(static_topic::run);
 }
 
 #[test]

@@ -1,0 +1,120 @@
+//! Real brokers that get only the changes of the broker list (106).
+//!
+//! After a static topic was remapped, its new broker fetches the earlier messages from the old one. It
+//! knows that broker's address only from the list, so the test moves the old broker to another port.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::interop::broker::{Broker, REGISTER_LIMIT};
+use crate::interop::peers::Peers;
+use crate::interop::probe::STANDARD;
+use crate::interop::server::{Kind, Server};
+use crate::interop::shell::Shell;
+use crate::interop::{newest, step};
+use testkit::harness::{cores, wait_until};
+use testkit::peer::Peer;
+use testkit::ports::{free_ports, refusing_address};
+use testkit::requests::{self, accepted};
+
+const TOPIC: &str = "static";
+const MESSAGES: usize = 10;
+const LIMIT: Duration = Duration::from_secs(60);
+
+pub(crate) fn run(_: Kind, all_peers: &'static [Peers], directory: &Path) {
+    let peers = newest(all_peers);
+    let [port, metrics_port, old_port, new_port, moved_port] = free_ports();
+    let settings = format!(
+        "namesrv.brokerLists=changes\nnamesrv.cores={}\nnamesrv.metricsAddress=127.0.0.1:{}\n",
+        cores(7),
+        metrics_port
+    );
+    let server = Server::start_with(all_peers, &directory.join("server"), port, &settings);
+    let address = server.address();
+    let start_broker = |name: &str, port| {
+        let mut broker = Broker::new(peers, &directory.join(name), port, address);
+        broker.name = name.to_owned();
+        broker.configure(&[&format!("brokerName={name}")]);
+        broker.start(peers);
+        wait_until("the broker is registered", REGISTER_LIMIT, || {
+            let route = server.probe().route(name, STANDARD).body;
+            route.contains(&broker.address.to_string())
+        });
+        broker
+    };
+    let mut old = start_broker("old", old_port);
+    let mut new = start_broker("new", new_port);
+    let mut shell = Shell::start(peers, "clients", &directory.join("clients"), &[]);
+    let mut sent = BTreeSet::new();
+
+    step("static topic: it gets messages on both brokers", || {
+        for (command, broker) in [
+            ("updateStaticTopic -qn 1", "old"),
+            ("remappingStaticTopic", "new"),
+        ] {
+            let command = format!("admin {command} -n {address} -t {TOPIC} -b {broker}");
+            let printed = shell.ask(&command, LIMIT).join("\n");
+            assert!(!printed.contains("Exception"), "{printed}");
+            wait_until("the route has the mapping", REGISTER_LIMIT, || {
+                let route = server.probe().route(TOPIC, STANDARD).body;
+                route.contains(&format!(r#""bname":"{broker}","currIdMap":{{"0":"#))
+            });
+            shell.ask(
+                &format!("send {address} {TOPIC} {broker} {MESSAGES} {broker}-"),
+                LIMIT,
+            );
+            sent.extend((0..MESSAGES).map(|number| format!("{broker}-{number}")));
+        }
+    });
+    // mqadmin connects to every broker, so the others come after its work. The restart makes them
+    // part of the first list, instead of changes that would speed up the rotation.
+    let _others = register_others(address);
+    new.kill();
+    let _new = start_broker("new", new_port);
+    let mut consume_as = |group: &str| {
+        let (count, limit_ms) = (sent.len(), LIMIT.as_millis());
+        let command = format!("consume {address} {TOPIC} {group} {count} {limit_ms}");
+        assert_eq!(BTreeSet::from_iter(shell.ask(&command, 2 * LIMIT)), sent);
+    };
+    step("static topic: it is consumed across brokers", || {
+        consume_as("before")
+    });
+
+    let full_lists = count_lists(metrics_port, "full");
+    old.kill();
+    let _moved = start_broker("old", moved_port);
+    step(
+        "static topic: it is consumed after a master has moved",
+        || consume_as("after"),
+    );
+    assert_eq!(count_lists(metrics_port, "full"), full_lists);
+    assert!(count_lists(metrics_port, "changes") > 0);
+    server.stop();
+}
+
+/// With only two groups, the rotation would repeat the moved one within two polls, and hide a missed
+/// change.
+fn register_others(server: SocketAddr) -> Peer {
+    let mut peer = Peer::connect(server);
+    let port = refusing_address().port();
+    for number in 0..600 {
+        let (name, addr) = (
+            &format!("other-{number}"),
+            &format!("127.1.{}.{}:{port}", number / 256, number % 256),
+        );
+        let request = requests::Broker { name, addr }.register(1, &["a", "b"]);
+        assert_eq!(peer.ask(&request), accepted());
+    }
+    peer
+}
+
+fn count_lists(port: u16, kind: &str) -> u64 {
+    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
+    let response = agent.get(format!("http://127.0.0.1:{port}/metrics")).call();
+    let text = response.unwrap().body_mut().read_to_string().unwrap();
+    let series = format!("rocketmq_nameserver_broker_lists_total{{kind=\"{kind}\"}} ");
+    let count = text.lines().find_map(|line| line.strip_prefix(&series));
+    count.unwrap().parse().unwrap()
+}
