@@ -376,6 +376,10 @@ impl Task {
         {
             self.perform(Some(action));
         }
+        let is_new = self.connection.wants_turn() && self.link.turn_ticket.get().is_none();
+        if is_new && self.core.refuses_early(self.now.mono_ms) {
+            self.take_turn(None);
+        }
     }
 
     fn handle_mail(&mut self, mail: Mail) {

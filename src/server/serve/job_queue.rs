@@ -1,5 +1,7 @@
 //! The waiting jobs of a core's connections.
 
+mod patience;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -12,12 +14,16 @@ use super::link::{Link, Ticket};
 use crate::route::snapshot::Snapshot;
 use crate::session::jobs::{BodyJob, Job};
 
+pub(super) use patience::Patience;
+
 /// Each connection has at most one job and one turn. They are removed when their connection ends.
 #[derive(Default)]
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
     pub(crate) turns: Waiting<WantedTurn>,
+    /// Of the queue of turns.
+    pub(crate) patience: Patience,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,
 }
@@ -113,6 +119,10 @@ impl<J> Waiting<J> {
     pub(crate) async fn peek<T>(&self, inspect: impl Fn(&J) -> T) -> T {
         self.wait_for(|| Some(inspect(&self.jobs.borrow().first_key_value()?.1.1)))
             .await
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.jobs.borrow().len()
     }
 
     /// When the oldest job was queued. It is at one of the two ends.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::core::Core;
+use super::job_queue::Patience;
 use super::link::{Mail, Reservation};
 use super::tuning::ROOM_CHECK;
 use super::turns::Gate;
@@ -61,7 +62,8 @@ impl Core {
     /// before it was begun. So a request waits for at most two responses of its kind, however many
     /// connections ask while the tables change.
     pub(crate) async fn body_jobs(self: Rc<Self>) {
-        let (pace, mut gate) = (Pace::default(), Gate::default());
+        let (pace, patience) = (Pace::default(), Patience::default());
+        let mut gate = Gate::new(&patience);
         loop {
             let (connection, mut job) = self.jobs.bodies.next().await;
             job.renew(self.with_snapshot(Arc::clone));

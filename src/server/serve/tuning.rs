@@ -9,8 +9,14 @@ use std::time::Duration;
 pub(super) const TURN_PATIENCE_MS: u64 = 1000;
 /// The same while refusals go on. The queue is then no burst, and waiting in it gains nothing.
 pub(super) const SHEDDING_PATIENCE_MS: u64 = 100;
+/// While refusals go on, so many may wait even if none has had a turn lately.
+pub(super) const SHEDDING_QUEUE: usize = 8;
+/// A long queue is refused in parts, with a check of the sockets in between, so that reads overtake that too.
+pub(super) const REFUSALS_PER_CHECK: u32 = 16;
 /// A core that never runs out of more important work gives a turn after this many checks of its sockets.
 pub(super) const CHECKS_PER_TURN: u32 = 8;
+/// The same while refusals go on, and reads need nearly all of the time.
+pub(super) const SHEDDING_CHECKS_PER_TURN: u32 = 64;
 /// Pause between two checks whether the network, the memory or the writer has room again.
 pub(super) const ROOM_CHECK: Duration = Duration::from_millis(1);
 

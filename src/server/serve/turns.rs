@@ -2,28 +2,33 @@
 //! there was no memory.
 //!
 //! Such a response gets its turn when the core has nothing more important to do, the network has no
-//! backlog, and its memory is reserved. Whichever of these is missing, only the time in the queue
-//! decides about a refusal. As in CoDel, a burst may wait for long, but a standing queue is kept short.
+//! backlog, and its memory is reserved. Whichever of these is missing, only its wait decides about a
+//! refusal.
 
 use std::rc::Rc;
 
 use super::core::Core;
+use super::job_queue::Patience;
 use super::link::{Mail, Reservation};
-use super::tuning::{CHECKS_PER_TURN, ROOM_CHECK, SHEDDING_PATIENCE_MS, TURN_PATIENCE_MS};
+use super::tuning::{CHECKS_PER_TURN, REFUSALS_PER_CHECK, ROOM_CHECK, SHEDDING_CHECKS_PER_TURN};
 use crate::rt;
 use crate::server::shared::overload::Resource;
 
 /// The gate at the front of one queue.
-#[derive(Default)]
-pub(super) struct Gate {
-    refused_ms: Option<u64>,
+pub(super) struct Gate<'a> {
+    patience: &'a Patience,
     /// Checks of the sockets that have found other work since the last turn.
     busy_checks: u32,
-    /// The last resource other than the CPU for which the queue has waited, and when.
-    blocked: Option<(Resource, u64)>,
 }
 
-impl Gate {
+impl<'a> Gate<'a> {
+    pub(super) fn new(patience: &'a Patience) -> Self {
+        Self {
+            patience,
+            busy_checks: 0,
+        }
+    }
+
     /// Waits for the turn of a response that was queued at `since_ms`, and needs `own_bytes` of memory
     /// beside its shared parts. Returns `None` if the request must be refused.
     pub(super) async fn admit(
@@ -32,78 +37,64 @@ impl Gate {
         since_ms: u64,
         own_bytes: usize,
     ) -> Option<Reservation> {
-        let shared = &core.shared;
+        let (shared, patience) = (&core.shared, self.patience);
         loop {
             let now_ms = shared.clock.mono_ms();
-            if let Some(resource) = self.refuse_if_late(since_ms, now_ms) {
-                shared.overload.note_shed(resource, now_ms);
+            if patience.is_late(since_ms, now_ms) {
+                shared
+                    .overload
+                    .note_shed(patience.note_refusal(now_ms), now_ms);
                 return None;
             }
-            if rt::has_other_work() && self.busy_checks < CHECKS_PER_TURN {
+            let most_checks = match patience.is_shedding(now_ms) {
+                true => SHEDDING_CHECKS_PER_TURN,
+                false => CHECKS_PER_TURN,
+            };
+            if rt::has_other_work() && self.busy_checks < most_checks {
                 self.busy_checks += 1;
                 rt::yield_to_io().await;
                 continue;
             }
-            let resource = if shared.backlog.is_long() {
-                Resource::Network
+            if shared.backlog.is_long() {
+                patience.note_blocked(Resource::Network, now_ms);
             } else if let Some(memory) = Reservation::for_response(shared, own_bytes, now_ms) {
                 self.busy_checks = 0;
+                patience.note_turn(now_ms);
                 return Some(memory);
             } else {
+                patience.note_blocked(Resource::Memory, now_ms);
                 // Some connections still count bytes that their peers have acknowledged by now.
                 core.wake_overdue(now_ms).await;
-                Resource::Memory
-            };
-            self.blocked = Some((resource, now_ms));
+            }
             rt::sleep(ROOM_CHECK).await;
         }
-    }
-
-    /// Returns the resource to blame if a response has waited too long.
-    fn refuse_if_late(&mut self, since_ms: u64, now_ms: u64) -> Option<Resource> {
-        let patience_ms = match self.refused_ms {
-            Some(refused_ms) if now_ms < refused_ms + TURN_PATIENCE_MS => SHEDDING_PATIENCE_MS,
-            _ => TURN_PATIENCE_MS,
-        };
-        if now_ms < since_ms + patience_ms {
-            return None;
-        }
-        self.refused_ms = Some(now_ms);
-        let blocked = self.blocked.filter(|(_, at_ms)| *at_ms >= since_ms);
-        Some(blocked.map_or(Resource::Cpu, |(resource, _)| resource))
     }
 }
 
 impl Core {
     /// Gives the deferred reads of the connections their turns, oldest first.
     pub(super) async fn give_turns(self: Rc<Self>) {
-        let mut gate = Gate::default();
-        loop {
+        let mut gate = Gate::new(&self.jobs.patience);
+        for count in (0..REFUSALS_PER_CHECK).cycle() {
             let (connection, wanted) = self.jobs.turns.next().await;
             let memory = gate.admit(&self, wanted.since_ms, wanted.bytes).await;
-            let is_admitted = memory.is_some();
+            let must_yield = memory.is_some() || count == 0;
             connection.send(Mail::Turn(memory));
-            match is_admitted {
-                true => rt::yield_to_io().await,
-                false => rt::yield_if_needed().await,
+            if must_yield {
+                rt::yield_to_io().await;
             }
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_burst_may_wait_but_a_standing_queue_may_not() {
-        let mut gate = Gate::default();
-        assert_eq!(gate.refuse_if_late(0, 999), None);
-        assert_eq!(gate.refuse_if_late(0, 1000), Some(Resource::Cpu));
-        gate.blocked = Some((Resource::Network, 1550));
-        assert_eq!(gate.refuse_if_late(1500, 1599), None);
-        assert_eq!(gate.refuse_if_late(1500, 1600), Some(Resource::Network));
-        assert_eq!(gate.refuse_if_late(2000, 2600), None);
-        assert_eq!(gate.refuse_if_late(2000, 3000), Some(Resource::Cpu));
+    /// Whether a deferred read is refused without a wait, which would only cost more.
+    pub(super) fn refuses_early(&self, now_ms: u64) -> bool {
+        let patience = &self.jobs.patience;
+        let will_be_late = patience.will_be_late(self.jobs.turns.len(), now_ms);
+        if will_be_late {
+            self.shared
+                .overload
+                .note_shed(patience.note_refusal(now_ms), now_ms);
+        }
+        will_be_late
     }
 }
