@@ -47,7 +47,11 @@ const DEFERRED_PER_CALL: usize = 20;
 pub(in crate::rt) const QUEUED_SEND_BYTES: usize = 512 * 1024;
 
 /// Bytes in an inbox at which the receive is cancelled. Until the kernel sees that, it can fill each
-/// buffer once more.
+/// buffer once more. A usual registration must stay below this: to find the receive, the kernel walks a
+/// list that grows with the number of connections.
+pub(in crate::rt) const CANCEL_BYTES: usize = 64 * 1024;
+
+/// After a system call has read this much, the next bytes are read in the same way.
 pub(in crate::rt) const BULK_BYTES: usize = 16 * 1024;
 
 /// Connections in an inbox at which the accept is cancelled.
@@ -262,7 +266,7 @@ impl Ring {
             Ok(Some(buffer)) => {
                 state.may_hide_reset.set(true);
                 state.inbox.borrow_mut().push_bytes(buffer);
-                if state.inbox.borrow().len() >= BULK_BYTES {
+                if state.inbox.borrow().len() >= CANCEL_BYTES {
                     state.next_reading.set(Reading::PollOnce);
                     self.cancel_reading(state);
                 }

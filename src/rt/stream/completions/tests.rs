@@ -21,7 +21,7 @@ use super::*;
 use crate::rt::core::spawn_core_with;
 use crate::rt::net::acceptor::Acceptor;
 use crate::rt::sockets::Sockets;
-use crate::rt::sockets::ring::{BUFFERS, BULK_BYTES, Mode, QUEUED_SEND_BYTES};
+use crate::rt::sockets::ring::{BUFFERS, CANCEL_BYTES, Mode, QUEUED_SEND_BYTES};
 use crate::rt::sockets::uring::buffers::BUFFER_BYTES;
 use crate::rt::tasks::Core;
 use crate::rt::tasks::schedule::Schedule;

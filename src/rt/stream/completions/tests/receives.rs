@@ -98,7 +98,7 @@ fn a_peer_that_is_not_read_is_stopped_and_takes_no_buffers() {
         let (mut stream, mut peer) = pair();
         SockRef::from(&peer).set_send_buffer_size(65536).unwrap();
         peer.set_nonblocking(true).unwrap();
-        let most = BULK_BYTES + usize::from(BUFFERS) * BUFFER_BYTES;
+        let most = CANCEL_BYTES + usize::from(BUFFERS) * BUFFER_BYTES;
         let (bytes, mut written, mut refusals) = (pattern(4 * most), 0, 0);
         while refusals < 20 && written < bytes.len() {
             match peer.write(&bytes[written..]) {
