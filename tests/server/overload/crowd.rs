@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustls::{ClientConfig, ClientConnection};
 use testkit::harness::{Home, PATIENCE, cores, measured, need_descriptors};
 use testkit::peer::Peer;
 use testkit::request::Request;
@@ -103,7 +105,7 @@ pub(super) fn registration(number: usize, body: &Bytes) -> [Bytes; 2] {
 
 pub(super) struct Member {
     stream: TcpStream,
-    tls: Option<rustls::ClientConnection>,
+    tls: Option<ClientConnection>,
     unsent: VecDeque<Bytes>,
     /// The start of the response that is arriving, and the bytes of the last one that are still to skip.
     head: Vec<u8>,
@@ -129,10 +131,15 @@ impl Member {
         }
     }
 
-    pub(super) fn with_tls(mut self, config: std::sync::Arc<rustls::ClientConfig>) -> Self {
-        self.tls =
-            Some(rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap());
-        self
+    /// Completes the handshake first. Hundreds of them would keep this thread from reading for seconds.
+    pub(super) fn with_tls(mut peer: Peer, config: Arc<ClientConfig>) -> Self {
+        let mut tls = ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
+        tls.complete_io(&mut peer.stream)
+            .expect("the handshake has failed");
+        Self {
+            tls: Some(tls),
+            ..Self::new(peer)
+        }
     }
 
     /// Queues bytes, for which the member will read so many responses.
@@ -148,13 +155,9 @@ impl Member {
 
     fn events(&self) -> PollFlags {
         let mut events = PollFlags::empty();
-        let is_opening = self.tls.as_ref().is_some_and(|tls| tls.is_handshaking());
         let has_records = self.tls.as_ref().is_some_and(|tls| tls.wants_write());
-        events.set(PollFlags::IN, self.is_waiting() || is_opening);
-        events.set(
-            PollFlags::OUT,
-            has_records || !is_opening && !self.unsent.is_empty(),
-        );
+        events.set(PollFlags::IN, self.is_waiting());
+        events.set(PollFlags::OUT, has_records || !self.unsent.is_empty());
         events
     }
 

@@ -112,7 +112,10 @@ fn burst(
     eprintln!("  {count} x {}, {manner:?}, TLS {has_tls}", kind.name);
     let config = server.authority.client(None);
     let connect = |peer| {
-        let mut member = Member::new(server.site.server.connect());
+        let mut member = match has_tls {
+            true => Member::with_tls(server.site.server.connect(), config.clone()),
+            false => Member::new(server.site.server.connect()),
+        };
         let mut parts = (kind.parts)(peer);
         if let Some(last) = parts.last_mut().filter(|_| manner == Manner::StopsHalfway) {
             last.truncate(last.len() * 2 / 3);
@@ -125,11 +128,7 @@ fn burst(
                 0
             },
         );
-        if has_tls {
-            member.with_tls(config.clone())
-        } else {
-            member
-        }
+        member
     };
     (0..count).map(connect).collect()
 }
