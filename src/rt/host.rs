@@ -42,6 +42,13 @@ pub fn lower_priority() {
     let _ = setpriority_process(None, 19);
 }
 
+/// Leaves the calling thread about a tenth of a CPU that another thread keeps busy.
+#[cfg(feature = "server")]
+pub(crate) fn reduce_share() {
+    // A failure changes nothing.
+    let _ = setpriority_process(None, 10);
+}
+
 /// How much memory the control groups of this process allow, if they limit it.
 #[must_use]
 pub fn memory_limit_bytes() -> Option<u64> {

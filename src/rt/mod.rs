@@ -63,8 +63,8 @@ pub use host::{
 };
 #[cfg(feature = "server")]
 pub(crate) use host::{
-    boot_time_us, map_pages, reserve_descriptors, return_free_memory, return_free_memory_soon,
-    usable_memory_bytes,
+    boot_time_us, map_pages, reduce_share, reserve_descriptors, return_free_memory,
+    return_free_memory_soon, usable_memory_bytes,
 };
 pub use idle::IdleThread;
 #[cfg(feature = "server")]

@@ -1,5 +1,5 @@
-//! The HTTP server. One thread with the lowest priority reads the published tables and the
-//! counters, and changes nothing. So HTTP requests never delay route reads.
+//! The HTTP server. One thread with a low priority reads the published tables and the
+//! counters, and changes nothing. So HTTP requests hardly delay route reads.
 
 use std::collections::VecDeque;
 use std::io;
@@ -94,7 +94,8 @@ pub(crate) fn start(
 }
 
 fn run(sites: Vec<Site>, max_connections: usize, background: impl Future<Output = ()> + 'static) {
-    rt::lower_priority();
+    // With the lowest priority, probes and scrapes would time out just when the cores are overloaded.
+    rt::reduce_share();
     let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
