@@ -65,8 +65,13 @@ fn send(op: Op, request: Request) -> Vec<Effect> {
 /// Until the plan starts, each heartbeat causes the next one. Otherwise the server could remove the first
 /// brokers before the last ones have registered.
 fn next_heartbeat(run: &Run, broker: u32) -> Option<Effect> {
-    let period = run.plan.options.heartbeat.0;
-    let is_needed = period > 0 && run.started_at().is_none() && run.plan.has_heartbeats(broker);
+    let period = match run.plan.options.heartbeat.0 {
+        given @ 1.. if run.plan.has_heartbeats(broker) => given,
+        // The first lists of a large cluster can take longer than the timeout.
+        _ if run.extra.first_lists => run.plan.broker_timeout() / 4,
+        _ => 0,
+    };
+    let is_needed = period > 0 && run.started_at().is_none();
     is_needed.then_some(Effect::Retry(Action::Heartbeat, period))
 }
 

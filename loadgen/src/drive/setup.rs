@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for the setup. With `--heartbeat=0`, registered brokers send nothing until the plan
 /// starts, and a NameServer removes a broker after 120 s without a heartbeat.
 const SETUP_LIMIT: Nanos = 100 * SECOND;
-/// Time limit for a setup with `--first-lists`, if heartbeats keep all brokers registered.
+/// Time limit for a setup with `--first-lists`, in which heartbeats keep all brokers registered.
 const LONG_SETUP_LIMIT: Nanos = 900 * SECOND;
 /// A small `--timeout` is meant for the run, not for the first requests to a cold server.
 const LEAST_SETUP_WAIT: Nanos = 20 * SECOND;
@@ -194,24 +194,16 @@ impl Core {
         if self.run.tally.set_up_brokers.get() < options.brokers.into() {
             return;
         }
-        let (limit, advice) = match options.heartbeat.0 {
-            _ if options.has_overload() => (SETUP_LIMIT, ""),
-            0 => (
-                SETUP_LIMIT,
-                ". With --heartbeat=10s, the setup may take longer",
-            ),
-            _ => (LONG_SETUP_LIMIT, ""),
-        };
         let first = self
             .without_list
             .len()
             .saturating_sub(2 * FIRST_LISTS_AT_ONCE);
         let mut next = self.without_list.split_off(first);
         next.retain(|slot| self.brokers[*slot].is_up() && !self.conns[*slot].has_whole_list);
-        if !next.is_empty() && now > began + limit {
-            let limit = limit / SECOND;
+        if !next.is_empty() && now > began + LONG_SETUP_LIMIT {
+            let limit = LONG_SETUP_LIMIT / SECOND;
             self.run.abort(format!(
-                "not all brokers had their first list within {limit} s{advice}"
+                "not all brokers had their first list within {limit} s"
             ));
         }
         for slot in next.iter().rev().take(FIRST_LISTS_AT_ONCE).copied() {

@@ -91,6 +91,16 @@ fn a_registered_broker_sends_heartbeats_until_the_plan_starts() {
 }
 
 #[test]
+fn a_broker_without_heartbeats_outlives_a_long_wait_for_the_first_lists() {
+    let mut stage = Stage::new(&[]);
+    stage.run = Run::new(stage.run.plan, stage.run.addr);
+    stage.run.extra.first_lists = true;
+    let effects = stage.act(Action::Start);
+    let next = Effect::Retry(Action::Heartbeat, 30 * SECOND);
+    assert_eq!(stage.answer(effects[0], true)[1..], [next]);
+}
+
+#[test]
 fn a_refused_first_registration_is_repeated() {
     let mut stage = Stage::new(&[]);
     let effects = stage.act(Action::Start);
