@@ -112,6 +112,19 @@ fn the_scenario_overload_accepts_partial_lists() {
 }
 
 #[test]
+#[ignore = "waits: a run takes seconds"]
+fn the_changes_of_the_real_server_keep_every_table_right() {
+    let server = format!("--server={} -Dnamesrv.brokerLists=changes", binary());
+    let words = ["--first-lists", "--lose=30%", "--return-after=500ms"];
+    let (code, text) = output(loadgen().arg(server).args(SMALL).args(words));
+    assert_eq!(code, 0, "{text}");
+    assert!(
+        text.contains(" with changes") && !text.contains(" 0 with changes"),
+        "{text}"
+    );
+}
+
+#[test]
 fn settings_after_a_binary_reach_the_server() {
     let server = format!("--server={} -Dnamesrv.cores=plenty", binary());
     let (code, text) = output(loadgen().arg(server).args(SMALL));

@@ -91,12 +91,15 @@ fn a_server_that_ran_before_is_never_throttled() {
     assert!(code == 1 && text.contains("give --overload=0"), "{text}");
 }
 
-/// In a debug build, small requests cost many times more, and the bytes of a list do not. So the lists
-/// are long here, and all other requests are rare.
+/// In a debug build, small requests cost many times more, and the bytes of a list do not. So other
+/// requests are rare here, and the multiple leaves the server the time to refuse every list.
 #[test]
 #[ignore = "alone: measures the server's CPU time and latency"]
 fn the_real_server_harms_nobody_when_its_cpu_is_scarce() {
-    let words = "--scenario=overload --quiet --json=run.json";
+    let words = "--scenario=overload --overload=1.3 --brokers=2000 --topics=13 --clients=100 \
+        --poll=20s --cluster-poll=3s --heartbeat=10s --heartbeat-timeout=30s --register=60s \
+        --lose=0.2% --watch=2s --warmup=6s --lose-after=3s --lose-spread=8s --duration=23s --quiet \
+        --json=run.json";
     let home = Home::new();
     let mut command = loadgen();
     command
