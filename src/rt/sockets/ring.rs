@@ -66,6 +66,8 @@ pub(in crate::rt) struct Ring {
     slots: Slab<Rc<State>>,
     /// Bytes of the sends that were queued since the last poll.
     queued_bytes: usize,
+    /// Received bytes are copied instead of keeping one of the last so many buffers.
+    spare_buffers: usize,
 }
 
 impl Ring {
@@ -84,11 +86,13 @@ impl Ring {
             uring: Uring::open(submissions, completions, wanted)?,
             slots: Slab::new(),
             queued_bytes: 0,
+            spare_buffers: 0,
         })
     }
 
     /// Enables receives, accepts and sends. Without this the ring only reports readiness.
     pub(in crate::rt) fn provide_buffers(&mut self, count: u16) -> io::Result<()> {
+        self.spare_buffers = usize::from(count / 4);
         self.uring.provide_buffers(count, inbox::may_read_ahead)
     }
 
@@ -266,6 +270,14 @@ impl Ring {
             Ok(Some(buffer)) => {
                 state.may_hide_reset.set(true);
                 state.inbox.borrow_mut().push_bytes(buffer);
+                // Behind a long queue of tasks the buffers would run out. Each further request would then
+                // cost a system call and a new receive, just when the core has no time to spare.
+                if self
+                    .free_buffers()
+                    .is_some_and(|free| free < self.spare_buffers)
+                {
+                    state.inbox.borrow_mut().release_buffer();
+                }
                 if state.inbox.borrow().len() >= CANCEL_BYTES {
                     state.next_reading.set(Reading::PollOnce);
                     self.cancel_reading(state);

@@ -234,3 +234,16 @@ fn beyond_the_limit_of_a_core_bytes_stay_in_their_sockets() {
         }
     });
 }
+
+#[test]
+#[ignore = "tools: needs io_uring, which most containers forbid"]
+fn more_waiting_requests_than_buffers_end_no_receive() {
+    with_ring_of(128, 1024, 8, || {
+        let mut pairs = pairs(20);
+        for (stream, peer) in &mut pairs {
+            peer.write_all(b"waits").unwrap();
+            poll_until("a request", || stream.has_input());
+            assert_eq!(stream.buffered_bytes(), 5);
+        }
+    });
+}
