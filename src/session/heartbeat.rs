@@ -36,6 +36,9 @@ impl Session {
             Ok(Err(_)) => return reply.error(out, "the body is not a DataVersion"),
             Err(remark) => return reply.error(out, remark),
         };
+        if header.is_oneway() && self.hear_own(cluster, addr, env) {
+            return reply.success(out);
+        }
         let known = env.snapshot.live(cluster, addr);
         let stored = known.and_then(|entry| entry.data_version);
         if let Some(entry) = known {
@@ -72,10 +75,21 @@ impl Session {
         let Some((cluster, addr)) = cluster_and_addr(header) else {
             return reply.error(out, BROKER_MISSING);
         };
-        if let Some(entry) = env.snapshot.live(cluster, addr) {
+        if !self.hear_own(cluster, addr, env)
+            && let Some(entry) = env.snapshot.live(cluster, addr)
+        {
             self.hear(entry, header, env);
         }
         reply.success(out);
+    }
+
+    /// Records the heartbeat of this connection's only broker. In a large cluster, a lookup in the tables
+    /// misses the CPU's cache several times. Returns false for any other broker.
+    fn hear_own(&self, cluster: &str, addr: &str, env: &Env<'_>) -> bool {
+        matches!(&self.accepted[..], [own] if own.live.belongs_to(self.conn)
+            && *own.addr == *addr
+            && *own.cluster == *cluster
+            && own.live.touch(env.now.mono_ms))
     }
 
     fn hear(&mut self, entry: &LiveEntry, header: &Header<'_>, env: &Env<'_>) {

@@ -22,6 +22,8 @@ use senders::Senders;
 /// The broker has been removed, or will be with the next published snapshot.
 const DEAD: u64 = u64::MAX;
 
+const NO_CONNECTION: u64 = u64::MAX;
+
 /// Java brokers register at least this often, unless they are configured otherwise.
 pub(crate) const REGISTRATION_PERIOD_MS: u64 = 30_000;
 
@@ -73,6 +75,8 @@ pub struct Live {
     heard_elsewhere_ms: Latest,
     /// When the server last left bytes of the broker's connection unread.
     unread_ms: Latest,
+    /// The connection to which the broker belongs, as in its live entry.
+    conn: AtomicU64,
     /// Index in [`Source::ALL`].
     source: AtomicU8,
     pub(crate) senders: Senders,
@@ -97,11 +101,21 @@ impl Live {
             heard_here_ms: Latest::default(),
             heard_elsewhere_ms: Latest::default(),
             unread_ms: Latest::default(),
+            conn: AtomicU64::new(NO_CONNECTION),
             source: AtomicU8::new(source as u8),
             senders: Senders::default(),
             scheduled_ms: AtomicU64::new(0),
             serial,
         }
+    }
+
+    pub(super) fn set_connection(&self, conn: Option<u64>) {
+        self.conn
+            .store(conn.unwrap_or(NO_CONNECTION), Ordering::Relaxed);
+    }
+
+    pub(crate) fn belongs_to(&self, conn: u64) -> bool {
+        self.conn.load(Ordering::Relaxed) == conn
     }
 
     pub fn source(&self) -> Source {

@@ -51,6 +51,7 @@ impl Table {
             self.brokers.join(&entry);
         }
         self.brokers.insert(&entry);
+        entry.live.set_connection(entry.conn);
         self.next.unconfirmed_brokers += usize::from(entry.is_unconfirmed());
         let entry = Arc::new(entry);
         let hash = self.next.hash_pair(&entry.cluster, &entry.addr);
