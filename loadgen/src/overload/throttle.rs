@@ -19,7 +19,9 @@ use thread_priority::unix::{
 use crate::host;
 use crate::units::{MILLISECOND, Nanos};
 
-const PERIOD: Nanos = 20 * MILLISECOND;
+/// Each pause wakes all threads of the process twice, at its cost. So the period is as long as the limit
+/// on latency allows, which two of them must stay below.
+const PERIOD: Nanos = 40 * MILLISECOND;
 /// If this thread wakes late, the process runs for too long. It repays at most the grants of so many
 /// periods, because a long pause would count as its latency.
 const MOST_OWED_PERIODS: f64 = 1.5;
