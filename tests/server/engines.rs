@@ -50,15 +50,24 @@ fn burst_of_connections_beyond_the_limit_leaves_descriptors_free() {
     let server = Server::in_shell(home, "ulimit -n 600; exec \"$0\" \"$@\"");
     let mut first = server.connect();
     assert_eq!(first.ask(&route("t")), no_route("t"));
+    // The table of descriptors doubles when it is full, and never shrinks. It has room for 512, unless
+    // other tests had more open when the server was forked.
+    let table_size = || {
+        let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+        status
+            .lines()
+            .find(|line| line.starts_with("FDSize:"))
+            .unwrap()
+            .to_owned()
+    };
+    let before = table_size();
     server.signal("STOP");
     let _burst: Vec<_> = (0..800).map(|_| server.connect()).collect();
     server.signal("CONT");
     // The last connection is accepted after all others, whether it is served or refused.
     let _ = server.connect().try_ask(&route("t"));
     server.wait_until_idle();
-    // The table of descriptors doubles when it is full, and never shrinks.
-    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    assert!(status.contains("FDSize:\t512\n"), "{status}");
+    assert_eq!(table_size(), before);
 }
 
 /// The response fits into one send and one encryption, but not into the socket.

@@ -299,6 +299,7 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_writer_queue_limit",
     "rocketmq_nameserver_up",
     "rocketmq_nameserver_build_info",
+    "rocketmq_nameserver_shedding_load",
     "rocketmq_nameserver_broker_lists_total",
     "rocketmq_nameserver_broker_list_bytes_total",
     "rocketmq_nameserver_drained_broker_groups",
