@@ -106,6 +106,7 @@ pub(super) fn writer_task(
         tick_ms: u64::from(plan.settings.scan_not_active_broker_interval_ms.max(1)),
         files,
         submitted_us: Vec::new(),
+        busy_ms: 0,
         retired: RetiredSnapshots::default(),
     })
 }

@@ -49,8 +49,6 @@ impl RetiredSnapshots {
         let deadline_ms = shared.clock.mono_ms() + RELEASE_LIMIT_MS;
         while shared.clock.mono_ms() < deadline_ms {
             rt::sleep(RELEASE_POLL).await;
-            // Otherwise the whole wait would pass for a stall.
-            writer.note_running(shared.clock.now(), 0);
             self.free_unused().await;
             if self.recount(writer, shared) {
                 return;

@@ -2,6 +2,7 @@
 //! actions. It runs in the urgent queue, on a core of its own if there are enough.
 
 use std::future::poll_fn;
+use std::mem::{replace, take};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -40,6 +41,8 @@ pub(crate) struct WriterTask {
     pub(crate) retired: RetiredSnapshots,
     /// When each command of the unpublished batch was submitted.
     pub(crate) submitted_us: Vec<u64>,
+    /// The time since the last reading of the clock in which the writer has worked or waited for readers.
+    pub(crate) busy_ms: u64,
 }
 
 impl WriterTask {
@@ -91,7 +94,8 @@ impl WriterTask {
                 }
                 Woken::Time => {}
             }
-            self.retired.free(&mut self.writer, &self.shared).await;
+            let work = self.retired.free(&mut self.writer, &self.shared);
+            self.busy_ms += busy_ms(|| self.shared.clock.mono_ms(), work).await;
             // While other cores keep the inbox filled, nothing above waits.
             rt::yield_if_needed().await;
         }
@@ -137,7 +141,8 @@ impl WriterTask {
             let cost = (!matches!(envelope.command, Command::Gone))
                 .then(|| CommandCost::of(&envelope.command));
             let (now, _) = self.read_clock(0);
-            in_slices(self.writer.apply(envelope, now, self.phase(), &pace)).await;
+            let work = self.writer.apply(envelope, now, self.phase(), &pace);
+            self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;
             if let Some(cost) = cost {
                 self.shared.budgets.release(cost);
             }
@@ -156,7 +161,9 @@ impl WriterTask {
                 true => now.mono_ms,
                 false => self.shared.overload.last_behind_ms(),
             });
-        in_slices(self.writer.tick(now, 0, self.phase(), &Pace::default())).await;
+        let (clock, pace) = (self.shared.clock, Pace::default());
+        let work = self.writer.tick(now, 0, self.phase(), &pace);
+        self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;
         self.act().await;
     }
 
@@ -165,7 +172,9 @@ impl WriterTask {
     fn read_clock(&mut self, idle_ms: u64) -> (Now, bool) {
         let core_stall = self.shared.writer_inbox.take_core_stall();
         let now = self.shared.clock.now();
-        let has_stalled = self.writer.note_running(now, idle_ms);
+        let has_stalled = self
+            .writer
+            .note_running(now, idle_ms + take(&mut self.busy_ms));
         if let Some(late_ms) = core_stall {
             self.writer.core_stalled(now, late_ms);
         }
@@ -248,9 +257,42 @@ impl WriterTask {
     }
 }
 
+/// Runs `work`, and returns the time that it took, without stalls. With little CPU time, one command can
+/// take seconds. If that passed for a stall, an overload would move all deadlines again and again.
+async fn busy_ms(clock_ms: impl Fn() -> u64, work: impl Future<Output = ()>) -> u64 {
+    let (mut work, mut last_ms, mut total_ms) = (pin!(work), clock_ms(), 0);
+    poll_fn(|cx| {
+        let (polled, now_ms) = (work.as_mut().poll(cx), clock_ms());
+        let step_ms = now_ms - replace(&mut last_ms, now_ms);
+        total_ms += if step_ms > STALL_MS { 0 } else { step_ms };
+        polled.map(|()| total_ms)
+    })
+    .await
+}
+
 enum Woken {
     Message(Message),
     Written(Written),
     /// Time for the tick, or for a beat.
     Time,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::wire::pace::{SLICE_UNITS, run_to_end};
+
+    #[test]
+    fn slow_slices_are_work_and_a_long_gap_is_not() {
+        let (now_ms, pace) = (Cell::new(0), Pace::default());
+        let work = async {
+            for step_ms in [900, 900, 5000, 900] {
+                now_ms.update(|ms| ms + step_ms);
+                pace.step(2 * SLICE_UNITS).await;
+            }
+        };
+        assert_eq!(run_to_end(busy_ms(|| now_ms.get(), work)), 2700);
+    }
 }
