@@ -61,8 +61,9 @@ spec:
           ports: [{ containerPort: 9876 }, { containerPort: 9887 }]
           # copying the tables may take a minute
           startupProbe: { httpGet: { path: /livez, port: 9887 }, failureThreshold: 12 }
-          livenessProbe: { httpGet: { path: /livez, port: 9887 } }
-          readinessProbe: { httpGet: { path: /readyz, port: 9887 } }
+          # an overloaded server serves routes before pages, so the probes must be patient
+          livenessProbe: { httpGet: { path: /livez, port: 9887 }, timeoutSeconds: 10, failureThreshold: 12 }
+          readinessProbe: { httpGet: { path: /readyz, port: 9887 }, timeoutSeconds: 10 }
           # serves until all nodes send new connections to the other pod
           lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }
           resources:

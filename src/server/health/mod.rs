@@ -6,6 +6,7 @@ pub(super) mod outage;
 pub(super) mod periodic_log;
 pub(super) mod readiness;
 pub(super) mod recorder;
+pub(super) mod shedding;
 pub(super) mod usage;
 pub(super) mod watchdog;
 pub(super) mod writable;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::usage;
+use super::{shedding, usage};
 use crate::route::kv::Kv;
 use crate::server::log::events;
 use crate::server::shared::Shared;
@@ -44,7 +44,7 @@ impl Summary {
         for (resource, was_short) in Resource::ALL.into_iter().zip(&mut self.is_short) {
             let is_short = shared.overload.is_short_of(resource, now_ms);
             match (std::mem::replace(was_short, is_short), is_short) {
-                (false, true) => tracing::warn!("{}", resource.warning()),
+                (false, true) => tracing::warn!("{}", shedding::warning(shared, resource)),
                 (true, false) => tracing::info!(resource = resource.name(), "the shortage is over"),
                 _ => {}
             }

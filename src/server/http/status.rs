@@ -15,7 +15,7 @@ use crate::server::health::controller::Summary;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::fallback_warning;
-use crate::server::health::{readiness, usage};
+use crate::server::health::{readiness, shedding, usage};
 use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
@@ -185,11 +185,12 @@ fn costly_lists(lists: BrokerLists, report: &Report) -> Option<(String, &'static
             "Set namesrv.brokerLists=changes to send brokers only what has changed."
         }
         BrokerLists::Changes => {
-            "They go to tools, to brokers that have not registered yet, or to releases that \
+            "With namesrv.brokerLists=changes they go only to tools, to brokers that have not registered yet, or to releases that \
              namesrv.brokerListReleases would have to name."
         }
     };
-    let text = format!("Full broker lists take {mbit} Mbit/s. {advice}");
+    let text =
+        format!("Full broker lists take {mbit} Mbit/s, on average over the last minute. {advice}");
     (mbit >= COSTLY_LISTS_MBIT_PER_SECOND).then_some((text, "#clients"))
 }
 
@@ -209,7 +210,7 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
     let now_ms = shared.clock.mono_ms();
     let is_short = |resource: &Resource| shared.overload.is_short_of(*resource, now_ms);
     let shortages = Resource::ALL.into_iter().filter(is_short);
-    problems.extend(shortages.map(|resource| resource.warning().to_owned()));
+    problems.extend(shortages.map(|resource| shedding::warning(shared, resource)));
     if report.busy > 0 {
         problems.push(format!(
             "{} refused in the last minutes because the server was overloaded.",

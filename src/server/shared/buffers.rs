@@ -53,12 +53,12 @@ impl Buffers {
     pub(crate) fn new(limits: &Limits) -> Self {
         let on_requests = Limits {
             large_frame_bytes: SHORT_REQUEST_BYTES,
-            ..limits.clone()
+            ..*limits
         };
         let on_responses = Limits {
             turn_bytes: 1,
             unsent_bytes: 0,
-            ..on_requests.clone()
+            ..on_requests
         };
         Self {
             used: CachePadded::default(),

@@ -25,30 +25,6 @@ impl Resource {
             Self::Connections => "connections",
         }
     }
-
-    /// For the status page and the log.
-    pub(crate) fn warning(self) -> &'static str {
-        match self {
-            Self::Cpu => {
-                "The server sheds load because it is short of CPU time: lists and changes wait, and \
-                 late lists are refused. Give it more CPU, or set namesrv.brokerLists=changes."
-            }
-            Self::Memory => {
-                "The server sheds load because it is short of memory for buffers: large requests \
-                 wait, and long responses are refused. Raise its memory limit, and look in the log \
-                 for peers that do not read."
-            }
-            Self::Network => {
-                "The server sheds load because the network cannot carry its responses: late lists \
-                 are refused. Give it more bandwidth, or set namesrv.brokerLists=changes."
-            }
-            Self::Connections => {
-                "The server sheds load because it has no room for more connections: it closes idle \
-                 ones or refuses new ones. Raise LimitNOFILE (ulimit -n) or the memory limit, or \
-                 find the client that leaks connections."
-            }
-        }
-    }
 }
 
 /// Times on the monotonic clock, which starts far above 0.

@@ -105,6 +105,14 @@ fn check(options: &Cli) -> i32 {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
                 plan.warnings.extend(events::check(&plan.settings.log));
+                plan.warnings.extend(plan.memory.map(|memory| {
+                    format!(
+                        "the memory limit allows {} MiB of tables, and at most {} connections, or {} with TLS",
+                        memory.tables.serving_bytes >> 20,
+                        plan.limits.connections,
+                        plan.limits.tls_connections
+                    )
+                }));
                 let controller_port = checks::controller_port_problem(&plan.settings);
                 let is_alone = plan.settings.is_controller_alone();
                 is_port_in_use = is_alone && controller_port.is_some();

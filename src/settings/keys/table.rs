@@ -386,7 +386,7 @@ pub static KEYS: &[Key] = &[
                  only while the server is short of capacity"),
     key(broker_lists::RELEASES_KEY, Own,
         Kind::Formatted {
-            form: "releases from 5.0.0 to 5.9.9, like 5.5.2,5.6.0",
+            form: "releases from 5.0.0 to 5.9.9 with one digit in each part, like 5.5.2,5.6.0",
             get: |s| s.vouched_releases().to_owned(),
             set: Settings::set_vouched_releases,
         },

@@ -53,8 +53,7 @@ impl Core {
         }
         if reads_wait || frames_wait || jobs.into_iter().any(is_old) {
             self.shared.overload.note_behind(Resource::Cpu, now_ms);
-        }
-        if is_old(self.waiting_since_ms(Wait::FrameMemory).get()) {
+        } else if is_old(self.waiting_since_ms(Wait::FrameMemory).get()) {
             self.shared.overload.note_behind(Resource::Memory, now_ms);
         }
         let has_stalled = self.own_shared().stalled_ms(now_ms) > STALL_MS;
