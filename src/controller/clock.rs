@@ -1,5 +1,5 @@
-//! The time for which this node has been listening, and the moments before which it may have missed
-//! heartbeats.
+//! Two clocks that stand still while this node may miss heartbeats: one while it does not run, and
+//! one while it hears no broker.
 
 /// The rules need an input at least this often, or they take the gap for a pause of their own.
 pub const TICK_MS: u64 = 100;
@@ -12,13 +12,49 @@ const COUNTED_GAP_MS: u64 = 5 * TICK_MS;
 /// request can wait through both, so this is less than half of the 3 seconds.
 pub const PAUSE_MS: u64 = 1400;
 
+/// Brokers send a heartbeat each second. If none arrives from anyone for longer than this, the node
+/// is probably cut off, and brokers are about to close their connections.
+pub(super) const DEAF_MS: u64 = 2500;
+
+/// The silence that proves the death of a broker which has to connect first. Java's brokers look for
+/// reachable controllers every 3 seconds.
+pub(super) const CONNECT_MS: u64 = 10_000;
+
+/// The time in which a node reads the heartbeats that have piled up while it was deaf.
+const BACKLOG_MS: u64 = 1000;
+
+/// A reading of the clock that only heartbeats advance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Moment {
+    ms: u64,
+    /// Orders the inputs of one millisecond.
+    heartbeats: u64,
+}
+
+impl Moment {
+    pub(super) fn plus(self, ms: u64) -> Self {
+        let ms = self.ms.saturating_add(ms);
+        Self { ms, ..self }
+    }
+}
+
+/// A time that has just ended, in which this node did not run or heard nobody.
+#[derive(Clone, Copy)]
+pub(super) struct Deafness {
+    pub(super) length_ms: u64,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Clock {
     last_input_ms: u64,
-    /// Stands still while the node does not run. All times in the rules are on this clock.
+    /// Stands still while the node does not run. It decides who is alive.
     pub(super) now: u64,
-    pub(super) leader_since: Option<u64>,
-    pub(super) paused_at: Option<u64>,
+    /// Stands still while the node hears nobody. It decides who is dead.
+    pub(super) heard: Moment,
+    /// The value of `now` up to which `heard` has counted.
+    counted_until: Option<u64>,
+    /// The end of the last deafness, on both clocks.
+    deaf_until: Option<(u64, Moment)>,
 }
 
 impl Clock {
@@ -26,18 +62,52 @@ impl Clock {
         Self {
             last_input_ms: now_ms,
             now: 0,
-            leader_since: None,
-            paused_at: None,
+            heard: Moment::default(),
+            counted_until: None,
+            deaf_until: None,
         }
     }
 
-    pub(super) fn advance(&mut self, now_ms: u64) {
+    pub(super) fn advance(&mut self, now_ms: u64) -> Option<Deafness> {
         let gap_ms = now_ms.saturating_sub(self.last_input_ms);
         self.last_input_ms += gap_ms;
         self.now += gap_ms.min(COUNTED_GAP_MS);
-        if gap_ms >= PAUSE_MS {
-            self.paused_at = Some(self.now);
+        (gap_ms >= PAUSE_MS).then(|| self.end_deafness(gap_ms))
+    }
+
+    /// Counts a heartbeat. Its sender's habits explain a gap of up to `usual_gap_ms` before it.
+    pub(super) fn hear(&mut self, usual_gap_ms: u64) -> Option<Deafness> {
+        let gap_ms = self.now - self.counted_until.replace(self.now).unwrap_or(self.now);
+        self.heard.heartbeats += 1;
+        if gap_ms <= usual_gap_ms.max(COUNTED_GAP_MS) {
+            self.heard.ms += gap_ms;
+            return None;
         }
+        self.heard.ms += COUNTED_GAP_MS;
+        Some(self.end_deafness(gap_ms))
+    }
+
+    pub(super) fn end_deafness(&mut self, length_ms: u64) -> Deafness {
+        self.counted_until = self.counted_until.map(|_| self.now);
+        self.deaf_until = Some((self.now, self.heard));
+        Deafness { length_ms }
+    }
+
+    /// Until this moment, the last deafness may be the reason for a close or a silence.
+    pub(super) fn excuses_until(&self) -> Moment {
+        let end = self.deaf_until.map(|(_, heard)| heard.plus(CONNECT_MS));
+        end.unwrap_or_default()
+    }
+
+    /// Whether the records of heartbeats are up to date.
+    pub(super) fn is_hearing(&self) -> bool {
+        self.is_within(DEAF_MS, self.counted_until)
+            && !self.is_within(BACKLOG_MS, self.deaf_until.map(|(now, _)| now))
+    }
+
+    /// Whether brokers may still be connecting, after the start or a deafness.
+    pub(super) fn awaits_connections(&self) -> bool {
+        self.now - self.deaf_until.map_or(0, |(now, _)| now) <= CONNECT_MS
     }
 
     pub(super) fn is_within(&self, span_ms: u64, since: Option<u64>) -> bool {

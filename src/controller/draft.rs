@@ -404,12 +404,17 @@ impl<'a> Draft<'a> {
             return refuse(CODE, format!("the controller has no group {name}"));
         };
         let ballot = self.ballot(name, group);
+        // When all brokers are stopped, none is left to prove the death of the last master.
         let may_live = |id: BrokerId| {
             ballot.watch.living(group, id, self.clock).is_some()
-                || group.master == Some(id) && ballot.health(id) == Health::Uncertain
+                || group.master == Some(id)
+                    && ballot.health(id) == Health::Uncertain
+                    && !ballot.watch.has_timed_out(group, id, self.clock)
         };
         let obstacle = match ids.is_empty() {
-            true => group.master,
+            true => group.master.filter(|_| {
+                ballot.unknown_epoch().is_some() || group.members.keys().any(|id| may_live(*id))
+            }),
             false => ids.iter().copied().find(|id| may_live(*id)),
         };
         if let Some(id) = obstacle.filter(|_| !includes_living) {
@@ -418,7 +423,25 @@ impl<'a> Draft<'a> {
         }
         // Other ids have no effect, and would only fill the log.
         let is_known = |id: &_| group.members.contains_key(id) || group.sync_state_set.contains(id);
-        let known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect();
+        let mut known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect();
+        let holders = ballot.watch.holders(group, self.clock).map(|(id, ..)| id);
+        let unclaimed: BTreeSet<_> = holders.filter(|id| *id >= group.next_id()).collect();
+        if let Some(&id) = unclaimed.intersection(ids).last() {
+            if let Some(other) = unclaimed.range(..id).find(|other| !ids.contains(other)) {
+                let remark =
+                    format!("broker {other} of {name} has an unknown epoch too; name both");
+                return refuse(CODE, remark);
+            }
+            // The claim uses up the ids to this one, so every controller learns that they are cleaned.
+            known.insert(id);
+            self.push(Event::IdClaimed {
+                group: name.to_owned(),
+                cluster: group.cluster.clone(),
+                id,
+                address: String::new(),
+                check_code: String::new(),
+            });
+        }
         if known.is_empty() && !ids.is_empty() {
             return Ok(Response::success());
         }
@@ -429,7 +452,13 @@ impl<'a> Draft<'a> {
         if self.groups.get(name).is_none() {
             self.liveness.forget_dead(name, self.clock);
         }
-        self.elect_if_due(name);
+        if self
+            .groups
+            .get(name)
+            .is_some_and(|group| group.master_address().is_none())
+        {
+            self.elect_if_due(name);
+        }
         Ok(Response::success())
     }
 }

@@ -3,7 +3,7 @@
 use super::clock::Clock;
 use super::event::BrokerId;
 use super::groups::Group;
-use super::liveness::{Health, Watch};
+use super::liveness::{Health, Sender, Watch};
 
 /// A change of a group's master, for the log and the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,44 @@ pub(super) struct Ballot<'a> {
 
 impl Ballot<'_> {
     pub(super) fn health(&self, id: BrokerId) -> Health {
-        self.watch.health(self.group, id, self.clock)
+        match self.watch.health(self.group, id, self.clock) {
+            Health::Dead if self.group.master == Some(id) && self.awaits_evidence(id) => {
+                Health::Uncertain
+            }
+            health => health,
+        }
+    }
+
+    /// Other brokers have outlived the master. But its successor must be among them, because a slave
+    /// that has died with the master counts as alive a little longer.
+    fn awaits_evidence(&self, master: BrokerId) -> bool {
+        let death = self.watch.death(self.group, master);
+        let Some(death) = death.filter(|_| self.group.members.contains_key(&master)) else {
+            return false;
+        };
+        let may_return = self.has_slave_in_sync(Health::Uncertain);
+        if !self.clock.is_hearing() || may_return && !self.has_slave_in_sync(Health::Alive) {
+            return true;
+        }
+        // The next heartbeat of each punctual slave brings the offset at which it has stopped.
+        let punctual = || self.candidates().filter(|s| s.is_punctual(self.clock));
+        let is_decided = punctual().any(|slave| slave.has_witnessed(death))
+            && punctual().all(|slave| slave.has_outlived(death));
+        self.candidates().next().is_some() && !is_decided
+    }
+
+    fn has_slave_in_sync(&self, health: Health) -> bool {
+        let mut set = self.group.sync_state_set.iter();
+        set.any(|id| Some(*id) != self.group.master && self.health(*id) == health)
+    }
+
+    /// The living slaves of the sync-state set. Without any, an unclean election takes the others.
+    fn candidates(&self) -> impl Iterator<Item = &Sender> {
+        let group = self.group;
+        let takes_any = self.allows_unclean && !self.has_slave_in_sync(Health::Alive);
+        let slaves = group.members.keys().filter(|id| Some(**id) != group.master);
+        let allowed = slaves.filter(move |id| takes_any || group.sync_state_set.contains(id));
+        allowed.filter_map(|id| self.watch.living(group, *id, self.clock))
     }
 
     pub(super) fn master_health(&self) -> Option<Health> {
@@ -39,28 +76,16 @@ impl Ballot<'_> {
             && (self.allows_unclean || self.group.sync_state_set.contains(&id))
     }
 
-    /// The best broker to take over from the master. Any member of the sync-state set comes before
-    /// all others.
+    /// The best broker to take over from the master.
     pub(super) fn successor(&self) -> Option<BrokerId> {
-        let others = self.group.members.keys().copied();
-        let others = others.filter(|id| Some(*id) != self.group.master && self.is_eligible(*id));
-        let senders = others.filter_map(|id| self.watch.living(self.group, id, self.clock));
-        let set = &self.group.sync_state_set;
-        let best = senders.max_by_key(|sender| (set.contains(&sender.id), sender.rank()));
-        best.map(|sender| sender.id)
+        let merit = |sender: &&Sender| (sender.is_punctual(self.clock), sender.rank());
+        self.candidates().max_by_key(merit).map(|sender| sender.id)
     }
 
-    /// Whether the controller must hold an election by itself. A group of which this node has heard
-    /// nothing is left alone, and the brokers of a group without a master ask for an election.
+    /// Whether the controller must hold an election by itself. The brokers of a group without a
+    /// master ask for one.
     pub(super) fn is_due(&self) -> bool {
-        let Some(master) = self.group.master else {
-            return false;
-        };
-        let is_alive = |id: &BrokerId| self.health(*id) == Health::Alive;
-        self.health(master) == Health::Dead
-            && (self.watch.sender(self.group, master).is_some()
-                || self.group.members.keys().any(is_alive))
-            && self.unknown_epoch().is_none()
+        self.master_health() == Some(Health::Dead) && self.unknown_epoch().is_none()
     }
 
     pub(super) fn unknown_epoch(&self) -> Option<i32> {

@@ -126,6 +126,27 @@ impl Groups {
         }
     }
 
+    /// The state from which to go on if this one may lack changes. A slave may have left its sync-state
+    /// set since, so each set keeps only the master. Its epoch jumps above any that the master can
+    /// hold, so the master adopts the set, and then reports its slaves again.
+    #[cfg(feature = "controller")]
+    pub(crate) fn without_trust_in_sets(&self) -> Self {
+        // An export writes an event for each step of an epoch, so many groups take smaller jumps.
+        const STEPS_OF_ALL_GROUPS: usize = 200_000;
+        let jump = (STEPS_OF_ALL_GROUPS / self.len().max(1)).clamp(1000, 10_000) as i32;
+        let mut groups = self.clone();
+        for (name, group) in self.iter().filter(|(_, group)| group.master_epoch > 0) {
+            let mut group = group.clone();
+            // A set of one names the last master, whose heartbeats would show a later election.
+            if group.sync_state_set.len() > 1 {
+                group.sync_state_set.retain(|id| Some(*id) == group.master);
+            }
+            group.sync_state_set_epoch = group.sync_state_set_epoch.saturating_add(jump);
+            groups.by_name.insert_mut(name.to_owned(), group);
+        }
+        groups
+    }
+
     /// Events that lead from no groups to these, here and in Java. Java's log stores no epochs, so
     /// there is one event for each step of an epoch.
     pub fn events(&self) -> Vec<Event> {

@@ -6,15 +6,18 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::clock::Clock;
+use super::clock::{CONNECT_MS, Clock, DEAF_MS, Deafness, Moment};
 use super::event::BrokerId;
-use super::groups::{Group, Groups};
+use super::groups::{FIRST_ID, Group, Groups};
+use super::hold::{Hold, is_unknown_epoch, may_be_member};
 use super::options::Limits;
 use super::request::Heartbeat;
 
-/// The time that a broker without a connection gets to send a heartbeat, when this node may be the
-/// reason. Java's brokers look for reachable controllers every 3 seconds.
-const CONNECT_MS: u64 = 10_000;
+/// A broker that gives up on a request closes its connection within this time.
+const PATIENCE_MS: u64 = 3000;
+
+/// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
+const MIN_OVERDUE_MS: u64 = 1500;
 
 /// A number that the caller gives to one connection only.
 pub type ConnectionId = u64;
@@ -22,8 +25,8 @@ pub type ConnectionId = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
     Alive,
-    /// The broker sends no heartbeats, but the reason may lie with this node: it has just become
-    /// leader, or has paused. Such a broker is neither elected nor replaced.
+    /// The broker sends no heartbeats, but this node has not heard enough of other brokers to rule
+    /// out a fault of its own. Such a broker is neither elected nor replaced.
     Uncertain,
     Dead,
 }
@@ -39,10 +42,17 @@ pub(super) struct Sender {
     priority: i32,
     timeout_ms: u64,
     heard_at: u64,
+    /// The time between its last two heartbeats.
+    interval_ms: u64,
+    /// Its last heartbeat, and the first one since it was last silent for its timeout.
+    heard: Moment,
+    heard_since: Moment,
+    /// It is dead if other brokers are heard after this moment, and it is not.
+    deadline: Moment,
+    /// A fault of this node has moved the deadline already.
+    is_excused: bool,
     /// Open connections with the time of their last heartbeat, the most recent one last.
     connections: SmallVec<[(ConnectionId, u64); 1]>,
-    /// When the last open connection was closed.
-    closed_at: Option<u64>,
 }
 
 impl Sender {
@@ -52,6 +62,21 @@ impl Sender {
 
     pub(super) fn is_alive(&self, clock: &Clock) -> bool {
         self.is_recent(clock) && !self.connections.is_empty()
+    }
+
+    /// Whether the broker is alive, and has not missed several heartbeats.
+    pub(super) fn is_punctual(&self, clock: &Clock) -> bool {
+        let overdue_ms = (self.timeout_ms / 3).max(MIN_OVERDUE_MS);
+        self.is_alive(clock) && clock.is_within(overdue_ms, Some(self.heard_at))
+    }
+
+    pub(super) fn has_outlived(&self, death: Death) -> bool {
+        self.heard > death.at
+    }
+
+    /// Whether this node has heard the broker throughout the other's silence, and after it.
+    pub(super) fn has_witnessed(&self, death: Death) -> bool {
+        self.has_outlived(death) && self.heard >= self.heard_since.plus(death.silence_ms)
     }
 
     fn is_member_of(&self, group: &Group) -> bool {
@@ -65,15 +90,20 @@ impl Sender {
     }
 }
 
+/// When a broker counts as dead unless it is heard again, and after how long a silence.
+#[derive(Clone, Copy)]
+pub(super) struct Death {
+    at: Moment,
+    silence_ms: u64,
+}
+
 /// The records for one broker name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Watch {
     pub(super) senders: Vec<Sender>,
     /// A broker may win the first election before its first heartbeat arrives.
-    first_election_at: Option<u64>,
-    /// A heartbeat's epoch above that of the group, and the group at that time. It outlasts the
-    /// sender, whose death would otherwise start an election on the outdated state.
-    higher_epoch: Option<Box<(i32, Group)>>,
+    first_election: Option<Moment>,
+    hold: Option<Box<Hold>>,
 }
 
 impl Watch {
@@ -87,40 +117,73 @@ impl Watch {
             .filter(|sender| sender.is_alive(clock))
     }
 
+    /// `None` if this node has heard no member of the group.
+    pub(super) fn death(&self, group: &Group, id: BrokerId) -> Option<Death> {
+        if let Some(sender) = self.sender(group, id) {
+            let has_closed = sender.connections.is_empty();
+            return Some(Death {
+                at: sender.deadline,
+                silence_ms: if has_closed { 0 } else { sender.timeout_ms },
+            });
+        }
+        let members = self.senders.iter().filter(|s| s.is_member_of(group));
+        let since = members.map(|sender| sender.heard_since).min()?;
+        Some(Death {
+            at: since
+                .max(self.first_election.unwrap_or_default())
+                .plus(CONNECT_MS),
+            silence_ms: CONNECT_MS,
+        })
+    }
+
     pub(super) fn health(&self, group: &Group, id: BrokerId, clock: &Clock) -> Health {
-        let deaf_until = clock.leader_since.max(clock.paused_at);
-        let is_uncertain = match self.sender(group, id) {
-            _ if !group.members.contains_key(&id) => false,
-            Some(sender) if sender.is_alive(clock) => return Health::Alive,
-            Some(sender) => match sender.closed_at {
-                None => clock.is_within(sender.timeout_ms, deaf_until),
-                // A close that the leader has seen itself needs no second look.
-                Some(at) if Some(at) >= clock.leader_since => {
-                    clock.is_within(CONNECT_MS, clock.paused_at)
-                }
-                Some(_) => clock.is_within(CONNECT_MS, deaf_until),
-            },
-            None => clock.is_within(CONNECT_MS, deaf_until.max(self.first_election_at)),
-        };
-        if is_uncertain {
-            Health::Uncertain
-        } else {
+        if !group.members.contains_key(&id) {
             Health::Dead
+        } else if self.living(group, id, clock).is_some() {
+            Health::Alive
+        } else if self
+            .death(group, id)
+            .is_some_and(|death| clock.heard > death.at)
+        {
+            Health::Dead
+        } else {
+            Health::Uncertain
         }
     }
 
-    /// The highest epoch that brokers have shown, if the state has never reached it. Brokers learn
-    /// only committed epochs, so the state is then not the one that elected their master.
-    pub(super) fn unknown_epoch(&self, group: Option<&Group>, clock: &Clock) -> Option<i32> {
-        let recent = self.senders.iter().filter(|sender| sender.is_recent(clock));
-        let highest = recent.map(|sender| sender.epoch).max();
-        let highest = highest.max(self.remembered_epoch(group));
-        highest.filter(|epoch| *epoch > group.map_or(0, |group| group.master_epoch))
+    /// Whether the whole group is silent, and this broker has had its time to be heard.
+    pub(super) fn has_timed_out(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+        let sender = self.sender(group, id);
+        !clock.awaits_connections()
+            && !self.senders.iter().any(|sender| sender.is_alive(clock))
+            && sender.map_or_else(|| self.first_election.is_none(), |s| !s.is_recent(clock))
     }
 
-    fn remembered_epoch(&self, group: Option<&Group>) -> Option<i32> {
-        let ((epoch, then), group) = (self.higher_epoch.as_deref()?, group?);
-        (*epoch > group.master_epoch && group.continues(then)).then_some(*epoch)
+    /// The id, epoch and address of each broker that has shown an epoch which the state has never
+    /// reached. Brokers learn only committed epochs, so this state has not elected their master.
+    pub(super) fn holders<'a>(
+        &'a self,
+        group: &'a Group,
+        clock: &'a Clock,
+    ) -> impl Iterator<Item = (BrokerId, i32, &'a str)> {
+        // These may have been heard before this node had the group.
+        let recent = self.senders.iter().filter(|sender| {
+            is_unknown_epoch(group, sender.epoch)
+                && sender.is_recent(clock)
+                && may_be_member(group, &sender.cluster, sender.id)
+        });
+        let remembered = self.hold.iter().flat_map(|hold| hold.holders(group));
+        let recent = recent.map(|sender| (sender.id, sender.epoch, &*sender.address));
+        recent.chain(remembered.map(|(id, holder)| (id, holder.epoch, &*holder.address)))
+    }
+
+    /// The highest epoch for which the group is held.
+    pub(super) fn unknown_epoch(&self, group: Option<&Group>, clock: &Clock) -> Option<i32> {
+        if let Some(group) = group {
+            return self.holders(group, clock).map(|(_, epoch, _)| epoch).max();
+        }
+        let counts = |s: &&Sender| s.epoch > 0 && s.id >= FIRST_ID && s.is_recent(clock);
+        self.senders.iter().filter(counts).map(|s| s.epoch).max()
     }
 
     fn connections(&self) -> impl Iterator<Item = ConnectionId> {
@@ -137,13 +200,15 @@ pub(super) struct Liveness {
     watches: BTreeMap<Arc<str>, Watch>,
     /// The names for which each connection has carried heartbeats.
     by_connection: BTreeSet<(ConnectionId, Arc<str>)>,
+    /// When each of those connections last had a request that was waiting for too long.
+    kept_waiting: BTreeMap<ConnectionId, u64>,
     senders: usize,
 }
 
 static NO_RECORDS: Watch = Watch {
     senders: Vec::new(),
-    first_election_at: None,
-    higher_epoch: None,
+    first_election: None,
+    hold: None,
 };
 
 impl Liveness {
@@ -159,12 +224,46 @@ impl Liveness {
         self.senders
     }
 
+    pub(super) fn count_punctual_members(&self, groups: &Groups, clock: &Clock) -> usize {
+        let count = |(name, group): (&str, &Group)| {
+            let senders = self.watch(name).senders.iter();
+            senders
+                .filter(|s| s.is_punctual(clock) && s.is_member_of(group))
+                .count()
+        };
+        groups.iter().map(count).sum()
+    }
+
+    /// Gives every broker time to connect again. Short deafnesses do that once in a broker's silence,
+    /// so a series of them cannot put off a failover for ever.
+    pub(super) fn excuse_all(&mut self, deafness: Deafness, clock: &Clock) {
+        let senders = self
+            .watches
+            .values_mut()
+            .flat_map(|watch| &mut watch.senders);
+        for sender in senders.filter(|s| !s.is_excused || deafness.length_ms >= CONNECT_MS) {
+            sender.deadline = sender.deadline.max(clock.excuses_until());
+            sender.is_excused = true;
+        }
+    }
+
+    pub(super) fn note_waiting(&mut self, connection: ConnectionId, clock: &Clock) {
+        if self.names_on(connection).next().is_some() {
+            self.kept_waiting.insert(connection, clock.now);
+        }
+    }
+
+    fn names_on(&self, connection: ConnectionId) -> impl Iterator<Item = &Arc<str>> {
+        let from_here = self.by_connection.range((connection, Arc::default())..);
+        from_here.map_while(move |(id, name)| (*id == connection).then_some(name))
+    }
+
     pub(super) fn record(
         &mut self,
         beat: &Heartbeat<'_>,
         connection: ConnectionId,
         group: Option<&Group>,
-        clock: &Clock,
+        clock: &mut Clock,
         limits: &Limits,
     ) -> Result<(), OverLimit> {
         let is_sender = |sender: &Sender| sender.id == beat.id && *sender.cluster == *beat.cluster;
@@ -179,6 +278,12 @@ impl Liveness {
         if index.is_none() && !is_member && !has_room {
             return Err(OverLimit);
         }
+        let timeout_ms = beat.timeout_ms.min(limits.heartbeat_timeout_ms);
+        let interval_ms = index.map_or(0, |index| senders[index].interval_ms);
+        let usual_gap_ms = DEAF_MS.min(timeout_ms / 2).max(interval_ms * 3 / 2);
+        if let Some(deafness) = clock.hear(usual_gap_ms) {
+            self.excuse_all(deafness, clock);
+        }
         let address = &beat.address[..beat.address.floor_char_boundary(limits.name_bytes)];
         self.edit(beat.group, |watch| {
             let mut sender = Sender {
@@ -188,10 +293,14 @@ impl Liveness {
                 epoch: beat.epoch,
                 max_offset: beat.max_offset,
                 priority: beat.priority,
-                timeout_ms: beat.timeout_ms.min(limits.heartbeat_timeout_ms),
+                timeout_ms,
                 heard_at: clock.now,
+                interval_ms: 0,
+                heard: clock.heard,
+                heard_since: clock.heard,
+                deadline: clock.heard.plus(timeout_ms),
+                is_excused: false,
                 connections: SmallVec::new(),
-                closed_at: None,
             };
             if let Some(before) = index.map(|index| watch.senders.swap_remove(index)) {
                 // Only on a new connection can this be a restarted broker with a shorter log.
@@ -200,9 +309,12 @@ impl Liveness {
                     let position = (before.epoch, before.max_offset);
                     (sender.epoch, sender.max_offset) = position.max((beat.epoch, beat.max_offset));
                 }
+                if before.is_recent(clock) {
+                    sender.interval_ms = clock.now - before.heard_at;
+                    sender.heard_since = before.heard_since;
+                }
                 sender.connections = before.connections;
             }
-            let timeout_ms = sender.timeout_ms;
             let connections = &mut sender.connections;
             connections.retain(|(id, at)| *id != connection && clock.now - *at <= timeout_ms);
             connections.push((connection, clock.now));
@@ -211,38 +323,40 @@ impl Liveness {
             }
             watch.senders.reserve_exact(1);
             watch.senders.push(sender);
-            if let Some(group) = group
-                && beat.epoch > group.master_epoch
-                && Some(beat.epoch) > watch.remembered_epoch(Some(group))
-            {
-                watch.higher_epoch = Some(Box::new((beat.epoch, group.clone())));
+            if let Some(group) = group {
+                Hold::update(&mut watch.hold, group, &Heartbeat { address, ..*beat });
             }
         });
         Ok(())
     }
 
-    /// Returns the names of the groups whose brokers have used the connection.
-    pub(super) fn close(&mut self, connection: ConnectionId, clock: &Clock) -> Vec<Arc<str>> {
-        let from_here = self.by_connection.range((connection, Arc::from(""))..);
-        let used = from_here.take_while(|(id, _)| *id == connection);
-        let names: Vec<_> = used.map(|(_, name)| name.clone()).collect();
+    pub(super) fn close(&mut self, connection: ConnectionId, clock: &Clock) {
+        let has_waited = clock.is_within(PATIENCE_MS, self.kept_waiting.remove(&connection));
+        let deadline = match has_waited {
+            true => clock.heard.plus(CONNECT_MS),
+            false => clock.heard.max(clock.excuses_until()),
+        };
+        let names: Vec<_> = self.names_on(connection).cloned().collect();
         for name in &names {
             self.edit(name, |watch| {
-                for sender in &mut watch.senders {
+                for sender in watch
+                    .senders
+                    .iter_mut()
+                    .filter(|s| !s.connections.is_empty())
+                {
                     sender.connections.retain(|(id, _)| *id != connection);
                     if sender.connections.is_empty() {
-                        sender.closed_at.get_or_insert(clock.now);
+                        (sender.deadline, sender.is_excused) = (deadline, false);
                     }
                 }
             });
         }
-        names
     }
 
     /// Gives the winner of a group's first election time for its first heartbeat.
     pub(super) fn note_first_election(&mut self, name: &str, clock: &Clock) {
         self.forget_dead(name, clock);
-        self.edit(name, |watch| watch.first_election_at = Some(clock.now));
+        self.edit(name, |watch| watch.first_election = Some(clock.heard));
     }
 
     pub(super) fn forget_dead(&mut self, name: &str, clock: &Clock) {
@@ -252,12 +366,14 @@ impl Liveness {
     /// Drops the records that no decision needs. Those of dead members stay, because an election
     /// is due until it is committed.
     pub(super) fn expire(&mut self, groups: &Groups, clock: &Clock) {
+        self.kept_waiting
+            .retain(|_, at| clock.is_within(PATIENCE_MS, Some(*at)));
         let is_needed = |sender: &Sender, group: Option<&Group>| {
             sender.is_recent(clock) || group.is_some_and(|group| sender.is_member_of(group))
         };
         let may_shrink = |watch: &Watch| {
-            watch.first_election_at.is_some()
-                || watch.higher_epoch.is_some()
+            watch.first_election.is_some()
+                || watch.hold.is_some()
                 || !watch.senders.iter().all(|sender| sender.is_recent(clock))
         };
         let watches = self.watches.iter().filter(|(_, watch)| may_shrink(watch));
@@ -266,12 +382,11 @@ impl Liveness {
             let group = groups.get(&name);
             self.edit(&name, |watch| {
                 watch.senders.retain(|sender| is_needed(sender, group));
-                if !clock.is_within(CONNECT_MS, watch.first_election_at) {
-                    watch.first_election_at = None;
-                }
-                if watch.remembered_epoch(group).is_none() {
-                    watch.higher_epoch = None;
-                }
+                let is_over = |at: &mut Moment| {
+                    group.is_none() && watch.senders.is_empty() || clock.heard > at.plus(CONNECT_MS)
+                };
+                watch.first_election.take_if(is_over);
+                Hold::expire(&mut watch.hold, group);
             });
         }
     }
@@ -294,7 +409,7 @@ impl Liveness {
         for connection in after.iter().filter(|id| !before.contains(id)) {
             self.by_connection.insert((*connection, name.clone()));
         }
-        let has_notes = watch.first_election_at.is_some() || watch.higher_epoch.is_some();
+        let has_notes = watch.first_election.is_some() || watch.hold.is_some();
         if watch.senders.is_empty() && !has_notes {
             self.watches.remove(&name);
         }

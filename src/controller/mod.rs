@@ -12,6 +12,7 @@ mod draft;
 mod election;
 mod event;
 mod groups;
+mod hold;
 mod liveness;
 mod options;
 mod report;

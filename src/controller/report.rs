@@ -1,5 +1,6 @@
 //! A group as the status page, the metrics and `why` show it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::clock::Clock;
@@ -15,7 +16,8 @@ pub struct GroupReport {
     pub master: Option<BrokerId>,
     pub master_epoch: i32,
     pub sync_state_set_epoch: i32,
-    /// For a group that the state does not know, these are the senders of heartbeats.
+    /// For a group that the state does not know, these are the senders of heartbeats. A held group
+    /// also lists the brokers that cause the hold.
     pub members: Vec<MemberReport>,
     /// `None` if the master is alive and another broker could take over.
     pub trouble: Option<Trouble>,
@@ -109,28 +111,35 @@ impl Trouble {
 
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const HELD: &str = "It gives out no id and holds no election for this group. Start the \
-            controller with the store that these brokers used last (controllerStorePath). If that \
-            store is lost, stop all brokers of the group,";
+        const HELD: &str = "It gives out no id and holds no election for this group.";
+        const STORE: &str = "the controller with the store that these brokers used last \
+            (controllerStorePath). If that store is lost, stop all brokers of the group,";
         const RESET: &str = "delete their files brokerIdentity and epochFileCheckpoint, and start the last master first.";
         match self {
             Self::UnknownGroup { broker_epoch } => write!(
                 f,
                 "Brokers report master epoch {broker_epoch}, but the controller does not know \
-                 their group. {HELD} {RESET}"
+                 their group. {HELD} Start {STORE} {RESET}"
             ),
             Self::OutdatedState {
                 broker_epoch,
                 state_epoch,
             } => write!(
                 f,
-                "Brokers report master epoch {broker_epoch}, but the controller's state ends at \
-                 epoch {state_epoch}. {HELD} remove the group with mqadmin cleanBrokerMetadata -l, \
-                 {RESET}"
+                "Brokers report a master of epoch {broker_epoch}, which the controller has not \
+                 elected: its state ends at epoch {state_epoch}. {HELD} If such a broker has come \
+                 from another group, stop it and remove it with mqadmin cleanBrokerMetadata -b ID; \
+                 the group goes on at its master's next heartbeat. Otherwise start {STORE} remove \
+                 the group with mqadmin cleanBrokerMetadata -l, {RESET}"
             ),
             Self::NeverElected => f.write_str(
                 "The group has never had a master. The first broker that completes its start \
                  becomes master.",
+            ),
+            Self::NoMaster { sync_state_set } if sync_state_set.is_empty() => f.write_str(
+                "The controllers have recovered from a state that may be old, so no broker is known \
+                 to have all messages. Start all brokers of the group, and set \
+                 enableElectUncleanMaster=true until the one with the most messages is elected.",
             ),
             Self::NoMaster { sync_state_set } => write!(
                 f,
@@ -162,6 +171,19 @@ impl fmt::Display for Trouble {
 }
 
 impl GroupReport {
+    /// The trouble in words, with the broker that causes a hold.
+    #[cfg(feature = "server")]
+    pub(crate) fn explanation(&self) -> Option<String> {
+        let trouble = self.trouble.as_ref()?;
+        let Trouble::OutdatedState { broker_epoch, .. } = trouble else {
+            return Some(trouble.to_string());
+        };
+        let mut members = self.members.iter();
+        let holder = members.find(|member| member.epoch == Some(*broker_epoch));
+        let name = |it: &MemberReport| format!("Broker {} at {} is ahead. ", it.id, it.address);
+        Some(format!("{}{trouble}", holder.map(name).unwrap_or_default()))
+    }
+
     pub(super) fn of_known(name: &str, ballot: &Ballot<'_>) -> Self {
         let group = ballot.group;
         let members = group.members.iter().map(|(id, member)| {
@@ -175,13 +197,26 @@ impl GroupReport {
                 max_offset: sender.map(|sender| sender.max_offset),
             }
         });
+        let mut members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
+        for (id, epoch, address) in ballot.watch.holders(group, ballot.clock) {
+            let living = ballot.watch.living(group, id, ballot.clock);
+            let member = members.entry(id).or_insert_with(|| MemberReport {
+                id,
+                address: String::new(),
+                is_in_sync: false,
+                health: living.map_or(Health::Dead, |_| Health::Alive),
+                epoch: None,
+                max_offset: living.map(|sender| sender.max_offset),
+            });
+            (member.epoch, member.address) = (Some(epoch), address.to_owned());
+        }
         Self {
             name: name.to_owned(),
             cluster: group.cluster.clone(),
             master: group.master,
             master_epoch: group.master_epoch,
             sync_state_set_epoch: group.sync_state_set_epoch,
-            members: members.collect(),
+            members: members.into_values().collect(),
             trouble: Trouble::of(ballot),
         }
     }

@@ -24,9 +24,11 @@ pub struct Rules {
     clock: Clock,
     liveness: Liveness,
     /// Groups in which an election may be due. A name stays until the state shows that none is, so
-    /// a failed commit loses no election.
+    /// a failed commit loses no election. Followers keep the list too, and can act as soon as they lead.
     suspects: BTreeSet<Arc<str>>,
     scanned_at: u64,
+    is_leader: bool,
+    are_elections_paused: bool,
 }
 
 impl Rules {
@@ -37,6 +39,8 @@ impl Rules {
             liveness: Liveness::default(),
             suspects: BTreeSet::new(),
             scanned_at: 0,
+            is_leader: false,
+            are_elections_paused: false,
         }
     }
 
@@ -48,6 +52,17 @@ impl Rules {
         self.options = options;
     }
 
+    /// While elections are paused, only a request starts one.
+    pub fn pause_elections(&mut self, are_paused: bool) {
+        self.are_elections_paused = are_paused;
+    }
+
+    fn advance(&mut self, now_ms: u64) {
+        if let Some(pause) = self.clock.advance(now_ms) {
+            self.liveness.excuse_all(pause, &self.clock);
+        }
+    }
+
     /// Records a heartbeat, on the leader and on followers. `groups` may lag behind the log.
     pub fn heartbeat(
         &mut self,
@@ -56,13 +71,18 @@ impl Rules {
         connection: ConnectionId,
         now_ms: u64,
     ) -> Response {
-        self.clock.advance(now_ms);
+        self.advance(now_ms);
         let (group, limits) = (groups.get(beat.group), &self.options.limits);
         match self
             .liveness
-            .record(beat, connection, group, &self.clock, limits)
+            .record(beat, connection, group, &mut self.clock, limits)
         {
-            Ok(()) => Response::success(),
+            Ok(()) => {
+                if self.is_due(groups, beat.group) {
+                    self.suspects.insert(beat.group.into());
+                }
+                Response::success()
+            }
             Err(OverLimit) => Response::refusal(
                 SYSTEM_ERROR,
                 "the broker is not a member, and its heartbeat exceeds a limit of the controller",
@@ -70,63 +90,74 @@ impl Rules {
         }
     }
 
-    /// The peer has closed a connection, so the brokers that have no other one are dead. Do not
-    /// report a connection that this node has closed: its brokers then have their timeout to return.
+    /// The peer has closed a connection. The brokers that have no other one are dead once other brokers
+    /// are heard again. Do not report a connection that this node has closed: its brokers then have
+    /// their timeout to return.
     pub fn connection_closed(&mut self, connection: ConnectionId, now_ms: u64) {
-        self.clock.advance(now_ms);
-        let names = self.liveness.close(connection, &self.clock);
-        if self.is_leader() {
-            self.suspects.extend(names);
-        }
+        self.advance(now_ms);
+        self.liveness.close(connection, &self.clock);
     }
 
     /// Call this every [`TICK_MS`](super::TICK_MS), also while a commit is in flight.
     pub fn tick(&mut self, groups: &Groups, now_ms: u64) {
-        self.clock.advance(now_ms);
+        self.advance(now_ms);
         if self.clock.now - self.scanned_at < SCAN_MS {
             return;
         }
         self.scanned_at = self.clock.now;
         self.liveness.expire(groups, &self.clock);
-        if self.is_leader() {
-            let due = groups
-                .iter()
-                .filter(|(name, group)| self.ballot(name, group).is_due());
-            self.suspects = due.map(|(name, _)| Arc::from(name)).collect();
-        }
+        let due = groups
+            .iter()
+            .filter(|(name, group)| self.ballot(name, group).is_due());
+        self.suspects = due.map(|(name, _)| Arc::from(name)).collect();
     }
 
-    /// Reports how long a request has waited for its response, or is still waiting. A broker that
-    /// gives up closes its connection, which must not count as its death.
-    pub fn request_waited(&mut self, waited_ms: u64, now_ms: u64) {
-        self.clock.advance(now_ms);
+    /// Reports how long a request on this connection has been waiting. Call it with each tick, and with
+    /// the response. A broker that gives up closes its connection, which must not count as its death.
+    pub fn connection_waited(&mut self, connection: ConnectionId, waited_ms: u64, now_ms: u64) {
+        self.advance(now_ms);
         if waited_ms >= PAUSE_MS {
-            self.clock.paused_at = Some(self.clock.now);
+            self.liveness.note_waiting(connection, &self.clock);
         }
     }
 
-    /// No master is replaced before it has had time to reach this node.
+    /// Like [`Self::connection_waited`] for an unknown connection, so a long wait counts as a pause
+    /// of the whole node.
+    pub fn request_waited(&mut self, waited_ms: u64, now_ms: u64) {
+        self.advance(now_ms);
+        if waited_ms >= PAUSE_MS {
+            let pause = self.clock.end_deafness(waited_ms);
+            self.liveness.excuse_all(pause, &self.clock);
+        }
+    }
+
+    /// The node goes on from the heartbeats that it has received as a follower.
     pub fn became_leader(&mut self, now_ms: u64) {
-        self.clock.advance(now_ms);
-        // The step tells earlier closes from later ones within the same millisecond.
-        self.clock.now += 1;
-        self.clock.leader_since = Some(self.clock.now);
+        self.advance(now_ms);
+        self.is_leader = true;
     }
 
     pub fn lost_leadership(&mut self, now_ms: u64) {
-        self.clock.advance(now_ms);
-        self.clock.leader_since = None;
-        self.suspects.clear();
+        self.advance(now_ms);
+        self.is_leader = false;
     }
 
     pub fn is_leader(&self) -> bool {
-        self.clock.leader_since.is_some()
+        self.is_leader
+    }
+
+    /// The number of members whose heartbeats arrive on time. A leader that hears far fewer than
+    /// another node should hand over to it.
+    pub fn heard_members(&self, groups: &Groups) -> usize {
+        self.liveness.count_punctual_members(groups, &self.clock)
     }
 
     /// Whether [`Self::decide`] would hold an election even without a request.
     pub fn has_due_elections(&mut self, groups: &Groups, now_ms: u64) -> bool {
-        self.clock.advance(now_ms);
-        while let Some(name) = self.suspects.first() {
+        self.advance(now_ms);
+        while self.is_leader
+            && let Some(name) = self.suspects.first()
+        {
             if self.is_due(groups, name) {
                 return true;
             }
@@ -143,11 +174,9 @@ impl Rules {
         requests: impl IntoIterator<Item = &'a Request>,
         now_ms: u64,
     ) -> Decision {
-        self.clock.advance(now_ms);
+        self.advance(now_ms);
         // A caller that decides is the leader, even if it has not said so yet.
-        if !self.is_leader() {
-            self.became_leader(now_ms);
-        }
+        self.is_leader = true;
         let mut suspects = std::mem::take(&mut self.suspects);
         suspects.retain(|name| self.is_due(groups, name));
         self.suspects = suspects;
@@ -193,7 +222,7 @@ impl Rules {
     }
 
     fn is_due(&self, groups: &Groups, name: &str) -> bool {
-        let group = groups.get(name);
+        let group = groups.get(name).filter(|_| !self.are_elections_paused);
         group.is_some_and(|group| self.ballot(name, group).is_due())
     }
 

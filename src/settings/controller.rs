@@ -1,9 +1,11 @@
 //! The settings of the controller: whether one runs, its peers, and the checks of both.
 
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use super::host::ip_address;
 use super::keys;
+use super::text::list_items;
 use super::values::AddressRanges;
 use super::{ENABLE_CONTROLLER, Settings};
 
@@ -15,10 +17,9 @@ const ADMIN_PORT_DISTANCE: u16 = 1000;
 /// More would only slow down each commit.
 const MAX_PEERS: usize = 15;
 
-const JRAFT: &str = "controllerType=jRaft: this server cannot read a jRaft store, and a controller \
-    without its store never fails over. Keep Java's controller: stop the Java NameServer, and run \
-    `mqcontroller -c` with its unchanged file, on its host and as the same user. Then give this server \
-    a copy of the file with enableControllerInNamesrv=false (docs/controller.md)";
+/// Only `-p` does without the list.
+pub(crate) const NO_PEERS: &str = "the controller needs this list, such as n0-10.0.0.1:9878; brokers must \
+    be able to reach these addresses";
 const NOT_BUILT: &str = "this program was built without the feature `controller`: use a release, build \
     it with the default features, or run Java's `mqcontroller` beside it and set \
     enableControllerInNamesrv=false";
@@ -54,6 +55,23 @@ pub(crate) struct Members {
 impl Members {
     pub(crate) fn find(&self, id: &str) -> Option<&Peer> {
         self.all.iter().find(|peer| peer.id == id)
+    }
+
+    /// Whether the next node's NameServer listens ten ports above this node's. That is so in Apache's
+    /// `cluster-3n-namesrv-plugin`: on one host, the controllers count down from 9878 in tens, and the
+    /// NameServers count up from 9876.
+    fn has_neighbour_above(&self, listen_port: u16) -> bool {
+        let first = i32::from(self.all[0].port);
+        let steps = || {
+            (0..)
+                .step_by(super::ADMIN_PORT_DISTANCE.into())
+                .zip(&self.all)
+        };
+        steps()
+            .all(|(step, peer)| peer.host == self.own.host && i32::from(peer.port) == first - step)
+            && steps()
+                .any(|(step, peer)| *peer == self.own && i32::from(listen_port) == first - 2 + step)
+            && self.all.last() != Some(&self.own)
     }
 }
 
@@ -99,11 +117,7 @@ fn parse_peers(list: &str) -> Result<Vec<Peer>, String> {
         peers.push(peer);
     }
     match peers.len() {
-        0 => Err(
-            "the controller needs this list, such as n0-10.0.0.1:9878; brokers must be \
-                  able to reach these addresses"
-                .to_owned(),
-        ),
+        0 => Err(NO_PEERS.to_owned()),
         1..=MAX_PEERS => Ok(peers),
         _ => Err(format!("a group has at most {MAX_PEERS} controllers")),
     }
@@ -143,6 +157,9 @@ impl Settings {
 
     /// The error names the key and says what to do.
     pub(crate) fn controller_members(&self) -> Result<Members, String> {
+        if self.has_jraft_keys() {
+            return self.jraft_members();
+        }
         let list: String = self.controller_value("controllerDLegerPeers");
         let all =
             parse_peers(&list).map_err(|problem| format!("controllerDLegerPeers: {problem}"))?;
@@ -159,9 +176,108 @@ impl Settings {
         Ok(Members { group, own, all })
     }
 
+    pub(crate) fn has_jraft_keys(&self) -> bool {
+        self.has_controller() && self.controller_value::<String>("controllerType") == "jRaft"
+    }
+
+    fn peers_key(&self) -> &'static str {
+        match self.has_jraft_keys() {
+            true => "jRaftControllerRPCAddr",
+            false => "controllerDLegerPeers",
+        }
+    }
+
+    /// jRaft pairs its two lists by position, so the position is the id.
+    fn jraft_members(&self) -> Result<Members, String> {
+        let list = |name| -> Vec<String> {
+            let text: String = self.controller_value(name);
+            list_items(&text).map(str::to_owned).collect()
+        };
+        let (servers, addresses) = (list("jRaftInitConf"), list("jRaftControllerRPCAddr"));
+        let own: String = self.controller_value("jRaftServerId");
+        // An index and a priority may follow the port.
+        let is_own = |server: &&String| {
+            let continues = |long: &str, short: &str| {
+                long.strip_prefix(short)
+                    .is_some_and(|rest| rest.starts_with(':'))
+            };
+            **server == own
+                || own.contains(':') && (continues(server, &own) || continues(&own, server))
+        };
+        let mut found = servers
+            .iter()
+            .enumerate()
+            .filter(|(_, server)| is_own(server));
+        let (Some((index, _)), None) = (found.next(), found.next()) else {
+            let own = own.escape_debug();
+            return Err(format!(
+                "jRaftServerId={own}: must be in jRaftInitConf once"
+            ));
+        };
+        let entries = addresses.iter().take(servers.len()).enumerate();
+        let entries: Vec<_> = entries
+            .map(|(at, address)| format!("n{at}-{address}"))
+            .collect();
+        let all = parse_peers(&entries.join(";")).ok();
+        let all = all
+            .filter(|all| all.len() == servers.len())
+            .ok_or_else(|| {
+                format!(
+                    "jRaftControllerRPCAddr: must have a different host:port for each entry of \
+                 jRaftInitConf, and at most {MAX_PEERS}"
+                )
+            })?;
+        Ok(Members {
+            group: Some(self.controller_value("jRaftGroupId")),
+            own: all[index].clone(),
+            all,
+        })
+    }
+
     pub(crate) fn controller_store_path(&self) -> String {
-        let default = || format!("{}/DLedgerController", self.surroundings.user_home);
+        let kind = if self.has_jraft_keys() {
+            "jRaft"
+        } else {
+            "DLedger"
+        };
+        let default = || format!("{}/{kind}Controller", self.surroundings.user_home);
         self.stored("controllerStorePath").unwrap_or_else(default)
+    }
+
+    pub(crate) fn are_elections_paused(&self) -> bool {
+        self.controller_value::<i32>("electMasterMaxRetryCount") <= 0
+    }
+
+    fn has_exporter(&self, kind: &str) -> bool {
+        self.controller_value::<String>("metricsExporterType")
+            .eq_ignore_ascii_case(kind)
+    }
+
+    /// Where Java's controller serves its metrics, unless the status page serves them there.
+    pub(super) fn exporter_host_port(&self) -> Option<String> {
+        if !self.has_controller() || !self.has_exporter("PROM") {
+            return None;
+        }
+        let host: String = self.controller_value("metricsPromExporterHost");
+        let port: u16 = self.controller_value("metricsPromExporterPort");
+        let is_taken = |page: String| port != 0 && page.ends_with(&format!(":{port}"));
+        match ip_address(&host) {
+            _ if self.admin_host_port().is_some_and(is_taken) => None,
+            Some(ip) => Some(SocketAddr::new(ip, port).to_string()),
+            None if host.is_empty() => Some(format!("0.0.0.0:{port}")),
+            None => Some(format!("{host}:{port}")),
+        }
+    }
+
+    pub(super) fn exporter_warning(&self) -> Option<String> {
+        let reason = match self.exporter_host_port() {
+            Some(address) if self.metrics_host_port()? != address => {
+                "namesrv.metricsAddress is set"
+            }
+            _ if self.has_exporter("PROM") || self.has_exporter("DISABLE") => return None,
+            _ => "the only exporter is PROM",
+        };
+        Some(format!("metricsExporterType has no effect: {reason}"))
     }
 
     pub(crate) fn may_elect_unclean_master(&self) -> bool {
@@ -191,7 +307,10 @@ impl Settings {
 
     /// The port of the status page with `namesrv.adminAddress=auto`.
     pub(super) fn default_admin_port(&self) -> Option<u16> {
-        if self.is_controller_alone() {
+        let is_taken = |members: Members| members.has_neighbour_above(self.listen_port);
+        if self.is_controller_alone()
+            || self.has_controller() && self.controller_members().is_ok_and(is_taken)
+        {
             let own = self.controller_members().ok()?.own;
             return own.port.checked_add(ADMIN_PORT_DISTANCE);
         }
@@ -203,18 +322,17 @@ impl Settings {
         if !cfg!(feature = "controller") {
             return Some(NOT_BUILT.to_owned());
         }
-        if self.controller_value::<String>("controllerType") == "jRaft" {
-            return Some(JRAFT.to_owned());
-        }
         let own = match self.controller_members() {
             Ok(members) => members.own,
             Err(problem) => return Some(problem),
         };
         if own.port == self.listen_port && !self.is_controller_alone() {
             return Some(format!(
-                "controllerDLegerPeers: {} has the port {}, which is listenPort; the controller \
+                "{}: {} has the port {}, which is listenPort; the controller \
                  needs a port of its own",
-                own.id, own.port
+                self.peers_key(),
+                own.id,
+                own.port
             ));
         }
         let secret = self.controller_secret()?;
@@ -230,8 +348,9 @@ impl Settings {
         let is_any = ip_address(&own.host).is_some_and(|ip| ip.is_unspecified());
         (is_any || is_loopback(&own.host) && !is_loopback(&self.bind_address)).then(|| {
             format!(
-                "controllerDLegerPeers: brokers are sent to {}, which only brokers on this host \
+                "{}: brokers are sent to {}, which only brokers on this host \
                  can reach",
+                self.peers_key(),
                 own.address
             )
         })

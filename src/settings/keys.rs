@@ -185,7 +185,7 @@ pub(crate) fn in_use(settings: &Settings) -> impl Iterator<Item = &'static Key> 
 }
 
 impl Key {
-    pub(super) fn is_of_controller(&self) -> bool {
+    pub(crate) fn is_of_controller(&self) -> bool {
         CONTROLLER_KEYS.iter().any(|key| key.name == self.name)
     }
 
@@ -317,13 +317,17 @@ impl Key {
             "kvConfigPath",
             "rocketmqHome",
         ];
-        const CONTROLLER_STATE: [&str; 6] = [
+        const CONTROLLER_STATE: [&str; 10] = [
             "controllerType",
             "controllerDLegerGroup",
             "controllerDLegerPeers",
             "controllerDLegerSelfId",
             "controllerStorePath",
             "mappedFileSize",
+            "jRaftGroupId",
+            "jRaftServerId",
+            "jRaftInitConf",
+            "jRaftControllerRPCAddr",
         ];
         JAVA.contains(&self.name)
             || CONTROLLER_STATE.contains(&self.name)

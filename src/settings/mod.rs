@@ -258,7 +258,7 @@ impl Settings {
     /// Host and port that serve only health and metrics, if any.
     pub fn metrics_host_port(&self) -> Option<String> {
         match &self.metrics_address {
-            AdminAddress::Off | AdminAddress::Auto => None,
+            AdminAddress::Off | AdminAddress::Auto => self.exporter_host_port(),
             address @ AdminAddress::At(..) => Some(address.to_string()),
         }
     }

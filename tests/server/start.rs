@@ -233,8 +233,9 @@ fn file_that_cannot_be_read_ends_with_255() {
 }
 
 #[test]
-fn jraft_controller_ends_with_255() {
+fn jraft_store_ends_with_255() {
     let home = Home::new();
+    fs::create_dir_all(home.path("jRaftController/raft_meta")).unwrap();
     home.write_settings(&[
         ("enableControllerInNamesrv", "true"),
         ("controllerType", "jRaft"),

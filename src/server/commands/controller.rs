@@ -1,10 +1,10 @@
-//! `namesrv controller status`, `export` and `drop-peer`: requests to the ports of running controllers.
+//! The subcommands of `namesrv controller`, and other requests to the ports of running controllers.
 
 use std::io;
 use std::time::{Duration, Instant};
 
 use super::why::printable;
-use crate::server::health::controller::{GroupHealth, Summary};
+use crate::server::health::controller::{GroupHealth, Summary, own_problems};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request};
 use crate::server::shared::controller::NodeState;
@@ -17,6 +17,12 @@ const STATUS_LIMIT: Duration = Duration::from_secs(5);
 /// Longer than the controller waits for its peers.
 const CHANGE_LIMIT: Duration = Duration::from_secs(90);
 
+const STATUS_REQUEST: Request<'_> = Request {
+    code: STATUS,
+    ext: &[],
+};
+const RUNS_JAVA: &str = "it runs Java's controller, or another program";
+
 /// Exit statuses.
 const DONE: i32 = 0;
 const PROBLEM: i32 = 1;
@@ -24,14 +30,7 @@ const NO_RESPONSE: i32 = 2;
 
 /// Prints a line for each controller, and the problems that they report.
 pub(crate) fn status(members: &Members, identity: &Identity) -> i32 {
-    let summaries = on_each(&members.all, |peer| {
-        let request = Request {
-            code: STATUS,
-            ext: &[],
-        };
-        let text = ask(peer, request, STATUS_LIMIT, identity)?.map_err(io::Error::other)?;
-        serde_json::from_str::<Summary>(&text).map_err(io::Error::other)
-    });
+    let summaries = on_each(&members.all, |peer| summary_of(peer, identity));
     for (peer, summary) in members.all.iter().zip(&summaries) {
         let state = summary
             .as_ref()
@@ -43,14 +42,19 @@ pub(crate) fn status(members: &Members, identity: &Identity) -> i32 {
     }
     let responded: Vec<_> = summaries.iter().flatten().collect();
     let leader = responded.iter().find(|summary| summary.node.is_leader);
-    let mut problems: Vec<&String> = Vec::new();
+    let mut problems: Vec<String> = Vec::new();
     for summary in &responded {
         // Followers may lag, so only the leader judges the groups.
         let all = summary.problems.iter();
         let is_judge = summary.node.is_leader || leader.is_none();
-        for problem in
-            all.filter(|problem| is_judge || Some(*problem) == summary.node.advice.as_ref())
-        {
+        let node = &summary.node;
+        let judged = all.filter(|problem| is_judge || Some(*problem) == node.advice.as_ref());
+        let is_apart = !is_judge && node.leader.is_none();
+        let apart = is_apart.then(|| {
+            let (id, advice) = (&node.id, node.advice.as_deref().unwrap_or_default());
+            format!("{id} does not follow the leader, so stop no other controller. {advice}")
+        });
+        for problem in judged.cloned().chain(apart).chain(own_problems(node)) {
             if !problems.contains(&problem) {
                 problems.push(problem);
             }
@@ -64,6 +68,36 @@ pub(crate) fn status(members: &Members, identity: &Identity) -> i32 {
         count if count == summaries.len() && leader.is_some() && problems.is_empty() => DONE,
         _ => PROBLEM,
     }
+}
+
+fn summary_of(peer: &Peer, identity: &Identity) -> io::Result<Summary> {
+    let text = ask(peer, STATUS_REQUEST, STATUS_LIMIT, identity)?.map_err(io::Error::other)?;
+    serde_json::from_str(&text).map_err(io::Error::other)
+}
+
+/// `health --voting`. It asks at the controller's port, which is the same alone and embedded.
+pub(crate) fn voting(own: &Peer, identity: &Identity) -> i32 {
+    let reason = match summary_of(own, identity) {
+        Ok(summary) if summary.node.is_voting.is_none() => {
+            Some("this release cannot tell; use `namesrv controller status`".to_owned())
+        }
+        Ok(summary) => summary.not_voting(),
+        Err(error) => Some(format!("no response from {}: {error}", own.address)),
+    };
+    match &reason {
+        Some(reason) => complain(&printable(&format!("not voting: {reason}"))),
+        None => say("voting"),
+    }
+    reason.map_or(DONE, |_| PROBLEM)
+}
+
+/// The first listed node that responds as Java's controller does.
+pub(crate) fn find_java<'a>(members: &'a Members, identity: &Identity) -> Option<&'a Peer> {
+    let responses = on_each(&members.all, |peer| {
+        ask(peer, STATUS_REQUEST, STATUS_LIMIT, identity)
+    });
+    let is_java = |response: &_| matches!(response, Ok(Err(refusal)) if refusal == RUNS_JAVA);
+    members.all.get(responses.iter().position(is_java)?)
 }
 
 fn describe(summary: &Summary) -> String {
@@ -90,6 +124,22 @@ pub(crate) fn export(members: &Members, identity: &Identity) -> i32 {
         },
         identity,
     )
+}
+
+/// An export is always a store for DLedger, also where the group came from the jRaft keys.
+pub(crate) fn print_dledger_keys(members: &Members, store_path: &str) {
+    let peers = members
+        .all
+        .iter()
+        .map(|peer| format!("{}-{}", peer.id, peer.address));
+    say(&format!(
+        "jRaft cannot read these stores, and would start empty. Give Java these lines, with each \
+         node's own id:\ncontrollerType=DLedger\ncontrollerDLegerGroup={}\ncontrollerDLegerPeers={}\n\
+         controllerDLegerSelfId={}\ncontrollerStorePath={store_path}",
+        members.group.as_deref().unwrap_or_default(),
+        peers.collect::<Vec<_>>().join(";"),
+        members.own.id,
+    ));
 }
 
 pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity) -> i32 {
@@ -133,9 +183,7 @@ fn ask(
     client.ask_all(&[request], |_, response| {
         result = match response.code {
             response::SUCCESS => Ok(response.body.to_owned()),
-            response::REQUEST_CODE_NOT_SUPPORTED => {
-                Err("it runs Java's controller, or another program".to_owned())
-            }
+            response::REQUEST_CODE_NOT_SUPPORTED => Err(RUNS_JAVA.to_owned()),
             _ => Err(response.remark.to_owned()),
         };
         Ok(())

@@ -11,25 +11,36 @@ use super::node::{Node, options};
 use super::notices::Notifier;
 use super::queue::Waiting;
 use super::replica::{CommitError, Replica};
-use crate::controller::{Decision, Election, Response, TICK_MS};
+use crate::controller::{Decision, Election, PAUSE_MS, Response, SCAN_MS, TICK_MS};
 use crate::wire::codes::response::SYSTEM_ERROR;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// Gives the rules the time and the settings, also while a commit is in flight.
 pub(super) async fn tick(node: &Node) {
-    loop {
+    for count in 0_u64.. {
         sleep(TICK).await;
         update_rules(node);
         node.rules.borrow_mut().tick(&node.groups(), node.now_ms());
         node.has_work.notify_one();
+        if let Some(replica) = node
+            .replica
+            .get()
+            .filter(|_| count % (SCAN_MS / TICK_MS) == 0)
+        {
+            replica.set_heard_brokers(node.rules.borrow().heard_members(&node.groups()));
+        }
     }
 }
 
 fn update_rules(node: &Node) {
     let (mut rules, now_ms) = (node.rules.borrow_mut(), node.now_ms());
-    rules.set_options(options(&node.shared.settings()));
-    rules.request_waited(node.queue.borrow().longest_wait_ms(now_ms), now_ms);
+    let (settings, queue) = (node.shared.settings(), node.queue.borrow());
+    rules.set_options(options(&settings));
+    rules.pause_elections(settings.are_elections_paused());
+    for (connection, waited_ms) in queue.waits(now_ms).take_while(|(_, ms)| *ms >= PAUSE_MS) {
+        rules.connection_waited(connection, waited_ms, now_ms);
+    }
 }
 
 pub(super) async fn follow_leadership(node: &Node, replica: &Replica) {
@@ -98,10 +109,6 @@ async fn commit(node: &Node, replica: &Replica, batch: &[Waiting]) -> Result<Dec
         .confirm()
         .await
         .map_err(|_| Response::not_leader())?;
-    // The rules must have heard of this leadership, and of no loss since, before they decide.
-    if !node.is_leader() || !node.rules.borrow().is_leader() {
-        return Err(Response::not_leader());
-    }
     update_rules(node);
     let requests = batch.iter().map(|waiting| &waiting.request);
     let mut decision = node

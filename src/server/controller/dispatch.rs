@@ -18,7 +18,7 @@ use super::{frames, report};
 use crate::controller::{Heartbeat, Request, Response};
 use crate::route::command::{Change, Command, Envelope, Origin, Outcome};
 use crate::server::health::controller::Summary;
-use crate::server::shared::controller::CONTROLLER_CORE;
+use crate::server::shared::controller::{CONTROLLER_CORE, SettingsUpdate};
 use crate::session::access::SIGNATURE;
 use crate::session::controller::{self as session, DROP_PEER, EXPORT, PEER_MESSAGE, STATUS};
 use crate::settings::accounts::Role;
@@ -87,6 +87,7 @@ fn check_sender(
         )?);
     }
     if !node.peers.admits(address, &settings) {
+        node.peers.look_up_soon();
         return Err(format!(
             "{address} is not the address of another controller in controllerDLegerPeers; behind a \
              NAT, add it to namesrv.controllerAllow"
@@ -113,7 +114,12 @@ fn heartbeat(node: &Node, outbox: &Outbox, header: &Header<'_>) -> Response {
     match Heartbeat::decode(&header.ext) {
         Ok(beat) => {
             let mut rules = node.rules.borrow_mut();
-            rules.heartbeat(&node.groups(), &beat, outbox.connection, node.now_ms())
+            let (groups, now_ms) = (node.groups(), node.now_ms());
+            let response = rules.heartbeat(&groups, &beat, outbox.connection, now_ms);
+            if rules.has_due_elections(&groups, now_ms) {
+                node.has_work.notify_one();
+            }
+            response
         }
         Err(refusal) => refusal,
     }
@@ -253,6 +259,17 @@ fn start_command(node: &Rc<Node>, caller: Caller, header: &Header<'_>, body: &[u
 /// a settings update (318).
 async fn update_settings(node: &Node, body: Bytes) -> Response {
     let _turn = node.settings_turn.lock().await;
+    *node.state.settings_update() = SettingsUpdate::Running;
+    let mut response = submit_settings(node, body).await;
+    if let SettingsUpdate::NotStored(remark) = std::mem::take(&mut *node.state.settings_update()) {
+        tracing::warn!("{remark}");
+        let remarks = [remark].into_iter().chain(response.remark);
+        response.remark = Some(remarks.collect::<Vec<_>>().join("; "));
+    }
+    response
+}
+
+async fn submit_settings(node: &Node, body: Bytes) -> Response {
     let shared = &node.shared;
     let envelope = Envelope {
         origin: Origin {

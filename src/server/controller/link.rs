@@ -119,6 +119,10 @@ impl Pool {
             }
         }
         let (targets, sources) = (self.addresses.of(&self.id), self.addresses.own());
+        if targets.is_empty() && !self.addresses.are_all_looked_up() {
+            let reason = "its host name is still being looked up";
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, reason));
+        }
         let (reader, writer) = transport::connect(targets, &sources, self.tls.as_ref()).await?;
         let reader = FrameReader::new(reader);
         self.exchange(Channel { reader, writer }, message).await?

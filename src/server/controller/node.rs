@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, Notify, Semaphore};
 
-use super::limits::{BUFFERED_BYTES, COMMANDS, PEER_BUFFERED_BYTES};
+use super::limits::{Budgets, COMMANDS};
 use super::outbox::Caller;
 use super::peers::PeerAddresses;
 use super::queue::Queue;
@@ -50,18 +50,21 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(shared: SharedRef, state: ControllerRef, members: Members) -> Self {
-        let settings = shared.settings();
+        let (settings, budgets) = (shared.settings(), Budgets::within(&shared.limits));
         Self {
             peers: PeerAddresses::start(&members),
             replica: OnceCell::new(),
             start_problem: RefCell::default(),
             rules: RefCell::new(Rules::new(options(&settings), shared.clock.mono_ms())),
-            queue: RefCell::new(Queue::new(settings.controller_queue_capacity())),
+            queue: RefCell::new(Queue::new(
+                settings.controller_queue_capacity(),
+                budgets.queued_bytes,
+            )),
             has_work: Notify::new(),
             commands: Arc::new(Semaphore::new(COMMANDS)),
             settings_turn: Mutex::new(()),
-            buffered: Arc::new(Semaphore::new(BUFFERED_BYTES)),
-            peer_buffered: Arc::new(Semaphore::new(PEER_BUFFERED_BYTES)),
+            buffered: Arc::new(Semaphore::new(budgets.buffered_bytes)),
+            peer_buffered: Arc::new(Semaphore::new(budgets.peer_buffered_bytes)),
             refusal_lines: LineLimit::default(),
             close_lines: LineLimit::default(),
             shared,
@@ -117,7 +120,7 @@ impl Node {
             response.ext.sort_unstable();
             let mut out = Output::default();
             let serialize = self.shared.published.load().settings.serialize_type;
-            // A response that is too large has been replaced by an error that says so.
+            // On failure, `write` has already put an error response into `out`.
             let _ = response.write(&mut out, serialize, caller.opaque);
             self.send(&caller, out.buf);
         }

@@ -2,11 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::net::lookup_host;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 use crate::session::access::{SIGNATURE, is_signature_of, sign_with_body};
 use crate::settings::Settings;
@@ -15,6 +17,8 @@ use crate::wire::header::ExtFields;
 
 /// Time between two lookups of a peer's host name. A container gets a new address with each start.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
+/// The same while messages arrive from an unknown address.
+const MIN_LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The ext field that ties a response to its request.
 pub(super) const NONCE: &str = "nonce";
@@ -24,6 +28,9 @@ const NONCE_DIGITS: usize = 32;
 pub(super) struct PeerAddresses {
     own_id: String,
     peers: Vec<(Peer, ArcSwap<Vec<IpAddr>>)>,
+    /// Host names whose first lookup has not ended.
+    pending: AtomicUsize,
+    has_stranger: Notify,
 }
 
 impl PeerAddresses {
@@ -36,9 +43,12 @@ impl PeerAddresses {
         let addresses = Arc::new(Self {
             own_id: members.own.id.clone(),
             peers: members.all.iter().map(with_addresses).collect(),
+            pending: AtomicUsize::new(0),
+            has_stranger: Notify::new(),
         });
         for (index, (_, known)) in addresses.peers.iter().enumerate() {
             if known.load().is_empty() && members.all.len() > 1 {
+                addresses.pending.fetch_add(1, Ordering::Relaxed);
                 tokio::spawn(Arc::clone(&addresses).keep_resolved(index));
             }
         }
@@ -47,13 +57,27 @@ impl PeerAddresses {
 
     async fn keep_resolved(self: Arc<Self>, index: usize) {
         let (peer, addresses) = &self.peers[index];
-        loop {
+        for round in 0_u64.. {
             // While the resolver fails, the last addresses stay.
             if let Ok(found) = lookup_host((&*peer.host, peer.port)).await {
                 addresses.store(Arc::new(found.map(|at| at.ip().to_canonical()).collect()));
             }
-            sleep(LOOKUP_INTERVAL).await;
+            self.pending
+                .fetch_sub((round == 0).into(), Ordering::Relaxed);
+            let has_stranger = self.has_stranger.notified();
+            sleep(MIN_LOOKUP_INTERVAL).await;
+            let _ = timeout(LOOKUP_INTERVAL - MIN_LOOKUP_INTERVAL, has_stranger).await;
         }
+    }
+
+    /// A message from an unknown address may come from a peer that has moved.
+    pub(super) fn look_up_soon(&self) {
+        self.has_stranger.notify_waiters();
+    }
+
+    /// Until then, a peer without an address may well be running.
+    pub(super) fn are_all_looked_up(&self) -> bool {
+        self.pending.load(Ordering::Relaxed) == 0
     }
 
     /// Whether another controller may send from this address.

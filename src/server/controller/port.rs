@@ -145,7 +145,6 @@ impl Connection {
         node.rules
             .borrow_mut()
             .connection_closed(self.id, node.now_ms());
-        node.has_work.notify_one();
     }
 
     async fn receive(

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::limits::{BATCH_BYTES, QUEUED_BYTES};
+use super::limits::BATCH_BYTES;
 use super::outbox::Caller;
-use crate::controller::Request;
+use crate::controller::{ConnectionId, Request};
 
 pub(super) struct Waiting {
     pub(super) request: Request,
@@ -13,21 +13,29 @@ pub(super) struct Waiting {
     pub(super) arrived_ms: u64,
 }
 
+impl Waiting {
+    fn arrival(&self) -> (ConnectionId, u64) {
+        (self.caller.outbox.connection, self.arrived_ms)
+    }
+}
+
 pub(super) struct Queue {
     requests: VecDeque<Waiting>,
     bytes: usize,
     capacity: usize,
-    /// When the first request of the batch in flight arrived.
-    batch_arrived_ms: Option<u64>,
+    max_bytes: usize,
+    /// The connection and the arrival of each request of the batch in flight.
+    in_flight: Vec<(ConnectionId, u64)>,
 }
 
 impl Queue {
-    pub(super) fn new(capacity: usize) -> Self {
+    pub(super) fn new(capacity: usize, max_bytes: usize) -> Self {
         Self {
             requests: VecDeque::new(),
             bytes: 0,
             capacity,
-            batch_arrived_ms: None,
+            max_bytes,
+            in_flight: Vec::new(),
         }
     }
 
@@ -37,7 +45,8 @@ impl Queue {
 
     /// Returns the caller if the queue is full.
     pub(super) fn push(&mut self, waiting: Waiting) -> Result<(), Caller> {
-        if self.requests.len() >= self.capacity || self.bytes + waiting.frame_bytes > QUEUED_BYTES {
+        if self.requests.len() >= self.capacity || self.bytes + waiting.frame_bytes > self.max_bytes
+        {
             return Err(waiting.caller);
         }
         self.bytes += waiting.frame_bytes;
@@ -54,19 +63,19 @@ impl Queue {
             batch.push(waiting);
         }
         self.bytes -= bytes;
-        self.batch_arrived_ms = batch.first().map(|waiting| waiting.arrived_ms);
+        self.in_flight = batch.iter().map(Waiting::arrival).collect();
         batch
     }
 
     pub(super) fn end_batch(&mut self) {
-        self.batch_arrived_ms = None;
+        self.in_flight.clear();
     }
 
-    /// For how long the oldest request without a response has waited.
-    pub(super) fn longest_wait_ms(&self, now_ms: u64) -> u64 {
-        let queued = self.requests.front().map(|waiting| waiting.arrived_ms);
-        let oldest = self.batch_arrived_ms.or(queued);
-        oldest.map_or(0, |arrived_ms| now_ms - arrived_ms)
+    /// The connection of each request without a response, and its wait in ms, the longest first.
+    pub(super) fn waits(&self, now_ms: u64) -> impl Iterator<Item = (ConnectionId, u64)> {
+        let queued = self.requests.iter().map(Waiting::arrival);
+        let all = self.in_flight.iter().copied().chain(queued);
+        all.map(move |(connection, arrived_ms)| (connection, now_ms - arrived_ms))
     }
 }
 
@@ -89,8 +98,8 @@ mod tests {
 
     #[test]
     fn queue_and_batch_are_limited_by_their_bytes() {
-        let (mut queue, size) = (Queue::new(usize::MAX), BATCH_BYTES / 4);
-        for _ in 0..QUEUED_BYTES / size {
+        let (mut queue, size) = (Queue::new(usize::MAX, 3 * BATCH_BYTES), BATCH_BYTES / 4);
+        for _ in 0..12 {
             assert!(queue.push(waiting(size, 0)).is_ok());
         }
         assert!(queue.push(waiting(1, 0)).is_err());
@@ -100,12 +109,12 @@ mod tests {
 
     #[test]
     fn request_waits_until_its_batch_has_ended() {
-        let mut queue = Queue::new(2);
+        let mut queue = Queue::new(2, 2);
         assert!(queue.push(waiting(1, 100)).is_ok());
         let _batch = queue.begin_batch();
         assert!(queue.push(waiting(1, 700)).is_ok());
-        assert_eq!(queue.longest_wait_ms(1000), 900);
+        assert!(queue.waits(1000).eq([(1, 900), (1, 300)]));
         queue.end_batch();
-        assert_eq!(queue.longest_wait_ms(1000), 300);
+        assert!(queue.waits(1000).eq([(1, 300)]));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::node::Node;
-use super::replica::{Role, State, Status};
+use super::replica::{Role, State, Status, Voting};
 use crate::controller::{GroupReport, Trouble};
 use crate::server::health::controller::store_problem;
 use crate::server::log::phrases::few;
@@ -72,7 +72,7 @@ pub(super) fn export_refusal(node: &Node) -> Option<String> {
         format!(
             "Nothing was exported. The controller's store is missing or outdated for {}, so Java \
              could not replace their masters either. Stop namesrv, and start a controller with the \
-             store that these brokers used last. If they do not belong here, stop them first.",
+             store that these brokers used last. If they do not belong here, stop and clean them first.",
             few(&names)
         )
     })
@@ -107,6 +107,13 @@ pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
         advice: status.advice,
         leader: status.leader,
         is_leader: status.is_leader,
+        is_voting: Some(match status.voting {
+            Voting::No => false,
+            // Brokers that have had a master show that the group is not new.
+            Voting::InNewGroup => node.rules.borrow().report(&node.groups()).is_empty(),
+            Voting::AwaitsPeers | Voting::Yes => true,
+        }),
+        are_elections_paused: node.shared.settings().are_elections_paused(),
         term: status.term,
         ..report
     }

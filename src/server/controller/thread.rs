@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
-use super::limits::NAME_LOOKUPS;
+use super::limits::{Budgets, NAME_LOOKUPS};
 use super::link::{CurrentSettings, TcpLink};
 use super::node::Node;
 use super::notices::Notifier;
@@ -85,7 +85,7 @@ impl Controller {
         Ok(Some(Self { thread, stop }))
     }
 
-    /// The controller decides nothing more, and only then closes its connections.
+    /// The controller hands its leadership over, stops deciding, and only then closes its connections.
     pub(crate) fn stop(&self) {
         self.stop.notify_one();
     }
@@ -155,10 +155,16 @@ impl Launch {
     async fn serve_until_stop(&self, listener: Result<TcpListener, String>) {
         let (shared, state) = (Arc::clone(&self.shared), Arc::clone(&self.state));
         let node = Rc::new(Node::new(shared, state, self.members.clone()));
+        let stop = async {
+            self.stop.notified().await;
+            if let Some(replica) = node.replica.get() {
+                replica.prepare_stop().await;
+            }
+        };
         // The end of this statement drops the task that decides, so no later close starts an election.
         tokio::select! {
             biased;
-            () = self.stop.notified() => {}
+            () = stop => {}
             () = self.serve(&node, listener) => {}
             () = decide::tick(&node) => {}
             () = report::publish(&node) => {}
@@ -210,6 +216,7 @@ impl Launch {
             peers: members.all.iter().map(|peer| peer.id.clone()).collect(),
             store_path: settings.controller_store_path().into(),
             mapped_file_size: settings.mapped_file_bytes(),
+            cache_bytes: Budgets::within(&self.shared.limits).cache_bytes,
             time_unit: TIME_UNIT,
         };
         let shared = Arc::clone(&self.shared);

@@ -79,14 +79,22 @@ fn perform(
             let result = kv_times::update_both(Path::new(path), write, &shared.limits);
             ("kv", path, result)
         }
-        FileWrite::Settings(_) => {
+        FileWrite::Settings(changes) => {
             let edit = |old: &[u8]| {
                 let new = write.edit(old, &shared.limits)?;
                 new.iter().try_for_each(|new| vet(old, new))?;
                 Ok(new)
             };
             let path = &settings.config_store_path;
-            ("settings", path, atomic::update(Path::new(path), edit))
+            let result = atomic::update(Path::new(path), edit);
+            if let Some(controller) = &shared.controller
+                && result.is_err()
+                && is_read_only(Path::new(path))
+                && controller.accepts_unstored(changes, path)
+            {
+                return Ok(());
+            }
+            ("settings", path, result)
         }
     };
     match result {
@@ -100,6 +108,12 @@ fn perform(
         }
     }
     Ok(())
+}
+
+/// A container may have the file's folder mounted read-only, or only the file.
+fn is_read_only(path: &Path) -> bool {
+    atomic::check_writable(path).is_err()
+        || if_found(fs::File::options().write(true).open(path)).is_err()
 }
 
 /// Stores and logs the changes from another server. Returns whether the tables were written. The

@@ -74,7 +74,7 @@ impl Summary {
         if shared.clock.mono_ms().saturating_sub(report.made_ms) > STUCK_MS {
             let advice = "The controller's thread is stuck. Restart this server.";
             (node.state, node.advice) = (NodeState::Failed, Some(advice.to_owned()));
-            (node.leader, node.is_leader) = (None, false);
+            (node.leader, node.is_leader, node.is_voting) = (None, false, Some(false));
         }
         Some((Self::new(node, &report.groups), report))
     }
@@ -103,15 +103,55 @@ impl Summary {
                 .iter()
                 .map(|(health, groups)| (*health, groups.len()))
                 .collect(),
-            problems: node_problem(&node).into_iter().chain(of_groups).collect(),
+            problems: node_problem(&node)
+                .into_iter()
+                .chain(own_problems(&node))
+                .chain(of_groups)
+                .collect(),
             node,
         }
+    }
+
+    /// Why the next controller must not be stopped yet.
+    pub(crate) fn not_voting(&self) -> Option<String> {
+        let advice = self.node.advice.as_deref();
+        let reason = advice.unwrap_or("The controller is catching up with its leader.");
+        (self.node.is_voting == Some(false)).then(|| reason.to_owned())
     }
 
     /// The sentence for a controller that has no leader.
     pub(crate) fn no_leader(&self) -> Option<String> {
         node_problem(&self.node).filter(|_| self.node.leader.is_none())
     }
+}
+
+/// The problems that count on a follower too, because only the node itself is sure to know them.
+pub(crate) fn own_problems(node: &NodeReport) -> Vec<String> {
+    let mut problems = Vec::new();
+    for peer in node
+        .peers
+        .iter()
+        .filter(|peer| node.leader.is_some() && peer.is_reachable)
+    {
+        let id = &peer.id;
+        if peer.role != PeerRole::Voter && (node.is_leader || *id == node.id) {
+            problems.push(format!(
+                "{id} does not vote yet, so stop no other controller."
+            ));
+        } else if *id == node.id && node.is_voting == Some(false) {
+            problems.push(format!(
+                "{id} lags behind the leader, so stop no other controller."
+            ));
+        }
+    }
+    if node.are_elections_paused {
+        problems.push(format!(
+            "Elections are paused on {}: as the leader, it replaces no dead master. Set \
+             electMasterMaxRetryCount to 3 to resume them.",
+            node.id
+        ));
+    }
+    problems
 }
 
 fn node_problem(node: &NodeReport) -> Option<String> {
@@ -154,7 +194,7 @@ fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String>
             } else {
                 ""
             },
-            first.trouble.as_ref()?
+            first.explanation()?
         ),
         GroupHealth::NoMaster => {
             format!("The controller has no living master for {subject}: {names}.")

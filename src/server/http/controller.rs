@@ -59,6 +59,19 @@ pub(super) async fn summary(State(shared): State<SharedRef>) -> Response {
     Summary::of(&shared).map_or_else(no_controller, |(summary, _)| json::json(&summary))
 }
 
+/// The probe for rollouts. Unlike `/readyz`, it fails until the group can spare another node.
+pub(super) async fn voting(State(shared): State<SharedRef>) -> Response {
+    match Summary::of(&shared).map(|(summary, _)| summary.not_voting()) {
+        None => no_controller(),
+        Some(None) => "voting\n".into_response(),
+        Some(Some(reason)) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("not voting: {reason}\n"),
+        )
+            .into_response(),
+    }
+}
+
 /// The worst groups come first.
 pub(super) async fn groups(
     State(shared): State<SharedRef>,
@@ -117,7 +130,7 @@ fn row(group: &GroupReport) -> GroupRow<'_> {
         sync_state_set: in_sync.map(|member| member.id).collect(),
         sync_state_set_epoch: group.sync_state_set_epoch,
         health: GroupHealth::of(group),
-        explanation: group.trouble.as_ref().map(ToString::to_string),
+        explanation: group.explanation(),
         members: members.collect(),
     }
 }

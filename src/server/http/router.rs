@@ -37,6 +37,7 @@ pub(super) fn health_and_metrics(shared: SharedRef, recorder: &Arc<Recorder>) ->
         // responds is alive.
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
+        .route("/votingz", get(controller::voting))
         .route("/metrics", get(show_metrics))
         .with_state(shared)
         .layer(Extension(Arc::clone(recorder)))

@@ -1,8 +1,8 @@
 //! What the controller's thread shares with the others: its report, its counters, and the writer's
 //! outcomes.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,7 @@ use crate::controller::GroupReport;
 use crate::route::command::Outcome;
 use crate::settings::Settings;
 use crate::settings::controller::Members;
+use crate::settings::keys::{self, Effect, Key};
 
 /// `Origin::core` of a command from the controller.
 pub(crate) const CONTROLLER_CORE: usize = usize::MAX;
@@ -35,6 +36,17 @@ pub(crate) struct ControllerShared {
     pub(crate) requests: NamedCounters,
     pub(crate) refused: NamedCounters,
     pub(crate) elections: NamedCounters,
+    settings_update: Mutex<SettingsUpdate>,
+}
+
+/// The progress of the one settings update (1009) that the controller has passed to the writer.
+#[derive(Default, PartialEq, Eq)]
+pub(crate) enum SettingsUpdate {
+    #[default]
+    None,
+    Running,
+    /// With the remark for its sender.
+    NotStored(String),
 }
 
 impl ControllerShared {
@@ -60,7 +72,32 @@ impl ControllerShared {
             requests: NamedCounters::default(),
             refused: NamedCounters::default(),
             elections: NamedCounters::default(),
+            settings_update: Mutex::default(),
         }))
+    }
+
+    pub(crate) fn settings_update(&self) -> MutexGuard<'_, SettingsUpdate> {
+        self.settings_update
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether these changes take effect although the file at `path` is read-only. An operator needs
+    /// the controller's switches in an emergency, when there is no time to roll out a new file.
+    pub(crate) fn accepts_unstored(&self, changes: &[(String, String)], path: &str) -> bool {
+        let is_switch = |key: &Key| key.is_of_controller() && key.effect == Effect::AtOnce;
+        let mut update = self.settings_update();
+        let accepts = *update == SettingsUpdate::Running
+            && changes
+                .iter()
+                .all(|(name, _)| keys::find(name).is_some_and(is_switch));
+        if accepts {
+            *update = SettingsUpdate::NotStored(format!(
+                "the change is in effect, but is not stored, because {path} cannot be written; the \
+                 next start or SIGHUP undoes it"
+            ));
+        }
+        accepts
     }
 }
 
@@ -119,6 +156,10 @@ pub(crate) struct NodeReport {
     pub(crate) leader: Option<String>,
     pub(crate) is_leader: bool,
     pub(crate) term: u64,
+    /// It votes and keeps up, or only waits for more nodes to start. 0.2.0 does not report this.
+    pub(crate) is_voting: Option<bool>,
+    #[serde(default)]
+    pub(crate) are_elections_paused: bool,
     /// Includes this controller.
     pub(crate) peers: Vec<PeerReport>,
 }
@@ -167,6 +208,8 @@ impl NodeReport {
             leader: None,
             is_leader: false,
             term: 0,
+            is_voting: Some(false),
+            are_elections_paused: false,
             peers: peers.collect(),
         }
     }

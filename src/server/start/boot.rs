@@ -8,6 +8,7 @@ use chrono::{TimeDelta, Utc};
 use super::alone;
 use super::checks::{self, Plan};
 use super::cli::{Cli, Command};
+use super::controller_cli::jraft_problem;
 use super::inputs::{Inputs, Review, is_empty};
 use super::operations;
 use super::port::Inherited;
@@ -21,7 +22,7 @@ use crate::server::log::events;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
 use crate::server::{complain, say};
-use crate::settings::controller::Program;
+use crate::settings::controller::{NO_PEERS, Program};
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
 use crate::settings::limits::memory::MemoryPlan;
@@ -86,7 +87,11 @@ fn compare(options: &Cli, servers: &[String], all: bool) -> Result<i32, Vec<Stri
 }
 
 fn print_as_java(options: &Cli) -> Result<i32, Vec<String>> {
-    let settings = read_settings(options)?.into_settings()?;
+    let mut review = read_settings(options)?;
+    review
+        .problems
+        .retain(|problem| !problem.ends_with(NO_PEERS));
+    let settings = review.into_settings()?;
     let now = Utc::now() + TimeDelta::hours(JAVA_LOG_UTC_OFFSET_HOURS);
     let stamp = now.format("%Y-%m-%d %H:%M:%S").to_string();
     say(print::java_fields(&settings, &stamp).trim_end());
@@ -196,6 +201,7 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
         ..
     } = inputs.review(&content);
     warnings.extend(options.warnings());
+    problems.extend(jraft_problem(&settings));
     let mut limits = Limits::with_settings(&settings).grow_into(rt::usable_memory_bytes());
     let cores = checks::serving_cores(&settings);
     let memory = MemoryPlan::divide(rt::memory_limit_bytes(), cores, &mut limits);

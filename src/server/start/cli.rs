@@ -24,7 +24,7 @@ pub struct Cli {
 
     /// Set a key of the properties file, or a JVM property that Java's NameServer reads
     #[arg(short = 'D', value_name = "KEY=VALUE", value_parser = define, global = true)]
-    defines: Vec<(String, String)>,
+    pub(super) defines: Vec<(String, String)>,
 
     /// Print all settings as Java does, and exit
     #[arg(short = 'p', long = "printConfigItem")]
@@ -66,7 +66,7 @@ pub struct Cli {
 
     /// Ignored with a warning. Java ignores them, and so they have spread through guides
     #[arg(hide = true)]
-    spare_words: Vec<String>,
+    pub(super) spare_words: Vec<String>,
 
     /// Print the version
     #[arg(long, action = clap::ArgAction::Version)]

@@ -1,4 +1,7 @@
-//! The command line of `namesrv controller`.
+//! The command line of `namesrv controller`, and what Apache's deployments give it instead.
+
+use std::env;
+use std::path::Path;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -8,8 +11,10 @@ use super::inputs::Review;
 use crate::server::commands::controller;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
+use crate::settings::Settings;
 
 #[derive(Debug, Args)]
+#[command(subcommand_precedence_over_arg = true)]
 pub(super) struct ControllerOptions {
     #[command(subcommand)]
     command: Option<ControllerCommand>,
@@ -22,6 +27,17 @@ pub(super) struct ControllerOptions {
     /// Log file, or stderr
     #[arg(long, value_name = "FILE")]
     log: Option<String>,
+    /// Ignored with a warning, as by Java
+    #[arg(hide = true, value_name = "COMMAND", value_parser = spare_word)]
+    spare_words: Vec<String>,
+}
+
+/// A misspelt command must not start a controller.
+fn spare_word(word: &str) -> Result<String, &'static str> {
+    match word.chars().all(|c| c.is_alphabetic() || "-_".contains(c)) && !word.is_empty() {
+        true => Err("the commands are status, health, export and drop-peer"),
+        false => Ok(word.to_owned()),
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -42,7 +58,12 @@ enum ControllerCommand {
     },
 
     /// Ask a controller that runs alone whether it is ready. Exits with 0 if it is, otherwise with 1
-    Health,
+    Health {
+        /// Ask instead whether the controller votes and keeps up, so that the next one may be stopped.
+        /// This also works for a controller inside a NameServer
+        #[arg(long)]
+        voting: bool,
+    },
 }
 
 impl ControllerOptions {
@@ -52,11 +73,18 @@ impl ControllerOptions {
         options.print |= self.print;
         options.check |= self.check;
         options.log = self.log.clone().or_else(|| options.log.take());
+        options.spare_words.extend_from_slice(&self.spare_words);
         options.is_of_controller = true;
-        if matches!(self.command, Some(ControllerCommand::Health)) {
+        if matches!(
+            self.command,
+            Some(ControllerCommand::Health { voting: false })
+        ) {
             options.command = Some(Command::Health);
         }
-        matches!(self.command, None | Some(ControllerCommand::Health))
+        matches!(
+            self.command,
+            None | Some(ControllerCommand::Health { voting: false })
+        )
     }
 
     pub(super) fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
@@ -68,17 +96,78 @@ impl ControllerOptions {
         let members = settings
             .controller_members()
             .map_err(|problem| vec![problem])?;
-        let identity = Identity {
-            tls: client_tls(&settings).map_err(|problem| vec![problem])?,
-            account: settings.accounts.most(),
-            own_addr: None,
-        };
+        let identity = identity(&settings).map_err(|problem| vec![problem])?;
         Ok(match &self.command {
-            Some(ControllerCommand::Export) => controller::export(&members, &identity),
+            Some(ControllerCommand::Health { .. }) => controller::voting(&members.own, &identity),
+            Some(ControllerCommand::Export) => {
+                let status = controller::export(&members, &identity);
+                if status == 0 && settings.has_jraft_keys() {
+                    controller::print_dledger_keys(&members, &settings.controller_store_path());
+                }
+                status
+            }
             Some(ControllerCommand::DropPeer { id }) => {
                 controller::drop_peer(id, &members, &identity)
             }
             _ => controller::status(&members, &identity),
         })
     }
+}
+
+fn identity(settings: &Settings) -> Result<Identity, String> {
+    Ok(Identity {
+        tls: client_tls(settings)?,
+        account: settings.accounts.most(),
+        own_addr: None,
+    })
+}
+
+/// rocketmq-operator gives a controller's pod no command and no file, only variables. The id is the
+/// pod's name without its hyphens. A pod that the list does not name is no controller.
+pub(super) fn add_operator_variables(options: &mut Cli) {
+    const PEERS: &str = "controllerDLegerPeers";
+    let (Ok(peers), Ok(pod)) = (env::var(PEERS), env::var("MY_POD_NAME")) else {
+        return;
+    };
+    let id = pod.replace('-', "");
+    let is_own =
+        |peer: &str| peer.starts_with(&format!("{id}-")) || peer.contains(&format!("-{pod}."));
+    let has_own_list =
+        options.config_file.is_some() || options.defines.iter().any(|(key, _)| key == PEERS);
+    if has_own_list || !peers.split(';').any(is_own) {
+        return;
+    }
+    let keys = [PEERS, "controllerDLegerGroup", "controllerStorePath"];
+    let given = keys
+        .into_iter()
+        .filter_map(|key| Some((key.to_owned(), env::var(key).ok()?)));
+    let own_id = ("controllerDLegerSelfId".to_owned(), id);
+    options.defines.splice(..0, given.chain([own_id]));
+    options.is_of_controller = true;
+}
+
+/// Only a new cluster can run from the jRaft keys. The start must fail, because a rollout that probes
+/// only the port would otherwise replace all of Java's nodes.
+pub(super) fn jraft_problem(settings: &Settings) -> Option<String> {
+    let members = settings
+        .controller_members()
+        .ok()
+        .filter(|_| settings.has_jraft_keys())?;
+    let path = settings.controller_store_path();
+    let holds = |name: &str| Path::new(&path).join(name).exists();
+    let found = if holds("raft_meta") {
+        format!("{path} holds a jRaft store")
+    } else if holds(&format!("dledger-{}", members.own.id)) {
+        // This node has had state of its own, and may have to export it.
+        return None;
+    } else {
+        let peer = controller::find_java(&members, &identity(settings).ok()?)?;
+        format!("{} still runs Java's controller", peer.address)
+    };
+    Some(format!(
+        "controllerType=jRaft: {found}. This server cannot take that state over, and a controller \
+         without its store never fails over. Keep Java's controller: run `mqcontroller -c` with the \
+         unchanged file, on its host and as the same user. A NameServer beside it needs a copy of the \
+         file with enableControllerInNamesrv=false (docs/controller.md)"
+    ))
 }

@@ -105,11 +105,14 @@ pub(super) fn parse(
         operation = Some(Operation::from_arg_matches(&matches)?);
         matches.remove_subcommand();
     }
-    let mut options = Cli::from_arg_matches(&matches)?.check_spare_words()?;
+    let mut options = Cli::from_arg_matches(&matches)?;
     operation.take_if(
         |operation| matches!(operation, Operation::Controller(own) if own.merge_into(&mut options)),
     );
-    Ok((options, operation))
+    if operation.is_none() || options.is_of_controller {
+        super::controller_cli::add_operator_variables(&mut options);
+    }
+    Ok((options.check_spare_words()?, operation))
 }
 
 impl Operation {

@@ -28,6 +28,18 @@ macro_rules! stored {
             $note,
         )
     };
+    ($name:literal, text = $default:literal, $note:expr) => {
+        key(
+            $name,
+            JAVA,
+            Kind::Text(Place {
+                get: |s| s.stored($name).unwrap_or_else(|| $default.to_owned()),
+                set: |s, text| drop(s.inert.insert($name, text)),
+            }),
+            AtRestart,
+            $note,
+        )
+    };
     ($name:literal, bool = $default:expr, $effect:expr, $note:expr) => {
         key(
             $name,
@@ -37,12 +49,12 @@ macro_rules! stored {
             $note,
         )
     };
-    ($name:literal, 1..=$max:ident = $default:expr, $effect:expr, $note:expr) => {
+    ($name:literal, $min:tt..=$max:ident = $default:expr, $effect:expr, $note:expr) => {
         key(
             $name,
             JAVA,
             Kind::Number {
-                min: 1,
+                min: $min,
                 max: $max,
                 place: stored!($name, $default),
             },
@@ -58,30 +70,24 @@ macro_rules! stored {
     };
 }
 
-const NO_JRAFT: &str = "controllerType=jRaft is not supported";
+const NO_JRAFT: &str = "the controllers run their own Raft, with fixed timers";
 const OWN_METRICS: &str =
     "the controller's metrics are part of /metrics: see namesrv.metricsAddress";
 const MILLION: i64 = 1_000_000;
+const INT_MIN: i64 = i32::MIN as i64;
+const PORT_MAX: i64 = u16::MAX as i64;
 
 #[rustfmt::skip] // one row, one paragraph, as in the other table
 pub(crate) static CONTROLLER_KEYS: &[Key] = &[
-    key(
-        "controllerType",
-        JAVA,
-        Kind::Text(Place {
-            get: |s| s.stored("controllerType").unwrap_or_else(|| "DLedger".to_owned()),
-            set: |s, text| drop(s.inert.insert("controllerType", text)),
-        }),
-        AtRestart,
-        "must be DLedger; with jRaft the server does not start, because it cannot read that store",
-    ),
+    stored!("controllerType", text = "DLedger",
+        "DLedger, or jRaft to take the group from the jRaft keys; a store of jRaft stops the start"),
     stored!("controllerDLegerGroup", JAVA, text, AtRestart,
         "name of the group of controllers; the same on all of them"),
     stored!("controllerDLegerPeers", JAVA, text, AtRestart,
         "all controllers, as n0-host:port;n1-host:port; each listens on the port of its own entry"),
     stored!("controllerDLegerSelfId", JAVA, text, AtRestart, "id of this controller in that list"),
     stored!("controllerStorePath", JAVA, text, AtRestart,
-        "folder of the controller's state; empty means ~/DLedgerController"),
+        "folder of the controller's state; empty means ~/DLedgerController, with jRaft ~/jRaftController"),
     stored!("enableElectUncleanMaster", bool = false, AtOnce,
         "elect a broker outside the sync-state set if none in it is alive, which can lose messages"),
     stored!("notifyBrokerRoleChanged", bool = true, AtOnce,
@@ -110,25 +116,27 @@ pub(crate) static CONTROLLER_KEYS: &[Key] = &[
     ignored("controllerThreadPoolNums", JAVA, Int, "16", "the controller has one thread"),
     ignored("scanInactiveMasterInterval", JAVA, Long, "5000",
         "the controller looks for silent masters twice a second"),
-    ignored("electMasterMaxRetryCount", JAVA, Int, "3",
-        "a failed election is repeated as soon as it can succeed"),
+    stored!("electMasterMaxRetryCount", INT_MIN..=INT_MAX = 3, AtOnce,
+        "0 or less pauses the elections that the controller starts; otherwise it tries until one succeeds"),
     ignored("processReadEvent", JAVA, Bool, "false", "a majority confirms every read"),
-    ignored("metricsExporterType", JAVA, Text, "DISABLE", OWN_METRICS),
+    stored!("metricsExporterType", text = "DISABLE",
+        "PROM serves health and metrics at the host and port below, unless namesrv.metricsAddress is set"),
     ignored("metricsGrpcExporterTarget", JAVA, Text, "", OWN_METRICS),
     ignored("metricsGrpcExporterHeader", JAVA, Text, "", OWN_METRICS),
     ignored("metricGrpcExporterTimeOutInMills", JAVA, Long, "3000", OWN_METRICS),
     ignored("metricGrpcExporterIntervalInMills", JAVA, Long, "60000", OWN_METRICS),
     ignored("metricLoggingExporterIntervalInMills", JAVA, Long, "10000", OWN_METRICS),
-    ignored("metricsPromExporterPort", JAVA, Int, "5557", OWN_METRICS),
-    ignored("metricsPromExporterHost", JAVA, Text, "", OWN_METRICS),
+    stored!("metricsPromExporterPort", 0..=PORT_MAX = 5557, AtRestart, "port for metricsExporterType=PROM"),
+    stored!("metricsPromExporterHost", text = "", "address for metricsExporterType=PROM; empty means all"),
     ignored("metricsLabel", JAVA, Text, "", OWN_METRICS),
     ignored("metricsInDelta", JAVA, Bool, "false", OWN_METRICS),
     ignored("jRaftElectionTimeoutMs", JAVA, Int, "1000", NO_JRAFT),
     ignored("jRaftScanWaitTimeoutMs", JAVA, Int, "1000", NO_JRAFT),
     ignored("jRaftSnapshotIntervalSecs", JAVA, Int, "3600", NO_JRAFT),
-    ignored("jRaftGroupId", JAVA, Text, "jRaft-Controller", NO_JRAFT),
-    ignored("jRaftServerId", JAVA, Text, "localhost:9880", NO_JRAFT),
-    ignored("jRaftInitConf", JAVA, Text, "localhost:9880,localhost:9881,localhost:9882", NO_JRAFT),
-    ignored("jRaftControllerRPCAddr", JAVA, Text, "localhost:9770,localhost:9771,localhost:9772",
-        NO_JRAFT),
+    stored!("jRaftGroupId", text = "jRaft-Controller", "with jRaft: name of the group of controllers"),
+    stored!("jRaftServerId", text = "localhost:9880", "with jRaft: this controller's entry in jRaftInitConf"),
+    stored!("jRaftInitConf", text = "localhost:9880,localhost:9881,localhost:9882",
+        "with jRaft: all controllers, which get the ids n0, n1 and so on; nothing listens on these ports"),
+    stored!("jRaftControllerRPCAddr", text = "localhost:9770,localhost:9771,localhost:9772",
+        "with jRaft: the addresses on which the controllers listen, in the same order"),
 ];

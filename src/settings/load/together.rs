@@ -17,6 +17,7 @@ impl Conflicts {
         if settings.has_controller() {
             found.problems.extend(settings.controller_problem());
             found.warnings.extend(settings.controller_warning());
+            found.warnings.extend(settings.exporter_warning());
         }
         found
     }

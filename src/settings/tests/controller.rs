@@ -59,7 +59,14 @@ fn each_mistake_stops_the_start_and_names_its_key() {
             "controllerDLegerSelfId=n7",
             "controllerDLegerSelfId=n7: must be",
         ),
-        ("controllerType=jRaft", "run `mqcontroller -c`"),
+        (
+            "controllerType=jRaft\njRaftServerId=localhost:988",
+            "must be in jRaftInitConf once",
+        ),
+        (
+            "controllerType=jRaft\njRaftControllerRPCAddr=a:1,b:1",
+            "for each entry of jRaftInitConf",
+        ),
         ("enableElectUncleanMaster=yes", "must be true or false"),
         ("namesrv.controllerSecret=short", "at least 16 characters"),
         (
@@ -93,6 +100,7 @@ fn requests_and_reloads_change_the_rules_but_not_the_store() {
     for key in [
         "controllerStorePath",
         "controllerDLegerPeers",
+        "jRaftInitConf",
         "namesrv.controllerSecret",
     ] {
         let refused = update(&settings, format!("{key}=x").as_bytes());
@@ -110,4 +118,53 @@ fn secret_is_never_shown_and_its_removal_is_reported() {
     assert!(lost.contains("namesrv.controllerSecret"), "{lost}");
     let shown = [listing, controller_listing, print::all].map(|show| show(&settings));
     assert!(!(shown.concat() + &lost).contains("0123456789abcdef"));
+}
+
+#[test]
+fn status_page_moves_only_where_apaches_example_has_the_next_node() {
+    let apache = "n0-127.0.0.1:9878;n1-127.0.0.1:9868;n2-127.0.0.1:9858";
+    for (peers, id, listen_port, page) in [
+        (apache, "n0", 9876, 10878),
+        (apache, "n1", 9886, 10868),
+        (apache, "n2", 9896, 9906),
+        (apache, "n1", 19876, 19886),
+        ("n0-a:9878;n1-b:9868;n2-c:9858", "n0", 9876, 9886),
+        ("n0-a:9878;n1-a:9879;n2-a:9880", "n0", 9876, 9886),
+        ("n0-a:9878", "n0", 9876, 9886),
+    ] {
+        let settings = loaded(&format!(
+            "enableControllerInNamesrv=true\ncontrollerDLegerPeers={peers}\n\
+             controllerDLegerSelfId={id}\nlistenPort={listen_port}"
+        ));
+        assert_eq!(
+            settings.admin_host_port(),
+            Some(format!("127.0.0.1:{page}")),
+            "{id} of {peers}"
+        );
+    }
+}
+
+#[test]
+fn exporter_of_java_has_its_port_unless_our_keys_say_otherwise() {
+    for (line, address, warnings) in [
+        ("", Some("0.0.0.0:5557"), 0),
+        ("metricsPromExporterHost=::1", Some("[::1]:5557"), 0),
+        ("namesrv.metricsAddress=0.0.0.0:7", Some("0.0.0.0:7"), 1),
+        ("namesrv.adminAddress=0.0.0.0:5557", None, 0),
+    ] {
+        let (settings, found) =
+            from_file(&format!("{ONE_NODE}metricsExporterType=PROM\n{line}")).unwrap();
+        assert_eq!(
+            (settings.metrics_host_port().as_deref(), found.len()),
+            (address, warnings),
+            "{line}"
+        );
+    }
+    for file in [
+        format!("{ONE_NODE}metricsExporterType=LOG"),
+        "metricsExporterType=PROM".to_owned(),
+    ] {
+        let (settings, warnings) = from_file(&file).unwrap();
+        assert_eq!((settings.metrics_host_port(), warnings.len()), (None, 1));
+    }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::brokers::Brokers;
-use super::nodes::{Nodes, Program};
+use super::nodes::{Nodes, Program, wait_slowly};
 use super::with_release;
 use crate::interop::peers::{Peers, V5_1_4, V5_3_3, V5_5_0};
 use crate::interop::step;
@@ -22,6 +22,45 @@ const FAULTS: [(Fault, Option<Fault>); 5] = [
     (Fault::Freeze, Some(Fault::Kill)),
     (Fault::Kill, Some(Fault::Freeze)),
 ];
+
+#[test]
+#[ignore = "java: two real brokers"]
+fn real_brokers_fail_over_once_while_the_leader_stops() {
+    with_release(V5_3_3, |peers, directory| {
+        let mut nodes = Nodes::new(peers, directory, 3);
+        let mut brokers = start(peers, directory, &mut nodes);
+        let (leader, master) = (nodes.wait_for_leader(), brokers.wait_for_sync(&nodes));
+        step("the leader stops, and the master is killed", || {
+            nodes.stop(leader);
+            brokers.all[master].kill();
+            brokers.wait_for_master(&nodes, 1 - master);
+        });
+        brokers.wait_for_messages();
+        let lost = brokers.lost_messages();
+        assert!(lost.is_empty(), "{lost:?}");
+    });
+}
+
+#[test]
+#[ignore = "manual: needs Java and minutes"]
+fn real_master_reports_its_slave_again_after_the_loss_of_a_majority() {
+    with_release(V5_3_3, |peers, directory| {
+        let mut nodes = Nodes::new(peers, directory, 3);
+        let mut brokers = start(peers, directory, &mut nodes);
+        nodes.kill(1);
+        nodes.kill(2);
+        wait_slowly("the survivor leads", || {
+            nodes.run("drop-peer n1");
+            nodes.run("drop-peer n2");
+            brokers
+                .state(&nodes)
+                .filter(|state| state.set_epoch > 10_000)
+        });
+        brokers.fail_over_by_freeze(&nodes);
+        let lost = brokers.lost_messages();
+        assert!(lost.is_empty(), "{lost:?}");
+    });
+}
 
 #[test]
 #[ignore = "manual: needs Java and ten minutes"]

@@ -7,7 +7,7 @@
 //! - stores that one program writes and the other reads (`store.rs`);
 //! - the commands of mqadmin, and a controller without a NameServer (`admin.rs`).
 //!
-//! `differential.rs` compares the responses with Java's, in the group `java`.
+//! `differential.rs` compares the responses with Java's. It and one short failover are in the group `java`.
 //!
 //! Each of the others needs a JDK and Maven, and takes minutes. `FAILOVERS=100` makes `failover.rs` longer.
 //!

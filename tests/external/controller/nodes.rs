@@ -185,7 +185,10 @@ impl Nodes {
     pub(super) fn run(&self, subcommand: &str) -> Ended {
         let node = &self.all[0];
         let file = node.file().display().to_string();
-        Home::at(&node.home).run(&["controller", subcommand, "-c", &file])
+        let args = ["controller", "-c", &file]
+            .into_iter()
+            .chain(subcommand.split(' '));
+        Home::at(&node.home).run(&args.collect::<Vec<_>>())
     }
 
     pub(super) fn export(&self) {

@@ -66,7 +66,13 @@ pub(crate) fn run_with_controller(_: Kind, all: &'static [Peers], directory: &Pa
     let file = old_home.join("namesrv.properties");
     let new_home = directory.join("ours");
     let jraft = directory.join("jraft.properties");
-    fs::write(&jraft, embedded + "controllerType=jRaft\n").unwrap();
+    let store = directory.join("jraft");
+    fs::create_dir_all(store.join("raft_meta")).unwrap();
+    let lines = format!(
+        "controllerType=jRaft\ncontrollerStorePath={}\n",
+        store.display()
+    );
+    fs::write(&jraft, embedded + &lines).unwrap();
     let refused = Home::at(&new_home).run(&["-c", jraft.to_str().unwrap()]);
     assert!(refused.stderr.contains("mqcontroller -c"), "{refused:?}");
     let mut command = peers.java(CONTROLLER_MAIN, 128, &old_home, &[]);

@@ -10,7 +10,7 @@ use super::node::{Node, TIMEOUT_MS, beat, claim, clean, designate, elect};
 const EXPIRY_MS: u64 = TIMEOUT_MS + SCAN_MS + TICK_MS;
 
 #[test]
-fn closed_master_is_replaced_at_once_and_the_living_get_a_notice() {
+fn closed_master_is_replaced_and_the_living_get_a_notice() {
     let mut node = Node::with_group(3);
     assert_eq!(node.trouble(), None);
     let decision = node.close(1);
@@ -140,7 +140,8 @@ fn unclean_election_prefers_the_sync_state_set() {
 #[test]
 fn election_whose_commit_failed_is_due_again() {
     let mut node = Node::with_group(2);
-    node.rules.connection_closed(1, 0);
+    node.hang_up(1);
+    node.repeat_beats();
     let lost = node.rules.decide(&node.groups, &[], 0);
     assert!(node.rules.has_due_elections(&node.groups, 0));
     assert_eq!(node.commit(&[]), lost);
@@ -189,15 +190,18 @@ fn assert_master_gets_one_timeout(node: &mut Node) {
 }
 
 #[test]
-fn new_leader_replaces_no_master_before_its_timeout() {
+fn new_leader_acts_on_what_it_has_heard_as_a_follower() {
     let groups = Node::with_group(2).groups;
     assert_master_gets_one_timeout(&mut Node::with(Options::default(), groups));
 
     let mut node = Node::with_group(2);
     node.rules.lost_leadership(0);
-    node.rules.connection_closed(1, 0);
-    node.rules.became_leader(0);
-    assert_master_gets_one_timeout(&mut node);
+    node.hang_up(1);
+    node.run(1000, &[2]);
+    assert_eq!(node.master(), (Some(1), 1));
+    node.rules.became_leader(node.now_ms);
+    node.commit(&[]);
+    assert_eq!(node.master(), (Some(2), 2));
 }
 
 #[test]
@@ -216,6 +220,11 @@ fn slow_response_replaces_no_master_before_its_timeout() {
     node.rules.connection_closed(1, 0);
     node.rules.request_waited(PAUSE_MS, 0);
     assert_master_gets_one_timeout(&mut node);
+
+    let mut node = Node::with_group(2);
+    node.rules.connection_waited(1, PAUSE_MS, 0);
+    node.hang_up(1);
+    assert_master_gets_one_timeout(&mut node);
 }
 
 #[test]
@@ -223,8 +232,93 @@ fn leader_that_hears_no_broker_of_a_group_leaves_it_alone() {
     let mut node = Node::with(Options::default(), Node::with_group(2).groups);
     node.run(EXPIRY_MS, &[]);
     assert_eq!(node.master(), (Some(1), 1));
-    node.run(SCAN_MS, &[2]);
+    assert_master_gets_one_timeout(&mut node);
+}
+
+#[test]
+fn leader_that_is_cut_off_deposes_nobody_then_or_afterwards() {
+    for has_closed in [false, true] {
+        let mut node = Node::with_group(2);
+        assert_eq!(node.rules.heard_members(&node.groups), 2);
+        node.run(6 * TIMEOUT_MS, &[]);
+        assert_eq!(node.rules.heard_members(&node.groups), 0);
+        if has_closed {
+            node.hang_up(1);
+        }
+        assert_master_gets_one_timeout(&mut node);
+    }
+}
+
+#[test]
+fn slave_that_dies_with_its_master_does_not_win() {
+    for (has_closed, limit_ms) in [(false, TIMEOUT_MS), (true, 3500)] {
+        let mut node = Node::with_group(3);
+        node.run(900, &[2, 3]);
+        if has_closed {
+            node.hang_up(1);
+        }
+        node.run(limit_ms, &[3]);
+        assert_eq!(node.master(), (Some(3), 2));
+    }
+}
+
+#[test]
+fn dead_slave_in_sync_keeps_its_place_and_delays_an_unclean_election() {
+    for (elect_unclean_master, master, set_size) in [(false, None, 2), (true, Some(3), 1)] {
+        let mut node = Node::with_group(3);
+        node.rules.set_options(Options {
+            elect_unclean_master,
+            ..Options::default()
+        });
+        node.send(&node.change_set("a", &[1, 2]));
+        node.hang_up(1);
+        node.run(TIMEOUT_MS, &[3]);
+        assert_eq!(node.master(), (Some(1), 1));
+        node.run(SCAN_MS, &[3]);
+        assert_eq!(
+            (node.master(), node.group().sync_state_set.len()),
+            ((master, 2), set_size)
+        );
+    }
+}
+
+#[test]
+fn slow_response_to_another_broker_delays_no_failover() {
+    let mut node = Node::with_group(2);
+    node.rules.connection_waited(2, PAUSE_MS, 0);
+    node.close(1);
     assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn series_of_pauses_delays_a_failover_but_does_not_prevent_it() {
+    let mut node = Node::with_group(2);
+    node.hang_up(1);
+    for _ in 0..4 {
+        node.now_ms += PAUSE_MS;
+        node.run(3000, &[2]);
+    }
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn rare_heartbeats_are_evidence_too() {
+    let mut node = Node::with_group(2);
+    for living in [&[1, 2][..], &[1, 2], &[2], &[2]] {
+        assert_eq!(node.master(), (Some(1), 1));
+        node.run(6000, &[]);
+        node.run(TICK_MS, living);
+    }
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn last_group_can_be_cleaned_although_nobody_has_outlived_its_master() {
+    let mut node = Node::with_group(1);
+    node.close(1);
+    assert_eq!(node.send(&clean("a", &[], false)).code, 2009);
+    node.run(EXPIRY_MS, &[]);
+    assert_eq!(node.send(&clean("a", &[], false)).code, 0);
 }
 
 #[test]
@@ -233,8 +327,8 @@ fn thousand_dead_masters_are_replaced_in_one_batch() {
     for index in 0..2500 {
         node.add_group(&format!("g{index}"), 2, 2 * index);
     }
-    let kill = |rules: &mut Rules| (0..1000).for_each(|i| rules.connection_closed(2 * i + 1, 0));
-    kill(&mut node.rules);
+    (0..1000).for_each(|index| node.hang_up(2 * index + 1));
+    node.repeat_beats();
     let batch_sizes = |mut rules: Rules, mut groups: Groups| {
         let mut sizes = Vec::new();
         while rules.has_due_elections(&groups, 0) {

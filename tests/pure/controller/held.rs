@@ -103,3 +103,73 @@ fn follower_that_catches_up_holds_no_group() {
     follower.groups = leader.groups;
     assert_eq!(follower.trouble(), Some(Trouble::NoSlaveInSync));
 }
+
+#[test]
+fn hold_ends_when_the_stray_is_cleaned_and_the_master_is_heard() {
+    // Only the first of these ids is a member.
+    for stray in [3, 7] {
+        let mut node = Node::with_group(3);
+        node.beat(&in_epoch(3, stray));
+        node.close(stray.unsigned_abs());
+        node.run(5 * TIMEOUT_MS, &[1, 2]);
+        node.beat(&in_epoch(1, 1));
+        let named = node
+            .rules
+            .report(&node.groups)
+            .remove(0)
+            .members
+            .pop()
+            .unwrap();
+        assert_eq!((named.id, named.epoch), (stray, Some(3)));
+        // The follower learns of the clean only from the state.
+        let follower = node.rules.clone();
+        assert_eq!(node.send(&clean("a", &[stray], false)).code, 0);
+        node.rules = follower;
+        for beat in [in_epoch(1, 2), in_epoch(0, 1), in_epoch(1, 1)] {
+            assert!(node.trouble().unwrap().is_held());
+            node.beat(&beat);
+        }
+        node.beat(&in_epoch(3, stray));
+        node.close(1);
+        assert_eq!(node.master(), (Some(2), 2));
+    }
+}
+
+#[test]
+fn clean_of_one_stray_does_not_end_the_hold_of_another() {
+    let mut node = Node::with_group(2);
+    node.beat(&in_epoch(3, 4));
+    node.beat(&in_epoch(2, 5));
+    assert_eq!(node.send(&clean("a", &[5], true)).code, 2009);
+    assert_eq!(node.send(&clean("a", &[4], true)).code, 0);
+    node.beat(&in_epoch(1, 1));
+    assert!(node.trouble().unwrap().is_held());
+}
+
+#[test]
+fn broker_that_cannot_be_a_member_causes_no_hold() {
+    let mut node = Node::with_group(2);
+    for (cluster, id) in [("other", 2), ("C", 0), ("C", -1), ("C", 67)] {
+        node.beat_on(
+            &Heartbeat {
+                cluster,
+                ..in_epoch(3, id)
+            },
+            9,
+        );
+        assert_eq!(node.trouble(), None, "{cluster} {id}");
+    }
+    node.beat(&in_epoch(3, 66));
+    assert!(node.trouble().unwrap().is_held());
+}
+
+/// An outdated state has used up epoch 2 for a failed election, but broker 2 was the master of that epoch.
+#[test]
+fn epoch_that_had_no_master_here_holds_the_group() {
+    let mut node = Node::with_group(2);
+    node.send(&node.change_set("a", &[1]));
+    node.close(1);
+    node.beat(&in_epoch(2, 2));
+    node.beat(&in_epoch(1, 1));
+    assert_eq!(node.send(&elect("a", 1)).code, 2010);
+}

@@ -1,5 +1,7 @@
 //! One leading controller whose commits always succeed.
 
+use std::collections::BTreeMap;
+
 use namesrv::controller::{
     BrokerId, Decision, Group, Groups, Heartbeat, Options, Request, Response, Rules, TICK_MS,
     Trouble,
@@ -11,6 +13,8 @@ pub(super) struct Node {
     pub(super) rules: Rules,
     pub(super) groups: Groups,
     pub(super) now_ms: u64,
+    /// The connection and the last heartbeat of each broker.
+    last_beats: BTreeMap<(String, BrokerId), (u64, Heartbeat<'static>)>,
 }
 
 impl Node {
@@ -25,6 +29,7 @@ impl Node {
             rules,
             groups,
             now_ms: 0,
+            last_beats: BTreeMap::new(),
         }
     }
 
@@ -79,14 +84,34 @@ impl Node {
     }
 
     pub(super) fn beat_on(&mut self, beat: &Heartbeat<'_>, connection: u64) -> i32 {
+        let numbers = Heartbeat {
+            cluster: "C",
+            group: "",
+            address: "h:0",
+            ..*beat
+        };
+        self.last_beats
+            .insert((beat.group.into(), beat.id), (connection, numbers));
         let (groups, now_ms) = (&self.groups, self.now_ms);
         self.rules.heartbeat(groups, beat, connection, now_ms).code
     }
 
-    /// Closes the connection, and holds the elections that are due then.
+    /// Closes the connection, hears all other brokers again, and holds the elections that are due then.
     pub(super) fn close(&mut self, connection: u64) -> Decision {
-        self.rules.connection_closed(connection, self.now_ms);
+        self.hang_up(connection);
+        self.repeat_beats();
         self.commit(&[])
+    }
+
+    pub(super) fn hang_up(&mut self, connection: u64) {
+        self.rules.connection_closed(connection, self.now_ms);
+        self.last_beats.retain(|_, (used, _)| *used != connection);
+    }
+
+    pub(super) fn repeat_beats(&mut self) {
+        for ((group, _), (connection, beat)) in &self.last_beats.clone() {
+            self.beat_on(&Heartbeat { group, ..*beat }, *connection);
+        }
     }
 
     /// Lets time pass, while these brokers of `a` send heartbeats.

@@ -118,6 +118,20 @@ fn large_frames_and_responses_share_a_budget_that_brokers_and_controllers_do_not
 }
 
 #[test]
+#[ignore = "root: makes control groups"]
+fn budgets_of_the_controller_follow_the_memory_limit() {
+    let groups = crate::container::Groups::new(193 << 20).unwrap();
+    let node = Node::of(groups.serve(home_of(0, &free_addresses::<1>(), &[PEER_HOST])));
+    leader_of(&[&node]);
+    for (host, code, bytes) in [(1, 1005, MIB), (2, 30001, 15 * MIB)] {
+        let largest = with_body(Request::new(code), vec![0; bytes as usize]);
+        assert_eq!(connect_from(host, node.address).ask(&largest).code, 0);
+    }
+    use_up_budget(&node, 1, 8 * MIB, MIB);
+    use_up_budget(&node, 2, 32 * MIB, 8 * MIB);
+}
+
+#[test]
 #[ignore = "manual: waits 30 s"]
 fn frame_that_stops_and_responses_that_are_not_read_end_their_connections() {
     let node = Node::start(&[PAGE, ("long", &"x".repeat(1 << 16))]);
@@ -134,12 +148,13 @@ fn frame_that_stops_and_responses_that_are_not_read_end_their_connections() {
 fn closing_an_idle_connection_replaces_no_master() {
     let node = Node::start(&[]);
     let (master, slave) = (Member::new("a", 1), Member::new("a", 2));
-    let [mut idle, _slave] = form_pair(&node, &master, &slave);
+    let [mut idle, mut of_slave] = form_pair(&node, &master, &slave);
     // The slave's connection waits with the old limit already.
     let shorter = with_body(Request::new(1009), "serverChannelMaxIdleTimeSeconds=1");
     assert_eq!(idle.ask(&shorter).code, 0);
     idle.send(&testkit::requests::oneway(master.heartbeat(1)).binary_frame());
     idle.is_closed_silently();
+    of_slave.ask(&slave.heartbeat(1));
     wait_until("a response", PATIENCE, || {
         let answer = node.connect().try_ask(&get_group("a"));
         answer.is_ok_and(|answer| {
@@ -230,6 +245,17 @@ fn form_pairs(node: &Node, slaves: impl Iterator<Item = std::net::SocketAddr>) -
     peers
 }
 
+/// Sends the heartbeats of the slaves of [`form_pairs`] until even the first one is elected.
+fn outlive_masters(node: &Node, slaves: &mut Peer, count: usize) {
+    wait_until("the elections", PATIENCE, || {
+        ask_many(
+            slaves,
+            (0..count).map(|at| Member::new(&format!("g{at}"), 2).heartbeat(1)),
+        );
+        node.master_of("g0").0 == Some(2)
+    });
+}
+
 #[test]
 fn notices_use_a_sixteenth_of_the_descriptors() {
     let node = with_600_descriptors(&[PATIENT_NOTICES]);
@@ -239,9 +265,7 @@ fn notices_use_a_sixteenth_of_the_descriptors() {
         .map(|broker| broker.listener.local_addr().unwrap());
     let [masters, mut slaves] = form_pairs(&node, addresses.clone());
     drop(masters);
-    wait_until("the elections", PATIENCE, || {
-        node.master_of("g29").0 == Some(2)
-    });
+    outlive_masters(&node, &mut slaves, dead.len());
     let connecting = || {
         let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
         let is_waiting = |to: &std::net::SocketAddr| {
@@ -264,9 +288,10 @@ fn thousand_notices_arrive_although_some_brokers_do_not_accept() {
         .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
         .collect();
     let listeners = dead.iter().map(|broker| &broker.listener).chain(&living);
-    let [masters, _slaves] = form_pairs(&node, listeners.map(|l| l.local_addr().unwrap()));
+    let [masters, mut slaves] = form_pairs(&node, listeners.map(|l| l.local_addr().unwrap()));
     let start = Instant::now();
     drop(masters);
+    outlive_masters(&node, &mut slaves, dead.len() + living.len());
     for listener in &living {
         socket2::SockRef::from(listener)
             .set_read_timeout(Some(PATIENCE))

@@ -1,12 +1,14 @@
 //! The controller: real servers, and brokers that exist only as their requests.
 
 mod alone;
+mod deployments;
 mod faults;
 mod forming;
 mod limits;
 mod observe;
 mod port;
 mod protection;
+mod rollout;
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,7 +16,7 @@ use serde_json::Value;
 
 use crate::observe::site::{get, url_in_log};
 use testkit::answer::{Answer, Remark};
-use testkit::harness::{Home, PATIENCE, Server};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::process::poll;
@@ -281,4 +283,12 @@ pub(crate) fn form_pair(leader: &Node, master: &Member, slave: &Member) -> [Peer
         &[master.change_set(1, &[master.id, slave.id], 1)],
     );
     peers
+}
+
+/// Sends the heartbeats of a slave until it is the master of epoch 2.
+pub(crate) fn outlive_master(leader: &Node, slave: &Member, peer: &mut Peer) {
+    wait_until("the failover", PATIENCE, || {
+        ask_all(peer, &[slave.heartbeat(1)]);
+        leader.master_of(&slave.name) == (Some(slave.id), 2)
+    });
 }

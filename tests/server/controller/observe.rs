@@ -44,13 +44,14 @@ fn all_conditions(node: &Node, suffix: &str) -> Vec<Peer> {
         &[alone.claim_id(), alone.heartbeat(-1), alone.elect()],
     );
     ask_all(&mut peer, &[member("unknown_epoch", 1).heartbeat(7)]);
-    peers.push(peer);
     wait_until("the failed election", PATIENCE, || {
+        ask_all(&mut peer, &[alone.heartbeat(1)]);
         node.json("/controller-groups?search=no_master")["groups"][0]["masterEpoch"] == 2
     });
     node.wait_for_groups(
         &json!({"unknown_epoch": 1, "no_master": 1, "no_failover": 1, "no_slave": 1, "ok": 1}),
     );
+    peers.push(peer);
     peers
 }
 
@@ -142,6 +143,26 @@ fn pages_metrics_and_commands_show_each_condition_of_a_group() {
                 .contains(reason)
         });
     }
+}
+
+#[test]
+fn status_names_a_stray_broker_and_its_clean_ends_the_hold() {
+    let node = Node::start(&[]);
+    let [master, slave, stray] = [1, 2, 3].map(|id| Member::new("a", id));
+    let [mut of_master, mut of_slave] = form_pair(&node, &master, &slave);
+    ask_all(&mut node.connect(), &[stray.claim_id(), stray.heartbeat(3)]);
+    let status = node.command(&["status"]).stdout;
+    let named = format!("Broker 3 at {} is ahead", stray.address);
+    assert!(
+        status.contains(&named) && status.contains("cleanBrokerMetadata -b ID"),
+        "{status}"
+    );
+    let clean = Request::new(1011)
+        .with("brokerName", "a")
+        .with("brokerControllerIdsToClean", "3");
+    ask_all(&mut of_master, &[clean, master.heartbeat(1)]);
+    drop(of_master);
+    super::outlive_master(&node, &slave, &mut of_slave);
 }
 
 #[test]

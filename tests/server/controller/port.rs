@@ -4,7 +4,7 @@ use std::net::{TcpListener, TcpStream};
 
 use super::{
     Member, NOT_LEADER, Node, body_text, field, form_pair, free_addresses, get_group, home_of,
-    leader_of, with_body,
+    leader_of, outlive_master, with_body,
 };
 use testkit::harness::{PATIENCE, Server, wait_until};
 use testkit::request::Request;
@@ -13,12 +13,10 @@ use testkit::requests::{no_route, route};
 #[test]
 fn closed_connection_of_a_master_elects_its_slave() {
     let node = Node::start(&[]);
-    let [master, _slave] = form_pair(&node, &Member::new("a", 1), &Member::new("a", 2));
+    let [master, mut slave] = form_pair(&node, &Member::new("a", 1), &Member::new("a", 2));
     assert_eq!(node.master_of("a"), (Some(1), 1));
     drop(master);
-    wait_until("the failover", PATIENCE, || {
-        node.master_of("a") == (Some(2), 2)
-    });
+    outlive_master(&node, &Member::new("a", 2), &mut slave);
     node.server
         .wait_for_log(&["master elected", "broker=\"a\"", "master=2"]);
 }
@@ -89,12 +87,10 @@ fn settings_are_listed_changed_and_stored() {
     assert!(file.ends_with("enableElectUncleanMaster=true\n"), "{file}");
 
     let (master, slave) = (Member::new("a", 1), Member::new("a", 2));
-    let [mut peer, _slave] = form_pair(&node, &master, &slave);
+    let [mut peer, mut of_slave] = form_pair(&node, &master, &slave);
     assert_eq!(peer.ask(&master.change_set(1, &[1], 2)).code, 0);
     drop(peer);
-    wait_until("an unclean election", PATIENCE, || {
-        node.master_of("a") == (Some(2), 2)
-    });
+    outlive_master(&node, &slave, &mut of_slave);
 }
 
 #[test]

@@ -21,8 +21,13 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    decode_first(bytes).map(|(value, _)| value)
+}
+
+/// Also returns the bytes behind the value. Every release ignores those that it does not expect.
+pub(super) fn decode_first<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<(T, &[u8])> {
     match bytes {
-        [FORMAT, rest @ ..] => postcard::from_bytes(rest).map_err(invalid),
+        [FORMAT, rest @ ..] => postcard::take_from_bytes(rest).map_err(invalid),
         [other, ..] => Err(io::Error::new(
             io::ErrorKind::Unsupported,
             format!("the data has format {other}, and this release of namesrv reads {FORMAT}"),
@@ -37,6 +42,13 @@ pub(super) struct Position {
     pub(super) term: u64,
     pub(super) leader: u64,
     pub(super) index: u64,
+}
+
+impl Position {
+    /// Whether no log can have both entries. Within a log, the leaders rise with the index.
+    pub(super) fn excludes(self, other: Self) -> bool {
+        self.cmp(&other) != self.index.cmp(&other.index)
+    }
 }
 
 impl From<LogId> for Position {
@@ -149,7 +161,7 @@ impl PlainEntry {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct PlainSnapshot {
-    position: Option<Position>,
+    pub(super) position: Option<Position>,
     membership_position: Option<Position>,
     membership: PlainMembership,
     is_exported: bool,

@@ -14,14 +14,16 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::format::Position;
+use super::gate::Gate;
+use super::handover::Comparison;
 use super::member::Member;
 use super::messages::{Request, Response, Stage};
 use super::network::{CallError, Poll};
 use super::options::ReplicaOptions;
 use super::plan::{Duty, Forming, two_stores};
 use super::record::{Export, Generation, JavaEnd, Offer, Phase, Record, Salvaged};
-use super::shared::Shared;
-use super::status::State;
+use super::shared::{Shared, Stored};
+use super::status::{State, Voting};
 use super::store::{Disk, FolderLock, Machine};
 use super::trouble::Trouble;
 use super::types::{Applied, Membership, invalid};
@@ -43,6 +45,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<()>) {
             Some(trouble) => shared.report(State::Failed, trouble.advice(shared.options())),
             None => shared.status.send_modify(|status| {
                 (status.state, status.is_leader, status.leader) = (State::Waiting, false, None);
+                status.voting = Voting::No;
             }),
         }
         stop_raft(&shared).await;
@@ -81,7 +84,7 @@ async fn live(
         ended: BTreeSet::new(),
         phase: Phase::Free,
     };
-    let mut record = disk.open(&folder, new.clone()).await?;
+    let mut record = disk.open(&folder, new.clone(), options.cache_bytes).await?;
     if (&record.group, &record.self_id) != (&options.group, &options.self_id) {
         if !matches!(record.phase, Phase::Free) {
             return Err(Trouble::Refused(format!(
@@ -102,7 +105,12 @@ async fn live(
         options,
         disk,
         record,
+        gate: Arc::new(Gate::new(disk.clone())),
     };
+    if disk.condition().doubt.is_some() && !matches!(node.record.phase, Phase::Member(_)) {
+        // The node may have become a member under this id since.
+        node.enter_anew(node.record.phase.clone()).await?;
+    }
     loop {
         match node.record.phase.clone() {
             Phase::Free => node.offer_java_store(None).await?,
@@ -123,6 +131,7 @@ struct Node<'a> {
     options: &'a ReplicaOptions,
     disk: &'a Disk,
     record: Record,
+    gate: Arc<Gate>,
 }
 
 impl Node<'_> {
@@ -152,6 +161,11 @@ impl Node<'_> {
     /// Gives up the Raft id, and with it every promise that was made under it.
     async fn enter_anew(&mut self, phase: Phase) -> Result<(), Trouble> {
         self.record.raft_id = random_id()?;
+        self.gate = Arc::new(Gate::new(self.disk.clone()));
+        // The write ends any doubt about the store, so peers must not see the old id any more.
+        if self.disk.condition().doubt.is_some() {
+            self.shared.current().withdraw();
+        }
         self.enter(phase).await
     }
 
@@ -240,7 +254,7 @@ impl Node<'_> {
                         log_id,
                         membership: StoredMembership::new(log_id, membership),
                         is_exported: false,
-                        groups: Groups::from_bytes(groups).map_err(invalid)?,
+                        groups: self.founding_state(&poll, groups)?,
                     };
                     let (id, java) = (random_id()?, offer.java);
                     break (Generation { id, java }, start, poll);
@@ -266,6 +280,20 @@ impl Node<'_> {
         Ok(())
     }
 
+    fn founding_state(&self, poll: &Poll, offered: &[u8]) -> io::Result<Groups> {
+        let groups = Groups::from_bytes(offered).map_err(invalid)?;
+        if groups.is_empty()
+            || self.shared.view(poll, |view| view.may_offers_be_old()) == Some(false)
+        {
+            return Ok(groups);
+        }
+        tracing::warn!(
+            "The controllers go on from a state that may lack the last changes. No slave can be \
+             elected until its master has reported it as in sync again."
+        );
+        Ok(groups.without_trust_in_sets())
+    }
+
     async fn fetch(&self, peer: &str, request: Request) -> Option<Response> {
         let timeout = self.options.transfer_timeout();
         let response = self.shared.peers.call(peer, request, timeout).await;
@@ -287,11 +315,16 @@ impl Node<'_> {
         }
         let machine = Machine::load(self.disk).await?;
         self.shared.current().machine = Some(machine.clone());
+        let stored = machine.replay_whole_log().await?;
+        let membership = stored.membership.membership();
+        self.shared.current().stored = Some(Stored {
+            disk: self.disk.clone(),
+            gate: self.gate.clone(),
+            membership: membership.clone(),
+        });
         self.shared
             .announce(&self.record, Stage::Member(generation));
-        let stored = machine.replay_whole_log().await?;
-        let poll = self.shared.poll().await;
-        let membership = stored.membership.membership();
+        let poll = self.poll_for_gate(membership).await;
         let mut duty = self.plan_duty(&poll, generation, membership, has_java_store);
         if duty == Duty::Run {
             duty = self.run_raft(generation, &machine).await?;
@@ -324,6 +357,14 @@ impl Node<'_> {
                 self.record.ended.insert(generation.id);
                 self.enter_anew(Phase::Free).await?;
             }
+            Duty::Rejoin => {
+                tracing::warn!(
+                    "the controller's store is a copy or has lost changes, so this node joins the \
+                     others anew"
+                );
+                self.disk.keep_copy(&self.options.folder()).await?;
+                self.enter_anew(Phase::Free).await?;
+            }
             Duty::Salvage => self.salvage(generation, &machine).await?,
         }
         Ok(())
@@ -346,6 +387,19 @@ impl Node<'_> {
         )))
     }
 
+    async fn poll_for_gate(&self, membership: &Membership) -> Poll {
+        let poll = self.shared.poll().await;
+        self.shared.view(&poll, |view| {
+            let mut seen = self.gate.seen();
+            seen.committed = view.committed();
+            seen.polls_without_majority = match view.has_majority(membership) {
+                true => 0,
+                false => seen.polls_without_majority.saturating_add(1),
+            };
+        });
+        poll
+    }
+
     fn plan_duty(
         &self,
         poll: &Poll,
@@ -362,7 +416,8 @@ impl Node<'_> {
     /// Takes part in Raft until an export is applied or the node has another duty.
     async fn run_raft(&self, generation: Generation, machine: &Machine) -> Result<Duty, Trouble> {
         let (peers, id) = (&self.shared.peers, self.record.raft_id);
-        let member = Arc::new(Member::start(peers, id, generation, self.disk, machine).await?);
+        let member = Member::start(peers, id, generation, self.disk, machine, self.gate.clone());
+        let member = Arc::new(member.await?);
         self.shared.current().member = Some(member.clone());
         let interval = self.options.time_unit;
         let watch_raft = async {
@@ -380,13 +435,26 @@ impl Node<'_> {
             Ok(Duty::Run)
         };
         let watch_peers = async {
+            let (mut comparison, mut pause) = (Comparison::default(), interval);
             loop {
-                sleep(2 * interval).await;
-                let poll = self.shared.poll().await;
+                sleep(pause).await;
+                let poll = self.poll_for_gate(&member.membership()).await;
                 match self.plan_duty(&poll, generation, &member.membership(), false) {
                     Duty::Run => member.admit(&poll).await,
                     other => return other,
                 }
+                comparison
+                    .hand_over_if_due(self.shared, &member, &poll)
+                    .await;
+                // A node that is being replaced should vote before the next one is stopped.
+                let missing = self.shared.view(&poll, |view| {
+                    view.missing_voters(&member.membership()).len()
+                });
+                pause = if missing == Some(0) {
+                    2 * interval
+                } else {
+                    interval / 2
+                };
             }
         };
         let duty = tokio::select! {

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{
     ChangeMembers, Config, Instant as _, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy,
 };
-use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, timeout};
+use tokio::sync::Mutex;
+use tokio::time::{error::Elapsed, timeout};
 
+use super::gate::Gate;
 use super::messages::{RaftCall, Response};
 use super::network::{Network, Peers, Poll, Raft, deliver};
 use super::options::ReplicaOptions;
@@ -31,9 +33,7 @@ pub(super) struct Member {
     pub(super) generation: Generation,
     options: Arc<ReplicaOptions>,
     machine: Machine,
-    /// With pre-vote, a follower keeps its leader's vote until another is elected. Only this time
-    /// shows that the leader is gone.
-    heard_leader_at: watch::Sender<Option<Instant>>,
+    pub(super) gate: Arc<Gate>,
     /// Two changes of the voters must not interleave.
     changing_voters: Mutex<()>,
 }
@@ -45,11 +45,13 @@ impl Member {
         generation: Generation,
         disk: &Disk,
         machine: &Machine,
+        gate: Arc<Gate>,
     ) -> io::Result<Self> {
         let config = Arc::new(config(&peers.options).validate().map_err(invalid)?);
         let network = Network {
             peers: peers.clone(),
             generation: generation.id,
+            gate: gate.clone(),
         };
         let raft = Raft::new(raft_id, config, network, Log(disk.clone()), machine.clone());
         Ok(Self {
@@ -58,7 +60,7 @@ impl Member {
             generation,
             options: peers.options.clone(),
             machine: machine.clone(),
-            heard_leader_at: watch::Sender::new(None),
+            gate,
             changing_voters: Mutex::new(()),
         })
     }
@@ -94,24 +96,52 @@ impl Member {
         if self.is_leader() {
             return Some(self.options.self_id.clone());
         }
-        let heard_at = *self.heard_leader_at.borrow();
+        let heard_at = self.gate.seen().heard_leader_at;
         heard_at.filter(|at| at.elapsed() < self.options.lease())?;
         let metrics = self.metrics();
         let leader = metrics.current_leader.filter(|id| *id != self.raft_id)?;
         metrics.membership_config.get_node(&leader).cloned()
     }
 
+    /// Whether this node leads, or has lately had all committed entries.
+    pub(super) fn keeps_up(&self) -> bool {
+        let caught_up_at = self.gate.seen().caught_up_at;
+        self.is_leader() || caught_up_at.is_some_and(|at| at.elapsed() < self.options.lease())
+    }
+
     pub(super) async fn deliver(&self, call: RaftCall) -> io::Result<Response> {
+        self.gate.check_incoming(&call).map_err(invalid)?;
+        let is_complete = matches!(&call, RaftCall::Append { previous, entries, committed, .. }
+            if entries.last().map(|entry| entry.position).or(*previous) >= *committed);
+        let arrived_at = Instant::now();
         let response = deliver(&self.raft, call).await?;
+        let mut seen = self.gate.seen();
         if matches!(response, Response::Appended | Response::Conflict) {
-            self.heard_leader_at.send_replace(Some(Instant::now()));
+            seen.heard_leader_at = Some(Instant::now());
+        }
+        if is_complete && matches!(response, Response::Appended) {
+            seen.caught_up_at = seen.caught_up_at.max(Some(arrived_at));
         }
         Ok(response)
     }
 
+    /// Whoever gives up on a commit tells no broker of it, so a leader allows for slow disks.
+    async fn await_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Elapsed> {
+        let mut work = pin!(work);
+        let mut result = timeout(self.options.commit_timeout(), &mut work).await;
+        let overdue_since = Instant::now();
+        while result.is_err()
+            && self.metrics().state == ServerState::Leader
+            && overdue_since.elapsed() + self.options.time_unit < self.gate.disk_allowance()
+        {
+            result = timeout(self.options.time_unit, &mut work).await;
+        }
+        result
+    }
+
     pub(super) async fn confirm(&self) -> Result<Groups, NotLeader> {
         let confirmed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        let confirmed = timeout(self.options.commit_timeout(), confirmed).await;
+        let confirmed = self.await_majority(confirmed).await;
         let applied = self.machine.applied();
         match confirmed {
             Ok(Ok(_)) if !applied.is_exported => Ok(applied.groups.clone()),
@@ -124,7 +154,7 @@ impl Member {
             return Err(CommitError::NotLeader);
         }
         let written = self.raft.client_write(command);
-        match timeout(self.options.commit_timeout(), written).await {
+        match self.await_majority(written).await {
             Ok(Ok(response)) => match response.data {
                 Outcome::Done => Ok(()),
                 Outcome::Outdated => Err(CommitError::Outdated),
@@ -135,14 +165,21 @@ impl Member {
         }
     }
 
-    /// Takes one step towards making a voter of each listed peer that has joined this generation.
-    /// A step that fails is taken again after the next poll.
+    /// Makes a voter of each listed peer that has joined this generation and catches up at once. A step
+    /// that fails or must wait is taken after the next poll.
     pub(super) async fn admit(&self, poll: &Poll) {
         let _changing = self.changing_voters.lock().await;
-        if self.is_leader()
-            && let Some(change) = self.next_admission(poll)
-        {
-            let _ = self.change(change).await;
+        let mut metrics = self.raft.metrics();
+        let mut next = self.next_admission(poll);
+        while let Some(change) = next.filter(|_| self.is_leader()) {
+            if self.change(change).await.is_err() {
+                return;
+            }
+            let next_step = async {
+                while self.next_admission(poll).is_none() && metrics.changed().await.is_ok() {}
+            };
+            let _ = timeout(self.options.time_unit, next_step).await;
+            next = self.next_admission(poll);
         }
     }
 
@@ -155,7 +192,7 @@ impl Member {
         }
         let voters: BTreeSet<_> = membership.voter_ids().collect();
         poll.iter().find_map(|(peer, standing)| {
-            let standing = standing.as_ref().ok()?;
+            let standing = standing.as_ref().ok().filter(|it| it.doubt().is_none())?;
             let id = standing.raft_id;
             if standing.stage.generation() != Some(self.generation) || voters.contains(&id) {
                 return None;
@@ -197,7 +234,7 @@ impl Member {
 
     async fn change(&self, change: ChangeMembers<u64, String>) -> Result<(), String> {
         let changed = self.raft.change_membership(change, false);
-        match timeout(self.options.commit_timeout(), changed).await {
+        match self.await_majority(changed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
                 Err(error.to_string())
@@ -218,21 +255,17 @@ fn config(options: &ReplicaOptions) -> Config {
     let (unit, lease) = (ms(options.time_unit), ms(options.lease()));
     Config {
         cluster_name: options.group.clone(),
-        // This is also the time within which a follower must respond to a heartbeat.
         heartbeat_interval: 2 * unit,
         // A follower waits for the maximum, which is also the lease, and then for a random time.
         election_timeout_min: lease / 2,
         election_timeout_max: lease,
         enable_pre_vote: Some(true),
-        // A leader without a majority pauses its heartbeats, so that its last followers can vote.
-        // In a group of three, one follower makes a majority, and a pause would only turn each
-        // stall into an election.
-        quorum_loss_probe_interval: (options.peers.len() > 3).then_some(2 * lease),
         // A restarted leader does not know what is committed, and must win an election.
         enable_leader_restore: Some(false),
-        // Otherwise the leader panics when a follower's disk was restored from a backup.
+        // Otherwise the leader would never repair a follower whose disk has gone back in time. This
+        // does not make such a follower safe: the seal and the gate keep it from electing anyone.
         allow_log_reversion: Some(true),
-        backoff: format!("{unit}ms {unit}ms {unit}ms"),
+        backoff: Some(format!("{unit}ms {unit}ms {unit}ms")),
         install_snapshot_timeout: ms(options.transfer_timeout()),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: SNAPSHOT_ENTRIES / 5,

@@ -1,6 +1,7 @@
 //! The messages between controllers. The rules of `format` apply.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +59,18 @@ pub(super) enum RaftCall {
         vote: PlainVote,
         snapshot: PlainSnapshot,
     },
+    /// The leader asks the node `to` to take over. 0.2.0 refuses this call and the next.
+    HandOver {
+        vote: PlainVote,
+        to: u64,
+        last: Option<Position>,
+    },
+    /// That node asks for votes, although the lease of `leader` has not run out.
+    TakeOver {
+        vote: PlainVote,
+        last: Option<Position>,
+        leader: PlainVote,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -91,6 +104,42 @@ pub(super) struct Standing {
     pub(super) exported: Option<u64>,
     /// The nodes whose data the operator has declared gone, by a command to this node.
     pub(super) gone: BTreeSet<String>,
+    /// Follows the encoded response, where 0.2.0 ignores it. Only members of later releases send it.
+    #[serde(skip)]
+    pub(super) vitals: Option<Vitals>,
+    /// How long the poll has waited for this response.
+    #[serde(skip)]
+    pub(super) round_trip: Duration,
+}
+
+impl Standing {
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        self.vitals?.doubt
+    }
+}
+
+/// How well a member could lead, and whether its store can be trusted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Vitals {
+    pub(super) is_voter: bool,
+    pub(super) heard_brokers: usize,
+    /// The time of a write, plus that of a round trip to a majority. `None` without a majority.
+    pub(super) delay: Option<Duration>,
+    /// `delay` shows a slow disk only after its second write.
+    pub(super) last_write_time: Duration,
+    pub(super) committed: Option<Position>,
+    pub(super) doubt: Option<Doubt>,
+    /// It has met a leader that lacks the entry `committed`.
+    pub(super) has_diverged: bool,
+}
+
+/// Why a store may have forgotten entries and votes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Doubt {
+    /// Its files are copies, of unknown age.
+    Copied,
+    /// It lacks commits that it has acknowledged.
+    Reverted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

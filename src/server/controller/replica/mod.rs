@@ -5,6 +5,8 @@
 //! runs Raft in between. `record` lists the phases of a node.
 
 mod format;
+mod gate;
+mod handover;
 mod life;
 mod member;
 mod messages;
@@ -26,10 +28,11 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::controller::{Batch, Groups};
+use messages::{Response, Standing};
 use network::Peers;
 pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
 use shared::Shared;
-pub(crate) use status::{CommitError, NotLeader, Role, State, Status};
+pub(crate) use status::{CommitError, NotLeader, Role, State, Status, Voting};
 use types::Command;
 
 /// The replica stops when its last handle is dropped.
@@ -76,7 +79,27 @@ impl Replica {
 
     /// Responds to a message that another controller gave to its [`PeerLink`].
     pub(crate) async fn handle(&self, message: &[u8]) -> Vec<u8> {
-        format::encode(&requests::respond(&self.shared, message).await)
+        let response = requests::respond(&self.shared, message).await;
+        let mut bytes = format::encode(&response);
+        if let Ok(Response::Standing(Standing {
+            vitals: Some(vitals),
+            ..
+        })) = &response
+        {
+            bytes.extend(format::encode(vitals));
+        }
+        bytes
+    }
+
+    /// The leadership moves away from a node that hears far fewer brokers than another.
+    pub(crate) fn set_heard_brokers(&self, count: usize) {
+        self.shared.current().heard_brokers = count;
+    }
+
+    /// Lets a joining peer become a voter, and hands the leadership over. Messages of peers must still
+    /// arrive meanwhile.
+    pub(crate) async fn prepare_stop(&self) {
+        handover::prepare_stop(&self.shared).await;
     }
 
     /// Stops all controllers, and waits until this one has written Java's store. Both texts are for

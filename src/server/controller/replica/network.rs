@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 
-use super::format::{PlainEntry, PlainSnapshot, decode, encode};
+use super::format::{PlainEntry, PlainSnapshot, decode, decode_first, encode};
+use super::gate::Gate;
 use super::messages::{Envelope, RaftCall, Request, Response, Standing};
 use super::options::{PeerLink, ReplicaOptions};
 use super::store::Machine;
@@ -28,7 +30,8 @@ pub(super) type Poll = BTreeMap<String, Result<Standing, CallError>>;
 #[error("{reason}")]
 pub(super) struct CallError {
     pub(super) reason: String,
-    /// A controller runs at the peer's address, although it may be Java's.
+    /// A controller runs at the peer's address, although it may be Java's. A peer that cannot be asked yet
+    /// counts as running too.
     pub(super) has_responded: bool,
 }
 
@@ -43,10 +46,13 @@ impl CallError {
 
 impl From<io::Error> for CallError {
     fn from(error: io::Error) -> Self {
-        use io::ErrorKind::{InvalidData, PermissionDenied, Unsupported};
+        use io::ErrorKind::{InvalidData, PermissionDenied, Unsupported, WouldBlock};
         Self {
             reason: error.to_string(),
-            has_responded: matches!(error.kind(), InvalidData | PermissionDenied | Unsupported),
+            has_responded: matches!(
+                error.kind(),
+                InvalidData | PermissionDenied | Unsupported | WouldBlock
+            ),
         }
     }
 }
@@ -75,15 +81,24 @@ impl Peers {
             to: peer.to_owned(),
             request,
         });
-        let response = self.link.call(peer, message, timeout).await?;
-        decode::<Result<_, _>>(&response)?.map_err(CallError::refusal)
+        let start = Instant::now();
+        let bytes = self.link.call(peer, message, timeout).await?;
+        let (mut response, rest) = decode_first::<Result<_, _>>(&bytes)?;
+        if let Ok(Response::Standing(standing)) = &mut response {
+            (standing.vitals, standing.round_trip) = (decode(rest).ok(), start.elapsed());
+        }
+        response.map_err(CallError::refusal)
     }
 
     pub(super) async fn poll(&self) -> Poll {
+        self.poll_within(self.options.lease()).await
+    }
+
+    pub(super) async fn poll_within(&self, timeout: Duration) -> Poll {
         let others = self.options.peers.iter();
         let others = others.filter(|id| **id != self.options.self_id);
         let calls = others.map(|id| async move {
-            let standing = match self.call(id, Request::Standing, self.options.lease()).await {
+            let standing = match self.call(id, Request::Standing, timeout).await {
                 Ok(Response::Standing(standing)) => Ok(standing),
                 Ok(_) => Err(CallError::refusal(UNEXPECTED.to_owned())),
                 Err(error) => Err(error),
@@ -98,6 +113,7 @@ impl Peers {
 pub(super) struct Network {
     pub(super) peers: Peers,
     pub(super) generation: u64,
+    pub(super) gate: Arc<Gate>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -120,14 +136,24 @@ pub(super) struct Client {
 
 impl Client {
     async fn call(&self, call: RaftCall) -> Result<Response, Unreachable<Types>> {
+        self.network
+            .gate
+            .check_outgoing(&call)
+            .map_err(unreachable)?;
         let peers = &self.network.peers;
         // openraft proposes one heartbeat interval for an append, which is too short for a sync.
         let timeout = match &call {
             RaftCall::Install { .. } => peers.options.transfer_timeout(),
             RaftCall::Append { entries, .. } if !entries.is_empty() => {
-                peers.options.commit_timeout()
+                peers.options.commit_timeout() + self.network.gate.disk_allowance()
             }
-            RaftCall::Append { .. } | RaftCall::Vote { .. } => peers.options.lease(),
+            RaftCall::Vote {
+                is_pre_vote: false, ..
+            }
+            | RaftCall::TakeOver { .. } => peers.options.transfer_timeout(),
+            RaftCall::Append { .. } | RaftCall::Vote { .. } | RaftCall::HandOver { .. } => {
+                peers.options.lease()
+            }
         };
         let request = Request::Raft {
             generation: self.network.generation,
@@ -143,10 +169,14 @@ impl Client {
         request: VoteRequest<Types>,
         is_pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let call = RaftCall::Vote {
-            vote: request.vote.into(),
-            last: request.last_log_id.map(Into::into),
-            is_pre_vote,
+        let (vote, last) = (request.vote.into(), request.last_log_id.map(Into::into));
+        let call = match request.leadership_transfer_from.map(Into::into) {
+            Some(leader) => RaftCall::TakeOver { vote, last, leader },
+            None => RaftCall::Vote {
+                vote,
+                last,
+                is_pre_vote,
+            },
         };
         match self.call(call).await? {
             Response::Voted {
@@ -174,22 +204,40 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let previous = request.prev_log_id;
+        let last = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(previous);
         let call = RaftCall::Append {
             vote: request.vote.into(),
             previous: request.prev_log_id.map(Into::into),
             entries: request.entries.into_iter().map(PlainEntry::new).collect(),
             committed: request.leader_commit.map(Into::into),
         };
-        Ok(match self.call(call).await? {
-            Response::Appended => AppendEntriesResponse::Success,
-            Response::AppendedUpTo(last) => {
-                AppendEntriesResponse::PartialSuccess(last.map(Into::into))
-            }
-            Response::Conflict => AppendEntriesResponse::Conflict,
-            Response::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
+        Ok(match (self.call(call).await?, previous) {
+            (Response::Appended, _) => Ok(last),
+            (Response::AppendedUpTo(last), _) => Ok(last.map(Into::into)),
+            (Response::Conflict, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+            (Response::HigherVote(vote), _) => Err(AppendError::HigherVote(vote.into())),
             _ => return Err(unreachable(UNEXPECTED).into()),
         })
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let call = RaftCall::HandOver {
+            vote: (*request.from_leader()).into(),
+            to: *request.to_node_id(),
+            last: request.last_log_id().copied().map(Into::into),
+        };
+        self.call(call).await?;
+        Ok(Ok(()))
     }
 
     async fn vote(
@@ -246,12 +294,9 @@ pub(super) async fn deliver(raft: &Raft, call: RaftCall) -> io::Result<Response>
                 leader_commit: committed.map(Into::into),
             };
             Ok(match raft.append_entries(request).await.map_err(invalid)? {
-                AppendEntriesResponse::Success => Response::Appended,
-                AppendEntriesResponse::PartialSuccess(last) => {
-                    Response::AppendedUpTo(last.map(Into::into))
-                }
-                AppendEntriesResponse::Conflict => Response::Conflict,
-                AppendEntriesResponse::HigherVote(vote) => Response::HigherVote(vote.into()),
+                Ok(_) => Response::Appended,
+                Err(AppendError::Conflict { .. }) => Response::Conflict,
+                Err(AppendError::HigherVote(vote)) => Response::HigherVote(vote.into()),
             })
         }
         RaftCall::Vote {
@@ -265,17 +310,31 @@ pub(super) async fn deliver(raft: &Raft, call: RaftCall) -> io::Result<Response>
             } else {
                 raft.vote(request).await
             };
-            let response = response.map_err(invalid)?;
-            Ok(Response::Voted {
-                vote: response.vote.into(),
-                last: response.last_log_id.map(Into::into),
-                is_granted: response.vote_granted,
-            })
+            Ok(voted(&response.map_err(invalid)?))
+        }
+        RaftCall::TakeOver { vote, last, leader } => {
+            let mut request = VoteRequest::new(vote.into(), last.map(Into::into));
+            request.leadership_transfer_from = Some(leader.into());
+            Ok(voted(&raft.vote(request).await.map_err(invalid)?))
+        }
+        RaftCall::HandOver { vote, to, last } => {
+            let request = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
+            let response = raft.handle_transfer_leader(request).await;
+            response.map_err(invalid)?.map_err(invalid)?;
+            Ok(Response::Done)
         }
         RaftCall::Install { vote, snapshot } => {
             let snapshot = snapshot.restore()?.into_snapshot();
             let response = raft.install_full_snapshot(vote.into(), snapshot).await;
             Ok(Response::Installed(response.map_err(invalid)?.vote.into()))
         }
+    }
+}
+
+fn voted(response: &VoteResponse<Types>) -> Response {
+    Response::Voted {
+        vote: response.vote.into(),
+        last: response.last_log_id.map(Into::into),
+        is_granted: response.vote_granted,
     }
 }

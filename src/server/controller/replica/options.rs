@@ -26,6 +26,8 @@ pub(crate) struct ReplicaOptions {
     pub(crate) store_path: PathBuf,
     /// `mappedFileSize`, for the store that an export writes.
     pub(crate) mapped_file_size: u64,
+    /// The memory for pages of the store.
+    pub(crate) cache_bytes: usize,
     /// All timeouts are multiples of this time. Only tests change [`TIME_UNIT`].
     pub(crate) time_unit: Duration,
 }

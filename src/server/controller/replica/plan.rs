@@ -6,10 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::messages::{Stage, Standing};
+use super::format::Position;
+use super::messages::{Doubt, Stage, Standing};
 use super::network::{CallError, Poll};
 use super::options::ReplicaOptions;
 use super::record::{Generation, Offer};
+use super::status::Voting;
 use super::types::Membership;
 
 const DROP_PEER: &str = "`namesrv controller drop-peer ID`";
@@ -43,6 +45,8 @@ pub(super) enum Duty {
     },
     /// The generation has ended without this node.
     GiveUp,
+    /// The store is in doubt, and the others are a majority without it.
+    Rejoin,
     /// Offer the log to a new generation.
     Salvage,
 }
@@ -127,6 +131,40 @@ impl View<'_> {
             Ok(_) if matches!(self.own.stage, Stage::Free(_)) => Forming::Prepare,
             Ok(step) => step,
         }
+    }
+
+    /// Whether the next node may be replaced while this one is in no generation.
+    pub(super) fn voting_while_forming(&self) -> Voting {
+        let Some(offer) = self.own.stage.offer() else {
+            return Voting::No;
+        };
+        let is_empty = |node: &Standing| node.stage.offer() == Some(Offer::default());
+        // A peer that refuses runs Java's controller, or does not know this node's address yet.
+        let may_have_state = |id: &String| {
+            self.refusal(id).is_some() || self.standing(id).is_some_and(|node| !is_empty(node))
+        };
+        if self
+            .nodes()
+            .any(|(_, node)| self.living_generation(node).is_some())
+        {
+            Voting::No
+        } else if offer.has_state() {
+            Voting::AwaitsPeers
+        } else if self.own.peers.iter().any(may_have_state) {
+            Voting::No
+        } else {
+            Voting::InNewGroup
+        }
+    }
+
+    /// Whether a majority could have committed changes that no offer has.
+    pub(super) fn may_offers_be_old(&self) -> bool {
+        let offers = || self.nodes().filter_map(|(_, node)| node.stage.offer());
+        let (listed, holders) = (
+            self.own.peers.len(),
+            offers().filter(Offer::has_state).count(),
+        );
+        offers().any(|offer| offer.salvaged.is_some()) || listed - holders > listed / 2
     }
 
     fn plan_founding(&self) -> Result<Forming, String> {
@@ -255,7 +293,67 @@ impl View<'_> {
         if strangers.len() * 2 >= self.own.peers.len() {
             return Duty::Halt(separate_groups(strangers));
         }
-        Duty::Run
+        let diverged = self.ids_where(|node| {
+            node.stage == self.own.stage && node.vitals.is_some_and(|its| its.has_diverged)
+        });
+        if !diverged.is_empty() {
+            return Duty::Halt(format!(
+                "A leader lacks changes that {} knows to be committed, so a node was restored from \
+                 an old copy. The controllers elect no master from either state. Keep the one node \
+                 with the newest state. Stop the others, move their folders namesrv-ID away, run \
+                 {DROP_PEER} for each of them, and start them again.",
+                list(diverged)
+            ));
+        }
+        self.own
+            .doubt()
+            .map_or(Duty::Run, |doubt| self.plan_recovery(doubt))
+    }
+
+    /// A store that may have forgotten entries or votes never votes again under its Raft id.
+    fn plan_recovery(&self, doubt: Doubt) -> Duty {
+        let sound = self.ids_where(|node| {
+            node.stage == self.own.stage
+                && node
+                    .vitals
+                    .is_none_or(|its| its.is_voter && its.doubt.is_none())
+        });
+        if sound.len() > self.own.peers.len() / 2 {
+            return Duty::Rejoin;
+        }
+        let (id, folder) = (&self.options.self_id, self.options.folder());
+        let fault = match doubt {
+            Doubt::Copied => "is a copy, which may be old",
+            Doubt::Reverted => "has lost changes, through damage or a restore",
+        };
+        let is_awaited = |id: &&String| self.standing(id).is_none() && !self.is_gone(id);
+        let awaited: Vec<_> = self.own.peers.iter().filter(is_awaited).collect();
+        let remedy = if !awaited.is_empty() {
+            format!(
+                "The controller waits for {}, which may have a newer state. For a node that is gone \
+                 for good, run {DROP_PEER}.",
+                list(awaited)
+            )
+        } else if doubt == Doubt::Reverted && !self.is_gone(id) {
+            format!(
+                "Check the disk. To go on from the newest state that is left, run `namesrv \
+                 controller drop-peer {id}`."
+            )
+        } else {
+            return Duty::Salvage;
+        };
+        Duty::Halt(format!(
+            "The store in {} {fault}. {remedy}",
+            folder.display()
+        ))
+    }
+
+    /// The last entry that a member of this node's generation knows to be committed.
+    pub(super) fn committed(&self) -> Option<Position> {
+        let members = self
+            .nodes()
+            .filter(|(_, node)| node.stage == self.own.stage);
+        members.filter_map(|(_, node)| node.vitals?.committed).max()
     }
 
     /// The members of other generations that go on.
@@ -264,7 +362,8 @@ impl View<'_> {
     }
 
     fn is_present(&self, raft_id: u64) -> bool {
-        self.nodes().any(|(_, node)| node.raft_id == raft_id)
+        self.nodes()
+            .any(|(_, node)| node.raft_id == raft_id && node.doubt().is_none())
     }
 
     /// The nodes that do not respond, or no longer have the store with which they voted.
@@ -290,6 +389,7 @@ impl View<'_> {
         if !has_leader && !self.has_majority(membership) {
             let with_reason = missing.iter().map(|id| match self.poll.get(*id) {
                 Some(Err(reason)) => format!("{id} ({reason})"),
+                Some(Ok(node)) if node.doubt().is_some() => format!("{id} (its store may be old)"),
                 _ if self.own.peers.contains(*id) => format!("{id} (it has lost its store)"),
                 _ => format!("{id} (it is not in controllerDLegerPeers)"),
             });

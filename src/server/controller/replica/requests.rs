@@ -164,7 +164,7 @@ fn still_responds(id: &str) -> String {
 pub(super) async fn drop_peer(shared: &Shared, id: &str) -> Result<String, String> {
     let poll = shared.peers.poll().await;
     let member = shared.member();
-    let membership = member.as_ref().map(|member| member.membership());
+    let membership = shared.current().membership();
     let known = membership.as_ref().map(|membership| ids_of(membership, id));
     if known.unwrap_or_default().is_empty() && !shared.options().peers.iter().any(|peer| peer == id)
     {

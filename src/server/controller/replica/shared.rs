@@ -2,17 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::gate::Gate;
 use super::member::{Member, ids_of};
-use super::messages::{Stage, Standing};
+use super::messages::{Stage, Standing, Vitals};
 use super::network::{Peers, Poll};
 use super::options::ReplicaOptions;
 use super::plan::{ELECTING, View};
 use super::record::{Export, Phase, Record};
-use super::status::{PeerStatus, Role, State, Status};
-use super::store::Machine;
+use super::status::{PeerStatus, Role, State, Status, Voting};
+use super::store::{Disk, Machine};
 use super::types::Membership;
 
 const OPENING: &str = "The controller is opening its store. If that takes more than a few \
@@ -26,7 +28,7 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 pub(super) struct Current {
-    /// `None` while the store is not usable. Its field `gone` is filled in by `standing()`.
+    /// `None` while the store is not usable. `standing()` fills in `gone` and `vitals`.
     standing: Option<Standing>,
     /// The declarations of `drop-peer`. They last until this node is in a group with a leader.
     pub(super) gone: BTreeSet<String>,
@@ -34,13 +36,55 @@ pub(super) struct Current {
     pub(super) export: Option<Export>,
     pub(super) machine: Option<Machine>,
     pub(super) member: Option<Arc<Member>>,
+    pub(super) stored: Option<Stored>,
+    pub(super) heard_brokers: usize,
+}
+
+/// What a member has even while it stays out of Raft.
+pub(super) struct Stored {
+    pub(super) disk: Disk,
+    pub(super) gate: Arc<Gate>,
+    pub(super) membership: Membership,
 }
 
 impl Current {
     pub(super) fn standing(&self) -> Option<Standing> {
         let gone = self.gone.clone();
         let standing = self.standing.clone()?;
-        Some(Standing { gone, ..standing })
+        let vitals = self.vitals(standing.raft_id);
+        Some(Standing {
+            gone,
+            vitals,
+            ..standing
+        })
+    }
+
+    pub(super) fn membership(&self) -> Option<Membership> {
+        let running = self.member.as_ref().map(|member| member.membership());
+        running.or_else(|| Some(self.stored.as_ref()?.membership.clone()))
+    }
+
+    fn vitals(&self, raft_id: u64) -> Option<Vitals> {
+        let (stored, membership) = (self.stored.as_ref()?, self.membership()?);
+        let (disk, voters) = (
+            stored.disk.condition(),
+            membership.get_joint_config().first()?,
+        );
+        let peers = self.poll.values().flatten();
+        let peers = peers.filter(|peer| voters.contains(&peer.raft_id));
+        let mut round_trips: Vec<_> = peers.map(|peer| peer.round_trip).collect();
+        round_trips.push(Duration::ZERO);
+        round_trips.sort_unstable();
+        let to_majority = round_trips.get(voters.len() / 2);
+        Some(Vitals {
+            is_voter: voters.contains(&raft_id),
+            heard_brokers: self.heard_brokers,
+            delay: to_majority.map(|time| *time + disk.usual_write_time),
+            last_write_time: disk.last_write_time,
+            committed: disk.committed,
+            doubt: disk.doubt,
+            has_diverged: stored.gate.seen().has_diverged,
+        })
     }
 
     /// Withdraws everything that was read from the store.
@@ -48,6 +92,7 @@ impl Current {
         self.standing = None;
         self.export = None;
         self.machine = None;
+        self.stored = None;
         self.poll.clear();
     }
 }
@@ -92,7 +137,10 @@ impl Shared {
             ended: record.ended.clone(),
             exported: export.as_ref().map(|export| export.generation),
             gone: BTreeSet::new(),
+            vitals: None,
+            round_trip: Duration::ZERO,
         });
+        current.stored.take_if(|_| stage.generation().is_none());
         current.export = export;
     }
 
@@ -114,11 +162,13 @@ impl Shared {
 
     /// Publishes the status of a node that does not take part in Raft.
     pub(super) fn report(&self, state: State, advice: String) {
-        let peers = peer_statuses(self.options(), &self.current().poll, &Membership::default());
+        let poll = self.current().poll.clone();
+        let voting = self.view(&poll, |view| view.voting_while_forming());
         self.publish(Status {
             state,
             advice: Some(advice),
-            peers,
+            peers: peer_statuses(self.options(), &poll, &Membership::default()),
+            voting: voting.unwrap_or_default(),
             ..Status::default()
         });
     }
@@ -132,13 +182,24 @@ impl Shared {
         let advice = self.view(&poll, |view| {
             view.advise(member.generation, &membership, leader.is_some())
         });
+        let has_majority = self.view(&poll, |view| view.has_majority(&membership)) == Some(true);
         let own = self.current().standing();
         poll.extend(own.map(|own| (self.options().self_id.clone(), Ok(own))));
         let shown = match leader {
             Some(_) => member.committed_membership(),
             None => membership,
         };
+        let configs = shown.get_joint_config();
+        let is_first_election = member.metrics().last_applied.is_none_or(|id| id.index == 0)
+            && member.gate.seen().committed.is_none();
+        let voting = match leader {
+            _ if !configs.iter().all(|set| set.contains(&member.raft_id)) => Voting::No,
+            Some(_) if member.keeps_up() => Voting::Yes,
+            None if !has_majority || is_first_election => Voting::AwaitsPeers,
+            _ => Voting::No,
+        };
         self.publish(Status {
+            voting,
             state: State::Running,
             advice: advice.flatten(),
             is_leader: leader.as_ref() == Some(&self.options().self_id),
@@ -201,7 +262,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use std::collections::BTreeMap;
-    use std::time::Duration;
 
     use super::*;
 
@@ -213,6 +273,7 @@ mod tests {
             peers: nodes.values().cloned().collect(),
             store_path: "unused".into(),
             mapped_file_size: 1 << 20,
+            cache_bytes: 1 << 20,
             time_unit: Duration::from_millis(40),
         };
         let configs = configs.iter().map(|ids| ids.iter().copied().collect());

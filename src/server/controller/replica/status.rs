@@ -13,6 +13,20 @@ pub(crate) struct Status {
     pub(crate) term: u64,
     /// The listed peers including this node, then the voters that are no longer listed.
     pub(crate) peers: Vec<PeerStatus>,
+    pub(crate) voting: Voting,
+}
+
+/// Whether a rollout may go on to the next node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Voting {
+    /// The node is starting, joining a group or catching up, or cannot use its store.
+    #[default]
+    No,
+    /// The node has no state, and has found no peer with any.
+    InNewGroup,
+    /// The node has its state, and the group needs more nodes before it can have a leader.
+    AwaitsPeers,
+    Yes,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

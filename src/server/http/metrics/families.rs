@@ -136,6 +136,10 @@ families! {
         "Voters that respond to this controller, including itself.";
     CONTROLLER_QUORUM: GAUGE, "rocketmq_controller_quorum", &[],
         "Voters that must store a change before it takes effect.";
+    CONTROLLER_VOTING: GAUGE, "rocketmq_controller_voting", &[],
+        "1 while /votingz succeeds: this controller votes and keeps up, or waits for its group to form.";
+    CONTROLLER_ELECTIONS_PAUSED: GAUGE, "rocketmq_controller_elections_paused", &[],
+        "1 while electMasterMaxRetryCount pauses the elections on this controller.";
     CONTROLLER_GROUPS: GAUGE, "rocketmq_controller_groups", &["health"],
         "Broker names, by health. unknown_epoch: the store is missing or outdated. no_master: the \
          master is gone or silent. no_failover: no living slave is in sync. no_slave: the master is \

@@ -38,7 +38,7 @@ fn explain(group: &GroupReport) -> Option<String> {
     if GroupHealth::of(group) <= GroupHealth::NoMaster {
         return Some(format!(
             "The controller about {name}: {}",
-            group.trouble.as_ref()?
+            group.explanation()?
         ));
     }
     let master = group

@@ -24,10 +24,10 @@ fn with_master(name: &str, more: impl IntoIterator<Item = Request>) -> Vec<Reque
 fn cases() -> [Case; 11] {
     let first = |name| claim(name, 1, 0);
     let far_ahead = [
-        heartbeat("offset", 2, 1, 3 << 30),
-        heartbeat("offset", 3, 1, 0),
         // The master's heartbeat expires within a millisecond.
         heartbeat("offset", 1, 1, 0).with("heartbeatTimeoutMills", "-1"),
+        heartbeat("offset", 2, 1, 3 << 30),
+        heartbeat("offset", 3, 1, 0),
     ];
     [
         (

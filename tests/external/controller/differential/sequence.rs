@@ -59,7 +59,8 @@ pub(super) struct Sequence<'a> {
     rng: Rng,
     outcomes: &'a mut BTreeMap<(i32, i32), u64>,
     state: State,
-    connected: BTreeSet<i64>,
+    /// The last heartbeat on each open connection.
+    connected: BTreeMap<i64, Request>,
     steps: Vec<String>,
 }
 
@@ -76,7 +77,7 @@ impl<'a> Sequence<'a> {
             rng,
             outcomes,
             state: State::default(),
-            connected: BTreeSet::new(),
+            connected: BTreeMap::new(),
             steps: Vec::new(),
         }
     }
@@ -98,7 +99,7 @@ impl<'a> Sequence<'a> {
         }
         // Without the group, the closes cause no election.
         self.ask(0, &clean(&self.name, "", true));
-        for id in &self.connected {
+        for id in self.connected.keys() {
             self.sides.iter_mut().for_each(|side| side.close(*id));
         }
         done
@@ -200,10 +201,13 @@ impl<'a> Sequence<'a> {
     }
 
     fn heartbeat(&mut self, id: i64) {
-        let epoch = (self.state.epochs[0] - self.rng.below(3) as i64).max(-1);
+        // A broker stores no epoch that had no master.
+        let newest = self.state.epochs[0] - i64::from(self.state.master.is_none());
+        let epoch = (newest - self.rng.below(3) as i64).max(-1);
         let offset = self.rng.below(3) * 1000;
-        self.connected.insert(id);
-        self.ask(id, &heartbeat(&self.name, id, epoch, offset));
+        let heartbeat = heartbeat(&self.name, id, epoch, offset);
+        self.ask(id, &heartbeat);
+        self.connected.insert(id, heartbeat);
     }
 
     fn change_set(&mut self, id: i64) -> Request {
@@ -235,6 +239,13 @@ impl<'a> Sequence<'a> {
         for (side, is_java) in self.sides.iter_mut().zip([true, false]) {
             let mut remind_at = is_java.then(|| Instant::now() + MISSED_ELECTION);
             let reaction = poll(LIMIT, || {
+                // Ours believes in a death only when it hears other brokers again.
+                if !is_java {
+                    side.ask(0, &heartbeat("bystander", 1, -1, 0));
+                    for (id, heartbeat) in &self.connected {
+                        side.ask(*id, heartbeat);
+                    }
+                }
                 let response = side.ask(0, &details(&self.name));
                 let state = State::parse(&response.body["replicasInfoTable"][&self.name]);
                 if state.master == Some(id)

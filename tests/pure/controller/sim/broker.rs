@@ -69,7 +69,8 @@ pub(super) struct Broker {
     pub(super) group: &'static str,
     pub(super) id: Option<BrokerId>,
     stored_epoch: i32,
-    /// Counts requests and connections.
+    connections_made: u64,
+    /// Counts requests.
     serial: u64,
     memory: Memory,
     /// The broker is dead or frozen until this time.
@@ -91,6 +92,7 @@ impl Broker {
             id: None,
             stored_epoch: -1,
             serial: 0,
+            connections_made: 0,
             memory: Memory::default(),
             down_until: 0,
             lags_until: 0,
@@ -161,6 +163,7 @@ impl Broker {
         let ticket = Ticket {
             broker: self.index,
             number: self.serial,
+            connection: self.connect(node),
         };
         nodes[node]
             .inbox
@@ -182,11 +185,20 @@ impl Broker {
             max_offset: if now < self.lags_until { 0 } else { now as i64 },
             ..beat(self.group, self.id.unwrap())
         };
-        for (node, connection) in nodes.iter_mut().zip(&mut self.memory.connections) {
-            self.serial += 1;
-            let connection = *connection.get_or_insert(self.serial << 8 | self.index as u64);
-            node.inbox.push_back(Input::Heartbeat(beat, connection));
+        for (index, node) in nodes.iter_mut().enumerate() {
+            // After a partition, the brokers find the node again one by one.
+            if node.deaf_until == 0 || now >= node.deaf_until + 400 * self.index as u64 {
+                node.inbox
+                    .push_back(Input::Heartbeat(beat, self.connect(index)));
+            }
         }
+    }
+
+    fn connect(&mut self, node: usize) -> ConnectionId {
+        *self.memory.connections[node].get_or_insert_with(|| {
+            self.connections_made += 1;
+            self.connections_made << 8 | self.index as u64
+        })
     }
 
     fn periodic_request(

@@ -6,10 +6,21 @@ use namesrv::controller::{BrokerId, Event, Groups, Request};
 
 use super::super::node::TIMEOUT_MS;
 use super::broker::{Broker, News, Pending};
-use super::node::{Log, Plant, apply};
+use super::node::{Log, Plant, SLOW_ROUND_TRIP_MS, SLOW_SYNC_MS, apply};
 
-/// A round, a scan, and the time that a new leader needs to learn of its office.
-const REACTION_MS: u64 = 2500;
+/// The wait for a slave that may have died too, a scan, and a round.
+const REACTION_MS: u64 = 5000;
+/// Slowness adds two rounds, and the time that a master gets to connect again after a late response.
+const SLOWNESS_MS: u64 = TIMEOUT_MS + 2 * (2 * SLOW_ROUND_TRIP_MS + SLOW_SYNC_MS);
+/// The brokers of a group without a master must notice that and ask, and may ask a follower first.
+const ASKING_MS: u64 = 45_000;
+
+/// Since when a majority of the controllers has worked, and has heard the brokers.
+pub(super) struct Calm {
+    pub(super) since: u64,
+    pub(super) has_leader_since: u64,
+    pub(super) slow_until: u64,
+}
 
 /// Shows that the runs have reached the interesting cases.
 #[derive(Debug, Default)]
@@ -119,6 +130,20 @@ impl Checks {
             return;
         };
         totals.failovers += u64::from(master.is_some());
+        let down_since = |id| {
+            let broker = find(brokers, name, id).filter(|broker| decided_at < broker.down_until);
+            broker
+                .map(|broker| broker.down_since)
+                .filter(|since| *since < decided_at)
+        };
+        if master.and_then(down_since).is_some_and(|since| {
+            Some(since) == down_since(previous) && since + REACTION_MS < decided_at
+        }) {
+            self.fail(
+                decided_at,
+                &format!("{event:?} elects a broker that died with the master"),
+            );
+        }
         let since = find(brokers, name, previous).and_then(|broker| broker.beating_since);
         if since.is_some_and(|since| since + 200 < decided_at) {
             self.fail(decided_at, &format!("{event:?} replaces a living master"));
@@ -178,28 +203,29 @@ impl Checks {
         }
     }
 
-    /// The controllers have had no fault since `calm_since`.
-    pub(super) fn check_dead_masters(&mut self, now: u64, calm_since: u64, brokers: &[Broker]) {
+    /// A group with a living member of its sync-state set gets a living master in time.
+    pub(super) fn check_progress(&mut self, now: u64, calm: &Calm, brokers: &[Broker]) {
         let groups = self.groups.clone();
         for (name, group) in groups.iter() {
-            let master = group.master.and_then(|id| find(brokers, name, id));
-            let Some(master) = master.filter(|master| now < master.down_until) else {
-                continue;
-            };
             let set = group.sync_state_set.iter();
-            let slaves = set.filter_map(|id| find(brokers, name, *id)?.beating_since);
-            let Some(slave_since) = slaves.min() else {
+            let living = set.filter_map(|id| find(brokers, name, *id)?.beating_since);
+            let Some(living_since) = living.min() else {
                 continue;
             };
-            let noticed_at = master.down_since + if master.has_closed { 0 } else { TIMEOUT_MS };
-            let due_at = [
-                noticed_at,
-                calm_since + TIMEOUT_MS,
-                slave_since,
-                self.changed_at[name],
-            ];
-            if now > due_at.into_iter().max().unwrap() + REACTION_MS {
-                self.fail(now, &format!("{name} still has a dead master"));
+            let (noticed_at, limit_ms) = match group.master.and_then(|id| find(brokers, name, id)) {
+                None => (0, ASKING_MS),
+                Some(master) if now >= master.down_until => continue,
+                Some(master) if master.has_closed => (master.down_since, REACTION_MS),
+                Some(master) => (master.down_since + TIMEOUT_MS, REACTION_MS),
+            };
+            let heard_at = calm.since.max(living_since) + TIMEOUT_MS;
+            let due_at = noticed_at
+                .max(heard_at)
+                .max(calm.has_leader_since)
+                .max(self.changed_at[name]);
+            let is_slow = due_at < calm.slow_until + SLOWNESS_MS;
+            if now > due_at + limit_ms + if is_slow { SLOWNESS_MS } else { 0 } {
+                self.fail(now, &format!("{name} still has a dead master, or none"));
             }
         }
     }

@@ -15,7 +15,7 @@ use world::World;
 
 #[test]
 fn seeds_keep_every_promise_of_the_controller() {
-    let seeds = std::env::var("CONTROLLER_SEEDS").map_or(6, |text| text.parse().unwrap());
+    let seeds = std::env::var("CONTROLLER_SEEDS").map_or(12, |text| text.parse().unwrap());
     let mut totals = Totals::default();
     for seed in 0..seeds {
         let result = World::new(seed, None).run(&mut totals);
@@ -41,13 +41,13 @@ fn simulation_of_the_controller_finds_planted_faults() {
         (Plant::SkipsConfirmation, "has fallen"),
         (Plant::IgnoresBaseVersion, "lacks the master"),
         (Plant::ElectsUnclean, "outside the sync-state set"),
-        (Plant::HidesPauses, "living master"),
+        (Plant::HidesDeafness, "living master"),
         (Plant::HidesSlowResponses, "living master"),
         (Plant::IgnoresCloses, "dead master"),
-        (Plant::NeverScans, "dead master"),
+        (Plant::ForgetsAsFollower, "dead master"),
     ];
     let missed = plants.into_iter().filter(|(plant, violation)| {
-        !(0..60).any(|seed| {
+        !(0..300).any(|seed| {
             let result = World::new(seed, Some(*plant)).run(&mut Totals::default());
             result.is_err_and(|found| found.iter().any(|text| text.contains(violation)))
         })

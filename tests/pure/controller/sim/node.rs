@@ -4,9 +4,13 @@ use std::collections::VecDeque;
 
 use namesrv::controller::{
     Batch, ConnectionId, Decision, Groups, Heartbeat, Notice, Options, Request, Response, Rules,
-    TICK_MS,
 };
 use testkit::rng::Rng;
+
+use super::super::node::beat;
+
+pub(super) const SLOW_ROUND_TRIP_MS: u64 = 600;
+pub(super) const SLOW_SYNC_MS: u64 = 1500;
 
 /// A fault in the way that a node uses the rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,10 +20,10 @@ pub(super) enum Plant {
     SkipsConfirmation,
     IgnoresBaseVersion,
     ElectsUnclean,
-    HidesPauses,
+    HidesDeafness,
     HidesSlowResponses,
     IgnoresCloses,
-    NeverScans,
+    ForgetsAsFollower,
 }
 
 /// Identifies a request: its broker, and the number that the broker gave it.
@@ -27,6 +31,7 @@ pub(super) enum Plant {
 pub(super) struct Ticket {
     pub(super) broker: usize,
     pub(super) number: u64,
+    pub(super) connection: ConnectionId,
 }
 
 pub(super) enum Input {
@@ -52,6 +57,8 @@ pub(super) struct Log {
     pub(super) term: u64,
     /// Until this time, commits can be slow or fail.
     pub(super) faulty_until: u64,
+    /// Until this time, links and disks are slow, but nothing fails.
+    pub(super) slow_until: u64,
     pub(super) entries: Vec<Proposal>,
     /// Proposals that have timed out, and the times at which they are committed after all.
     pub(super) late: Vec<(u64, Proposal)>,
@@ -86,11 +93,12 @@ pub(super) struct Node {
     pub(super) paused_until: u64,
     /// Until this time, the node hears nothing of the log or of a new leader.
     pub(super) cut_off_until: u64,
+    /// Until this time, the node gets nothing from brokers.
+    pub(super) deaf_until: u64,
     /// The bytes in the node's sockets.
     pub(super) inbox: VecDeque<Input>,
     waiting: Vec<Waiting>,
     round: Option<Round>,
-    last_step_at: u64,
 }
 
 /// Applies an entry of the log, and returns its batch unless that was outdated.
@@ -114,10 +122,10 @@ impl Node {
             leads_in: None,
             paused_until: 0,
             cut_off_until: 0,
+            deaf_until: 0,
             inbox: VecDeque::new(),
             waiting: Vec::new(),
             round: None,
-            last_step_at: 0,
         }
     }
 
@@ -126,7 +134,6 @@ impl Node {
         *self = Self {
             groups: Groups::from_bytes(&self.groups.to_bytes()).unwrap(),
             applied: self.applied,
-            last_step_at: self.last_step_at,
             ..Self::new(self.index, self.rules.options().clone(), self.plant)
         };
     }
@@ -146,12 +153,10 @@ impl Node {
         if now < self.paused_until {
             return;
         }
-        if self.has(Plant::HidesPauses) {
-            for missed in (self.last_step_at..now).step_by(TICK_MS as usize) {
-                self.rules.tick(&self.groups, missed);
-            }
+        if self.has(Plant::HidesDeafness) {
+            self.rules
+                .heartbeat(&self.groups, &beat("invented", 1), 0, now);
         }
-        self.last_step_at = now;
         // News of the log arrives with a delay.
         if now >= self.cut_off_until && rng.percent(20) {
             self.catch_up(log);
@@ -168,9 +173,7 @@ impl Node {
         if reads_first {
             self.read_sockets(now, out);
         }
-        if !self.has(Plant::NeverScans) {
-            self.rules.tick(&self.groups, now);
-        }
+        self.rules.tick(&self.groups, now);
         self.continue_round(now, log, rng, out);
         if !reads_first {
             self.read_sockets(now, out);
@@ -178,8 +181,12 @@ impl Node {
     }
 
     fn read_sockets(&mut self, now: u64, out: &mut Vec<Output>) {
-        while let Some(input) = self.inbox.pop_front() {
+        while now >= self.deaf_until
+            && let Some(input) = self.inbox.pop_front()
+        {
             match input {
+                Input::Heartbeat(..)
+                    if self.has(Plant::ForgetsAsFollower) && self.leads_in.is_none() => {}
                 Input::Heartbeat(beat, connection) => {
                     self.rules.heartbeat(&self.groups, &beat, connection, now);
                 }
@@ -206,22 +213,28 @@ impl Node {
                 0
             }
         };
+        let slow = |ms: u64| if now < log.slow_until { ms } else { 0 };
+        let (round_trip_ms, sync_ms) = (slow(SLOW_ROUND_TRIP_MS), slow(SLOW_SYNC_MS));
+        if !self.has(Plant::HidesSlowResponses) {
+            let in_round = self.round.iter().flat_map(|round| &round.requests);
+            for waiting in in_round.chain(&self.waiting) {
+                let (connection, waited_ms) =
+                    (waiting.ticket.connection, now - waiting.received_at);
+                self.rules.connection_waited(connection, waited_ms, now);
+            }
+        }
         let has_work = !self.waiting.is_empty() || self.rules.has_due_elections(&self.groups, now);
         if self.round.is_none() && has_work {
             self.round = Some(Round {
                 requests: std::mem::take(&mut self.waiting),
                 phase: Phase::Confirming,
-                continues_at: now + delay(rng),
+                continues_at: now + delay(rng).max(round_trip_ms),
             });
             return;
         }
         let Some(mut round) = self.round.take_if(|round| round.continues_at <= now) else {
             return;
         };
-        let oldest = round.requests.iter().chain(&self.waiting).next();
-        if let Some(oldest) = oldest.filter(|_| !self.has(Plant::HidesSlowResponses)) {
-            self.rules.request_waited(now - oldest.received_at, now);
-        }
         let leads = log.leader == Some(self.index) && self.leads_in == Some(log.term);
         let result = match round.phase {
             Phase::Confirming if leads || self.has(Plant::SkipsConfirmation) => {
@@ -249,7 +262,7 @@ impl Node {
                         );
                     }
                     round.phase = Phase::Committing(decision, now);
-                    round.continues_at = now + delay(rng);
+                    round.continues_at = now + delay(rng).max(round_trip_ms + sync_ms);
                     self.round = Some(round);
                     return;
                 }

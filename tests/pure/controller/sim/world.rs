@@ -4,13 +4,13 @@ use namesrv::controller::{Options, TICK_MS};
 use testkit::rng::Rng;
 
 use super::broker::{Broker, NODES, News};
-use super::checks::{Checks, Totals};
+use super::checks::{Calm, Checks, Totals};
 use super::node::{Log, Node, Output, Plant};
 
 const GROUPS: [(&str, usize); 3] = [("a", 3), ("b", 2), ("c", 3)];
 const FAULTS_END_MS: u64 = 240_000;
 const END_MS: u64 = FAULTS_END_MS + 120_000;
-/// No pause, outage or delay is longer.
+/// No pause or outage is longer.
 const LONGEST_FAULT_MS: u64 = 25_000;
 
 pub(super) struct World {
@@ -52,7 +52,7 @@ impl World {
                 .map(|(index, name)| Broker::new(index, name))
                 .collect(),
             checks,
-            fault_rate: [2, 6, 15][(seed % 3) as usize],
+            fault_rate: [3, 9, 20][(seed % 3) as usize],
             next_leader_at: 0,
             calm_since: start_faults_ms + 10_000,
         }
@@ -69,8 +69,12 @@ impl World {
             self.step_log();
             self.step_brokers();
             self.step_nodes(totals);
-            self.checks
-                .check_dead_masters(self.now, self.calm_since, &self.brokers);
+            let calm = Calm {
+                since: self.calm_since,
+                has_leader_since: self.next_leader_at,
+                slow_until: self.log.slow_until,
+            };
+            self.checks.check_progress(self.now, &calm, &self.brokers);
         }
         self.checks.check_recovered(self.now, &self.brokers);
         totals.abandoned_requests += self
@@ -108,8 +112,17 @@ impl World {
             .filter(|_| self.rng.percent(60))
             .unwrap_or(any);
         let until = self.fault_end();
-        let deposes = match self.rng.below(6) {
-            0 => true,
+        let kind = self.rng.below(12);
+        let deposes = match kind {
+            0 | 6 => true,
+            7 => {
+                self.log.slow_until = until + 2 * LONGEST_FAULT_MS;
+                false
+            }
+            8 => {
+                self.nodes[index].deaf_until = until + 3000;
+                false
+            }
             5 => {
                 self.nodes[index].cut_off_until = until;
                 true
@@ -135,8 +148,11 @@ impl World {
             self.log.leader = None;
             self.next_leader_at = self.now + self.rng.below(3000);
         }
-        // The last slow round ends up to 10 seconds later.
-        self.calm_since = self.calm_since.max(until + 10_000);
+        // A majority works through a change of the leader and through slowness. After other faults, the
+        // last round ends up to 10 seconds later.
+        if !matches!(kind, 0 | 6 | 7) {
+            self.calm_since = self.calm_since.max(until + 10_000);
+        }
     }
 
     fn disturb_a_broker(&mut self) {
@@ -163,10 +179,17 @@ impl World {
             _ => return,
         };
         let broker = &mut self.brokers[index];
-        match self.rng.below(4) {
+        match self.rng.below(5) {
             _ if now < broker.down_until => {}
             0 => broker.lags_until = until,
             1 => broker.freeze(now, until),
+            // A rack with two brokers of the group loses power.
+            2 => {
+                broker.freeze(now, until + LONGEST_FAULT_MS);
+                if now >= self.brokers[any].down_until {
+                    self.brokers[any].freeze(now, until + LONGEST_FAULT_MS);
+                }
+            }
             _ => broker.kill(now, until, &mut self.nodes),
         }
     }

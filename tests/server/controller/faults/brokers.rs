@@ -21,7 +21,7 @@ use testkit::rng::Rng;
 
 pub(super) const GROUPS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(40);
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Less than the controller's limit of groups.
 const MAX_CLAIMS: usize = 15_000;
@@ -66,9 +66,13 @@ pub(super) struct Counts {
 
 pub(super) struct Group {
     members: [Member; 3],
-    is_dead: [AtomicBool; 3],
+    pub(super) is_dead: [AtomicBool; 3],
+    /// A broker that dies leaves its connections open, as in a loss of power.
+    pub(super) dies_silently: AtomicBool,
+    /// No broker dies, returns or falls behind by chance.
+    pub(super) is_steady: AtomicBool,
     listener: TcpListener,
-    history: Mutex<History>,
+    pub(super) history: Mutex<History>,
     pub(super) counts: Counts,
 }
 
@@ -80,6 +84,8 @@ impl Group {
         Self {
             members: [1, 2, 3].map(|id| Member::at(&format!("b{number}"), id, address)),
             is_dead: Default::default(),
+            dies_silently: false.into(),
+            is_steady: false.into(),
             listener,
             history: Mutex::default(),
             counts: Counts::default(),
@@ -110,16 +116,18 @@ impl Group {
         self.counts.reads.fetch_add(1, Relaxed);
         let chosen = client.rng.below(3) as usize;
         let is_alive = |id: &i64| !self.is_dead[*id as usize - 1].load(Relaxed);
-        match (client.rng.below(20), roles.master) {
-            (0..=2, Some(master)) => self.is_dead[master as usize - 1].store(true, Relaxed),
-            (3..=8, _) => self.is_dead[chosen].store(false, Relaxed),
-            (9, _) | (_, None) => {
+        let is_steady = self.is_steady.load(Relaxed);
+        match ((!is_steady).then(|| client.rng.below(20)), roles.master) {
+            (Some(0..=2), Some(master)) => self.is_dead[master as usize - 1].store(true, Relaxed),
+            (Some(3..=8), _) => self.is_dead[chosen].store(false, Relaxed),
+            (Some(9), _) | (_, None) => {
                 let is_designated = roles.master.is_some().to_string();
                 let request = self.members[chosen].elect();
                 self.observe(&client.ask(&request.with("designateElect", &is_designated))?);
             }
             (_, Some(master)) if is_alive(&master) => {
-                let slaves = (1..=3).filter(|id| is_alive(id) && client.rng.percent(60));
+                let slaves =
+                    (1..=3).filter(|id| is_alive(id) && (is_steady || client.rng.percent(60)));
                 let set: Set = slaves.chain([master]).collect();
                 self.history.lock().unwrap().propose(&set);
                 let ids = Vec::from_iter(set.iter().copied());
@@ -202,17 +210,18 @@ fn with_quoted_ids(body: &str) -> String {
     (1..=3).fold(body.to_owned(), quote)
 }
 
-/// Sends the heartbeats of all living brokers to one controller. A dead one closes its connection.
+/// Sends the heartbeats of all living brokers to one controller.
 pub(super) fn send_heartbeats(node: usize, groups: &[Group], done: &AtomicBool) {
     let brokers = groups
         .iter()
-        .flat_map(|group| group.members.iter().zip(&group.is_dead));
+        .flat_map(|group| (0..3).map(move |at| (group, &group.members[at], &group.is_dead[at])));
     let mut brokers: Vec<_> = brokers.map(|broker| (broker, None::<TcpStream>)).collect();
     while !done.load(Relaxed) {
         sleep(3 * PAUSE);
-        for ((member, is_dead), connection) in &mut brokers {
+        for ((group, member, is_dead), connection) in &mut brokers {
             let old = connection.take();
             if is_dead.load(Relaxed) {
+                *connection = old.filter(|_| group.dies_silently.load(Relaxed));
                 continue;
             }
             let connect = || TcpStream::connect_timeout(&controller_address(node), CONNECT_TIMEOUT);

@@ -1,4 +1,4 @@
-//! Small file systems that a test can fill.
+//! Small file systems that a test can fill or slow down.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -15,6 +15,27 @@ pub(super) struct Disk(PathBuf);
 impl Disk {
     pub(super) fn path(&self) -> &str {
         self.0.to_str().unwrap()
+    }
+
+    /// The variables with which a program obeys [`Self::delay_syncs`].
+    pub(super) fn environment(&self) -> [(&str, PathBuf); 2] {
+        let library = self.0.with_file_name("slow_sync.so");
+        if !library.exists() {
+            let source = self.0.with_file_name("slow_sync.c");
+            fs::write(&source, include_str!("slow_sync.c")).unwrap();
+            let mut cc = Command::new("cc");
+            cc.args(["-shared", "-fPIC", "-o"])
+                .args([&library, &source]);
+            assert!(cc.status().unwrap().success());
+        }
+        [
+            ("LD_PRELOAD", library),
+            ("SYNC_DELAY_FILE", self.0.with_extension("delay")),
+        ]
+    }
+
+    pub(super) fn delay_syncs(&self, delay_ms: u64) {
+        fs::write(self.0.with_extension("delay"), delay_ms.to_string()).unwrap();
     }
 
     pub(super) fn fill(&self) {

@@ -27,6 +27,12 @@ impl History {
         self.proposed.extend(set);
     }
 
+    /// The last epoch that a response or a notice has shown, and its master.
+    pub(super) fn newest_master(&self) -> (i64, Option<i64>) {
+        let newest = self.masters.last_key_value();
+        newest.map_or((0, None), |(epoch, master)| (*epoch, *master))
+    }
+
     /// Notices can be late, so they are checked for this alone.
     pub(super) fn note_master(&mut self, epoch: i64, master: Option<i64>) {
         let known = *self.masters.entry(epoch).or_insert(master);

@@ -1,10 +1,11 @@
-//! Three real controllers under kills, freezes, partitions and full disks, while brokers fail over.
-//! `history` has the promises that must hold throughout.
+//! Three real controllers under kills, freezes, partitions, slow links and full or slow disks, while
+//! brokers fail over. `history` has the promises that hold throughout, and `progress` the deadlines.
 
 mod brokers;
 mod disks;
 mod history;
 mod network;
+mod progress;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -16,7 +17,7 @@ use crate::net::link::SetOnDrop;
 use brokers::{Counts, GROUPS, Group, ask, controller_address};
 use disks::{Disk, with_disks};
 use network::{BROKERS, Network};
-use testkit::harness::{Home, PATIENCE, Server, cores};
+use testkit::harness::{Home, PATIENCE, Server, binary, cores};
 use testkit::process::wait_for;
 use testkit::request::Request;
 use testkit::requests::{no_route, route};
@@ -34,6 +35,10 @@ enum Fault {
     Isolate(usize),
     /// Drops the packets from the first host to the second.
     Cut(usize, usize),
+    /// With the round trip in ms.
+    SlowLink(usize, u64),
+    /// With the time of a sync in ms.
+    SlowDisk(usize, u64),
 }
 
 struct Trial<'a> {
@@ -41,6 +46,8 @@ struct Trial<'a> {
     disks: &'a [Disk; 3],
     /// A killed server leaves its home.
     nodes: Vec<Result<Server, Home>>,
+    /// The program with which a node starts.
+    program: &'a str,
     groups: &'a [Group],
     claimed: &'a Mutex<Vec<String>>,
     done: &'a AtomicBool,
@@ -76,13 +83,21 @@ impl Trial<'_> {
                 }
             }
             Fault::Cut(from, to) => self.network.cut(from, to),
+            Fault::SlowLink(node, ms) => self.network.slow_down(node, Duration::from_millis(ms)),
+            Fault::SlowDisk(node, ms) => self.disks[node].delay_syncs(ms),
         }
     }
 
     /// Thaws and starts the nodes. One that has ended by itself fails the test.
     fn revive(&mut self) {
         let revive = |(host, node): (usize, Result<Server, Home>)| {
-            let start = |home| self.network.on(host, || Server::in_home(home));
+            let start = |home: Home| {
+                let mut command = home.command_in(r#"exec "$PROGRAM" "$@""#);
+                command
+                    .env("PROGRAM", self.program)
+                    .envs(self.disks[host].environment());
+                self.network.on(host, || Server::run(home, command))
+            };
             let server = node.unwrap_or_else(start);
             server.signal("CONT");
             assert_eq!(server.connect().ask(&route("t")), no_route("t"));
@@ -95,6 +110,7 @@ impl Trial<'_> {
     fn heal(&mut self) {
         self.network.heal();
         self.disks.iter().for_each(Disk::free);
+        self.disks.iter().for_each(|disk| disk.delay_syncs(0));
         self.revive();
     }
 
@@ -140,6 +156,7 @@ impl Trial<'_> {
     }
 
     fn finish(&mut self) {
+        self.unsettle();
         self.heal();
         self.check_progress();
         self.wait_for("failovers", || {
@@ -158,6 +175,10 @@ impl Trial<'_> {
 }
 
 fn run_trial(seed: u64, script: impl FnOnce(&mut Trial<'_>) + Send) {
+    run_trial_of(binary(), seed, script);
+}
+
+fn run_trial_of(program: &str, seed: u64, script: impl FnOnce(&mut Trial<'_>) + Send) {
     let network = Network::new();
     let groups: Vec<_> = network.on(BROKERS, || (0..GROUPS).map(Group::new).collect());
     let (claimed, done) = (Mutex::default(), AtomicBool::new(false));
@@ -172,6 +193,7 @@ fn run_trial(seed: u64, script: impl FnOnce(&mut Trial<'_>) + Send) {
             network,
             disks: &disks,
             nodes: NODES.map(home).into(),
+            program,
             groups,
             claimed,
             done,
@@ -229,6 +251,20 @@ fn promises_hold_under_each_kind_of_fault() {
     });
 }
 
+fn random_fault(victim: usize, rng: &mut Rng) -> Fault {
+    let other = (victim + 1 + rng.below(3) as usize) % (BROKERS + 1);
+    match rng.below(8) {
+        0 => Fault::Kill(victim),
+        1 => Fault::Freeze(victim),
+        2 => Fault::FillDisk(victim),
+        3 => Fault::Isolate(victim),
+        4 => Fault::Cut(victim, other),
+        5 => Fault::Cut(other, victim),
+        6 => Fault::SlowLink(victim, rng.below(3000)),
+        _ => Fault::SlowDisk(victim, rng.below(4000)),
+    }
+}
+
 #[test]
 #[ignore = "manual: takes minutes; needs root"]
 fn promises_hold_under_random_faults() {
@@ -238,17 +274,25 @@ fn promises_hold_under_random_faults() {
     run_trial(seed, |trial| {
         let end = Instant::now() + Duration::from_secs(seconds);
         while Instant::now() < end {
+            // A majority outlasts any fault of one node.
+            trial.settle();
+            let victim = if rng.percent(70) {
+                trial.leader(None)
+            } else {
+                rng.below(3) as usize
+            };
+            trial.inject(random_fault(victim, &mut rng));
+            sleep(Duration::from_millis(rng.below(6000)));
+            trial.fail_over(progress::ONE_SICK_NODE);
+            trial.heal();
+            trial.unsettle();
+
             let mut victim = trial.leader(None);
             for _ in 0..rng.between(1, 3) {
-                let other = (victim + 1 + rng.below(3) as usize) % (BROKERS + 1);
-                trial.inject(match rng.below(11) {
-                    0 | 1 => Fault::Kill(victim),
-                    2 => Fault::KillAll,
-                    3 | 4 => Fault::Freeze(victim),
-                    5 | 6 => Fault::FillDisk(victim),
-                    7 | 8 => Fault::Isolate(victim),
-                    9 => Fault::Cut(victim, other),
-                    _ => Fault::Cut(other, victim),
+                trial.inject(if rng.percent(10) {
+                    Fault::KillAll
+                } else {
+                    random_fault(victim, &mut rng)
                 });
                 sleep(Duration::from_millis(rng.below(6000)));
                 victim = rng.below(3) as usize;

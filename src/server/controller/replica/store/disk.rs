@@ -3,7 +3,8 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
 use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
@@ -11,16 +12,15 @@ use redb::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::seal::{SEAL_FILE, Seal};
 use crate::server::controller::replica::format::{
     PlainSnapshot, PlainVote, Position, decode, encode,
 };
+use crate::server::controller::replica::messages::Doubt;
 use crate::server::controller::replica::record::Record;
 use crate::server::controller::replica::types::{Applied, Vote, invalid};
 
 const FILE: &str = "raft.redb";
-
-/// redb's default is 1 GiB. Only the newest entries are read more than once.
-const CACHE_BYTES: usize = 2 << 20;
 
 /// The store opens only with this much free space. With less, a node could win an election and
 /// fail at its first entry, again and again.
@@ -31,6 +31,7 @@ const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");
 
 // The keys of `VALUES`.
 const RECORD: &str = "record";
+const COMMITS: &str = "commits";
 pub(super) const VOTE: &str = "vote";
 pub(super) const PURGED: &str = "purged";
 pub(super) const SNAPSHOT: &str = "snapshot";
@@ -66,11 +67,37 @@ struct Inner {
     /// after an I/O error, and tasks of the old Raft may still have a `Disk` then.
     database: RwLock<Option<Database>>,
     first_error: OnceLock<(io::ErrorKind, String)>,
+    /// Locked during a whole commit, so only blocking threads may use it.
+    seal: Mutex<Option<Seal>>,
+    condition: Mutex<Condition>,
+}
+
+/// What is known of the store without any I/O.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Condition {
+    raft_id: u64,
+    pub(in crate::server::controller::replica) doubt: Option<Doubt>,
+    /// The last entry that this node has known to be committed, even before its start.
+    pub(in crate::server::controller::replica) committed: Option<Position>,
+    pub(in crate::server::controller::replica) vote: Option<Vote>,
+    pub(crate) last_write_end: Option<Instant>,
+    pub(crate) last_write_time: Duration,
+    /// The shorter of the last two writes, so a single stall does not count.
+    pub(crate) usual_write_time: Duration,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Disk {
     /// Opens the store in `folder`, or creates it with the record `new`.
-    pub(crate) async fn open(&self, folder: &Path, new: Record) -> io::Result<Record> {
+    pub(crate) async fn open(
+        &self,
+        folder: &Path,
+        new: Record,
+        cache_bytes: usize,
+    ) -> io::Result<Record> {
         let (inner, folder) = (self.0.clone(), folder.to_owned());
         let open = move || {
             let mut slot = inner
@@ -81,13 +108,47 @@ impl Disk {
             if !folder.join(FILE).try_exists()? {
                 create(&folder, &new).map_err(to_io)?;
             }
-            let database = builder().open(folder.join(FILE));
+            let database = builder()
+                .set_cache_size(cache_bytes)
+                .open(folder.join(FILE));
             *slot = Some(database.map_err(|error| to_io(error.into()))?);
-            io::Result::Ok(())
+            Seal::open(&folder.join(FILE))
         };
-        tokio::task::spawn_blocking(open).await??;
-        let record = self.get(RECORD).await?;
-        record.ok_or_else(|| invalid("the file does not name its node"))
+        let seal = tokio::task::spawn_blocking(open).await??;
+        let record = self.get::<Record>(RECORD).await?;
+        let record = record.ok_or_else(|| invalid("the file does not name its node"))?;
+        let commits = self.get(COMMITS).await?.unwrap_or(0);
+        *lock(&self.0.condition) = Condition {
+            raft_id: record.raft_id,
+            doubt: seal.doubt(commits),
+            committed: seal.committed(record.raft_id),
+            ..Condition::default()
+        };
+        *lock(&self.0.seal) = Some(seal);
+        Ok(record)
+    }
+
+    pub(crate) fn condition(&self) -> Condition {
+        *lock(&self.0.condition)
+    }
+
+    pub(super) fn note_vote(&self, vote: Option<Vote>) {
+        lock(&self.0.condition).vote = vote;
+    }
+
+    /// Does not wait for a sync, because an older position is true as well.
+    pub(super) async fn note_committed(&self, position: Position) -> io::Result<()> {
+        let (inner, known) = (self.0.clone(), self.condition());
+        if Some(position) <= known.committed {
+            return Ok(());
+        }
+        lock(&inner.condition).committed = Some(position);
+        self.with_database(move |_| {
+            let mut seal = lock(&inner.seal);
+            let seal = seal.as_mut().ok_or(redb::Error::DatabaseClosed)?;
+            Ok(seal.note_committed(known.raft_id, position)?)
+        })
+        .await
     }
 
     pub(crate) async fn close(&self) {
@@ -98,6 +159,7 @@ impl Disk {
                 .write()
                 .unwrap_or_else(PoisonError::into_inner);
             *slot = None;
+            *lock(&inner.seal) = None;
         };
         let _ = tokio::task::spawn_blocking(close).await;
     }
@@ -148,10 +210,21 @@ impl Disk {
         &self,
         work: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error> + Send + 'static,
     ) -> io::Result<()> {
-        self.with_database(|database| {
+        let inner = self.0.clone();
+        self.with_database(move |database| {
+            let mut seal = lock(&inner.seal);
+            let seal = seal.as_mut().ok_or(redb::Error::DatabaseClosed)?;
+            let start = Instant::now();
+            let commits = get::<u64>(&database.begin_read()?, COMMITS)?.unwrap_or(0) + 1;
             let transaction = database.begin_write()?;
             work(&transaction)?;
-            Ok(transaction.commit()?)
+            put(&transaction, COMMITS, &commits)?;
+            transaction.commit()?;
+            seal.count(commits)?;
+            let (mut condition, time) = (lock(&inner.condition), start.elapsed());
+            condition.usual_write_time = condition.last_write_time.min(time);
+            (condition.last_write_time, condition.last_write_end) = (time, Some(start + time));
+            Ok(())
         })
         .await
     }
@@ -163,9 +236,15 @@ impl Disk {
         self.read(move |transaction| get(transaction, key)).await
     }
 
+    /// Stores the record of a node that is not a member. If the store is in doubt, the record must have
+    /// a new Raft id.
     pub(crate) async fn save_record(&self, record: Record) -> io::Result<()> {
+        let raft_id = record.raft_id;
         self.write(move |transaction| put(transaction, RECORD, &record))
-            .await
+            .await?;
+        let mut condition = lock(&self.0.condition);
+        (condition.raft_id, condition.doubt, condition.committed) = (raft_id, None, None);
+        Ok(())
     }
 
     /// Replaces everything by the record of a member and the committed state that it starts from.
@@ -217,7 +296,6 @@ pub(super) fn put(
 
 fn builder() -> redb::Builder {
     let mut builder = Database::builder();
-    builder.set_cache_size(CACHE_BYTES);
     builder.set_check_integrity_on_open(true);
     builder
 }
@@ -226,6 +304,7 @@ fn builder() -> redb::Builder {
 fn create(folder: &Path, record: &Record) -> Result<(), redb::Error> {
     let draft = folder.join("new.redb");
     File::create(&draft)?;
+    File::create(folder.join(SEAL_FILE))?;
     let database = builder().create(&draft)?;
     let transaction = database.begin_write()?;
     transaction.open_table(LOG)?;

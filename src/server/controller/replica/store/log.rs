@@ -56,11 +56,13 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.0.get::<PlainVote>(VOTE).await?.map(Into::into))
+        let vote = self.0.get::<PlainVote>(VOTE).await?.map(Into::into);
+        self.0.note_vote(vote);
+        Ok(vote)
     }
 }
 
-/// The committed index is not stored, which saves a sync for each change. After a start, the
+/// Raft does not get the committed index back, because it is not synced. After a start, the
 /// state machine lags until a leader has committed an entry, and only such a leader reads it.
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
@@ -86,10 +88,18 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.0.note_vote(Some(*vote));
         let vote = PlainVote::from(*vote);
         self.0
             .write(move |transaction| put(transaction, VOTE, &vote))
             .await
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        match committed {
+            Some(committed) => self.0.note_committed(committed.into()).await,
+            None => Ok(()),
+        }
     }
 
     /// Raft waits for the sync, so a leader whose disk hangs sends no heartbeats and is replaced.

@@ -3,6 +3,7 @@
 mod disk;
 mod log;
 mod machine;
+mod seal;
 
 pub(super) use disk::{Disk, FolderLock};
 pub(super) use log::Log;

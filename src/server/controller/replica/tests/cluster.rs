@@ -105,6 +105,7 @@ impl Cluster {
             peers: self.peers.iter().map(|id| id.to_string()).collect(),
             store_path: self.scratch.0.join(id),
             mapped_file_size: MAPPED_FILE_SIZE,
+            cache_bytes: 1 << 20,
             time_unit: UNIT,
         }
     }

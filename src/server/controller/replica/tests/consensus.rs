@@ -3,7 +3,7 @@ use std::fs;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, THREE, UNIT, adding, names, others};
-use crate::server::controller::replica::format::{decode, encode};
+use crate::server::controller::replica::format::{Position, decode, encode};
 use crate::server::controller::replica::member::SNAPSHOT_ENTRIES;
 use crate::server::controller::replica::messages::{Envelope, RaftCall, Request, Response};
 use crate::server::controller::replica::types::Vote;
@@ -115,7 +115,11 @@ async fn messages_for_another_group_node_or_store_are_refused() {
     let is_accepted = async |[group, from, to]: [&str; 3], generation, target| {
         let call = RaftCall::Vote {
             vote: Vote::new(9, 7).into(),
-            last: None,
+            last: Some(Position {
+                term: 8,
+                leader: 7,
+                index: 99,
+            }),
             is_pre_vote: true,
         };
         let envelope = Envelope {

@@ -3,5 +3,7 @@
 mod cluster;
 mod consensus;
 mod forming;
+mod old_states;
 mod store;
 mod switching;
+mod voting;

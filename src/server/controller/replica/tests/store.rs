@@ -24,7 +24,7 @@ impl StoreBuilder<Types, Log, Machine, Scratch> for NewStore {
             phase: Phase::Free,
         };
         let (scratch, disk) = (Scratch::new(), Disk::default());
-        disk.open(&scratch.0, record).await.unwrap();
+        disk.open(&scratch.0, record, 1 << 20).await.unwrap();
         let machine = Machine::load(&disk).await.unwrap();
         Ok((scratch, Log(disk), machine))
     }
@@ -110,4 +110,39 @@ async fn damaged_store_is_refused() {
             .await;
         cluster.stop(&["n0"]).await;
     }
+}
+
+/// The files are read while the store is open, so they are those that `kill -9` leaves.
+#[tokio::test]
+async fn flipped_bit_in_the_last_commit_is_never_silent() {
+    let cluster = Cluster::running(&["n0"]).await;
+    cluster.add("acknowledged").await;
+    let folder = cluster.options("n0").folder();
+    let mut bytes = fs::read(folder.join("raft.redb")).unwrap();
+    cluster.stop(&["n0"]).await;
+    let at = memchr::memmem::find(&bytes, b"acknowledged").unwrap();
+    bytes[at] ^= 1;
+    fs::write(folder.join("raft.redb"), bytes).unwrap();
+    cluster.start(&["n0"]);
+    for _ in 0..2 {
+        cluster
+            .advises("n0", State::Waiting, "has lost changes")
+            .await;
+        assert!(cluster.node("n0").confirm().await.is_err());
+        cluster.restart(&["n0"]).await;
+    }
+    cluster.drop_peer("n0", "n0").await;
+    cluster.all_have(&["first"]).await;
+}
+
+#[tokio::test]
+async fn damaged_seal_does_not_stop_an_intact_store() {
+    let cluster = Cluster::running(&["n0"]).await;
+    cluster.stop(&["n0"]).await;
+    let file = cluster.options("n0").folder().join("seal");
+    let mut bytes = fs::read(&file).unwrap();
+    bytes[1] ^= 64;
+    fs::write(file, bytes).unwrap();
+    cluster.start(&["n0"]);
+    cluster.all_have(&["first"]).await;
 }

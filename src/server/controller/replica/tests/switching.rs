@@ -16,7 +16,7 @@ async fn crash_in(cluster: &Cluster, id: &str, phase: Phase) {
         phase,
     };
     let (_lock, disk) = (FolderLock::take(&folder).unwrap(), Disk::default());
-    disk.open(&folder, record.clone()).await.unwrap();
+    disk.open(&folder, record.clone(), 1 << 20).await.unwrap();
     disk.save_record(record).await.unwrap();
     disk.close().await;
 }

@@ -1,0 +1,77 @@
+//! Nodes are replaced one after the other, without their volumes.
+
+use std::fs;
+use std::time::Instant;
+
+use super::{Member, Node, ask_all, free_addresses, get_group, home_of, leader_of};
+use crate::observe::site::get;
+use testkit::harness::{Home, PATIENCE, measured, wait_until};
+
+const PAGE: (&str, &str) = ("namesrv.adminAddress", "127.0.0.1:0");
+const VOTING: [&str; 2] = ["health", "--voting"];
+
+fn without_store(home: Home) -> Node {
+    fs::remove_dir_all(home.path("controller")).unwrap();
+    Node::in_home(home)
+}
+
+/// Replaces each node of a group, and checks that the group still has its state.
+fn roll_out(replace: impl Fn(Node) -> Node) {
+    let nodes = Node::group::<3>(&[]);
+    let master = Member::new("a", 1);
+    let leader = &nodes[leader_of(&nodes.each_ref())];
+    ask_all(&mut leader.connect(), &[master.claim_id(), master.elect()]);
+    let nodes = nodes.map(replace);
+    wait_until("the group", PATIENCE, || {
+        nodes.iter().any(|node| node.ask(&get_group("a")).code == 0)
+    });
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn next_node_may_be_killed_as_soon_as_the_probe_succeeds() {
+    roll_out(|node| {
+        let (node, start) = (without_store(node.server.kill()), Instant::now());
+        wait_until("a vote", PATIENCE, || node.command(&VOTING).code == Some(0));
+        measured(&format!("a new node votes after {:?}", start.elapsed()));
+        node
+    });
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn next_node_may_be_killed_as_soon_as_the_status_succeeds() {
+    let is_well = |node: &Node| node.command(&["status"]).code == Some(0);
+    let nodes = Node::group::<3>(&[]);
+    wait_until("a group", PATIENCE, || is_well(&nodes[0]));
+    let [first, second, third] = nodes.map(|node| {
+        let node = without_store(node.server.kill());
+        wait_until("all is well", PATIENCE, || is_well(&node));
+        node
+    });
+    drop(first);
+    leader_of(&[&second, &third]);
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn rollout_without_any_probe_keeps_the_state() {
+    roll_out(|mut node| {
+        node.server.signal("TERM");
+        assert!(node.server.wait_for_end(PATIENCE).success());
+        without_store(node.server.kill())
+    });
+}
+
+#[test]
+#[ignore = "waits: the controller reports once a second"]
+fn probe_of_an_empty_node_succeeds_until_brokers_show_that_its_group_is_not_new() {
+    let node = Node::in_home(home_of(0, &free_addresses::<3>(), &[PAGE]));
+    let has_status = |status| get(&format!("{}/votingz", node.url())).0 == status;
+    wait_until("success", PATIENCE, || has_status(200));
+    assert_eq!(node.command(&VOTING).code, Some(0));
+    ask_all(&mut node.connect(), &[Member::new("a", 1).heartbeat(1)]);
+    wait_until("failure", PATIENCE, || has_status(503));
+    assert_eq!(node.command(&VOTING).code, Some(1));
+    assert_eq!(node.metric("rocketmq_controller_voting"), 0.0);
+}
