@@ -8,7 +8,7 @@
 //! ```
 
 use std::fs;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
@@ -22,7 +22,9 @@ use crate::interop::peers::{Peers, V5_3_3};
 use crate::interop::probe::Probe;
 use crate::packaging::podman::{debian, podman_succeeds};
 use crate::packaging::{image, target};
+use testkit::peer::Peer;
 use testkit::process::{Process, say, wait_for};
+use testkit::request::Request;
 use testkit::rundir::RunDir;
 
 const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
@@ -35,6 +37,49 @@ fn guide_installs_and_upgrades_without_a_failed_send() {
     let directory = RunDir::new(&target());
     let cluster = Cluster::start(directory.path());
     follow_guide(&cluster, &peers);
+    drop(cluster);
+    directory.remove();
+}
+
+#[test]
+#[ignore = "manual: needs a Kubernetes cluster of its own"]
+fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_restart() {
+    let directory = RunDir::new(&target());
+    let cluster = Cluster::start(directory.path());
+    // This cluster has no storage class.
+    cluster.shell(
+        r#"for name in a b c; do
+          mkdir -m 777 "$HOME/$name"
+          printf '%s\n' 'apiVersion: v1' 'kind: PersistentVolume' "metadata: { name: $name }" \
+            "spec: { capacity: { storage: 2Gi }, accessModes: [ReadWriteOnce], hostPath: { path: $HOME/$name } }" |
+            kubectl apply -f -
+        done"#,
+    );
+    cluster.shell(commands("Install controllers"));
+    cluster.shell(commands("Upgrade controllers"));
+    let succeed = |request: Request| {
+        let request = request.with("clusterName", "c").with("brokerName", "a");
+        wait_for("the leader agrees", LIMIT, || {
+            let servers = addresses("brokers in controller mode").split(';');
+            let streams = servers.filter_map(|server| TcpStream::connect(server).ok());
+            let mut answers = streams.filter_map(|it| Peer::from_stream(it).try_ask(&request).ok());
+            answers.find(|answer| answer.code == 0)
+        })
+    };
+    succeed(
+        Request::new(1013)
+            .with("appliedBrokerId", "1")
+            .with("registerCheckCode", "127.0.0.1:1;1"),
+    );
+    for change in [
+        "rollout undo statefulset/controller",
+        "delete pods -l app=controller",
+    ] {
+        cluster.shell(&format!(
+            "kubectl {change}; kubectl rollout status statefulset/controller"
+        ));
+        succeed(Request::new(1004));
+    }
     drop(cluster);
     directory.remove();
 }

@@ -9,6 +9,8 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
+#[cfg(feature = "controller")]
+use crate::controller::{Member, Node, form_pair};
 use crate::observe::site::{Site, escaped, get};
 use testkit::harness::{Home, PATIENCE, wait_until};
 use testkit::requests::{BROKER, route};
@@ -62,9 +64,9 @@ impl Drop for Prometheus {
 }
 
 impl Prometheus {
-    /// Reads the metrics of `site` each second.
-    fn start(site: &Site, home: &Home) -> Self {
-        let target = site.url.trim_start_matches("http://");
+    /// Reads the metrics at `url` each second.
+    fn start(url: &str, home: &Home) -> Self {
+        let target = url.trim_start_matches("http://");
         let rules = tuning("prometheus/alerts.yml").display().to_string();
         let config = format!(
             "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\n\
@@ -116,7 +118,7 @@ fn real_prometheus_understands_metrics_rules_and_dashboard() {
     assert!(complaints.lines().all(is_known), "{complaints}");
 
     let home = Home::new();
-    let prometheus = Prometheus::start(&site, &home);
+    let prometheus = Prometheus::start(&site.url, &home);
     wait_until("a broker is seen", PATIENCE, || {
         let brokers = prometheus.query("rocketmq_nameserver_brokers{cluster=\"c\"}");
         brokers
@@ -126,7 +128,7 @@ fn real_prometheus_understands_metrics_rules_and_dashboard() {
     let (_, rules) = get(&format!("{}/api/v1/rules", prometheus.url));
     assert!(rules.contains("NameServerNotReady"), "{rules}");
     // Rates need two samples and some requests between them.
-    let mut without_data = dashboard_queries();
+    let mut without_data = dashboard_queries("grafana/nameserver.json");
     assert!(without_data.len() > 15);
     // These are empty while all is well.
     without_data.retain(|query| !query.contains("success|") && !query.contains("brokers_removed"));
@@ -137,9 +139,27 @@ fn real_prometheus_understands_metrics_rules_and_dashboard() {
     });
 }
 
+#[test]
+#[cfg(feature = "controller")]
+#[ignore = "tools: Prometheus"]
+fn every_panel_of_the_controller_has_data() {
+    let (node, home) = (
+        Node::start(&[("namesrv.adminAddress", "127.0.0.1:0")]),
+        Home::new(),
+    );
+    let _brokers = form_pair(&node, &Member::new("a", 1), &Member::new("a", 2));
+    let prometheus = Prometheus::start(&node.url(), &home);
+    let mut without_data = dashboard_queries("grafana/controller.json");
+    assert!(without_data.len() > 10);
+    wait_until("every panel has data", PATIENCE, || {
+        without_data.retain(|query| prometheus.query(query).is_empty());
+        without_data.is_empty()
+    });
+}
+
 /// The queries of all panels, with values for Grafana's variables.
-fn dashboard_queries() -> Vec<String> {
-    let text = fs::read_to_string(tuning("grafana/nameserver.json")).unwrap();
+fn dashboard_queries(file: &str) -> Vec<String> {
+    let text = fs::read_to_string(tuning(file)).unwrap();
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
     let targets = panels
