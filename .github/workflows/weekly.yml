@@ -1,5 +1,5 @@
 # Finds out whether a new C compiler or C library breaks the build, before users have it.
-# Also runs a test with real brokers that is too slow for every change.
+# Also runs the tests that are too slow for every change.
 name: weekly
 on:
   schedule:
@@ -30,3 +30,23 @@ jobs:
           java-version: 17
       - run: rustup toolchain install
       - run: cargo test --locked --test external -- --ignored a_static_topic_follows
+
+  controller:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    env:
+      CARGO_PROFILE_DEV_DEBUG: 0
+      CONTROLLER_SEEDS: 1000
+      FAULTS_SEED: ${{ github.run_number }}
+      RELEASE: e8b3b44 # 0.2.0
+      RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
+    steps:
+      - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
+      - run: rustup toolchain install # that of rust-toolchain.toml
+      - run: git worktree add /tmp/release "$RELEASE" && cd /tmp/release && cargo build --locked --bin namesrv
+      - run: cargo test --workspace --locked --test pure controller::sim::seeds
+      - run: |
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test pure --test server --test external -- controller:: --skip interop::
