@@ -158,3 +158,34 @@ pub(super) fn verify(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn strangers_cause_only_one_lookup_in_each_interval() {
+        let all = ["n0", "n1"].map(|id| Peer {
+            id: id.to_owned(),
+            address: "localhost:1".to_owned(),
+            host: "localhost".to_owned(),
+            port: 1,
+        });
+        let start = std::time::Instant::now();
+        let addresses = PeerAddresses::start(&Members {
+            group: None,
+            own: all[0].clone(),
+            all: all.into(),
+        });
+        let result = &addresses.peers[1].1;
+        for earlier_lookups in 0..3 {
+            let last = result.load_full();
+            while Arc::ptr_eq(&last, &result.load_full()) {
+                assert!(start.elapsed() < 30 * LOOKUP_INTERVAL, "no lookup");
+                addresses.look_up_soon();
+                sleep(Duration::from_millis(1)).await;
+            }
+            assert!(start.elapsed() >= earlier_lookups * MIN_LOOKUP_INTERVAL);
+        }
+    }
+}
