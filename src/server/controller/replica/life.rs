@@ -17,7 +17,7 @@ use super::format::Position;
 use super::gate::Gate;
 use super::handover::Comparison;
 use super::member::Member;
-use super::messages::{Request, Response, Stage};
+use super::messages::{Request, Response, Stage, Standing};
 use super::network::{CallError, Poll};
 use super::options::ReplicaOptions;
 use super::plan::{Duty, Forming, two_stores};
@@ -274,6 +274,12 @@ impl Node<'_> {
         };
         let ended = self.shared.view(&poll, |view| view.ended());
         self.record.ended.extend(ended.unwrap_or_default());
+        let is_member = |peer: &Standing| peer.stage == Stage::Member(generation);
+        if poll.values().flatten().any(is_member) {
+            // That generation may end during the write. If this node still looked ready, the next
+            // one would be founded with a Raft id that this node is about to give up.
+            self.shared.current().withdraw();
+        }
         self.record.phase = Phase::Member(generation);
         self.disk.reset(self.record.clone(), start).await?;
         self.shared.current().gone.clear();
