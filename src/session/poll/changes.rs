@@ -90,7 +90,8 @@ impl Session {
         };
         let position = poller.position.clone();
         let mut position = position.unwrap_or_else(|| Position::new(log));
-        let selection = position.advance(log, limit_bytes);
+        // In place of a refusal, a list should cost little more than one.
+        let selection = position.advance(log, limit_bytes, !env.refuses_polls);
         if selection.bytes > most_bytes {
             return false;
         }

@@ -69,8 +69,13 @@ impl Position {
     }
 
     /// Selects the entries of the next response, and moves past them. Only the last entry may exceed
-    /// `limit_bytes`.
-    pub(super) fn advance<'a>(&mut self, log: &'a ChangeLog, limit_bytes: usize) -> Selection<'a> {
+    /// `limit_bytes`. Without `may_rotate`, unchanged groups are not repeated.
+    pub(super) fn advance<'a>(
+        &mut self,
+        log: &'a ChangeLog,
+        limit_bytes: usize,
+        may_rotate: bool,
+    ) -> Selection<'a> {
         let mut selection = Selection {
             log,
             runs: SmallVec::new(),
@@ -86,7 +91,7 @@ impl Position {
         }
         if is_starting {
             self.missing.start = selection.fill(self.missing.clone(), limit_bytes);
-        } else {
+        } else if may_rotate {
             self.rotate(end, &mut selection, limit_bytes);
         }
         self.rotation_end = end;
