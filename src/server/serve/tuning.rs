@@ -17,6 +17,8 @@ pub(super) const REFUSALS_PER_CHECK: u32 = 16;
 pub(super) const CHECKS_PER_TURN: u32 = 8;
 /// The same while refusals go on, and reads need nearly all of the time.
 pub(super) const SHEDDING_CHECKS_PER_TURN: u32 = 64;
+/// If a core waits this long for its CPU, all cores give no turn for twice as long.
+pub(super) const STARVED_MS: u64 = 15;
 /// Pause between two checks whether the network, the memory or the writer has room again.
 pub(super) const ROOM_CHECK: Duration = Duration::from_millis(1);
 

@@ -6,11 +6,15 @@
 //! refusal.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::core::Core;
 use super::job_queue::Patience;
 use super::link::{Mail, Reservation};
-use super::tuning::{CHECKS_PER_TURN, REFUSALS_PER_CHECK, ROOM_CHECK, SHEDDING_CHECKS_PER_TURN};
+use super::tuning::{
+    CHECKS_PER_TURN, REFUSALS_PER_CHECK, ROOM_CHECK, SHEDDING_CHECKS_PER_TURN,
+    SHEDDING_PATIENCE_MS, STARVED_MS,
+};
 use crate::rt;
 use crate::server::shared::overload::Resource;
 
@@ -46,13 +50,17 @@ impl<'a> Gate<'a> {
                     .note_shed(patience.note_refusal(now_ms), now_ms);
                 return None;
             }
+            if let pause_ms @ 1.. = shared.overload.turns_paused_ms(now_ms) {
+                rt::sleep(Duration::from_millis(pause_ms)).await;
+                continue;
+            }
             let most_checks = match patience.is_shedding(now_ms) {
                 true => SHEDDING_CHECKS_PER_TURN,
                 false => CHECKS_PER_TURN,
             };
             if rt::has_other_work() && self.busy_checks < most_checks {
                 self.busy_checks += 1;
-                rt::yield_to_io().await;
+                core.yield_to_reads().await;
                 continue;
             }
             if shared.backlog.is_long() {
@@ -81,8 +89,21 @@ impl Core {
             let must_yield = memory.is_some() || count == 0;
             connection.send(Mail::Turn(memory));
             if must_yield {
-                rt::yield_to_io().await;
+                self.yield_to_reads().await;
             }
+        }
+    }
+
+    /// Waits for the next check of the sockets, which is due within a millisecond. If it comes much later,
+    /// the kernel has taken the CPU away. Cores may share that CPU or its quota, so a list on any of
+    /// them would delay the reads of this one.
+    async fn yield_to_reads(&self) {
+        let began_ms = self.shared.clock.mono_ms();
+        rt::yield_to_io().await;
+        let now_ms = self.shared.clock.mono_ms();
+        if now_ms >= began_ms + STARVED_MS {
+            let pause_ms = (2 * (now_ms - began_ms)).min(SHEDDING_PATIENCE_MS);
+            self.shared.overload.pause_turns(now_ms + pause_ms);
         }
     }
 

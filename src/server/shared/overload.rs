@@ -32,6 +32,7 @@ impl Resource {
 pub(crate) struct Overload {
     short_ms: [AtomicU64; Resource::ALL.len()],
     behind_ms: AtomicU64,
+    no_turns_until_ms: AtomicU64,
 }
 
 impl Overload {
@@ -44,6 +45,16 @@ impl Overload {
     pub(crate) fn note_behind(&self, resource: Resource, now_ms: u64) {
         self.note_shed(resource, now_ms);
         self.behind_ms.fetch_max(now_ms, Relaxed);
+    }
+
+    /// No core begins a long response before `until_ms`.
+    pub(crate) fn pause_turns(&self, until_ms: u64) {
+        self.no_turns_until_ms.fetch_max(until_ms, Relaxed);
+    }
+
+    /// The rest of that pause.
+    pub(crate) fn turns_paused_ms(&self, now_ms: u64) -> u64 {
+        self.no_turns_until_ms.load(Relaxed).saturating_sub(now_ms)
     }
 
     pub(crate) fn last_behind_ms(&self) -> u64 {
