@@ -40,7 +40,8 @@ controller-failover  Brokers are in controller mode, a fifth of the masters dies
                  election is checked: --lose=20% --lose-how=close
 overload         The server has too little CPU time for its broker lists while a few masters die, and \
                  peers close their connections after a timeout: --lose=2% --lose-after=10s \
-                 --lose-spread=30s --duration=115s --heartbeat-timeout=10s --slow=100ms \
+                 --brokers=10000 --heartbeat=5s --heartbeat-timeout=15s \
+                 --lose-spread=30s --duration=120s --slow=100ms \
                  --removal-window=60s --expiry-window=60s --watch=1s
 slow-readers     Some connections request the largest answers and hardly read them: --slow-readers=50
 reads            Clients read routes as fast as the server answers, and nothing else happens: \
@@ -435,6 +436,9 @@ pub fn expand_scenario(words: impl IntoIterator<Item = String>) -> Vec<String> {
     let scenario = scenarios().find(|(known, _)| Some(*known) == name.as_deref());
     let words_of_scenario = scenario.map_or("", |(_, meaning)| meaning).split(' ');
     let options = words_of_scenario.filter(|word| word.starts_with("--"));
+    // The lists must fit into one CPU before the overload, and TLS makes them four times as expensive.
+    let is_halved = name.as_deref() == Some("overload") && words.iter().any(|word| word == "--tls");
+    let options = options.chain(is_halved.then_some("--brokers=5000"));
     words.splice(first..first, options.map(str::to_owned));
     words
 }
