@@ -6,6 +6,7 @@
 //! refusal.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::core::Core;
@@ -63,6 +64,10 @@ impl<'a> Gate<'a> {
                 core.yield_to_reads().await;
                 continue;
             }
+            if core.shares_its_cpu() {
+                // The reads of the other core would wait for a whole time slice of lists.
+                std::thread::yield_now();
+            }
             if shared.backlog.is_long() {
                 patience.note_blocked(Resource::Network, now_ms);
             } else if let Some(memory) = Reservation::for_response(shared, own_bytes, now_ms) {
@@ -105,6 +110,17 @@ impl Core {
             let pause_ms = (2 * (now_ms - began_ms)).min(SHEDDING_PATIENCE_MS);
             self.shared.overload.pause_turns(now_ms + pause_ms);
         }
+    }
+
+    /// Whether another core has last given a turn on the CPU on which this one runs.
+    fn shares_its_cpu(&self) -> bool {
+        let cpu = rustix::thread::sched_getcpu();
+        self.own_shared().last_cpu.store(cpu, Relaxed);
+        let cores = self.shared.cores.iter();
+        cores
+            .filter(|core| core.last_cpu.load(Relaxed) == cpu)
+            .count()
+            > 1
     }
 
     /// Whether a deferred read is refused without a wait, which would only cost more.

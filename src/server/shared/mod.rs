@@ -108,6 +108,8 @@ pub(super) struct CoreShared {
     pub(super) connections: CachePadded<AtomicUsize>,
     /// When the core should sweep next. If it is much later, the core has stood still.
     pub(super) sweep_due_ms: AtomicU64,
+    /// The CPU on which the core last gave a turn.
+    pub(super) last_cpu: AtomicUsize,
     /// Large frames of the core that wait for memory.
     pub(super) frames_waiting: AtomicUsize,
     /// Shows the watchdog that the core still runs.
@@ -132,6 +134,7 @@ impl Default for CoreShared {
             waker: AtomicWaker::new(),
             connections: CachePadded::default(),
             sweep_due_ms: AtomicU64::new(u64::MAX),
+            last_cpu: AtomicUsize::new(usize::MAX),
             frames_waiting: AtomicUsize::new(0),
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
