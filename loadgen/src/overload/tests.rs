@@ -97,7 +97,7 @@ fn a_run_that_proves_too_little_has_no_verdict() {
     expect(Verdict::Unclear, "not be measured", |run| {
         run.overload.cpu = None
     });
-    expect(Verdict::Unclear, "--duration=112s", |run| {
+    expect(Verdict::Unclear, "--duration=117s", |run| {
         run.overload.dead_masters = 2
     });
     expect(Verdict::Unclear, "no route read", |run| {
