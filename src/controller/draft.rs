@@ -225,13 +225,21 @@ impl<'a> Draft<'a> {
 
     fn register(&mut self, name: &str, id: BrokerId, address: &str) -> Outcome {
         const CODE: i32 = code::BROKER_NEED_TO_BE_REGISTERED;
-        let ballot = self.known(name, CODE)?;
+        // A restarted master sends the heartbeat that ends a hold only after this request. It is not
+        // told its role before that.
+        let ballot = self.groups.get(name).map(|group| self.ballot(name, group));
+        let ballot = match ballot.filter(|ballot| ballot.can_end_hold(id)) {
+            Some(ballot) => ballot,
+            None => self.known(name, CODE)?,
+        };
         let group = ballot.group;
         let Some(known_address) = group.address(id) else {
             return refuse(CODE, format!("{name} has no broker with id {id}"));
         };
         let mut response = match ballot.master_health() {
-            Some(Health::Alive) => with_master(Response::success(), group),
+            Some(Health::Alive) if ballot.unknown_epoch().is_none() => {
+                with_master(Response::success(), group)
+            }
             _ => Response::success(),
         };
         response.body = response::set_body(&group.sync_state_set, group.sync_state_set_epoch);

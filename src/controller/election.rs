@@ -3,6 +3,7 @@
 use super::clock::Clock;
 use super::event::BrokerId;
 use super::groups::Group;
+use super::hold::may_be_member;
 use super::liveness::{Health, Sender, Watch};
 
 /// A change of a group's master, for the log and the metrics.
@@ -86,6 +87,14 @@ impl Ballot<'_> {
     /// master ask for one.
     pub(super) fn is_due(&self) -> bool {
         self.master_health() == Some(Health::Dead) && self.unknown_epoch().is_none()
+    }
+
+    /// Whether this is the recorded master, and every broker that has caused a hold was cleaned.
+    pub(super) fn can_end_hold(&self, id: BrokerId) -> bool {
+        let group = self.group;
+        let mut holders = self.watch.holders(group, self.clock);
+        group.master == Some(id)
+            && !holders.any(|(id, ..)| may_be_member(group, &group.cluster, id))
     }
 
     pub(super) fn unknown_epoch(&self) -> Option<i32> {

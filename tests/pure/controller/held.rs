@@ -136,6 +136,22 @@ fn hold_ends_when_the_stray_is_cleaned_and_the_master_is_heard() {
 }
 
 #[test]
+fn master_that_restarts_during_a_hold_can_end_it() {
+    let mut node = Node::with_group(3);
+    node.beat(&in_epoch(7, 3));
+    node.close(3);
+    node.close(1);
+    assert_eq!(node.send(&register("a", 1, "h:1")).code, 2010);
+    assert_eq!(node.send(&clean("a", &[3], false)).code, 0);
+    assert_eq!(node.send(&register("a", 2, "h:2")).code, 2010);
+    let response = node.send(&register("a", 1, "h:1"));
+    assert!(response.code == 0 && !format!("{:?}", response.ext).contains("master"));
+    assert_eq!(node.send(&elect("a", 1)).code, 2010);
+    node.beat(&in_epoch(1, 1));
+    assert_eq!(node.send(&get_group("a")).code, 0);
+}
+
+#[test]
 fn clean_of_one_stray_does_not_end_the_hold_of_another() {
     let mut node = Node::with_group(2);
     node.beat(&in_epoch(3, 4));

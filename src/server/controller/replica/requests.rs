@@ -174,7 +174,9 @@ pub(super) async fn drop_peer(shared: &Shared, id: &str) -> Result<String, Strin
     }
     if let Some(leader) = member.and_then(|member| member.leader()) {
         let request = Request::Drop { id: id.to_owned() };
-        ask_leader(shared, &leader, request).await?;
+        ask_leader(shared, &leader, request).await.map_err(|error| {
+            format!("{error}\nIf the leader or the majority has only just failed, try again in a few seconds.")
+        })?;
         return Ok(format!(
             "{id} is no longer a member of the group. Remove it from controllerDLegerPeers, or \
              start it again, and it joins anew."
