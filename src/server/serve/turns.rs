@@ -43,6 +43,7 @@ impl<'a> Gate<'a> {
         own_bytes: usize,
     ) -> Option<Reservation> {
         let (shared, patience) = (&core.shared, self.patience);
+        let mut has_paused = false;
         loop {
             let now_ms = shared.clock.mono_ms();
             if patience.is_late(since_ms, now_ms) {
@@ -51,7 +52,10 @@ impl<'a> Gate<'a> {
                     .note_shed(patience.note_refusal(now_ms), now_ms);
                 return None;
             }
-            if let pause_ms @ 1.. = shared.overload.turns_paused_ms(now_ms) {
+            // Pauses alone must not get a lone request refused on a busy host.
+            let may_pause = !has_paused || patience.is_shedding(now_ms);
+            if may_pause && let pause_ms @ 1.. = shared.overload.turns_paused_ms(now_ms) {
+                has_paused = true;
                 rt::sleep(Duration::from_millis(pause_ms)).await;
                 continue;
             }
