@@ -58,9 +58,8 @@ fn half_frames() {
     // Each a little smaller than a large frame; together more than 512 MiB.
     const BYTES: usize = 64_000;
     const PEERS: usize = 8_700;
-    const TOO_MANY: usize = (PEERS * BYTES - (512 << 20)).div_ceil(BYTES);
     need_descriptors(PEERS + 1_000);
-    let server = Server::start();
+    let server = Server::small(&[]);
     let idle = server.descriptors();
     let frame = BROKER
         .register_body(Body::Raw(vec![b' '; BYTES]))
@@ -73,17 +72,16 @@ fn half_frames() {
             peer.send(&frame[..BYTES]);
             peers.push(peer);
         }
-        server.wait_for_log(&["the server was short of memory"]);
+        server.wait_for_log(&["stopped arriving while others waited for memory"]);
         // Time for several checks by the cores.
         thread::sleep(Duration::from_secs(1));
     });
     let closed = closed();
     measured(&format!("{closed} of {PEERS} peers were closed"));
-    // Only as many as necessary, whatever the number of cores.
-    let is_close = closed.abs_diff(TOO_MANY) < 20;
-    assert!(is_close, "{closed} instead of {TOO_MANY}");
+    // Only the holders of the 256 MiB for large frames, and none that has waited for them.
+    assert!(closed < (256 << 20) / BYTES + 20, "{closed}");
     assert!(
-        server.peak_growth_mib() < 512 + SLACK_MIB + 100,
+        server.peak_growth_mib() < 512 / 5 + 256 + SLACK_MIB + 100,
         "{} MiB",
         server.peak_growth_mib()
     );

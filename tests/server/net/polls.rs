@@ -123,13 +123,13 @@ fn the_waits_of_pipelined_polls_do_not_add_up() {
     }
 }
 
-/// The list is long enough to wait for its turn, while the registration takes hundreds of slices.
+/// The list is short and needs no turn, while the registration takes hundreds of slices.
 #[test]
 #[ignore = "waits: registers 20,000 topics"]
 fn a_poll_overtakes_the_registration_of_its_broker() {
     let server = Server::start();
     let mut broker = server.connect();
-    register(&mut broker, 0..600);
+    register(&mut broker, 0..60);
     let topics: Vec<_> = (0..20_000).map(|n| format!("topic-{n}")).collect();
     let topics: Vec<_> = topics.iter().map(String::as_str).collect();
     // A registration that the writer has would be overtaken anyway. This one never gets there.

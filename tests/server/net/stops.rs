@@ -64,6 +64,6 @@ fn answers_arrive_after_the_client_has_sent_its_last_request() {
         let poll = Request::new(CLUSTER_INFO).json_frame();
         client.send(&[poll.repeat(2), route("missing").json_frame()].concat());
         client.finish_sending();
-        assert_eq!(codes_until_end(client), [0, 0, 17]);
+        assert_eq!(codes_until_end(client), [17, 0, 0]);
     });
 }
