@@ -3,11 +3,12 @@
 
 use std::io::Write as _;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::net::brokers::{at_once, count_brokers, register, with_broker};
 use crate::net::link::Link;
 use testkit::harness::{PATIENCE, Server};
+use testkit::peer::Received;
 use testkit::request::{Body, Request};
 use testkit::requests::{CLUSTER_INFO, accepted};
 
@@ -71,15 +72,12 @@ fn polls_that_the_link_cannot_carry_cost_no_broker() {
         let ends = at_once(NAMES..NAMES + LIVING, |number| {
             let mut peer = server.connect();
             register(&mut peer, number..number + 1);
-            peer.stream.set_read_timeout(Some(PATIENCE)).unwrap();
             thread::sleep(PERIOD.mul_f64((number - NAMES) as f64 / LIVING as f64));
             for _ in 0..4 {
-                let start = Instant::now();
                 peer.send(&Request::new(CLUSTER_INFO).json_frame());
-                peer.answer_or_end()?;
-                if start.elapsed() > PATIENCE {
+                let Received::Frame(_) = peer.receive(PATIENCE) else {
                     return None;
-                }
+                };
                 thread::sleep(PERIOD);
             }
             Some(peer)
@@ -91,7 +89,7 @@ fn polls_that_the_link_cannot_carry_cost_no_broker() {
             living >= LIVING * 9 / 10,
             "only {living} were answered in time"
         );
-        assert_eq!(count_brokers(&mut others), NAMES + living);
+        assert_eq!(count_brokers(&mut others), NAMES + LIVING);
     });
 }
 

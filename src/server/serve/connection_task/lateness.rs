@@ -5,6 +5,7 @@ use crate::connection::EndReason;
 use crate::route::command::{Command, Envelope};
 use crate::route::table::stall::{CLOSING_STALL_MS, EXCUSED_MS};
 use crate::server::serve::tuning::LATE_CHANGE_MS;
+use crate::server::shared::overload::Resource;
 
 #[derive(Default)]
 pub(super) struct Lateness {
@@ -20,7 +21,15 @@ impl Task {
         let now_ms = self.now.mono_ms;
         let is_late_read = |since_ms: u64| now_ms >= since_ms + CLOSING_STALL_MS;
         let is_late_change = |since_us: &u64| now_ms >= since_us / 1000 + LATE_CHANGE_MS;
-        if self.lateness.delayed_since_ms.is_some_and(is_late_read)
+        // On a full link, the end of a response can spend seconds in the kernel and on its way.
+        let is_on_full_link = self.connection.is_behind()
+            && self
+                .core
+                .shared
+                .overload
+                .is_short_of(Resource::Network, now_ms);
+        if is_on_full_link
+            || self.lateness.delayed_since_ms.is_some_and(is_late_read)
             || self.waiting_since_us.front().is_some_and(is_late_change)
         {
             self.lateness.late_ms = now_ms;
