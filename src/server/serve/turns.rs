@@ -63,6 +63,12 @@ impl<'a> Gate<'a> {
                 true => SHEDDING_CHECKS_PER_TURN,
                 false => CHECKS_PER_TURN,
             };
+            if core.jobs.handshakes.len() > 0 && self.busy_checks < most_checks {
+                // Reads wait behind these, and their thread runs only while the core sleeps.
+                self.busy_checks += 1;
+                rt::sleep(ROOM_CHECK).await;
+                continue;
+            }
             if rt::has_other_work() && self.busy_checks < most_checks {
                 self.busy_checks += 1;
                 core.yield_to_reads().await;
