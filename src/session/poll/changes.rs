@@ -24,6 +24,8 @@ use crate::wire::reply::{Output, ReplyExt};
 
 /// Limits a partial list while the server is short of capacity.
 const OVERLOAD_LIST_BYTES: usize = 16 * 1024;
+/// Limits its unchanged groups, because a list in place of a refusal should cost little more than one.
+const OVERLOAD_ROTATION_BYTES: usize = 512;
 /// Limits any other partial list, far below the largest frame that a broker accepts.
 const PARTIAL_LIST_BYTES: usize = 4 * 1024 * 1024;
 /// A longer partial list waits for its turn, like a full one.
@@ -84,14 +86,16 @@ impl Session {
         let Some(poller) = self.receiver_of_changes(poll, env) else {
             return false;
         };
-        let limit_bytes = match env.refuses_polls {
-            true => env.fit_to_room(OVERLOAD_LIST_BYTES),
-            false => PARTIAL_LIST_BYTES,
+        let (limit_bytes, rotation_bytes) = match env.refuses_polls {
+            true => (
+                env.fit_to_room(OVERLOAD_LIST_BYTES),
+                OVERLOAD_ROTATION_BYTES,
+            ),
+            false => (PARTIAL_LIST_BYTES, PARTIAL_LIST_BYTES),
         };
         let position = poller.position.clone();
         let mut position = position.unwrap_or_else(|| Position::new(log));
-        // In place of a refusal, a list should cost little more than one.
-        let selection = position.advance(log, limit_bytes, !env.refuses_polls);
+        let selection = position.advance(log, limit_bytes, rotation_bytes);
         if selection.bytes > most_bytes {
             return false;
         }

@@ -69,12 +69,12 @@ impl Position {
     }
 
     /// Selects the entries of the next response, and moves past them. Only the last entry may exceed
-    /// `limit_bytes`. Without `may_rotate`, unchanged groups are not repeated.
+    /// `limit_bytes`. Unchanged groups get at most `rotation_bytes` of that.
     pub(super) fn advance<'a>(
         &mut self,
         log: &'a ChangeLog,
         limit_bytes: usize,
-        may_rotate: bool,
+        rotation_bytes: usize,
     ) -> Selection<'a> {
         let mut selection = Selection {
             log,
@@ -91,7 +91,8 @@ impl Position {
         }
         if is_starting {
             self.missing.start = selection.fill(self.missing.clone(), limit_bytes);
-        } else if may_rotate {
+        } else {
+            let limit_bytes = limit_bytes.min(selection.bytes + rotation_bytes);
             self.rotate(end, &mut selection, limit_bytes);
         }
         self.rotation_end = end;
