@@ -4,6 +4,7 @@
 //! returns; the world prints the gates' names in the same order.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
@@ -14,6 +15,8 @@ use crate::WORLD_FLAG;
 const MEASURED: &str = "icount::measured";
 /// Where callgrind writes its files.
 const FOLDER: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/icount");
+/// The name of this program in the folder of each world.
+const PROGRAM: &str = "./icount";
 
 /// Instructions of one gate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,21 +34,24 @@ pub(crate) fn count(world: &str) -> Result<Vec<Count>, String> {
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
     let program = std::env::current_exe().map_err(|e| e.to_string())?;
+    // The program copies its arguments to the heap, so the length of its path would change the work of
+    // every later allocation, and some counts by 5 %.
+    symlink(program, folder.join(PROGRAM)).map_err(|e| format!("{}: {e}", folder.display()))?;
     let file = folder.join("out");
     // Environment variables change the position of the stack, and can make the C library choose
     // other code.
     let run = Command::new("valgrind")
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default())
-        // glibc merges its fast bins in bursts. Even the length of this program's path decides whether
-        // such a burst falls into a gate.
+        // glibc merges its fast bins in bursts, and any earlier allocation can move a burst into a gate.
         .env("GLIBC_TUNABLES", "glibc.malloc.mxfast=0")
         .args(["--tool=callgrind", "-q", "--collect-atstart=no"])
         .args(["--collect-bus=yes", "--compress-strings=no"])
         .arg(format!("--toggle-collect={MEASURED}"))
         .arg(format!("--dump-after={MEASURED}"))
         .arg(format!("--callgrind-out-file={}", file.display()))
-        .arg(program)
+        .current_dir(&folder)
+        .arg(PROGRAM)
         .args([WORLD_FLAG, world])
         .output()
         .map_err(|e| format!("valgrind (of Debian's package of that name): {e}"))?;
