@@ -14,10 +14,9 @@ use super::route::{RouteQuery, write_entries_for};
 use crate::route::JsonFormat;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::group::Group;
-use crate::route::snapshot::shared_routes::{
-    MAX_SHARED_ROUTE_BYTES, RouteKey, SharedRoute, total_bytes,
-};
+use crate::route::snapshot::shared_routes::{RouteKey, SharedRoute, total_bytes};
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
+use crate::settings::limits::memory::MAX_SHARED_ROUTE_BYTES;
 use crate::wire::pace::Pace;
 
 /// [`Pace`] units for comparing one queue entry.

@@ -12,8 +12,6 @@ use bytes::Bytes;
 
 use crate::route::JsonFormat;
 
-/// Memory of all shared bodies.
-pub(in crate::route) const MAX_SHARED_ROUTE_BYTES: usize = 32 * 1024 * 1024;
 /// The writer checks each body before it publishes a snapshot.
 pub(in crate::route) const MAX_SHARED_ROUTES: usize = 64;
 /// A body that nobody has read for two polls of a client gives way to any other.

@@ -18,7 +18,7 @@ const RECEIVE_BYTES: std::ops::RangeInclusive<usize> = 8 * KIB..=128 * KIB;
 /// Receive buffers are larger than the smallest only if this many connections fit then.
 const AMPLE_CONNECTIONS: usize = 256 * KIB;
 /// Shared routes may take this much of the memory that the tables leave free.
-const SHARED_ROUTE_BYTES: usize = 32 * MIB;
+pub(crate) const MAX_SHARED_ROUTE_BYTES: usize = 32 * MIB;
 const MIN_CONNECTIONS: usize = 256;
 /// A parsed topic with a name of the usual length.
 const PARSED_TOPIC_BYTES: usize = 128;
@@ -44,7 +44,7 @@ pub(crate) fn affordable_cores(limit_bytes: Option<u64>) -> usize {
 /// Connections may use half of the memory that the tables leave free. Tables that grow fit into the other
 /// half until idle connections are closed, because half of their size is only a reserve.
 fn lent_bytes(free_bytes: usize) -> usize {
-    free_bytes.saturating_sub(SHARED_ROUTE_BYTES) / 2
+    free_bytes.saturating_sub(MAX_SHARED_ROUTE_BYTES) / 2
 }
 
 impl MemoryPlan {
