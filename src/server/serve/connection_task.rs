@@ -171,8 +171,8 @@ impl Task {
         if self.queue() != queue {
             rt::move_to(self.queue());
         }
-        self.account();
         let has_responded = self.count_responses(began_us);
+        self.account(has_responded);
         self.count_memory(has_responded);
         turn
     }
@@ -465,8 +465,8 @@ impl Task {
     }
 
     /// Records what the connection waits for until its next turn.
-    fn account(&mut self) {
-        let is_paused = self.note_delays();
+    fn account(&mut self, has_responded: bool) {
+        let is_paused = self.note_delays(has_responded);
         let (core, link, connection) = (&self.core, &self.link, &self.connection);
         let now_ms = self.now.mono_ms;
         let mut deadline_ms = connection

@@ -89,12 +89,7 @@ fn polls_that_the_link_cannot_carry_cost_no_broker() {
             living >= LIVING * 9 / 10,
             "only {living} were answered in time"
         );
-        // A broker that has given up stays too, if the server has seen that its response was late.
-        let listed = count_brokers(&mut others);
-        assert!(
-            (NAMES + living..=NAMES + LIVING).contains(&listed),
-            "{listed}"
-        );
+        assert_eq!(count_brokers(&mut others), NAMES + LIVING);
     });
 }
 

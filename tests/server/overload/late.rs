@@ -25,8 +25,12 @@ fn is_routed(server: &Server) -> bool {
 
 /// A broker with this registration, for which a long response is stuck on its way.
 fn behind_a_long_response(server: &Server, registration: &Request) -> [Peer; 2] {
+    behind_a_response_of(1 << 20, server, registration)
+}
+
+fn behind_a_response_of(bytes: usize, server: &Server, registration: &Request) -> [Peer; 2] {
     let (mut other, mut broker) = (server.connect(), connect_with_small_buffer(server));
-    register_large_route(&mut other, BROKER, 1 << 20);
+    register_large_route(&mut other, BROKER, bytes);
     assert_eq!(broker.ask(registration), accepted());
     broker.send(&route("t").json_frame());
     broker.wait_for_bytes();
@@ -84,15 +88,22 @@ fn a_dead_broker_leaves_a_minute_after_its_timeout_at_the_latest() {
 #[test]
 #[ignore = "waits: until a response is late"]
 fn only_a_close_after_a_late_response_keeps_the_broker() {
-    for (wait_ms, is_kept) in [(0, false), (3000, true)] {
+    // The kernel takes all of the second size at once, and delivers all of the third.
+    for (bytes, wait_ms, is_kept) in [
+        (1 << 20, 0, false),
+        (1 << 20, 3000, true),
+        (14_000, 0, false),
+        (14_000, 3000, true),
+        (1000, 3000, false),
+    ] {
         let server = Server::start();
         let [mut other, broker] =
-            behind_a_long_response(&server, &SECOND_BROKER.register(1, &["v", "w"]));
+            behind_a_response_of(bytes, &server, &SECOND_BROKER.register(1, &["v", "w"]));
         sleep(Duration::from_millis(wait_ms));
         drop(broker);
         sleep(Duration::from_secs(1));
         assert_eq!(other.ask(&Request::new(216).with("topic", "none")).code, 0);
-        assert_eq!(is_routed(&server), is_kept);
+        assert_eq!(is_routed(&server), is_kept, "{bytes} bytes, {wait_ms} ms");
     }
 }
 

@@ -7,12 +7,17 @@ use crate::route::table::stall::{CLOSING_STALL_MS, EXCUSED_MS};
 use crate::server::serve::tuning::LATE_CHANGE_MS;
 use crate::server::shared::overload::Resource;
 
+/// So many undelivered bytes may be only the close_notify of TLS.
+const CLOSE_NOTIFY_BYTES: usize = 32;
+
 #[derive(Default)]
 pub(super) struct Lateness {
     /// Since when a read of the peer may have been waiting.
     delayed_since_ms: Option<u64>,
     /// When a request had last waited so long that a broker may give up the connection.
     late_ms: u64,
+    /// Since when the peer may have been waiting for the last response that the kernel has taken.
+    last_request_ms: u64,
 }
 
 impl Task {
@@ -21,15 +26,7 @@ impl Task {
         let now_ms = self.now.mono_ms;
         let is_late_read = |since_ms: u64| now_ms >= since_ms + CLOSING_STALL_MS;
         let is_late_change = |since_us: &u64| now_ms >= since_us / 1000 + LATE_CHANGE_MS;
-        // On a full link, the end of a response can spend seconds in the kernel and on its way.
-        let is_on_full_link = self.connection.is_behind()
-            && self
-                .core
-                .shared
-                .overload
-                .is_short_of(Resource::Network, now_ms);
-        if is_on_full_link
-            || self.lateness.delayed_since_ms.is_some_and(is_late_read)
+        if self.lateness.delayed_since_ms.is_some_and(is_late_read)
             || self.waiting_since_us.front().is_some_and(is_late_change)
         {
             self.lateness.late_ms = now_ms;
@@ -37,12 +34,15 @@ impl Task {
     }
 
     /// Call this at the end of a turn. Returns whether the server has stopped reading the connection.
-    pub(super) fn note_delays(&mut self) -> bool {
+    pub(super) fn note_delays(&mut self, has_responded: bool) -> bool {
         let (connection, now_ms) = (&self.connection, self.now.mono_ms);
         let is_paused = !connection.is_reading(self.limits())
             || self.must_await_acknowledgement()
             || self.wanted_record_bytes().is_some();
         let since_ms = self.lateness.delayed_since_ms.unwrap_or(now_ms);
+        if has_responded {
+            self.lateness.last_request_ms = since_ms;
+        }
         self.lateness.delayed_since_ms =
             (is_paused || connection.delays_reads()).then_some(since_ms);
         if is_paused && (connection.unhandled_bytes() > 0 || self.stream.has_input()) {
@@ -56,9 +56,20 @@ impl Task {
         let late_ms = self.lateness.late_ms.max(self.core.late_ms.get());
         match reason {
             EndReason::Memory | EndReason::StalledFrame => true,
-            EndReason::Closed | EndReason::Broken => self.now.mono_ms < late_ms + EXCUSED_MS,
+            EndReason::Closed | EndReason::Broken => {
+                self.now.mono_ms < late_ms + EXCUSED_MS || self.is_late_in_network()
+            }
             _ => false,
         }
+    }
+
+    /// Whether a response has left the server, but has not reached the peer in time. On a full link, an
+    /// earlier one may be stuck ahead of the last.
+    fn is_late_in_network(&self) -> bool {
+        let (overload, now_ms) = (&self.core.shared.overload, self.now.mono_ms);
+        let may_be_late = now_ms >= self.lateness.last_request_ms + CLOSING_STALL_MS
+            || overload.is_short_of(Resource::Network, now_ms);
+        may_be_late && self.stream.unacknowledged_bytes() > CLOSE_NOTIFY_BYTES
     }
 
     /// Responds with code 2 to a change. A registration still counts as a heartbeat.
