@@ -5,6 +5,8 @@
 
 mod admin;
 mod admission;
+#[cfg(feature = "server")]
+mod elected;
 mod expiry;
 mod follow;
 mod grace_period;

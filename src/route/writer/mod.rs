@@ -170,6 +170,17 @@ impl Writer {
         }
     }
 
+    /// Makes unconfirmed entries follow the embedded controller.
+    #[cfg(feature = "server")]
+    pub(crate) async fn follow_elections(
+        &mut self,
+        groups: &[crate::controller::GroupReport],
+        pace: &Pace,
+    ) {
+        let effects = self.effects.get_or_insert_default();
+        self.table.follow_elections(groups, effects, pace).await;
+    }
+
     /// Queues key-value changes from another NameServer. The writer drops `copy` when it has applied
     /// them.
     #[cfg(feature = "server")]

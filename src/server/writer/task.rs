@@ -55,6 +55,7 @@ impl WriterTask {
     async fn work(mut self) {
         // At once, as in Java: restored brokers may have expired.
         let mut next_tick = self.shared.clock.mono_ms();
+        let mut followed_report_ms = 0;
         loop {
             let idle_ms = self.idle_ms(next_tick);
             let woken = self.wait(idle_ms).await;
@@ -94,10 +95,31 @@ impl WriterTask {
                 }
                 Woken::Time => {}
             }
+            self.follow_controller(&mut followed_report_ms).await;
             let work = self.retired.free(&mut self.writer, &self.shared);
             self.busy_ms += busy_ms(|| self.shared.clock.mono_ms(), work).await;
             // While other cores keep the inbox filled, nothing above waits.
             rt::yield_if_needed().await;
+        }
+    }
+
+    /// Compares the tables with the report of the embedded controller, once for each report.
+    async fn follow_controller(&mut self, followed_ms: &mut u64) {
+        let Some(report) = self
+            .shared
+            .controller
+            .as_ref()
+            .map(|state| state.report.load_full())
+        else {
+            return;
+        };
+        // The state of a node that is cut off or catching up may be older than the tables.
+        let is_current = report.node.leader.is_some() && report.node.is_voting == Some(true);
+        if is_current && replace(followed_ms, report.made_ms) != report.made_ms {
+            let (clock, pace) = (self.shared.clock, Pace::default());
+            let work = self.writer.follow_elections(&report.groups, &pace);
+            self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;
+            self.act().await;
         }
     }
 

@@ -2,6 +2,7 @@
 //! still.
 
 mod copies;
+mod elections;
 mod registrations;
 mod restarts;
 mod saving;
