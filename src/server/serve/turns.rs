@@ -24,6 +24,23 @@ pub(super) struct Gate<'a> {
     patience: &'a Patience,
     /// Checks of the sockets that have found other work since the last turn.
     busy_checks: u32,
+    /// Whether the response at the front has waited for a pause of all cores.
+    has_paused: bool,
+}
+
+/// The work that needs the CPU more urgently than a long response.
+#[derive(Clone, Copy, Default)]
+struct Rivals {
+    /// The rest of the pause that a starved core has asked for.
+    paused_ms: u64,
+    has_handshakes: bool,
+    has_tasks: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Wait {
+    Sleep(Duration),
+    Yield,
 }
 
 impl<'a> Gate<'a> {
@@ -31,6 +48,7 @@ impl<'a> Gate<'a> {
         Self {
             patience,
             busy_checks: 0,
+            has_paused: false,
         }
     }
 
@@ -43,7 +61,7 @@ impl<'a> Gate<'a> {
         own_bytes: usize,
     ) -> Option<Reservation> {
         let (shared, patience) = (&core.shared, self.patience);
-        let mut has_paused = false;
+        self.has_paused = false;
         loop {
             let now_ms = shared.clock.mono_ms();
             if patience.is_late(since_ms, now_ms) {
@@ -52,26 +70,16 @@ impl<'a> Gate<'a> {
                     .note_shed(patience.note_refusal(now_ms), now_ms);
                 return None;
             }
-            // Pauses alone must not get a lone request refused on a busy host.
-            let may_pause = !has_paused || patience.is_shedding(now_ms);
-            if may_pause && let pause_ms @ 1.. = shared.overload.turns_paused_ms(now_ms) {
-                has_paused = true;
-                rt::sleep(Duration::from_millis(pause_ms)).await;
-                continue;
-            }
-            let most_checks = match patience.is_shedding(now_ms) {
-                true => SHEDDING_CHECKS_PER_TURN,
-                false => CHECKS_PER_TURN,
+            let rivals = Rivals {
+                paused_ms: shared.overload.turns_paused_ms(now_ms),
+                has_handshakes: core.jobs.handshakes.len() > 0,
+                has_tasks: rt::has_other_work(),
             };
-            if core.jobs.handshakes.len() > 0 && self.busy_checks < most_checks {
-                // Reads wait behind these, and their thread runs only while the core sleeps.
-                self.busy_checks += 1;
-                rt::sleep(ROOM_CHECK).await;
-                continue;
-            }
-            if rt::has_other_work() && self.busy_checks < most_checks {
-                self.busy_checks += 1;
-                core.yield_to_reads().await;
+            if let Some(wait) = self.give_way(rivals, now_ms) {
+                match wait {
+                    Wait::Sleep(duration) => rt::sleep(duration).await,
+                    Wait::Yield => core.yield_to_reads().await,
+                }
                 continue;
             }
             if core.shares_its_cpu() {
@@ -91,6 +99,29 @@ impl<'a> Gate<'a> {
             }
             rt::sleep(ROOM_CHECK).await;
         }
+    }
+
+    /// How to wait for the rivals, or `None` if the response may have the CPU now.
+    fn give_way(&mut self, rivals: Rivals, now_ms: u64) -> Option<Wait> {
+        let is_shedding = self.patience.is_shedding(now_ms);
+        // Pauses alone must not get a lone request refused on a busy host.
+        if rivals.paused_ms > 0 && (is_shedding || !self.has_paused) {
+            self.has_paused = true;
+            return Some(Wait::Sleep(Duration::from_millis(rivals.paused_ms)));
+        }
+        let most_checks = match is_shedding {
+            true => SHEDDING_CHECKS_PER_TURN,
+            false => CHECKS_PER_TURN,
+        };
+        if self.busy_checks >= most_checks || !(rivals.has_handshakes || rivals.has_tasks) {
+            return None;
+        }
+        self.busy_checks += 1;
+        Some(match rivals.has_handshakes {
+            // Reads wait behind handshakes, whose thread runs only while the core sleeps.
+            true => Wait::Sleep(ROOM_CHECK),
+            false => Wait::Yield,
+        })
     }
 }
 
@@ -143,5 +174,43 @@ impl Core {
                 .note_shed(patience.note_refusal(now_ms), now_ms);
         }
         will_be_late
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ENDLESS: usize = 1000;
+
+    /// The first wait and the number of waits, without and with recent refusals.
+    fn waits(rivals: Rivals) -> (Option<Wait>, [usize; 2]) {
+        let (calm, shedding) = (Patience::default(), Patience::default());
+        shedding.note_refusal(0);
+        let counts = [&calm, &shedding]
+            .map(Gate::new)
+            .map(|mut gate| (0..ENDLESS).map_while(|_| gate.give_way(rivals, 0)).count());
+        (Gate::new(&calm).give_way(rivals, 0), counts)
+    }
+
+    #[test]
+    fn reads_and_handshakes_go_first_but_starve_no_list() {
+        let mut rivals = Rivals::default();
+        assert_eq!(waits(rivals), (None, [0, 0]));
+        let limits = [CHECKS_PER_TURN, SHEDDING_CHECKS_PER_TURN].map(|checks| checks as usize);
+        rivals.has_tasks = true;
+        assert_eq!(waits(rivals), (Some(Wait::Yield), limits));
+        rivals.has_handshakes = true;
+        assert_eq!(waits(rivals), (Some(Wait::Sleep(ROOM_CHECK)), limits));
+    }
+
+    #[test]
+    fn a_starved_core_delays_a_lone_list_only_once() {
+        let rivals = Rivals {
+            paused_ms: 30,
+            ..Rivals::default()
+        };
+        let pause = Wait::Sleep(Duration::from_millis(30));
+        assert_eq!(waits(rivals), (Some(pause), [1, ENDLESS]));
     }
 }
