@@ -1,4 +1,33 @@
-#![doc = include_str!("../ARCHITECTURE.md")]
+//! A NameServer for Apache RocketMQ. Brokers register their topics with it, and clients ask it which
+//! brokers hold a topic.
+//!
+//! Most people need only the program `namesrv`, which `README.md` introduces. The library has three parts:
+//!
+//! | module | cargo feature | contains |
+//! |---|---|---|
+//! | [`wire`] | none | RocketMQ's remoting protocol, without I/O |
+//! | `rt` | `rt` | cores, tasks and sockets on io_uring or epoll |
+//! | `server` | `server` | the whole server |
+//!
+//! `ARCHITECTURE.md` explains how they work together.
+//!
+//! # Example
+//!
+//! This reads a request from received bytes, without copying them:
+//!
+//! ```
+//! use namesrv::wire::frame::{self, FrameLimits};
+//! use namesrv::wire::header::Header;
+//!
+//! let received = b"\0\0\0\x1b\0\0\0\x17{\"code\":106,\"opaque\":7}";
+//! let limits = FrameLimits::DEFAULT;
+//! assert!(frame::cut(&received[..10], &limits)?.is_none());
+//!
+//! let frame = frame::cut(received, &limits)?.expect("the frame is complete");
+//! let header = Header::parse(&frame, &limits)?;
+//! assert_eq!((header.code, header.opaque), (106, 7));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #[cfg(feature = "rt")]
 pub mod rt;

@@ -91,7 +91,7 @@ pub struct Options {
     #[arg(long, alias = "addr", default_value = "127.0.0.1:9876")]
     pub server: String,
     /// Process of a running server, if it is not the one that listens on the port
-    #[arg(long, hide = true)]
+    #[arg(long, hide_short_help = true)]
     pub pid: Option<i32>,
     /// CPUs of a server that the tool starts [default: those that the tool does not use]
     #[arg(long, hide = true, value_delimiter = ',')]

@@ -11,8 +11,8 @@
 //!   an existing group; a cluster has at least one broker name;
 //! - the cost of a command is that of what it changes, never that of the tables.
 //!
-//! Deliberately absent: stored responses of narrow routes (each read joins fragments) and the times of
-//! heartbeats (see [`liveness`]).
+//! A snapshot has no responses of narrow routes: a read joins fragments, and each core keeps its most
+//! recent results (`read/recent.rs`). The times of heartbeats are outside too (see [`liveness`]).
 
 pub mod collections;
 pub mod command;

@@ -1,9 +1,8 @@
 //! Writes JSON scalars byte for byte as fastjson 1 writes them (`JSONSerializer`).
 //!
 //! There are two formats. Headers and nearly all bodies have the default one. Only responses in
-//! standard JSON have fastjson's `BrowserCompatible` format. Deliberately absent: objects, arrays
-//! and commas. Each response writes these itself, because the order of fields is part of its
-//! format.
+//! standard JSON have fastjson's `BrowserCompatible` format. Each response writes its own objects,
+//! because the order of fields is part of its format.
 
 const LOW_BITS: u64 = 0x0101_0101_0101_0101;
 const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
