@@ -211,7 +211,8 @@ mod tests {
 
     #[test]
     fn lowest_memory_limit_on_the_way_up_counts() {
-        let mount = std::env::temp_dir().join(format!("namesrv-cgroup-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let mount = folder.path();
         let write = |file: &str, text: &str| {
             let path = mount.join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -224,11 +225,10 @@ mod tests {
         write("pod/throttled/memory.high", "800\n");
         write("memory/old/memory.limit_in_bytes", "3000\n");
         write("memory/memory.limit_in_bytes", "9223372036854771712\n");
-        let limit = |groups| lowest_memory_limit(groups, &mount);
+        let limit = |groups| lowest_memory_limit(groups, mount);
         assert_eq!(limit("0::/pod/server\n"), Some(1000));
         assert_eq!(limit("0::/pod/throttled/server\n"), Some(800));
         assert_eq!(limit("0::/elsewhere\n"), None);
         assert_eq!(limit("9:cpu:/pod\n4:memory:/old/er\n0::/\n"), Some(3000));
-        fs::remove_dir_all(&mount).unwrap();
     }
 }

@@ -439,10 +439,16 @@ impl Session {
         if let Command::Persist(Change::Settings(body)) = &command {
             audited.record.subject = setting_names(body);
         }
-        Some(self.submit_as(audited, header.opaque, header.is_oneway(), command))
+        Some(self.submit_audited(audited, header.opaque, header.is_oneway(), command))
     }
 
-    fn submit_as(&mut self, audited: Audited, opaque: i32, oneway: bool, command: Command) -> Next {
+    fn submit_audited(
+        &mut self,
+        audited: Audited,
+        opaque: i32,
+        oneway: bool,
+        command: Command,
+    ) -> Next {
         let origin = Origin {
             core: self.core,
             conn: self.conn,

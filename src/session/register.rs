@@ -110,7 +110,7 @@ impl Session {
                     ..job.registration
                 };
                 let command = Command::Register(Box::new(registration));
-                self.submit_as(job.record, job.opaque, job.oneway, command)
+                self.submit_audited(job.record, job.opaque, job.oneway, command)
             }
             Err(remark) => {
                 let identity = &job.registration.identity;

@@ -132,6 +132,7 @@ fn released_loadgen(commit: &str) -> Home {
     let manifest = home
         .read("loadgen/Cargo.toml")
         .replace(r#""..", version = "0.1.1""#, r#""..""#)
+        .replace(r#""..", version = "0.2.0""#, r#""..""#)
         .replace(r#""..""#, &today);
     let lines = manifest.lines().filter(|line| !line.starts_with("testkit"));
     let manifest = lines.collect::<Vec<_>>().join("\n");
@@ -148,7 +149,10 @@ fn released_loadgen_builds_with_todays_library() {
 }
 
 #[test]
-#[ignore = "release: checks an old loadgen, from the history of the repository"]
-fn loadgen_of_0_1_1_compiles_with_todays_library() {
-    run(&released_loadgen("431775d"), "cargo check");
+#[ignore = "release: checks old loadgens, from the history of the repository"]
+fn later_loadgens_compile_with_todays_library() {
+    // 0.1.1 and 0.2.0.
+    for commit in ["431775d", "e8b3b44"] {
+        run(&released_loadgen(commit), "cargo check");
+    }
 }

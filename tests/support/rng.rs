@@ -12,6 +12,11 @@ impl Rng {
         Self(mixed.next_u64() ^ purpose.rotate_left(32))
     }
 
+    /// Without mixing, for a caller that derives the state itself.
+    pub fn from_state(state: u64) -> Self {
+        Self(state)
+    }
+
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;

@@ -54,7 +54,7 @@ impl<T> Branch<T> {
         self.children[place] = None;
     }
 
-    fn places(&self) -> impl Iterator<Item = usize> + use<T> {
+    fn occupied_slots(&self) -> impl Iterator<Item = usize> + use<T> {
         let mut left = self.used;
         std::iter::from_fn(move || {
             let place = left.trailing_zeros() as usize;
@@ -64,7 +64,7 @@ impl<T> Branch<T> {
     }
 
     fn iter(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.places().filter_map(|place| self.get(place))
+        self.occupied_slots().filter_map(|place| self.get(place))
     }
 }
 
@@ -252,7 +252,7 @@ impl<T> Slots<T> {
     pub fn iter(&self) -> impl Iterator<Item = (u32, &Arc<T>)> {
         let places = self.chunks.iter().zip((0..).step_by(FAN));
         places.flat_map(|(chunk, first)| {
-            let used = chunk.places().zip(chunk.iter());
+            let used = chunk.occupied_slots().zip(chunk.iter());
             used.map(move |(place, value)| (first + place as u32, value))
         })
     }

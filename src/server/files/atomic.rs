@@ -281,15 +281,10 @@ mod tests {
         update(path, |_| Ok(Some(content.to_vec())))
     }
 
-    fn directory(name: &str) -> PathBuf {
-        let directory = std::env::temp_dir().join(format!("namesrv-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&directory);
-        directory
-    }
-
     #[test]
     fn a_write_makes_parents_and_keeps_the_old_content() {
-        let directory = directory("write");
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
         let path = directory.join("a/b/kv.json");
         write(&path, b"one").unwrap();
         assert!(!with_suffix(&path, ".bak").exists());
@@ -297,14 +292,13 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"two");
         assert_eq!(fs::read(with_suffix(&path, ".bak")).unwrap(), b"one");
         assert!(!with_suffix(&path, ".tmp").exists());
-        fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn copies_are_as_secret_as_the_file() {
-        let directory = directory("secret");
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
         let path = directory.join("n.properties");
-        fs::create_dir_all(&directory).unwrap();
         fs::write(&path, "password=1\n").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         write(&path, b"a=1").unwrap();
@@ -312,13 +306,12 @@ mod tests {
             let mode = fs::metadata(file).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{file:?}");
         }
-        fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn links_to_no_regular_file_are_refused_and_stay() {
-        let directory = directory("links");
-        fs::create_dir_all(&directory).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
         rustix::fs::mkfifoat(CWD, directory.join("pipe"), 0o600.into()).unwrap();
         for (name, target) in [("cycle", "cycle"), ("special", "pipe"), ("folder", ".")] {
             let link = directory.join(name);
@@ -326,30 +319,28 @@ mod tests {
             assert!(check_writable(&link).is_err() && write(&link, b"one").is_err());
             assert!(link.is_symlink() && !link.is_file(), "{name}");
         }
-        fs::remove_dir_all(directory).unwrap();
     }
 
     #[test]
     fn the_wait_for_a_lock_is_limited() {
-        let directory = directory("lock");
-        fs::create_dir_all(&directory).unwrap();
-        let held = lock(&directory, Duration::ZERO).unwrap();
-        let error = lock(&directory, LOCK_RETRY).unwrap_err();
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
+        let held = lock(directory, Duration::ZERO).unwrap();
+        let error = lock(directory, LOCK_RETRY).unwrap_err();
         assert!(error.to_string().starts_with("another process keeps"));
         drop(held);
-        lock(&directory, LOCK_TIMEOUT).unwrap();
-        fs::remove_dir_all(directory).unwrap();
+        lock(directory, LOCK_TIMEOUT).unwrap();
     }
 
     #[test]
     fn a_failed_write_leaves_the_old_file() {
-        let directory = directory("failed");
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
         let path = directory.join("kv.json");
         write(&path, b"one").unwrap();
         // A directory in the place of the temporary file: it cannot be created.
         fs::create_dir(with_suffix(&path, ".tmp")).unwrap();
         assert!(write(&path, b"two").is_err());
         assert_eq!(fs::read(&path).unwrap(), b"one");
-        fs::remove_dir_all(directory).unwrap();
     }
 }

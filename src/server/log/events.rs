@@ -435,9 +435,8 @@ mod tests {
 
     #[test]
     fn five_old_files_are_kept_and_lines_are_written_whatever_happens_to_them() {
-        let name = format!("namesrv-rotation-{}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
-        let _ = fs::remove_dir_all(&directory);
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path();
         let path = directory.join("logs/namesrv.log");
         let old = |number: u32| directory.join(format!("logs/namesrv.log.{number}"));
         let mut log = LogFile::open(&path).unwrap();
@@ -461,6 +460,5 @@ mod tests {
         let mut log = LogFile::open(&link).unwrap();
         write_to_full(&mut log, "0");
         assert_eq!(fs::read_to_string(&path).unwrap(), "90");
-        fs::remove_dir_all(directory).unwrap();
     }
 }

@@ -148,7 +148,8 @@ mod tests {
     #[test]
     fn file_equals_the_record_through_appends_compactions_and_its_removal() {
         const LIMIT_BYTES: usize = 32 * 1024;
-        let path = std::env::temp_dir().join(format!("namesrv-missing-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("missing");
         let mut file = RecordFile::new(path.clone(), 2 * LIMIT_BYTES);
         let mut absent = Absent::new(LIMIT_BYTES, 0);
         let mut save = |absent: &mut Absent| {
@@ -173,6 +174,5 @@ mod tests {
             );
         }
         assert!(absent.lacks_topics());
-        fs::remove_file(path).unwrap();
     }
 }

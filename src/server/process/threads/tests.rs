@@ -21,7 +21,8 @@ fn ends_the_process(start: fn()) -> String {
         exit(0);
     }
     let test = thread::current().name().unwrap().to_owned();
-    let path = env::temp_dir().join(format!("{test}-{}", std::process::id()));
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("log");
     let output = Command::new(env::current_exe().unwrap())
         .args(["--exact", &test, "--nocapture", "--include-ignored"])
         .env(LOG_VARIABLE, &path)
@@ -29,7 +30,6 @@ fn ends_the_process(start: fn()) -> String {
         .output()
         .unwrap();
     let log = fs::read_to_string(&path).unwrap();
-    fs::remove_file(path).unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(log.matches("before the panic").count(), 500);
     assert!(log.contains(file!()), "the location is missing");
