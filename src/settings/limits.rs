@@ -16,6 +16,9 @@ const MIB: usize = 1024 * KIB;
 /// large frames, so that the largest frame leaves room for others.
 pub const MAX_FRAME_BYTES: usize = 192 * MIB;
 
+/// Memory of the shared bodies of all wide routes.
+pub(crate) const MAX_SHARED_ROUTE_BYTES: usize = 32 * MIB;
+
 /// Most memory that an idle TLS connection takes.
 const TLS_CONNECTION_BYTES: usize = 20 * KIB;
 

@@ -16,7 +16,7 @@ use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::group::Group;
 use crate::route::snapshot::shared_routes::{RouteKey, SharedRoute, total_bytes};
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
-use crate::settings::limits::memory::MAX_SHARED_ROUTE_BYTES;
+use crate::settings::limits::MAX_SHARED_ROUTE_BYTES;
 use crate::wire::pace::Pace;
 
 /// [`Pace`] units for comparing one queue entry.

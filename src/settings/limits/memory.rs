@@ -1,7 +1,7 @@
 //! Divides a memory limit among the tables, the program, the connections and the budgets of
 //! [`Limits`]. The shares add up to the limit, so all of them can be full at the same time.
 
-use super::{KIB, Limits, MIB, TableMemory};
+use super::{KIB, Limits, MAX_SHARED_ROUTE_BYTES, MIB, TableMemory};
 
 /// The program with its threads, its queues and its log.
 const PROGRAM_BYTES: usize = 8 * MIB;
@@ -17,8 +17,6 @@ pub(crate) const TLS_BYTES: usize = 10 * KIB;
 const RECEIVE_BYTES: std::ops::RangeInclusive<usize> = 8 * KIB..=128 * KIB;
 /// Receive buffers are larger than the smallest only if this many connections fit then.
 const AMPLE_CONNECTIONS: usize = 256 * KIB;
-/// Shared routes may take this much of the memory that the tables leave free.
-pub(crate) const MAX_SHARED_ROUTE_BYTES: usize = 32 * MIB;
 const MIN_CONNECTIONS: usize = 256;
 /// A parsed topic with a name of the usual length.
 const PARSED_TOPIC_BYTES: usize = 128;
