@@ -26,7 +26,7 @@ jobs:
       - run: cargo fmt --all --check
       - run: cargo clippy --workspace --all-targets --locked -- -D warnings
       - run: cargo test --workspace --locked
-      - run: .ci/group waits --test server -- --skip observe::page::
+      - run: ".ci/group waits --test server -- --skip observe::page::"
       - name: The tests of the ring
         run: .ci/group tools --test rt
       - name: Every ignored test belongs to a group
