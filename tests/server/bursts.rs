@@ -9,6 +9,7 @@ use testkit::request::Request;
 use testkit::requests::{Broker, CLUSTER_INFO, no_route, route};
 
 use crate::net::brokers::register;
+use crate::secure::Authority;
 
 /// Continues a stopped server. Returns how many other peers get a response or a FIN before the last
 /// of `peers` does.
@@ -39,7 +40,11 @@ fn served_peer(server: &Server) -> Peer {
 fn a_read_does_not_wait_until_the_sockets_of_departed_peers_are_closed() {
     const PEERS: usize = 400;
     need_descriptors(4 * PEERS);
-    let server = Server::with(&[("namesrv.cores", &cores(1))]);
+    let home = Home::new();
+    home.write_settings(&[("namesrv.cores", &cores(1))]);
+    // Most descriptors are in use, as in a large cluster whose controller has taken half of them.
+    let server = Server::in_shell(home, "ulimit -n 1500; exec \"$0\" \"$@\"");
+    let _staying: Vec<Peer> = (0..PEERS + 100).map(|_| served_peer(&server)).collect();
     let mut peers: Vec<Peer> = (0..=PEERS).map(|_| served_peer(&server)).collect();
     let descriptors = server.descriptors();
     server.signal("STOP");
@@ -92,13 +97,14 @@ fn connections_that_bring_a_read_are_accepted_in_longer_turns() {
     assert!((16..=32).contains(&accepted), "{accepted} came first");
 }
 
-/// The list of 600 brokers is long enough to need a turn.
-#[test]
-fn a_read_does_not_wait_for_the_broker_lists_that_came_before_it() {
+/// How many of 200 broker lists are sent before the response to these later bytes. The list of 600
+/// brokers is long enough to need a turn.
+fn lists_before(bytes: &[u8]) -> usize {
     const POLLERS: usize = 200;
     need_descriptors(4 * POLLERS);
     let server = Server::with(&[("namesrv.cores", &cores(1)), ("namesrv.io", "epoll")]);
-    let mut peers: Vec<Peer> = (0..=POLLERS).map(|_| served_peer(&server)).collect();
+    let mut peers: Vec<Peer> = (0..POLLERS).map(|_| served_peer(&server)).collect();
+    peers.push(server.connect());
     let mut brokers = server.connect();
     register(&mut brokers, 0..600);
     let (reader, pollers) = peers.split_last_mut().unwrap();
@@ -107,6 +113,26 @@ fn a_read_does_not_wait_for_the_broker_lists_that_came_before_it() {
     for poller in pollers {
         poller.send(&Request::new(CLUSTER_INFO).json_frame());
     }
-    reader.send(&route("missing").json_frame());
-    assert_eq!(served_before_last(&server, &peers), 0);
+    reader.send(bytes);
+    served_before_last(&server, &peers)
+}
+
+#[test]
+fn a_read_does_not_wait_for_the_broker_lists_that_came_before_it() {
+    assert_eq!(lists_before(&route("missing").json_frame()), 0);
+}
+
+/// After a restart, every heartbeat and read waits for a handshake.
+#[test]
+fn a_handshake_does_not_wait_for_the_broker_lists_that_came_before_it() {
+    let (config, name) = (
+        Authority::new().client(None),
+        "localhost".try_into().unwrap(),
+    );
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(config, name)
+        .unwrap()
+        .write_tls(&mut hello)
+        .unwrap();
+    assert_eq!(lists_before(&hello), 0);
 }

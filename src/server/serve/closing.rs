@@ -20,10 +20,10 @@ pub(super) struct Closing {
 }
 
 impl Closing {
-    /// Whether another socket may wait. It still counts as open then, so there must be room for
-    /// every peer to connect again.
-    pub(super) fn has_room(&self, open_connections: usize, max_connections: usize) -> bool {
-        self.owners.borrow().len() < WAITING_CLOSES && 2 * open_connections <= max_connections
+    /// Whether another socket may wait. It still counts as open then, so its peer needs one of the
+    /// `spare_connections` of this core to connect again.
+    pub(super) fn has_room(&self, spare_connections: usize) -> bool {
+        self.owners.borrow().len() < WAITING_CLOSES.min(spare_connections)
     }
 
     pub(super) fn push(&self, owner: Box<dyn Any>) {
@@ -56,13 +56,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_wait_only_while_they_are_few_and_descriptors_are_plenty() {
+    fn sockets_wait_only_while_they_are_few_and_their_peers_can_return() {
         let closing = Closing::default();
-        assert!(!closing.has_room(5001, 10_000));
-        for _ in 0..WAITING_CLOSES {
-            assert!(closing.has_room(5000, 10_000));
+        for waiting in 0..WAITING_CLOSES {
+            assert!(closing.has_room(waiting + 1) && !closing.has_room(waiting));
             closing.push(Box::new(()));
         }
-        assert!(!closing.has_room(5000, 10_000));
+        assert!(!closing.has_room(usize::MAX));
     }
 }

@@ -111,8 +111,9 @@ impl Task {
         let core = Rc::clone(&self.core);
         let is_finished = reason == EndReason::Closed && self.connection.unhandled_bytes() == 0;
         let open = core.shared.connections.load(Ordering::Relaxed);
+        let spare = core.shared.connection_limit().saturating_sub(open) / core.shared.cores.len();
         self.release(self.is_close_excused(reason));
-        if is_finished && core.closing.has_room(open, core.shared.connection_limit()) {
+        if is_finished && core.closing.has_room(spare) {
             core.closing.push(Box::new(self));
         }
     }
