@@ -179,8 +179,8 @@ fn a_zone_that_falls_silent_expires() {
 }
 
 /// Runs with a server that restarts.
-fn restart(server: &str, how: &str) -> (String, RunResult) {
-    let (server, how) = (format!("--server={server}"), format!("--restart={how}"));
+fn restart(server: &str, how: &[&str]) -> (String, RunResult) {
+    let server = format!("--server={server}");
     let words = [
         "--scenario=nameserver-restart",
         "--lose=0",
@@ -188,10 +188,9 @@ fn restart(server: &str, how: &str) -> (String, RunResult) {
         "--duration=8s",
         NO_TIMEOUT,
         &server,
-        &how,
     ];
     // The tool starts its own server, so nobody needs to listen at this address.
-    let (_, text, result) = run(([127, 0, 0, 1], 1).into(), &words);
+    let (_, text, result) = run(([127, 0, 0, 1], 1).into(), &[&words, how].concat());
     (text, result)
 }
 
@@ -199,7 +198,7 @@ fn restart(server: &str, how: &str) -> (String, RunResult) {
 #[ignore = "waits: a run takes seconds"]
 fn a_restarted_server_answers_every_topic_in_full() {
     let server = binary().to_string();
-    let (text, result) = restart(&server, "stop");
+    let (text, result) = restart(&server, &["--restart=stop"]);
     assert_eq!(result.verdict, Verdict::Ok, "{text}");
     let [answered, complete] = [Milestone::TopicAnswered, Milestone::TopicComplete];
     assert_eq!(
@@ -210,13 +209,20 @@ fn a_restarted_server_answers_every_topic_in_full() {
 
 #[test]
 #[ignore = "waits: a run takes seconds"]
+fn peers_with_tls_lose_no_route_in_a_restart() {
+    let (text, result) = restart(binary(), &["--restart=stop", "--tls"]);
+    assert_eq!(result.verdict, Verdict::Ok, "{text}");
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_server_that_does_not_come_back_is_called_away() {
     let server = format!(
         "sh -c 'mkdir {{dir}}/once && exec {} -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}} \
          -DkvConfigPath={{dir}}/kvConfig.json'",
         binary()
     );
-    let (text, result) = restart(&server, "kill");
+    let (text, result) = restart(&server, &["--restart=kill"]);
     assert_eq!(result.verdict, Verdict::WrongAnswers, "{text}");
     assert_eq!(result.faults[&Fault::Away], 1, "{text}");
 }
@@ -229,7 +235,7 @@ fn a_server_that_forgets_its_brokers_is_seen_to_answer_in_part() {
          -DkvConfigPath={{dir}}/kvConfig.json'",
         binary()
     );
-    let (text, result) = restart(&server, "kill");
+    let (text, result) = restart(&server, &["--restart=kill"]);
     assert_eq!(result.verdict, Verdict::WrongAnswers, "{text}");
     let last = |milestone| result.milestones[&milestone].max_us;
     // Brokers register once a second, each at a time of its own.
