@@ -257,6 +257,20 @@ mod tests {
     }
 
     #[test]
+    fn file_of_0_2_0_opens_whole() {
+        let bytes = include_bytes!("../../../../tests/server/observe/released/0.2.0/missing");
+        let Decoded { content, is_cut } = decode(bytes).unwrap();
+        let brokers = content.brokers.iter().map(|b| (&*b.name, &*b.addr));
+        assert_eq!(Vec::from_iter(brokers), [("bb", "10.0.0.2:10911")]);
+        let topics = content.topics.iter().map(|t| (&*t.name, t.fate.clone()));
+        let fate = Fate::BrokerLeft("bb".into(), Departure::ConnectionClosed);
+        assert_eq!(
+            (Vec::from_iter(topics), is_cut),
+            (vec![("lost", fate)], false)
+        );
+    }
+
+    #[test]
     fn every_cut_and_every_changed_byte_is_noticed() {
         for bytes in [encode_file(content()).unwrap(), format_1()] {
             for index in 0..bytes.len() {

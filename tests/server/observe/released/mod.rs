@@ -1,6 +1,7 @@
 //! What users of the release 34c2380 rely on still works. The files in this folder were written by
 //! that release or recorded from it. A later release may add lines to them, but never remove one.
-//! `missing-1` is from 431775d; `src/server/health/absent/format.rs` reads it.
+//! `missing-1` is from 431775d; `src/server/health/absent/format.rs` reads it. The folder `0.2.0` is
+//! from e8b3b44.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -47,6 +48,34 @@ fn files_of_the_release_open_whole() {
     // Request 318 has stored these.
     assert_eq!(value_of("enableTopicList"), "false");
     assert_eq!(value_of("productEnvName"), "é中 #1\\a");
+}
+
+#[test]
+fn files_of_0_2_0_open_whole() {
+    for (address, route_code) in [("127.0.0.1", 0), ("127.0.0.2", 17)] {
+        let home = Home::new();
+        home.write_settings(&[("bindAddress", address)]);
+        fs::create_dir_all(home.path("kv")).unwrap();
+        let write =
+            |name: &str, bytes: &[u8]| fs::write(home.path("kv").join(name), bytes).unwrap();
+        write("kvConfig.json", include_bytes!("0.2.0/kvConfig.json"));
+        write(
+            "kvConfig.json.times",
+            include_bytes!("0.2.0/kvConfig.json.times"),
+        );
+        write("tables-0.owner", include_bytes!("0.2.0/tables.owner"));
+        write("tables-0", include_bytes!("tables-1"));
+        let server = Server::in_home(home);
+        let mut peer = server.connect();
+        assert_eq!(peer.ask(&route("orders")).code, route_code);
+        assert_eq!(peer.ask(&get_kv("n", "k")), value("väl"));
+        assert_eq!(peer.ask(&put_kv("n", "new", "v")).code, 0);
+        let times = server.home.read("kv/kvConfig.json.times");
+        assert!(
+            times.contains(r#""key":"deleted""#) && times.contains(r#""key":"new""#),
+            "{times}"
+        );
+    }
 }
 
 #[test]
