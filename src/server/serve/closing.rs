@@ -20,8 +20,8 @@ pub(super) struct Closing {
 }
 
 impl Closing {
-    /// Whether another socket may wait. It still counts as open then, so its peer needs one of the
-    /// `spare_connections` of this core to connect again.
+    /// Whether another socket may wait to be closed. A waiting socket still counts as a connection, so
+    /// the core must have a spare one for each peer that may reconnect.
     pub(super) fn has_room(&self, spare_connections: usize) -> bool {
         self.owners.borrow().len() < WAITING_CLOSES.min(spare_connections)
     }
@@ -31,7 +31,6 @@ impl Closing {
         self.closer.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Runs for ever.
     pub(super) async fn run(&self) {
         loop {
             poll_fn(|cx| {

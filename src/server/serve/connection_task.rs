@@ -1,5 +1,5 @@
 //! The task of one connection: it moves bytes between the socket and a [`Connection`], and performs
-//! the actions that this asks for.
+//! the actions that the connection returns.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -31,8 +31,8 @@ mod lateness;
 mod sending;
 mod transport;
 
-/// Serves a connection until it ends. Not an `async fn`, which would keep its arguments beside the
-/// task that they move into.
+/// Serves a connection until it ends. An `async fn` would store the arguments twice: in its future, and
+/// in the task.
 pub(crate) fn serve(
     core: Rc<Core>,
     link: Rc<Link>,
@@ -62,8 +62,8 @@ pub(crate) fn serve(
         let reason = loop {
             match poll_fn(|cx| task.turn(cx)).await {
                 Some(reason) => break reason,
-                // Large frames are received one after the other. In turns, hundreds of them would use up
-                // their memory while none is complete, and the requests behind them would all wait.
+                // Finish one large frame before the next. If hundreds were received side by side, they
+                // would use up the memory for frames before any was complete.
                 None if task.connection.is_receiving_frame() => rt::yield_to_other_queues().await,
                 None => rt::yield_if_needed().await,
             }
@@ -89,7 +89,7 @@ struct Task {
     is_slow_reader: bool,
     /// The time at which the current turn began.
     now: Now,
-    /// How full the buffers of the process were then.
+    /// How full the buffers of the process were when the current turn began.
     pressure: Pressure,
     memory: buffers::Memory,
     lateness: lateness::Lateness,
@@ -118,7 +118,7 @@ impl Task {
         }
     }
 
-    /// Releases all that the connection holds except its socket, unless that has been done.
+    /// Releases everything that the connection holds, except its socket. A second call does nothing.
     fn release(&self, is_excused: bool) {
         let core = &self.core;
         if !core.links.borrow().contains_key(&self.link.id) {
@@ -325,8 +325,8 @@ impl Task {
         Poll::Pending
     }
 
-    /// Ends a turn that has offered its responses to the socket. Usually the next turn would only
-    /// find that no request has come, so this waits at once.
+    /// Ends a turn whose responses have gone to the socket. It waits for input here, which saves a
+    /// turn that would usually find no request.
     fn end_turn(&self, cx: &Context<'_>) -> Poll<io::Result<Option<EndReason>>> {
         if self.connection.is_caught_up() && !self.link.has_mail() {
             ready!(self.stream.poll_input(cx));
@@ -411,7 +411,7 @@ impl Task {
         self.link.turn_ticket.set(None);
         let refuses_polls = memory.is_none();
         self.memory.reservations.extend(memory);
-        // A refusal applies to the reads behind the first too, so that their waits do not add up.
+        // Refuse all deferred reads together. Otherwise each would wait for a refusal of its own.
         while self.connection.wants_turn() {
             let action = self.call(|connection, env| {
                 connection.answer_poll(&Env {
@@ -474,7 +474,7 @@ impl Task {
             .deadline_ms(now_ms)
             .min(self.opening_deadline_ms());
         if link.bytes_under_way.get() > 0 || self.has_unacknowledged() {
-            // No event tells that the peer's window has closed, or that it has acknowledged bytes.
+            // The kernel has no event for a closed window or for acknowledged bytes, so check by timer.
             deadline_ms = deadline_ms.min(now_ms + SOCKET_CHECK_MS);
         } else if is_paused {
             deadline_ms = deadline_ms.min(now_ms + SWEEP_MS);

@@ -50,11 +50,11 @@ pub(crate) enum LimitedLine {
 /// Waits whose length shows that heartbeats or registrations lie unread.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wait {
-    /// Of a probe in the queue of connections.
+    /// An empty task waits in the queue of connections.
     DefaultQueue,
-    /// Of a probe in the queue of long work.
+    /// An empty task waits in the background queue.
     BackgroundQueue,
-    /// Of large frames, until none waits any more.
+    /// At least one large frame waits for memory.
     FrameMemory,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Core {
     pub(crate) plain: Cell<Vec<u8>>,
     /// An empty output buffer, lent to the connection that is running.
     pub(crate) spare: Cell<Output>,
-    /// A larger buffer is freed after its use.
+    /// An output buffer above this size is freed instead of reused.
     pub(super) spare_limit_bytes: usize,
     pub(super) parcels: Rc<Parcels>,
     pub(crate) jobs: Jobs,
@@ -186,7 +186,7 @@ impl Core {
         self.now_at(self.shared.clock.mono_us())
     }
 
-    /// The same, for a moment of the monotonic clock.
+    /// Like [`Self::now`], for a given reading of the monotonic clock.
     pub(crate) fn now_at(&self, mono_us: u64) -> Now {
         let mono_ms = mono_us / 1000;
         Now {
@@ -208,7 +208,7 @@ impl Core {
             return Err(envelope);
         }
         if matches!(envelope.command, Command::Persist(_)) {
-            // The writer dates key-value changes, and this one may have waited out a stall.
+            // The writer must know of a stall before it gives this key-value change a timestamp.
             self.report_stall();
         }
         self.send_to_writer(envelope)

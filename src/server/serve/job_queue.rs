@@ -22,7 +22,7 @@ pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
     pub(crate) turns: Waiting<WantedTurn>,
-    /// Of the queue of turns.
+    /// Decides which of the waiting turns are refused.
     pub(crate) patience: Patience,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,
@@ -125,7 +125,7 @@ impl<J> Waiting<J> {
         self.jobs.borrow().len()
     }
 
-    /// When the oldest job was queued. It is at one of the two ends.
+    /// When the oldest job was queued. Depending on the queue's order, that job is first or last.
     pub(crate) fn oldest_ms(&self) -> Option<u64> {
         let jobs = self.jobs.borrow();
         let ends = jobs.values().take(1).chain(jobs.values().next_back());

@@ -98,7 +98,7 @@ pub(crate) struct Link {
     pub(crate) bytes_under_way: Cell<usize>,
     /// Its bytes in the budget of buffers, without shared bodies.
     pub(crate) buffered_bytes: Cell<usize>,
-    /// Since when it has had bytes there that only the peer can free.
+    /// Since when it has buffered bytes that wait for the peer to read or to send.
     pub(crate) hoarding_since_ms: Cell<Option<u64>>,
     /// The peer's address, if it is known.
     pub(crate) address: Cell<Option<IpAddr>>,

@@ -21,8 +21,8 @@ use crate::server::process::threads;
 use crate::server::shared::overload::Resource;
 use crate::server::shared::{CoreShared, count};
 
-/// A burst of registrations should wait in the kernel's queue, and not ahead of the requests of open
-/// connections. A burst of reads should not: it is as urgent as they are, and as cheap.
+/// How much of a listener's turn a new connection takes. Registrations take more, so that a burst of
+/// them waits in the kernel's queue instead of delaying open connections.
 fn weight(connection: &OwnedFd) -> u32 {
     match ioctl_fionread(connection) {
         Ok(HEAVY_BYTES..) => HEAVY_WEIGHT,
@@ -49,8 +49,8 @@ impl Core {
         self.acceptors.take().into_values().for_each(Waker::wake);
     }
 
-    /// Whether the rings of all listeners may accept ahead. Near the limit they must not, because a
-    /// burst would take the descriptors that are reserved for files.
+    /// Whether io_uring may accept connections before they are asked for. Near the descriptor limit, a
+    /// burst of these would take the descriptors that are reserved for files.
     pub(super) fn has_descriptors_to_spare(&self) -> bool {
         let shared = &self.shared;
         let ahead = shared.lifecycle.acceptors() * ACCEPTED_AHEAD;

@@ -42,7 +42,7 @@ impl Core {
         self.spawn(Background, "the task for TLS handshakes", Self::shake_hands);
         self.spawn(Background, "the task that closes sockets", close);
         self.start_accepting(listeners);
-        // There a late sweep shows a stall, and not just a long queue of connections.
+        // In the urgent queue, only a stall can make a sweep late.
         rt::move_to(Urgent);
         let mut next_sweep = self.shared.clock.mono_ms() + SWEEP_MS;
         let mut next_memory_return = 0;
@@ -79,7 +79,7 @@ impl Core {
             self.report_stall();
             let lifecycle = &self.shared.lifecycle;
             while lifecycle.is_stopping() && lifecycle.acceptors() > 0 {
-                // They end within a poll or two, and the next sweep is much later.
+                // Closing connections end almost at once, so do not wait until the next sweep.
                 rt::sleep(Duration::from_millis(1)).await;
             }
             // All cores end together: a connection of another core may still wait for the writer,

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 /// A long response that has waited this long for its turn gets code 2. Java's peers wait three seconds.
 pub(super) const TURN_PATIENCE_MS: u64 = 1000;
-/// The same while refusals go on. The queue is then no burst, and waiting in it gains nothing.
+/// The wait before code 2 while refusals go on. A lasting queue does not drain, so waiting gains nothing.
 pub(super) const SHEDDING_PATIENCE_MS: u64 = 100;
-/// While refusals go on, so many may wait even if none has had a turn lately.
+/// While refusals go on, this many responses may wait even if none has had a turn lately.
 pub(super) const SHEDDING_QUEUE: usize = 8;
 /// A long queue is refused in parts, with a check of the sockets in between, so that reads overtake that too.
 pub(super) const REFUSALS_PER_CHECK: u32 = 16;
@@ -80,9 +80,9 @@ pub(super) const HEAVY_BYTES: u64 = 1024;
 
 /// A connection without a request for this long is idle.
 pub(super) const IDLE_MS: u64 = 1000;
-/// A search visits all connections of the core. So it chooses up to one in this many.
+/// A search visits all connections of the core, so it picks several to evict: one in this many.
 pub(super) const CONNECTIONS_PER_CHOSEN: usize = 64;
-/// After a search, the next one waits a millisecond for each so many connections.
+/// After a search, the next one waits one millisecond per this many connections.
 pub(super) const CONNECTIONS_PER_PAUSE_MS: usize = 1000;
 
 // Closing sockets: `zone-loss`, `tests/server/bursts.rs`.

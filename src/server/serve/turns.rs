@@ -2,8 +2,8 @@
 //! there was no memory.
 //!
 //! Such a response gets its turn when the core has nothing more important to do, the network has no
-//! backlog, and its memory is reserved. Whichever of these is missing, only its wait decides about a
-//! refusal.
+//! backlog, and its memory is reserved. It is refused when it has waited too long, whatever it has
+//! waited for.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +22,7 @@ use crate::server::shared::overload::Resource;
 /// The gate at the front of one queue.
 pub(super) struct Gate<'a> {
     patience: &'a Patience,
-    /// Checks of the sockets that have found other work since the last turn.
+    /// How often the gate has given way to other work since the last turn.
     busy_checks: u32,
     /// Whether the response at the front has waited for a pause of all cores.
     has_paused: bool,
@@ -104,7 +104,7 @@ impl<'a> Gate<'a> {
     /// How to wait for the rivals, or `None` if the response may have the CPU now.
     fn give_way(&mut self, rivals: Rivals, now_ms: u64) -> Option<Wait> {
         let is_shedding = self.patience.is_shedding(now_ms);
-        // Pauses alone must not get a lone request refused on a busy host.
+        // A lone request pauses only once. Otherwise a busy host would get it refused.
         if rivals.paused_ms > 0 && (is_shedding || !self.has_paused) {
             self.has_paused = true;
             return Some(Wait::Sleep(Duration::from_millis(rivals.paused_ms)));

@@ -17,13 +17,13 @@ use crate::transport::Transport;
 
 #[derive(Default)]
 pub(super) struct Memory {
-    /// Under a memory limit, at least the sent bytes that the kernel still keeps.
+    /// An upper bound of the sent bytes that the kernel still buffers. Counted only under a memory limit.
     unacknowledged_bytes: usize,
     /// By how much the receive buffer has grown.
     grown_bytes: usize,
     /// Memory of large frames that was granted for TLS records, before their content is known.
     record_bytes: usize,
-    /// These cover the responses and commands of the current turn.
+    /// Memory reserved for the responses and commands of the current turn.
     pub(super) reservations: Vec<Reservation>,
 }
 
@@ -52,7 +52,7 @@ impl Task {
             .min(RECEIVE_BYTES)
     }
 
-    /// Bytes of a TLS record that is arriving, unless a large frame is.
+    /// Buffered bytes of an incomplete TLS record. They are not counted here during a large frame.
     fn incomplete_record_bytes(&self) -> usize {
         match &self.transport {
             Transport::Tls(tls) if !self.connection.is_receiving_frame() => tls.incomplete_bytes(),
@@ -73,7 +73,7 @@ impl Task {
         if self.connection.is_receiving_frame() && missing > GROWN_RECEIVE_BYTES / 2 {
             self.grow_receive_buffer();
         }
-        // Until the grant comes, the start of the frame stays covered by that of its record.
+        // Until the frame gets its memory, the memory of its TLS record covers its first bytes.
         let missing = missing.min(largest.saturating_sub(self.memory.record_bytes));
         let granted = self.core.ask_frame_memory(self.link.id, bytes, missing);
         if granted > 0 {
@@ -90,7 +90,7 @@ impl Task {
         };
         self.memory.record_bytes = 0;
         let total_bytes = frame.total_bytes();
-        // A buffer that grows in steps exists twice for a moment, which no memory limit has room for.
+        // Growing a buffer copies it, and a memory limit has no room for both copies.
         if self.core.shared.memory.is_some()
             || self.core.may_reserve_whole_frame(self.link.id, total_bytes)
         {
@@ -99,8 +99,8 @@ impl Task {
         rt::map_pages(frame.untouched_room());
     }
 
-    /// A small receive buffer costs a large request many round trips. A buffer cannot shrink again without
-    /// dropping packets, so it grows only while there is room for as many connections again.
+    /// Enlarges the socket's receive buffer, which saves a large request many round trips. Shrinking it
+    /// would drop packets, so it grows only while the number of connections could still double.
     fn grow_receive_buffer(&mut self) {
         let shared = &self.core.shared;
         let Some(plan) = shared.memory.filter(|_| self.memory.grown_bytes == 0) else {
@@ -116,14 +116,15 @@ impl Task {
         }
     }
 
-    /// TLS needs more memory than the connection was accepted with. Returns false if there is none.
+    /// Reserves the additional memory of a TLS connection. Returns false if none is left.
     pub(super) fn make_room_for_tls(&self) -> bool {
         let shared = &self.core.shared;
         shared.connections.load(Ordering::Relaxed) <= shared.connections_in_memory()
             || self.core.evict_for(self.peer())
     }
 
-    /// Whether the ring may have a batch. Its unsent rest would go uncounted until the next turn.
+    /// Whether a batch may be sent through the ring. The budget misses the rest of a short send until
+    /// the next turn.
     pub(super) fn may_assume_sent(&self, batch_bytes: usize) -> bool {
         match self.core.shared.memory {
             Some(_) => self.memory.unacknowledged_bytes + batch_bytes <= UNCOUNTED_BYTES,
@@ -185,7 +186,7 @@ impl Task {
         let is_hoarding = (bytes > 0 || has_bodies) && self.waits_for_peer();
         let since_ms = link.hoarding_since_ms.get().unwrap_or(self.now.mono_ms);
         link.hoarding_since_ms.set(is_hoarding.then_some(since_ms));
-        // A few responses are long only now and then, and are made without a reservation.
+        // Responses that are rarely long are made without a reservation, so they can exceed the budget.
         let has_grown =
             has_responded && was_unreserved && bytes > before + 2 * SHORT_RESPONSE_BYTES;
         if is_hoarding && has_grown && buffers.is_exceeded() {

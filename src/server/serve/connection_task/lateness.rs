@@ -7,14 +7,14 @@ use crate::route::table::stall::{CLOSING_STALL_MS, EXCUSED_MS};
 use crate::server::serve::tuning::LATE_CHANGE_MS;
 use crate::server::shared::overload::Resource;
 
-/// So many undelivered bytes may be only the close_notify of TLS.
+/// Up to this many undelivered bytes may be a TLS close_notify instead of a response.
 const CLOSE_NOTIFY_BYTES: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Lateness {
     /// Since when a read of the peer may have been waiting.
     delayed_since_ms: Option<u64>,
-    /// When a request had last waited so long that a broker may give up the connection.
+    /// The last time at which a request was so late that a broker may close the connection.
     late_ms: u64,
     /// Since when the peer may have been waiting for the last response that the kernel has taken.
     last_request_ms: u64,

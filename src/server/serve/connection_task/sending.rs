@@ -88,7 +88,7 @@ impl Task {
     /// Counts the bytes that wait for the network, after `sent` more have left.
     fn count_backlog(&mut self, sent: usize) {
         let unsent = self.connection.bytes_under_way(self.now.mono_ms);
-        // A slow reader opens its window now and then, so it stays one until it has caught up.
+        // A slow reader opens its window now and then. It still counts as slow until it has caught up.
         self.is_slow_reader = unsent > 0 && (self.is_slow_reader || self.stream.waits_for_reader());
         let after = if self.is_slow_reader { 0 } else { unsent };
         let before = self.link.bytes_under_way.replace(after);

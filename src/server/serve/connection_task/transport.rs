@@ -129,7 +129,7 @@ impl Task {
 
     pub(super) fn finish_handshake_step(&mut self, step: HandshakeStep) {
         let result = step.result.unwrap_or_else(|panic| resume_unwind(panic));
-        // The peer is not to blame for the time that the step has waited.
+        // The time in the server's queue does not count against the handshake's deadline.
         self.open_until_ms += self.now.mono_ms - self.link.queued_ms.get();
         if !step.tls.is_shaking_hands() {
             self.core.end_handshake(self.link.id);

@@ -12,7 +12,7 @@ pub(crate) struct Patience {
     refused_ms: Cell<Option<u64>>,
     /// The last resource other than the CPU for which the queue has waited, and when.
     blocked: Cell<Option<(Resource, u64)>>,
-    /// The period of [`SHEDDING_PATIENCE_MS`] that had the last turn.
+    /// The index of the period with the last turn. A period lasts [`SHEDDING_PATIENCE_MS`].
     period: Cell<u64>,
     /// The number of turns in that period, and in the one before.
     turns: Cell<[usize; 2]>,
@@ -43,7 +43,7 @@ impl Patience {
         self.is_shedding(now_ms) && queued >= SHEDDING_QUEUE + current.max(previous)
     }
 
-    /// Returns the resource to blame.
+    /// Records a refusal, and returns the resource whose shortage caused it.
     pub(crate) fn note_refusal(&self, now_ms: u64) -> Resource {
         self.refused_ms.set(Some(now_ms));
         match self.blocked.get() {

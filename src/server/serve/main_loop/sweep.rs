@@ -20,7 +20,7 @@ impl Core {
             self.shared.backlog.fade(SWEEP_MS);
         }
         if !self.has_descriptors_to_spare() {
-            // A listener without new connections has not noticed that.
+            // Idle listeners do not check the limit by themselves.
             self.wake_acceptors();
         }
         // Tables that grow take back the memory that connections have borrowed.
@@ -60,7 +60,8 @@ impl Core {
         !has_stalled && !frames_wait && now_ms > self.late_ms.get() + HOARDING_MS
     }
 
-    /// Puts an empty task at the end of a queue. If the last one is still there, returns since when.
+    /// Measures a queue's delay with an empty task. Returns when the previous one was queued, if it
+    /// has not run yet.
     fn probe(self: &Rc<Self>, wait: Wait, queue: Queue, now_ms: u64) -> Option<u64> {
         let since_ms = self.waiting_since_ms(wait).get();
         if since_ms.is_none() {
