@@ -13,7 +13,7 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from . import chart, plan, tables
+from . import chart, growth, plan, tables
 from .load import REPOSITORY, Limits, run_benchmark
 from .noise import CPUS
 from .plan import JAVA, OURS, RIVAL, Benchmark
@@ -21,23 +21,23 @@ from .results import Run, Store
 from .rounds import is_left_out, measure_in_turns
 from .servers import Servers, SetupError, namesrv_jar
 
-# 5,000 brokers with a controller need this many in loadgen.
-DESCRIPTORS = 12_100
+# The largest cluster needs this many.
+DESCRIPTORS = 20_000
 
 
 def parse(words: list[str]) -> argparse.Namespace:
     optional = [name for name in [*plan.SECTIONS, *plan.BENCHMARK_SECTIONS] if name not in plan.DEFAULT_SECTIONS]
     parser = argparse.ArgumentParser(
         prog="benches/figures",
-        description="Compares this server with other NameServers, and writes OUT/figures.md and OUT/figures.svg. "
-        "Takes about half an hour on a quiet machine. The same command continues an interrupted run, and repeats "
+        description="Compares this server with other NameServers, and writes OUT/figures.md and two charts. "
+        "Takes about 45 minutes on a quiet machine. The same command continues an interrupted run, and repeats "
         "the measurements that lack quiet runs.",
         epilog="Exit codes: 1 if the measurements could not go on, 2 for wrong options, 3 if a measurement has no "
         "quiet run.",
     )
     add = parser.add_argument
     add("out", metavar="OUT", type=Path, help="folder for the results")
-    add("--render", action="store_true", help="measure nothing, and only write the page and the chart")
+    add("--render", action="store_true", help="measure nothing, and only write the page and the charts")
     add(
         "--only",
         metavar="LIST",
@@ -97,7 +97,8 @@ def main(words: list[str]) -> int:
         return 1
     (store.folder / "figures.md").write_text(tables.page(store), encoding="utf-8")
     (store.folder / tables.CHART_FILE).write_text(chart.draw(store), encoding="utf-8")
-    print(f"wrote {options.out / 'figures.md'} and {options.out / tables.CHART_FILE}", file=sys.stderr)
+    (store.folder / growth.FILE).write_text(growth.draw(store), encoding="utf-8")
+    print(f"wrote figures.md, {tables.CHART_FILE} and {growth.FILE} to {options.out}", file=sys.stderr)
     names = [case.name for case in plan.CASES] + [benchmark.name for benchmark in plan.BENCHMARKS]
     measured = [(name, server) for name in names for server in plan.SERVERS if store.runs(name, server)]
     noisy = [(name, server) for name, server in measured if not store.quiet_runs(name, server)]

@@ -40,6 +40,10 @@ class Case:
     servers: tuple[str, ...] = SERVERS
     # loadgen must start the server itself, so the warm JVM cannot be used.
     needs_new_process: bool = False
+    # Our `namesrv.brokerLists`. The other servers can only send full lists.
+    lists: str = "full"
+    # Java's -Xmx, if not that of its start script.
+    java_heap: str = ""
 
     @property
     def arguments(self) -> list[str]:
@@ -92,6 +96,12 @@ ROUTES_COMPLETE = Figure(
     is_lower_bound=_reaches_end("milestones.topic_complete.max_us"),
 )
 FAILOVER = Figure("until the last new master knows its role", "s", _scaled("disturbance.recovery_us", 1e-6))
+SENT = Figure("sent", "Mbit/s", _scaled("traffic.received_bytes_per_s", 8e-6))
+OVERLOAD_FIGURES = (
+    Figure("CPU that the server gets", "%", _scaled("overload.cpu.granted_share", 100)),
+    Figure("CPU that full lists would need", "%", _scaled("overload.cpu.lists_share", 100)),
+    Figure("p99 of route reads meanwhile", "ms", _scaled("disturbance.during.p99_us", 1e-3)),
+)
 
 
 def _size(brokers: int) -> str:
@@ -134,6 +144,38 @@ def _disturbances(brokers: int, rounds: int, three_rounds_of: str) -> list[Case]
     ]
 
 
+def _growth(lists: str, brokers: int, has_tls: bool = False) -> Case:
+    name = f"{lists}-{brokers}" + "-tls" * has_tls
+    title = f"{brokers:,} brokers{' with TLS' * has_tls}, `{lists}`"
+    options = f"{_size(brokers)} --first-lists" + " --tls" * has_tls
+    return Case(name, "growth", title, options, 5, 10, 1, (CPU, MEMORY, SENT), servers=(OURS,), lists=lists)
+
+
+def _overload(name: str, title: str, options: str) -> Case:
+    options = f"--scenario=overload {options}"
+    return Case(name, "overload", title, options, 10, 70, 1, OVERLOAD_FIGURES, servers=(OURS,), lists="auto")
+
+
+# The lines of the chart of growth. Full lists of 18,000 brokers need more than one CPU.
+GROWTH = {
+    lists: {brokers: _growth(lists, brokers) for brokers in sizes}
+    for lists, sizes in (("full", (1800, 5000, 10_000)), ("changes", (1800, 5000, 10_000, 18_000)))
+}
+
+# The smallest heap is first.
+JAVA_HEAPS = tuple(
+    replace(
+        _steady(1000, 20),
+        name=f"heap-{megabytes}",
+        section="heaps",
+        title=f"{megabytes:,} MB",
+        figures=(MEMORY, CPU, P99),
+        servers=(JAVA,),
+        java_heap=f"{megabytes}m",
+    )
+    for megabytes in (256, 512, 1024)
+)
+
 # In the order of a run. Loads that may saturate the warm JVM come last, because it must then be replaced.
 CASES = (
     _reads("reads", "one read at a time", 1),
@@ -157,6 +199,11 @@ CASES = (
         servers=(OURS, JAVA),
         needs_new_process=True,
     ),
+    *(case for line in GROWTH.values() for case in line.values()),
+    *(_growth(lists, 5000, has_tls=True) for lists in GROWTH),
+    _overload("overload-plain", "10,000 brokers", ""),
+    _overload("overload-tls", "5,000 brokers with TLS", "--tls"),
+    *JAVA_HEAPS,
 )
 
 # Small requests at high rates make the JIT compile each path. The load leaves the compiler CPU time at first.
@@ -176,6 +223,9 @@ SECTIONS = {
     "disturbances-1000": "Disturbances with 1,000 brokers",
     "disturbances-5000": "Disturbances with 5,000 brokers",
     "controller": "The controller",
+    "growth": "Cost against cluster size",
+    "overload": "Overload",
+    "heaps": "Java with smaller heaps, 1,000 brokers",
 }
 DEFAULT_SECTIONS = tuple(section for section in SECTIONS if section != "disturbances-500")
 
@@ -235,4 +285,6 @@ def shrink(case: Case) -> Case:
     if "rolling-restart" in options:
         options += " --return-after=1s"
     duration_s = 12 if "nameserver-restart" in options else 4 if "--lose-after=1s" in options else 1
+    if case.section == "overload":
+        options, duration_s = f"{options} --overload=0 --lose-after=1s --lose-spread=1s", 13
     return replace(case, options=options, warmup_s=min(case.warmup_s, 1), duration_s=duration_s, rounds=1)

@@ -47,7 +47,8 @@ class Run:
 
     @property
     def is_hopeless(self) -> bool:
-        return self.result is None or self.failed_share >= HOPELESS_SHARE
+        # In the scenario `overload`, a server is meant to refuse lists. There loadgen's verdict decides.
+        return self.result is None or self.failed_share >= HOPELESS_SHARE and not self.get("overload")
 
     @property
     def failure(self) -> str | None:

@@ -42,8 +42,12 @@ class WarmJava:
         self._resources = ExitStack()
         self._process: subprocess.Popen[bytes] | None = None
         self._address = ""
+        self._heap = ""
 
     def measure(self, case: Case, inputs: str, log: Path) -> Run:
+        if case.java_heap != self._heap:
+            self._heap = case.java_heap
+            self.close()
         if self._process:
             self._process.send_signal(signal.SIGCONT)
         # Its timers catch up after the pause, and it may still be removing the brokers of its last run.
@@ -69,7 +73,7 @@ class WarmJava:
         self._address = f"127.0.0.1:{port}"
         log = self._logs / "java.txt"
         with log.open("wb") as output:
-            command = [JAVA_SERVER, str(self._jars), folder, str(port)]
+            command = ["env", f"HEAP={self._heap}", JAVA_SERVER, str(self._jars), folder, str(port)]
             process = self._resources.enter_context(started(command, (SERVER_CPU,), stdout=output, stderr=output))
         self._process = process
         deadline = time.monotonic() + BOOT_LIMIT_S
@@ -109,7 +113,9 @@ class Servers:
         if server == JAVA and self._java and not case.needs_new_process:
             return self._java.measure(case, self.inputs(case, server), log)
         command = [str(self._programs[server])]
-        if server != OURS:
+        if server == OURS:
+            command.append(f"-Dnamesrv.brokerLists={case.lists}")
+        else:
             command = [JAVA_SERVER if server == JAVA else RIVAL_SERVER, *command, "{dir}", "{port}"]
             command += ["{controller}"] if case.section == "controller" else []
         return run_loadgen(self._loadgen, shlex.join(command), case, self.inputs(case, server), log, Limits())

@@ -3,21 +3,47 @@
 from collections.abc import Iterable
 
 from .cells import cell, explain, has_wrong_responses
-from .plan import BENCHMARK_SECTIONS, BENCHMARKS, CASES, HEADLINES, JAVA, OURS, RIVAL, SECTIONS, SERVERS, Case, Figure
+from .plan import (
+    BENCHMARK_SECTIONS,
+    BENCHMARKS,
+    CASES,
+    HEADLINES,
+    JAVA,
+    JAVA_HEAPS,
+    MEMORY,
+    OURS,
+    RIVAL,
+    SECTIONS,
+    SERVERS,
+    Case,
+    Figure,
+    Headline,
+)
 from .results import NO_RESULT, SATURATED, WRONG, Store
 
 CHART_FILE = "figures.svg"
 WRONG_MARK = "\\*"
 VERDICTS = {"ok": "OK", "unclear": "none"}
-# Facts without which a reader would misjudge a server.
-REMARKS = {
-    JAVA: "Java runs with its default heap of 4 GB.",
-    RIVAL: "rocketmq-namesrv accepts at most 1,000 connections, too few for 1,000 brokers.",
-}
 
 
 def remarks(store: Store) -> str:
-    return " ".join(REMARKS[server] for server in titles(store) if server in REMARKS)
+    """Facts without which a reader would misjudge a server."""
+    heap = _smallest_ok_heap(store)
+    texts = {
+        JAVA: f"Java's heap is 4 GB, or {heap.title} for its memory." if heap else "Java has its default heap of 4 GB.",
+        RIVAL: "rocketmq-namesrv accepts at most 1,000 connections, too few for 1,000 brokers.",
+    }
+    return " ".join(texts[server] for server in titles(store) if server in texts)
+
+
+def _smallest_ok_heap(store: Store) -> Case | None:
+    return next((case for case in JAVA_HEAPS if _worst_verdict(store, case, JAVA) == "OK"), None)
+
+
+def case_of(store: Store, line: Headline, server: str) -> Case:
+    """Java fills any heap that it gets, so its memory is taken from the smallest one with which it is OK."""
+    heap = _smallest_ok_heap(store) if server == JAVA and line.figure is MEMORY else None
+    return heap or case_named(line.case)
 
 
 def titles(store: Store) -> dict[str, str]:
@@ -72,8 +98,8 @@ def _mark(store: Store, case: Case, server: str) -> str:
 def _headlines(store: Store) -> str:
     servers, rows = titles(store), []
     for line in HEADLINES:
-        case, figure = case_named(line.case), line.figure
-        texts = (cell(store, case, server, figure).with_unit(figure) + _mark(store, case, server) for server in servers)
+        cases, figure = {server: case_of(store, line, server) for server in servers}, line.figure
+        texts = (cell(store, case, of, figure).with_unit(figure) + _mark(store, case, of) for of, case in cases.items())
         rows.append([line.title, *texts])
     return _table(["less is better"], list(servers.values()), rows)
 
@@ -115,8 +141,8 @@ def _notes(store: Store, cases: list[Case]) -> str:
 
 
 def _commands(store: Store, cases: list[Case]) -> str:
-    firsts = [run for case in cases for run in store.runs(case.name, OURS)[:1]]
-    lines = [f"loadgen {run.inputs.partition(' ')[2]}" for run in firsts]
+    firsts = [run for case in cases for run in store.runs(case.name, case.servers[0])[:1]]
+    lines = dict.fromkeys(f"loadgen {run.inputs.partition(' ')[2]}" for run in firsts)
     return "\n".join(["```sh", *lines, "```"]) if lines else ""
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from unittest import mock
 from xml.etree import ElementTree
 
-from . import cli, noise, plan
+from . import cli, growth, noise, plan, servers
 from .cells import Cell, cell, number
 from .load import SETUP_DONE, Limits, run_benchmark, run_loadgen
 from .plan import JAVA, OURS, RIVAL
@@ -43,8 +43,8 @@ class WithStore(unittest.TestCase):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.messages = self.enterContext(redirect_stderr(io.StringIO()))
         self.store = Store(self.folder, cli.parse(["out"]).max_noise / 100)
-        servers = {OURS: "namesrv", JAVA: "Java 5.3.3"}
-        self.store.save_setup({"machine": "2 CPUs", "commit": "abc", "is_trial": False, "servers": servers})
+        titles = {OURS: "namesrv", JAVA: "Java 5.3.3"}
+        self.store.save_setup({"machine": "2 CPUs", "commit": "abc", "is_trial": False, "servers": titles})
 
     def measure(self, planted: dict[str, list[Run]], rounds: int = 3, repeats: int = 2) -> list[str]:
         """Each server has the planted runs, one after the other. Returns the order of the servers."""
@@ -163,6 +163,41 @@ class Rendering(WithStore):
         self.assertAlmostEqual(bars[1] / bars[0], 4, places=2)
         self.assertNotIn(RIVAL, page + chart)
 
+    def test_javas_memory_is_that_of_the_smallest_heap_with_which_every_run_is_ok(self) -> None:
+        def with_memory(mebibytes: int, verdict: str = "ok") -> Run:
+            result = run(verdict=verdict)
+            result.get("server")["peak_memory_bytes"] = mebibytes << 20
+            return result
+
+        self.add(JAVA, with_memory(3000))
+        small, middle, large = (case.name for case in plan.JAVA_HEAPS)
+        for verdict in ("ok", "slow", "ok"):
+            self.store.add(small, JAVA, with_memory(300, verdict))
+        self.assertIn("| not measured | 3,000 MiB |", self.render()[0])
+        self.store.add(middle, JAVA, with_memory(500))
+        self.store.add(large, JAVA, with_memory(900))
+        for rendered in self.render():
+            self.assertIn("500 MiB", rendered)
+            self.assertIn("512 MB for its memory", rendered)
+
+    def test_growth_is_drawn_to_scale_and_without_failed_runs(self) -> None:
+        runs = {1800: "ok", 5000: "wrong-answers", 10_000: "saturated", 18_000: "ok"}
+        for brokers, verdict in runs.items():
+            result = run(verdict=verdict)
+            result.get("server")["cpu_s"] = brokers / 60_000
+            self.store.add(plan.GROWTH["changes"][brokers].name, OURS, result)
+        chart = growth.draw(self.store)
+        heights = [growth.BASELINE - float(dot.attrib["cy"]) for dot in ElementTree.fromstring(chart) if dot.get("cy")]
+        self.assertEqual(heights, [growth.PLOT_HEIGHT / 10, growth.PLOT_HEIGHT])
+        self.assertIn("changes: 30<", chart)
+
+    def test_in_an_overload_the_verdict_decides_and_not_the_refusals(self) -> None:
+        for verdict, failure in (("ok", None), ("saturated", "saturated")):
+            overloaded = run(verdict=verdict, refused=0.5)
+            assert overloaded.result
+            overloaded.result["overload"] = {"wanted_multiple": 3}
+            self.assertEqual(overloaded.failure, failure)
+
     def test_runs_of_another_build_are_not_mixed(self) -> None:
         for name in ("namesrv", "loadgen", "rocketmq-namesrv-5.3.3.jar"):
             (self.folder / name).touch(0o755)
@@ -210,6 +245,13 @@ class Programs(WithStore):
     def test_the_share_that_loadgen_reports_counts_too(self) -> None:
         result = '{"machine": {"other_programs_share": 1000000}}'
         self.assertEqual(self.load(f"echo {SETUP_DONE}; echo '{result}' >${{3#*=}}", Limits()).others_share, 1000000)
+
+    def test_comparisons_with_other_servers_use_full_lists(self) -> None:
+        ours = servers.Servers(self.folder, {OURS: self.script("namesrv", "")}, [], self.folder)
+        for case in (case for case in plan.CASES if len(case.servers) > 1):
+            with mock.patch.object(servers, "run_loadgen") as loadgen:
+                ours.measure(case, OURS, self.folder)
+            self.assertIn("-Dnamesrv.brokerLists=full", loadgen.call_args.args[1])
 
     def test_each_phase_has_a_time_limit(self) -> None:
         stalled = "while echo setup: 5 of 9 connections are ready; do sleep 0.01; done"
