@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::Table;
 use crate::route::Now;
 use crate::route::command::{Effects, Event};
+use crate::route::kv::times::ChangeTime;
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::route::liveness::readiness::Readiness;
 use crate::route::snapshot::LiveEntry;
@@ -17,6 +18,8 @@ pub(crate) const STALL_MS: u64 = 1000;
 pub(crate) const CLOSING_STALL_MS: u64 = 2000;
 /// The connections that brokers have closed because of a stall end within this time after it.
 pub(crate) const EXCUSED_MS: u64 = 5000;
+/// Requests that arrived during a stall reach the writer within this time after it.
+const BACKLOG_MS: u64 = 1000;
 /// A report that heartbeats may be waiting holds for this long. It is renewed several times meanwhile.
 const BEHIND_MS: u64 = 2000;
 /// However long the server is behind, a silent broker stays at most this long beyond its timeout.
@@ -26,6 +29,8 @@ const LONGEST_REPRIEVE_MS: i64 = 60_000;
 pub(super) struct Stalls {
     /// The last stall. The writer and each core report it, and it must count once.
     last_ms: Range<u64>,
+    /// From the start of the last series of stalls until their requests have been read.
+    backlog_ms: Range<u64>,
     closes_excused_until_ms: u64,
     /// When heartbeats or registrations were last seen to wait for more than [`STALL_MS`].
     behind_ms: Option<u64>,
@@ -54,11 +59,25 @@ impl Stalls {
             start_ms = start_ms.min(self.last_ms.start);
         }
         self.last_ms = start_ms..stall_ms.end.max(self.last_ms.end);
+        if !self.backlog_ms.contains(&start_ms) {
+            self.backlog_ms.start = start_ms;
+        }
+        self.backlog_ms.end = self.last_ms.end + BACKLOG_MS;
         self.last_ms.end - start_ms - known_ms
     }
 }
 
 impl Table {
+    /// When a request that arrives now was sent. One that has waited out a stall must not pass for
+    /// newer than the changes which other servers have received meanwhile.
+    pub(in crate::route) fn time_of_request(&self, now: Now) -> ChangeTime {
+        if !self.stalls.backlog_ms.contains(&now.mono_ms) {
+            return ChangeTime::at(now.wall_ms);
+        }
+        let waited_ms = now.mono_ms - self.stalls.backlog_ms.start;
+        ChangeTime::between(now.wall_ms.saturating_sub_unsigned(waited_ms), now.wall_ms)
+    }
+
     #[cfg(feature = "server")]
     pub(in crate::route) fn note_behind(&mut self, behind_ms: u64) {
         self.stalls.behind_ms = Some(behind_ms);
@@ -109,5 +128,15 @@ mod tests {
         let mut stalls = Stalls::default();
         let added = [1000..5000, 1200..5010, 900..5010, 6000..8000].map(|stall| stalls.add(stall));
         assert_eq!(added, [4000, 10, 100, 2000]);
+    }
+
+    #[test]
+    fn a_backlog_lasts_through_stalls_that_follow_each_other_closely() {
+        let mut stalls = Stalls::default();
+        let backlogs = [1000..5000, 900..5000, 5500..8000, 9500..12_000].map(|stall| {
+            stalls.add(stall);
+            stalls.backlog_ms.clone()
+        });
+        assert_eq!(backlogs, [1000..6000, 900..6000, 900..9000, 9500..13_000]);
     }
 }

@@ -113,7 +113,10 @@ impl Writer {
             .commands += 1;
         let origin = envelope.origin;
         let outcome = match envelope.command {
-            Command::Persist(change) => self.persist.push(origin, change, now, &self.table.limits),
+            Command::Persist(change) => {
+                let time = self.table.time_of_request(now);
+                self.persist.push(origin, change, time, &self.table.limits)
+            }
             Command::Gone if phase == Phase::Stopping => None,
             _ => {
                 let is_request = !matches!(envelope.command, Command::Gone);
@@ -136,7 +139,6 @@ impl Writer {
 
     /// A core has stood still for `late_ms`: see [`Table::note_stall`].
     pub fn core_stalled(&mut self, now: Now, late_ms: u64) {
-        self.persist.note_stall(now, late_ms);
         self.table
             .note_stall(now, late_ms, self.effects.get_or_insert_default());
     }
@@ -155,7 +157,6 @@ impl Writer {
         let gap_ms = last_ms.map_or(0, |last_ms| now.mono_ms.saturating_sub(last_ms));
         let has_stalled = gap_ms > idle_ms + STALL_MS;
         if has_stalled {
-            self.persist.note_stall(now, gap_ms);
             self.table
                 .pause_deadlines(now, gap_ms, self.effects.get_or_insert_default());
         }

@@ -5,13 +5,11 @@
 //! based on old settings and undo the earlier one.
 
 use std::mem::take;
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::staging::{NewSettings, stage_kv, stage_kv_copy, stage_settings_for};
-use crate::route::Now;
 use crate::route::command::{Change, Origin, Outcome};
 use crate::route::kv::Kv;
 use crate::route::kv::copy::{DatedChange, KvCopy};
@@ -24,9 +22,6 @@ use crate::settings::update::reload;
 use crate::settings::{Settings, properties};
 use crate::wire::codes::{remark, response};
 use crate::wire::pace::Pace;
-
-/// Requests that arrived during a stall reach the writer within this time after it.
-const BACKLOG_MS: u64 = 1000;
 
 type Responses = Vec<(Origin, Outcome)>;
 
@@ -83,8 +78,6 @@ pub(super) struct Persist {
     /// The new tables, with the copy that has led to them, if any.
     kv: FileQueue<DatedChange, (Arc<Kv>, Option<Arc<KvCopy>>)>,
     waiting_copy: Option<Arc<KvCopy>>,
-    /// The last stall, with the time in which its requests are read. On the monotonic clock.
-    stall_ms: Range<u64>,
     settings: FileQueue<Bytes, NewSettings>,
     reload: ReloadState,
 }
@@ -135,29 +128,9 @@ impl Persist {
             launch,
             kv: FileQueue::EMPTY,
             waiting_copy: None,
-            stall_ms: 0..0,
             settings: FileQueue::EMPTY,
             reload: ReloadState::Idle,
         }
-    }
-
-    /// The server has stood still for `late_ms`, until `now`.
-    pub(super) fn note_stall(&mut self, now: Now, late_ms: u64) {
-        let mut began_ms = now.mono_ms.saturating_sub(late_ms);
-        if self.stall_ms.end > began_ms {
-            began_ms = began_ms.min(self.stall_ms.start);
-        }
-        self.stall_ms = began_ms..now.mono_ms + BACKLOG_MS;
-    }
-
-    /// When a request that arrives now was sent. One that has waited out a stall must not pass for
-    /// newer than the changes which other servers have received meanwhile.
-    fn time_of_request(&self, now: Now) -> ChangeTime {
-        if !self.stall_ms.contains(&now.mono_ms) {
-            return ChangeTime::at(now.wall_ms);
-        }
-        let waited_ms = now.mono_ms - self.stall_ms.start;
-        ChangeTime::between(now.wall_ms.saturating_sub_unsigned(waited_ms), now.wall_ms)
     }
 
     /// Queues a change. Returns a refusal if the waiting changes take too much memory.
@@ -165,7 +138,7 @@ impl Persist {
         &mut self,
         origin: Origin,
         change: Change,
-        now: Now,
+        time: ChangeTime,
         limits: &Limits,
     ) -> Option<Outcome> {
         let bytes = change.size_bytes();
@@ -178,7 +151,6 @@ impl Persist {
         }
         match change {
             Change::Kv(change) => {
-                let time = self.time_of_request(now);
                 self.kv.push(origin, DatedChange { change, time }, bytes);
             }
             Change::Settings(body) => self.settings.push(origin, body, bytes),

@@ -17,6 +17,7 @@ use super::kv;
 use crate::route::kv::copy::{Conflict, KvCopy};
 use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
 use crate::route::table::Table;
+use crate::route::table::stall::STALL_MS;
 use crate::route::writer::staging::stage_kv_copy;
 use crate::server::files::config::{LOGGED_KEYS, excerpt, store_copy};
 use crate::server::outgoing::late;
@@ -28,8 +29,6 @@ use crate::wire::pace::{Pace, run_to_end};
 
 /// How often the thread checks for a stall, and for servers that it has yet to read.
 const TICK: Duration = Duration::from_secs(1);
-/// A tick that is this late shows a stall, in which an administrator may have given up on us.
-const STALL_MS: u64 = 1000;
 /// A server that cannot be read is tried again after a quarter of the time since the start or
 /// stall, but at least this often.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);

@@ -79,7 +79,7 @@ impl Core {
             self.report_stall();
             let lifecycle = &self.shared.lifecycle;
             while lifecycle.is_stopping() && lifecycle.acceptors() > 0 {
-                // Closing connections end almost at once, so do not wait until the next sweep.
+                // The listeners' tasks end almost at once, so do not wait until the next sweep.
                 rt::sleep(Duration::from_millis(1)).await;
             }
             // All cores end together: a connection of another core may still wait for the writer,

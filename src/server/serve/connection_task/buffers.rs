@@ -116,7 +116,7 @@ impl Task {
         }
     }
 
-    /// Reserves the additional memory of a TLS connection. Returns false if none is left.
+    /// Evicts an idle connection if the memory for TLS is missing. Returns false if it is still missing.
     pub(super) fn make_room_for_tls(&self) -> bool {
         let shared = &self.core.shared;
         shared.connections.load(Ordering::Relaxed) <= shared.connections_in_memory()
