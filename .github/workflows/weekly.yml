@@ -19,7 +19,7 @@ jobs:
       - run: rustup toolchain install # that of rust-toolchain.toml
       - run: sudo --preserve-env env "PATH=$PATH" .ci/debian-testing
 
-  static-topic:
+  real-brokers:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -29,7 +29,7 @@ jobs:
           distribution: temurin
           java-version: 17
       - run: rustup toolchain install
-      - run: cargo test --locked --test external -- --ignored a_static_topic_follows
+      - run: "cargo test --locked --test external -- --ignored versions:: a_static_topic_follows"
 
   controller:
     runs-on: ubuntu-24.04

@@ -8,3 +8,4 @@ mod differential;
 mod interop;
 mod packaging;
 mod release;
+mod versions;

@@ -40,9 +40,12 @@ impl Jars {
     pub fn of_artifact(artifact: &str, number: &str, cache: &Path) -> Result<Self, String> {
         let (head, rest) = POM.split_once("<dependencies>").unwrap();
         let (_, tail) = rest.split_once("</dependencies>").unwrap();
+        // 4.2.0 names OpenSSL's binding by a property that only its own build sets.
         let pom = format!(
             "{head}<dependencies><dependency><groupId>org.apache.rocketmq</groupId>\
              <artifactId>{artifact}</artifactId><version>{number}</version>\
+             <exclusions><exclusion><groupId>io.netty</groupId>\
+             <artifactId>netty-tcnative</artifactId></exclusion></exclusions>\
              </dependency></dependencies>{tail}"
         );
         Self::download(&pom, number, cache.join(format!("{artifact}-{number}")))
