@@ -13,6 +13,7 @@ use crate::tool::{loadgen, output};
 
 const VERSION_1: &str = include_str!("../released/run-version-1.json");
 const VERSION_3: &str = include_str!("../released/run-version-3.json");
+const VERSION_4: &str = include_str!("../released/run-version-4.json");
 
 /// Runs a command line in a folder with `1.json` and `3.json`, and returns its output.
 fn expect(home: &Home, code: i32, line: &str) -> String {
@@ -37,6 +38,7 @@ fn old_results_keep_their_figures() {
         (VERSION_3, "requests.register.p99_us", 6991),
         (VERSION_3, "requests.register.with_stalls.p99_us", 6991),
         (VERSION_3, "requests.register.without_stalls.p99_us", 1981),
+        (VERSION_4, "requests.register.p99_us", 248),
     ] {
         let result = RunResult::parse(file).unwrap();
         let again = RunResult::parse(&serde_json::to_string(&result).unwrap()).unwrap();

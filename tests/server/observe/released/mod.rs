@@ -1,7 +1,6 @@
-//! What users of the release 34c2380 rely on still works. The files in this folder were written by
-//! that release or recorded from it. A later release may add lines to them, but never remove one.
-//! `missing-1` is from 431775d; `src/server/health/absent/format.rs` reads it. The folder `0.2.0` is
-//! from e8b3b44.
+//! What users of the releases rely on still works. The stored files in this folder were written by 34c2380,
+//! `missing-1` by 431775d, and those in `0.2.0` by e8b3b44. The lists of flags, keys and pages were recorded
+//! from 34c2380 and e8b3b44. A later release may add lines to them, but never remove one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -125,6 +124,7 @@ fn pages_have_the_fields_and_metrics_of_the_release() {
     let mut missing: Vec<_> = include_str!("pages.txt").lines().collect();
     wait_until("all fields", 2 * PATIENCE, || {
         assert_eq!(peer.ask(&route("t")).code, 0);
+        assert_eq!(peer.ask(&route("absent")).code, 17);
         peer.send(&update_settings("kvConfigPath=x").json_frame().repeat(30));
         peer.answers(30);
         describe_pages(&site, &mut today);
@@ -141,7 +141,17 @@ fn describe_pages(site: &Site, lines: &mut BTreeSet<String>) {
     for path in ["/", "/livez", "/readyz"] {
         lines.insert(format!("{path} {}", site.get(path).0));
     }
-    for path in ["/status", "/clusters", "/route?topic=orders", "/settings"] {
+    for path in [
+        "/status",
+        "/clusters",
+        "/route?topic=orders",
+        "/settings",
+        "/why?topic=t",
+        "/clients",
+        "/readers?topic=t",
+        "/reads?address=127.0.0.1",
+        "/absent-topics",
+    ] {
         describe_json(&format!("{path} "), &site.json(path), lines);
     }
     for path in ["/brokers", "/topics", "/kv"] {
