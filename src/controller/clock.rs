@@ -4,7 +4,7 @@
 /// The rules need an input at least this often, or they take the gap for a pause of their own.
 pub const TICK_MS: u64 = 100;
 
-/// Of a longer gap between two inputs, only this much counts as a broker's silence.
+/// A gap between two inputs adds at most this much to a broker's silence.
 const COUNTED_GAP_MS: u64 = 5 * TICK_MS;
 
 /// Brokers close a connection on which they have waited 3 seconds for a response. So after a gap or
@@ -16,8 +16,8 @@ pub const PAUSE_MS: u64 = 1400;
 /// is probably cut off, and brokers are about to close their connections.
 pub(super) const DEAF_MS: u64 = 2500;
 
-/// The silence that proves the death of a broker which has to connect first. Java's brokers look for
-/// reachable controllers every 3 seconds.
+/// The timeout of a broker that has to connect before it can send a heartbeat. Java's brokers look
+/// for reachable controllers every 3 seconds.
 pub(super) const CONNECT_MS: u64 = 10_000;
 
 /// The time in which a node reads the heartbeats that have piled up while it was deaf.
@@ -38,7 +38,7 @@ impl Moment {
     }
 }
 
-/// A time that has just ended, in which this node did not run or heard nobody.
+/// A period in which this node may have missed heartbeats, because it did not run or received none.
 #[derive(Clone, Copy)]
 pub(super) struct Deafness {
     pub(super) length_ms: u64,
@@ -47,9 +47,9 @@ pub(super) struct Deafness {
 #[derive(Clone, Debug)]
 pub(super) struct Clock {
     last_input_ms: u64,
-    /// Stands still while the node does not run. It decides who is alive.
+    /// Stands still while the node does not run. A broker is alive within its timeout on this clock.
     pub(super) now: u64,
-    /// Stands still while the node hears nobody. It decides who is dead.
+    /// Stands still while the node hears nobody. A broker is dead after its deadline on this clock.
     pub(super) heard: Moment,
     /// The value of `now` up to which `heard` has counted.
     counted_until: Option<u64>,
@@ -75,7 +75,7 @@ impl Clock {
         (gap_ms >= PAUSE_MS).then(|| self.end_deafness(gap_ms))
     }
 
-    /// Counts a heartbeat. Its sender's habits explain a gap of up to `usual_gap_ms` before it.
+    /// Counts a heartbeat. A gap of more than `usual_gap_ms` since the last one is a deafness.
     pub(super) fn hear(&mut self, usual_gap_ms: u64) -> Option<Deafness> {
         let gap_ms = self.now - self.counted_until.replace(self.now).unwrap_or(self.now);
         self.heard.heartbeats += 1;

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::clock::Clock;
 use super::election::{Ballot, Election};
 use super::event::{Batch, BrokerId, Event};
-use super::groups::{FIRST_ID, Group, Groups};
+use super::groups::{FIRST_ID, Group, Groups, HOLD_PREFIX};
+use super::hold::{self, StoredHold};
 use super::liveness::{Health, Liveness};
 use super::options::Options;
 use super::report::Trouble;
@@ -61,11 +62,59 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn elect_if_due(&mut self, name: &str) {
-        if let Some(ballot) = self.groups.get(name).map(|group| self.ballot(name, group))
+        if let Some(ballot) = self.find(name)
             && ballot.is_due()
         {
             self.install(name, ballot.successor());
         }
+    }
+
+    /// Removes the stored hold if it has ended, and stores the holders that this node has heard.
+    pub(super) fn update_hold(&mut self, name: &str) {
+        if self.find(name).is_none_or(|ballot| ballot.has_stale_hold()) {
+            self.end_hold(name);
+        }
+        while !self.is_full()
+            && self
+                .options
+                .limits
+                .has_room_for_hold(self.groups.size_bytes())
+            && let Some(ballot) = self.find(name)
+            && let Some(holder) = ballot.unstored_holder()
+        {
+            self.push(hold::holder_added(name, ballot.group, holder));
+        }
+    }
+
+    fn end_hold(&mut self, name: &str) {
+        let stored = StoredHold(self.groups.hold(name));
+        let has_master_restarted = stored.has_master_restarted();
+        if stored.exists() {
+            self.push(hold::ended(name));
+        }
+        if has_master_restarted {
+            self.depose_restarted_master(name);
+        }
+    }
+
+    /// A broker that takes the same epoch twice overwrites the offset at which that epoch began, and
+    /// its slaves can no longer match their logs with its own (`AutoSwitchHAService.changeToMaster`).
+    /// So the group loses its master, and the broker asks for an election in the next step of its start.
+    /// A held group keeps its epoch until the hold ends.
+    fn depose_restarted_master(&mut self, name: &str) {
+        let stored = StoredHold(self.groups.hold(name));
+        if !stored.exists() {
+            self.push(Event::Elected {
+                group: name.to_owned(),
+                master: None,
+            });
+        } else if !stored.has_master_restarted() {
+            self.push(hold::master_restarted(name));
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.decision.batch.events.len() >= self.options.limits.events_in_batch
     }
 
     pub(super) fn respond(&mut self, request: &Request) {
@@ -74,9 +123,16 @@ impl<'a> Draft<'a> {
             let response = either(outcome).with("clusterName", cluster);
             response.with("brokerName", group)
         };
-        let is_full = self.decision.batch.events.len() >= self.options.limits.events_in_batch;
+        if let Request::Elect { group, .. }
+        | Request::Register { group, .. }
+        | Request::Clean { group, .. }
+        | Request::ClaimId { group, .. } = request
+            && !self.is_full()
+        {
+            self.update_hold(group);
+        }
         let response = match request {
-            _ if is_full && !request.is_read() => {
+            _ if self.is_full() && !request.is_read() => {
                 Response::refusal(SYSTEM_BUSY, "too many changes at once; try again")
             }
             Request::ChangeSet {
@@ -123,9 +179,14 @@ impl<'a> Draft<'a> {
         self.decision.batch.events.push(event);
     }
 
+    fn find(&self, name: &str) -> Option<Ballot<'_>> {
+        self.groups.get(name).map(|group| self.ballot(name, group))
+    }
+
     fn ballot<'b>(&'b self, name: &str, group: &'b Group) -> Ballot<'b> {
         Ballot {
             group,
+            hold: StoredHold(self.groups.hold(name)),
             watch: self.liveness.watch(name),
             clock: self.clock,
             allows_unclean: self.options.elect_unclean_master,
@@ -135,7 +196,11 @@ impl<'a> Draft<'a> {
     /// The group, or a refusal with `code` if its brokers know a later epoch than the state.
     fn trusted(&self, name: &str, code: i32) -> Result<Option<&Group>, Response> {
         let group = self.groups.get(name);
-        match self.liveness.watch(name).unknown_epoch(group, self.clock) {
+        let unknown_epoch = match group {
+            Some(group) => self.ballot(name, group).unknown_epoch(),
+            None => self.liveness.watch(name).epoch_of_unknown_group(self.clock),
+        };
+        match unknown_epoch {
             Some(epoch) => refuse(code, Trouble::of_unknown_epoch(epoch, group).to_string()),
             None => Ok(group),
         }
@@ -176,6 +241,12 @@ impl<'a> Draft<'a> {
 
     fn claim(&mut self, cluster: &str, name: &str, id: BrokerId, check_code: &str) -> Outcome {
         const CODE: i32 = code::BROKER_ID_INVALID;
+        if name.starts_with(HOLD_PREFIX) {
+            return refuse(
+                CODE,
+                format!("a broker name must not begin with {HOLD_PREFIX}"),
+            );
+        }
         let group = self.trusted(name, CODE)?;
         match group.and_then(|group| group.members.get(&id)) {
             Some(member) if member.check_code == check_code => return Ok(Response::success()),
@@ -225,10 +296,9 @@ impl<'a> Draft<'a> {
 
     fn register(&mut self, name: &str, id: BrokerId, address: &str) -> Outcome {
         const CODE: i32 = code::BROKER_NEED_TO_BE_REGISTERED;
-        // A restarted master sends the heartbeat that ends a hold only after this request. It is not
-        // told its role before that.
-        let ballot = self.groups.get(name).map(|group| self.ballot(name, group));
-        let ballot = match ballot.filter(|ballot| ballot.can_end_hold(id)) {
+        // The end of a hold needs a living broker, and a broker sends no heartbeat before it has
+        // registered. It learns no role while the hold lasts.
+        let ballot = match self.find(name).filter(Ballot::are_holders_cleaned) {
             Some(ballot) => ballot,
             None => self.known(name, CODE)?,
         };
@@ -236,8 +306,10 @@ impl<'a> Draft<'a> {
         let Some(known_address) = group.address(id) else {
             return refuse(CODE, format!("{name} has no broker with id {id}"));
         };
+        let is_restarted_master =
+            group.master == Some(id) && ballot.watch.has_restarted(group, id, self.clock);
         let mut response = match ballot.master_health() {
-            Some(Health::Alive) if ballot.unknown_epoch().is_none() => {
+            Some(Health::Alive) if !is_restarted_master && ballot.unknown_epoch().is_none() => {
                 with_master(Response::success(), group)
             }
             _ => Response::success(),
@@ -254,6 +326,9 @@ impl<'a> Draft<'a> {
                 id,
                 address: address.to_owned(),
             });
+        }
+        if is_restarted_master {
+            self.depose_restarted_master(name);
         }
         Ok(response)
     }
@@ -332,6 +407,12 @@ impl<'a> Draft<'a> {
 
     fn elect(&mut self, name: &str, id: Option<BrokerId>, is_designated: bool) -> Outcome {
         const UNKNOWN: i32 = code::BROKER_NEED_TO_BE_REGISTERED;
+        if let (true, Some(id), Some(ballot)) = (is_designated, id, self.find(name))
+            && ballot.are_holders_cleaned()
+            && ballot.is_eligible(id)
+        {
+            self.end_hold(name);
+        }
         let ballot = self.known(name, UNKNOWN)?;
         let group = ballot.group;
         let is_first = group.master_epoch == 0;
@@ -432,7 +513,7 @@ impl<'a> Draft<'a> {
         // Other ids have no effect, and would only fill the log.
         let is_known = |id: &_| group.members.contains_key(id) || group.sync_state_set.contains(id);
         let mut known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect();
-        let holders = ballot.watch.holders(group, self.clock).map(|(id, ..)| id);
+        let holders = ballot.holders().map(|holder| holder.id);
         let unclaimed: BTreeSet<_> = holders.filter(|id| *id >= group.next_id()).collect();
         if let Some(&id) = unclaimed.intersection(ids).last() {
             if let Some(other) = unclaimed.range(..id).find(|other| !ids.contains(other)) {
@@ -440,7 +521,8 @@ impl<'a> Draft<'a> {
                     format!("broker {other} of {name} has an unknown epoch too; name both");
                 return refuse(CODE, remark);
             }
-            // The claim uses up the ids to this one, so every controller learns that they are cleaned.
+            // The stray was never a member. Claiming its id raises the next id above it, which marks it
+            // and all lower free ids as cleaned.
             known.insert(id);
             self.push(Event::IdClaimed {
                 group: name.to_owned(),
@@ -458,6 +540,7 @@ impl<'a> Draft<'a> {
             ids: known,
         });
         if self.groups.get(name).is_none() {
+            self.end_hold(name);
             self.liveness.forget_dead(name, self.clock);
         }
         if self

@@ -3,7 +3,7 @@
 use super::clock::Clock;
 use super::event::BrokerId;
 use super::groups::Group;
-use super::hold::may_be_member;
+use super::hold::{Holder, StoredHold, is_unknown_epoch};
 use super::liveness::{Health, Sender, Watch};
 
 /// A change of a group's master, for the log and the metrics.
@@ -21,6 +21,7 @@ pub struct Election {
 /// One group as an election sees it.
 pub(super) struct Ballot<'a> {
     pub(super) group: &'a Group,
+    pub(super) hold: StoredHold<'a>,
     pub(super) watch: &'a Watch,
     pub(super) clock: &'a Clock,
     pub(super) allows_unclean: bool,
@@ -36,8 +37,8 @@ impl Ballot<'_> {
         }
     }
 
-    /// Other brokers have outlived the master. But its successor must be among them, because a slave
-    /// that has died with the master counts as alive a little longer.
+    /// Whether the election must wait for a heartbeat that a successor sends after the master's death.
+    /// A slave that has died with the master still counts as alive for a while, and must not win.
     fn awaits_evidence(&self, master: BrokerId) -> bool {
         let death = self.watch.death(self.group, master);
         let Some(death) = death.filter(|_| self.group.members.contains_key(&master)) else {
@@ -89,15 +90,40 @@ impl Ballot<'_> {
         self.master_health() == Some(Health::Dead) && self.unknown_epoch().is_none()
     }
 
-    /// Whether this is the recorded master, and every broker that has caused a hold was cleaned.
-    pub(super) fn can_end_hold(&self, id: BrokerId) -> bool {
-        let group = self.group;
-        let mut holders = self.watch.holders(group, self.clock);
-        group.master == Some(id)
-            && !holders.any(|(id, ..)| may_be_member(group, &group.cluster, id))
+    fn stored_holders(&self) -> impl Iterator<Item = Holder<'_>> {
+        let master = self
+            .group
+            .master
+            .and_then(|id| self.watch.sender(self.group, id));
+        self.hold.holders().filter(move |holder| {
+            let is_refuted = master.is_some_and(|it| it.refuted_holders.contains(&holder.id));
+            // A leader of 0.2.0 ignores stored holds, and may have raised the epoch since.
+            !is_refuted && is_unknown_epoch(self.group, holder.epoch)
+        })
     }
 
+    /// The brokers for which the group is held. An id may occur more than once.
+    pub(super) fn holders(&self) -> impl Iterator<Item = Holder<'_>> {
+        self.stored_holders()
+            .chain(self.watch.holders(self.group, self.clock))
+    }
+
+    pub(super) fn unstored_holder(&self) -> Option<Holder<'_>> {
+        let mut heard = self.watch.holders(self.group, self.clock);
+        heard.find(|holder| !self.hold.contains(holder.id))
+    }
+
+    /// Whether the state still has a hold that has ended.
+    pub(super) fn has_stale_hold(&self) -> bool {
+        self.hold.exists() && self.stored_holders().next().is_none()
+    }
+
+    pub(super) fn are_holders_cleaned(&self) -> bool {
+        self.holders().all(|holder| holder.is_cleaned(self.group))
+    }
+
+    /// The highest epoch for which the group is held.
     pub(super) fn unknown_epoch(&self) -> Option<i32> {
-        self.watch.unknown_epoch(Some(self.group), self.clock)
+        self.holders().map(|holder| holder.epoch).max()
     }
 }

@@ -1,5 +1,6 @@
 //! The replicated state: members, master, sync-state set and epochs of each broker group.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat_n;
 
@@ -15,10 +16,16 @@ pub const FIRST_ID: BrokerId = 1;
 /// Room for the numbers and lengths of one group or one member in the stored format.
 const NUMBERS_BYTES: usize = 64;
 
+/// The hold of a group is stored as a group with this prefix before its name. So it needs no new
+/// format, and 0.2.0 replicates it.
+pub(super) const HOLD_PREFIX: &str = "%HOLD%";
+
 /// All groups by broker name. A clone shares the groups, and a change copies only one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Groups {
     by_name: RedBlackTreeMapSync<String, Group>,
+    /// By the name of the held group. They count only towards `size_bytes`, and are not exported.
+    holds: RedBlackTreeMapSync<String, Group>,
     members: usize,
     size_bytes: usize,
     version: u64,
@@ -64,6 +71,10 @@ impl Groups {
         self.by_name.get(name)
     }
 
+    pub(super) fn hold(&self, name: &str) -> Option<&Group> {
+        self.holds.get(name)
+    }
+
     /// The groups in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Group)> {
         self.by_name.iter().map(|(name, group)| (&**name, group))
@@ -87,7 +98,7 @@ impl Groups {
         NUMBERS_BYTES + self.size_bytes
     }
 
-    /// Equality apart from the version.
+    /// Equality apart from the version and the holds.
     pub fn has_same_groups(&self, other: &Self) -> bool {
         self.by_name == other.by_name
     }
@@ -107,22 +118,27 @@ impl Groups {
     pub fn apply(&mut self, event: &Event) {
         self.version += 1;
         let name = event.group();
+        let (map, key, members) = match name.strip_prefix(HOLD_PREFIX) {
+            Some(held) => (&mut self.holds, held, None),
+            None => (&mut self.by_name, name, Some(&mut self.members)),
+        };
         if let Event::IdClaimed { cluster, id, .. } = event
-            && !self.by_name.contains_key(name)
+            && !map.contains_key(key)
         {
-            let group = Group::new(cluster, *id);
-            self.by_name.insert_mut(name.to_owned(), group);
+            map.insert_mut(key.to_owned(), Group::new(cluster, *id));
         }
-        let Some(group) = self.by_name.get_mut(name) else {
+        let Some(group) = map.get_mut(key) else {
             return;
         };
-        self.members -= group.members.len();
+        let members_before = group.members.len();
         self.size_bytes -= group.size_bytes(name);
         group.apply(event);
-        self.members += group.members.len();
         self.size_bytes += group.size_bytes(name);
+        if let Some(members) = members {
+            *members = *members - members_before + group.members.len();
+        }
         if group.members.is_empty() {
-            self.by_name.remove_mut(name);
+            map.remove_mut(key);
         }
     }
 
@@ -157,7 +173,12 @@ impl Groups {
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        event::encode(&(self.version, self.iter().collect::<Vec<_>>()))
+        let holds = self.holds.iter();
+        let holds = holds.map(|(name, hold)| (Cow::from(format!("{HOLD_PREFIX}{name}")), hold));
+        let groups = self.iter().map(|(name, group)| (Cow::from(name), group));
+        let mut all: Vec<_> = holds.chain(groups).collect();
+        all.sort_by(|a, b| a.0.cmp(&b.0));
+        event::encode(&(self.version, all))
     }
 
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, FormatError> {
@@ -165,15 +186,20 @@ impl Groups {
         if !groups.is_sorted_by(|a, b| a.0 < b.0) {
             return Err(FormatError::Damaged);
         }
-        Ok(Self {
-            members: groups.iter().map(|(_, group)| group.members.len()).sum(),
-            size_bytes: groups
-                .iter()
-                .map(|(name, group)| group.size_bytes(name))
-                .sum(),
-            by_name: groups.into_iter().collect(),
+        let mut state = Self {
             version,
-        })
+            ..Self::default()
+        };
+        for (name, group) in groups {
+            state.size_bytes += group.size_bytes(&name);
+            if let Some(held) = name.strip_prefix(HOLD_PREFIX) {
+                state.holds.insert_mut(held.to_owned(), group);
+            } else {
+                state.members += group.members.len();
+                state.by_name.insert_mut(name, group);
+            }
+        }
+        Ok(state)
     }
 }
 

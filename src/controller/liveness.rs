@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::clock::{CONNECT_MS, Clock, DEAF_MS, Deafness, Moment};
 use super::event::BrokerId;
 use super::groups::{FIRST_ID, Group, Groups};
-use super::hold::{Hold, is_unknown_epoch, may_be_member};
+use super::hold::{Holder, Sightings, StoredHold, is_unknown_epoch, may_be_member};
 use super::options::Limits;
 use super::request::Heartbeat;
 
@@ -19,7 +19,7 @@ const PATIENCE_MS: u64 = 3000;
 /// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
 const MIN_OVERDUE_MS: u64 = 1500;
 
-/// A number that the caller gives to one connection only.
+/// Identifies a connection. The caller must never reuse a number.
 pub type ConnectionId = u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,10 +47,12 @@ pub(super) struct Sender {
     /// Its last heartbeat, and the first one since it was last silent for its timeout.
     heard: Moment,
     heard_since: Moment,
-    /// It is dead if other brokers are heard after this moment, and it is not.
+    /// This broker counts as dead once another one is heard after this moment.
     deadline: Moment,
     /// A fault of this node has moved the deadline already.
     is_excused: bool,
+    /// The cleaned holders that no longer count, because this master was heard after their clean.
+    pub(super) refuted_holders: Box<[BrokerId]>,
     /// Open connections with the time of their last heartbeat, the most recent one last.
     connections: SmallVec<[(ConnectionId, u64); 1]>,
 }
@@ -74,7 +76,7 @@ impl Sender {
         self.heard > death.at
     }
 
-    /// Whether this node has heard the broker throughout the other's silence, and after it.
+    /// Whether this node has heard this broker throughout the silence before `death`, and after it.
     pub(super) fn has_witnessed(&self, death: Death) -> bool {
         self.has_outlived(death) && self.heard >= self.heard_since.plus(death.silence_ms)
     }
@@ -103,7 +105,7 @@ pub(super) struct Watch {
     pub(super) senders: Vec<Sender>,
     /// A broker may win the first election before its first heartbeat arrives.
     first_election: Option<Moment>,
-    hold: Option<Box<Hold>>,
+    sightings: Option<Box<Sightings>>,
 }
 
 impl Watch {
@@ -159,29 +161,36 @@ impl Watch {
             && sender.map_or_else(|| self.first_election.is_none(), |s| !s.is_recent(clock))
     }
 
-    /// The id, epoch and address of each broker that has shown an epoch which the state has never
-    /// reached. Brokers learn only committed epochs, so this state has not elected their master.
+    /// Whether a broker that registers has started anew. A running broker registers too after an error,
+    /// but has sent heartbeats all the while. A group's first master has not sent any yet.
+    pub(super) fn has_restarted(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+        let sender = self.sender(group, id);
+        sender.map_or_else(|| self.first_election.is_none(), |s| !s.is_punctual(clock))
+    }
+
+    /// The brokers that have shown this node an epoch which the state has never reached. Brokers learn
+    /// only committed epochs, so this state has not elected their master. An id may occur twice.
     pub(super) fn holders<'a>(
         &'a self,
         group: &'a Group,
         clock: &'a Clock,
-    ) -> impl Iterator<Item = (BrokerId, i32, &'a str)> {
+    ) -> impl Iterator<Item = Holder<'a>> {
         // These may have been heard before this node had the group.
         let recent = self.senders.iter().filter(|sender| {
             is_unknown_epoch(group, sender.epoch)
                 && sender.is_recent(clock)
                 && may_be_member(group, &sender.cluster, sender.id)
         });
-        let remembered = self.hold.iter().flat_map(|hold| hold.holders(group));
-        let recent = recent.map(|sender| (sender.id, sender.epoch, &*sender.address));
-        recent.chain(remembered.map(|(id, holder)| (id, holder.epoch, &*holder.address)))
+        let remembered = self.sightings.iter().flat_map(|it| it.holders(group));
+        remembered.chain(recent.map(|sender| Holder {
+            id: sender.id,
+            epoch: sender.epoch,
+            address: &sender.address,
+        }))
     }
 
-    /// The highest epoch for which the group is held.
-    pub(super) fn unknown_epoch(&self, group: Option<&Group>, clock: &Clock) -> Option<i32> {
-        if let Some(group) = group {
-            return self.holders(group, clock).map(|(_, epoch, _)| epoch).max();
-        }
+    /// The highest epoch that the brokers of a group report, although the state lacks that group.
+    pub(super) fn epoch_of_unknown_group(&self, clock: &Clock) -> Option<i32> {
         let counts = |s: &&Sender| s.epoch > 0 && s.id >= FIRST_ID && s.is_recent(clock);
         self.senders.iter().filter(counts).map(|s| s.epoch).max()
     }
@@ -208,7 +217,7 @@ pub(super) struct Liveness {
 static NO_RECORDS: Watch = Watch {
     senders: Vec::new(),
     first_election: None,
-    hold: None,
+    sightings: None,
 };
 
 impl Liveness {
@@ -234,8 +243,8 @@ impl Liveness {
         groups.iter().map(count).sum()
     }
 
-    /// Gives every broker time to connect again. Short deafnesses do that once in a broker's silence,
-    /// so a series of them cannot put off a failover for ever.
+    /// Gives every broker time to connect again. A short deafness extends each deadline only once, so
+    /// repeated pauses cannot postpone a failover for ever.
     pub(super) fn excuse_all(&mut self, deafness: Deafness, clock: &Clock) {
         let senders = self
             .watches
@@ -262,10 +271,11 @@ impl Liveness {
         &mut self,
         beat: &Heartbeat<'_>,
         connection: ConnectionId,
-        group: Option<&Group>,
+        groups: &Groups,
         clock: &mut Clock,
         limits: &Limits,
     ) -> Result<(), OverLimit> {
+        let (group, hold) = (groups.get(beat.group), StoredHold(groups.hold(beat.group)));
         let is_sender = |sender: &Sender| sender.id == beat.id && *sender.cluster == *beat.cluster;
         let senders = &self.watch(beat.group).senders;
         let index = senders.iter().position(is_sender);
@@ -300,6 +310,9 @@ impl Liveness {
                 heard_since: clock.heard,
                 deadline: clock.heard.plus(timeout_ms),
                 is_excused: false,
+                refuted_holders: group
+                    .map(|group| hold.refuted_by(beat, group))
+                    .unwrap_or_default(),
                 connections: SmallVec::new(),
             };
             if let Some(before) = index.map(|index| watch.senders.swap_remove(index)) {
@@ -324,7 +337,7 @@ impl Liveness {
             watch.senders.reserve_exact(1);
             watch.senders.push(sender);
             if let Some(group) = group {
-                Hold::update(&mut watch.hold, group, &Heartbeat { address, ..*beat });
+                Sightings::record(&mut watch.sightings, group, &Heartbeat { address, ..*beat });
             }
         });
         Ok(())
@@ -373,7 +386,7 @@ impl Liveness {
         };
         let may_shrink = |watch: &Watch| {
             watch.first_election.is_some()
-                || watch.hold.is_some()
+                || watch.sightings.is_some()
                 || !watch.senders.iter().all(|sender| sender.is_recent(clock))
         };
         let watches = self.watches.iter().filter(|(_, watch)| may_shrink(watch));
@@ -386,7 +399,7 @@ impl Liveness {
                     group.is_none() && watch.senders.is_empty() || clock.heard > at.plus(CONNECT_MS)
                 };
                 watch.first_election.take_if(is_over);
-                Hold::expire(&mut watch.hold, group);
+                Sightings::expire(&mut watch.sightings, group);
             });
         }
     }
@@ -409,7 +422,7 @@ impl Liveness {
         for connection in after.iter().filter(|id| !before.contains(id)) {
             self.by_connection.insert((*connection, name.clone()));
         }
-        let has_notes = watch.first_election.is_some() || watch.hold.is_some();
+        let has_notes = watch.first_election.is_some() || watch.sightings.is_some();
         if watch.senders.is_empty() && !has_notes {
             self.watches.remove(&name);
         }

@@ -25,6 +25,8 @@ pub use draft::Decision;
 pub use election::Election;
 pub use event::{Batch, BrokerId, Event, FormatError};
 pub use groups::{FIRST_ID, Group, Groups, Member, Outdated};
+#[cfg(all(test, feature = "controller"))]
+pub(crate) use hold::MISSED_IDS;
 pub use liveness::{ConnectionId, Health};
 pub use options::{Limits, Options};
 pub use report::{GroupReport, MemberReport, Trouble};

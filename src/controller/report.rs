@@ -7,6 +7,7 @@ use super::clock::Clock;
 use super::election::Ballot;
 use super::event::BrokerId;
 use super::groups::Group;
+use super::hold::Holder;
 use super::liveness::{Health, Watch};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,7 +130,8 @@ impl fmt::Display for Trouble {
                 "Brokers report a master of epoch {broker_epoch}, which the controller has not \
                  elected: its state ends at epoch {state_epoch}. {HELD} If such a broker has come \
                  from another group, stop it and remove it with mqadmin cleanBrokerMetadata -b ID; \
-                 the group goes on at its master's next heartbeat. Otherwise start {STORE} remove \
+                 the group goes on at its master's next heartbeat, or after mqadmin electMaster. \
+                 Otherwise start {STORE} remove \
                  the group with mqadmin cleanBrokerMetadata -l, {RESET}"
             ),
             Self::NeverElected => f.write_str(
@@ -198,7 +200,7 @@ impl GroupReport {
             }
         });
         let mut members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
-        for (id, epoch, address) in ballot.watch.holders(group, ballot.clock) {
+        for Holder { id, epoch, address } in ballot.holders() {
             let living = ballot.watch.living(group, id, ballot.clock);
             let member = members.entry(id).or_insert_with(|| MemberReport {
                 id,
@@ -208,7 +210,7 @@ impl GroupReport {
                 epoch: None,
                 max_offset: living.map(|sender| sender.max_offset),
             });
-            (member.epoch, member.address) = (Some(epoch), address.to_owned());
+            (member.epoch, member.address) = (member.epoch.max(Some(epoch)), address.to_owned());
         }
         Self {
             name: name.to_owned(),
@@ -223,7 +225,7 @@ impl GroupReport {
 
     /// `None` unless heartbeats show that the group has had a master.
     pub(super) fn of_unknown(name: &str, watch: &Watch, clock: &Clock) -> Option<Self> {
-        let broker_epoch = watch.unknown_epoch(None, clock)?;
+        let broker_epoch = watch.epoch_of_unknown_group(clock)?;
         let members = watch.senders.iter().map(|sender| MemberReport {
             id: sender.id,
             address: sender.address.to_string(),

@@ -7,6 +7,7 @@ use super::clock::{Clock, PAUSE_MS};
 use super::draft::{Decision, Draft};
 use super::election::Ballot;
 use super::groups::{Group, Groups};
+use super::hold::StoredHold;
 use super::liveness::{ConnectionId, Liveness, OverLimit};
 use super::options::Options;
 use super::report::GroupReport;
@@ -17,14 +18,15 @@ use crate::wire::codes::response::SYSTEM_ERROR;
 /// How often all groups are checked for a master whose heartbeats have stopped.
 pub const SCAN_MS: u64 = 500;
 
-/// The memory of one node. Every `now_ms` is from the same monotonic clock.
+/// One node's knowledge of the brokers. Every `now_ms` is from the same monotonic clock.
 #[derive(Clone, Debug)]
 pub struct Rules {
     options: Options,
     clock: Clock,
     liveness: Liveness,
-    /// Groups in which an election may be due. A name stays until the state shows that none is, so
-    /// a failed commit loses no election. Followers keep the list too, and can act as soon as they lead.
+    /// Groups in which an election or a change of the hold may be due. A name stays until the state
+    /// shows that nothing is due, so a failed commit loses nothing. Followers keep the list too, and can
+    /// act as soon as they lead.
     suspects: BTreeSet<Arc<str>>,
     scanned_at: u64,
     is_leader: bool,
@@ -72,10 +74,10 @@ impl Rules {
         now_ms: u64,
     ) -> Response {
         self.advance(now_ms);
-        let (group, limits) = (groups.get(beat.group), &self.options.limits);
+        let limits = &self.options.limits;
         match self
             .liveness
-            .record(beat, connection, group, &mut self.clock, limits)
+            .record(beat, connection, groups, &mut self.clock, limits)
         {
             Ok(()) => {
                 if self.is_due(groups, beat.group) {
@@ -108,7 +110,7 @@ impl Rules {
         self.liveness.expire(groups, &self.clock);
         let due = groups
             .iter()
-            .filter(|(name, group)| self.ballot(name, group).is_due());
+            .filter(|(name, group)| self.needs_decision(groups, name, group));
         self.suspects = due.map(|(name, _)| Arc::from(name)).collect();
     }
 
@@ -152,7 +154,7 @@ impl Rules {
         self.liveness.count_punctual_members(groups, &self.clock)
     }
 
-    /// Whether [`Self::decide`] would hold an election even without a request.
+    /// Whether [`Self::decide`] would elect a master, or store or end a hold, even without a request.
     pub fn has_due_elections(&mut self, groups: &Groups, now_ms: u64) -> bool {
         self.advance(now_ms);
         while self.is_leader
@@ -186,7 +188,10 @@ impl Rules {
             .iter()
             .take(self.options.limits.elections_in_batch)
         {
-            draft.elect_if_due(name);
+            draft.update_hold(name);
+            if !self.are_elections_paused {
+                draft.elect_if_due(name);
+            }
         }
         for request in requests {
             draft.respond(request);
@@ -211,7 +216,10 @@ impl Rules {
 
     pub fn report_of(&self, groups: &Groups, name: &str) -> Option<GroupReport> {
         match groups.get(name) {
-            Some(group) => Some(GroupReport::of_known(name, &self.ballot(name, group))),
+            Some(group) => Some(GroupReport::of_known(
+                name,
+                &self.ballot(groups, name, group),
+            )),
             None => GroupReport::of_unknown(name, self.liveness.watch(name), &self.clock),
         }
     }
@@ -222,13 +230,22 @@ impl Rules {
     }
 
     fn is_due(&self, groups: &Groups, name: &str) -> bool {
-        let group = groups.get(name).filter(|_| !self.are_elections_paused);
-        group.is_some_and(|group| self.ballot(name, group).is_due())
+        let group = groups.get(name);
+        group.is_some_and(|group| self.needs_decision(groups, name, group))
     }
 
-    fn ballot<'a>(&'a self, name: &str, group: &'a Group) -> Ballot<'a> {
+    fn needs_decision(&self, groups: &Groups, name: &str, group: &Group) -> bool {
+        let ballot = self.ballot(groups, name, group);
+        let has_room = self.options.limits.has_room_for_hold(groups.size_bytes());
+        ballot.has_stale_hold()
+            || has_room && ballot.unstored_holder().is_some()
+            || !self.are_elections_paused && ballot.is_due()
+    }
+
+    fn ballot<'a>(&'a self, groups: &'a Groups, name: &str, group: &'a Group) -> Ballot<'a> {
         Ballot {
             group,
+            hold: StoredHold(groups.hold(name)),
             watch: self.liveness.watch(name),
             clock: &self.clock,
             allows_unclean: self.options.elect_unclean_master,

@@ -63,6 +63,24 @@ fn real_master_reports_its_slave_again_after_the_loss_of_a_majority() {
 }
 
 #[test]
+#[ignore = "manual: needs Java and minutes"]
+fn real_master_that_restarts_before_it_is_deposed_gets_its_slave_back() {
+    with_release(V5_3_3, |peers, directory| {
+        let mut nodes = Nodes::new(peers, directory, 1);
+        nodes.configure("electMasterMaxRetryCount=0");
+        let mut brokers = start(peers, directory, &mut nodes);
+        let master = brokers.wait_for_sync(&nodes);
+        brokers.all[master].kill();
+        brokers.restart(master);
+        // Messages flow only when the slave copies them again, or has left the set.
+        brokers.wait_for_messages();
+        brokers.wait_for_sync(&nodes);
+        let lost = brokers.lost_messages();
+        assert!(lost.is_empty(), "{lost:?}");
+    });
+}
+
+#[test]
 #[ignore = "manual: needs Java and ten minutes"]
 fn brokers_of_5_3_3_lose_no_message() {
     with_release(V5_3_3, |peers, directory| run(peers, directory, 20));

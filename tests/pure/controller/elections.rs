@@ -4,7 +4,7 @@ use namesrv::controller::{
     Groups, Heartbeat, Limits, Options, PAUSE_MS, Rules, SCAN_MS, TICK_MS, Trouble,
 };
 
-use super::node::{Node, TIMEOUT_MS, beat, claim, clean, designate, elect};
+use super::node::{Node, TIMEOUT_MS, beat, claim, clean, designate, elect, register};
 
 /// Long enough for a timeout and the scan that finds it.
 const EXPIRY_MS: u64 = TIMEOUT_MS + SCAN_MS + TICK_MS;
@@ -347,4 +347,28 @@ fn thousand_dead_masters_are_replaced_in_one_batch() {
         ..Options::default()
     });
     assert_eq!(batch_sizes(node.rules, node.groups), [400, 400, 200]);
+}
+
+#[test]
+fn master_that_restarts_before_it_is_deposed_never_gets_its_old_epoch() {
+    // After a power loss, the old connection stays open, and the master may have lost messages.
+    for (has_closed, max_offset, winner) in [(true, 9, 1), (false, 9, 1), (false, -1, 2)] {
+        let mut node = Node::with_group(2);
+        node.rules.pause_elections(true);
+        if has_closed {
+            node.hang_up(1);
+        }
+        node.run(TIMEOUT_MS / 2, &[2]);
+        let response = node.send(&register("a", 1, "h:1"));
+        assert_eq!((response.code, response.field("masterEpoch")), (0, None));
+        node.beat_on(
+            &Heartbeat {
+                max_offset,
+                ..beat("a", 1)
+            },
+            11,
+        );
+        assert_eq!(node.send(&elect("a", 1)).code, 0);
+        assert_eq!(node.master(), (Some(winner), 3));
+    }
 }

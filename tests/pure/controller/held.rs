@@ -1,6 +1,6 @@
 //! A state that is missing, or older than the one that the brokers know.
 
-use namesrv::controller::{Heartbeat, Options, SCAN_MS, Trouble};
+use namesrv::controller::{Groups, Heartbeat, Options, SCAN_MS, Trouble};
 
 use super::node::{
     Node, TIMEOUT_MS, beat, claim, claim_with, clean, designate, elect, get_group, next_id,
@@ -143,12 +143,95 @@ fn master_that_restarts_during_a_hold_can_end_it() {
     node.close(1);
     assert_eq!(node.send(&register("a", 1, "h:1")).code, 2010);
     assert_eq!(node.send(&clean("a", &[3], false)).code, 0);
-    assert_eq!(node.send(&register("a", 2, "h:2")).code, 2010);
     let response = node.send(&register("a", 1, "h:1"));
     assert!(response.code == 0 && !format!("{:?}", response.ext).contains("master"));
     assert_eq!(node.send(&elect("a", 1)).code, 2010);
+    let mut node = restarted(&node);
     node.beat(&in_epoch(1, 1));
-    assert_eq!(node.send(&get_group("a")).code, 0);
+    assert_eq!(node.send(&elect("a", 1)).code, 0);
+    assert_eq!(node.master(), (Some(1), 3));
+}
+
+/// A leader that has nothing but the stored state of `node`.
+fn restarted(node: &Node) -> Node {
+    let groups = Groups::from_bytes(&node.groups.to_bytes()).unwrap();
+    assert_eq!(groups, node.groups);
+    Node::with(Options::default(), groups)
+}
+
+/// Broker 3 has reported epoch 7 and has stopped. No request has arrived since.
+fn held_by_stray() -> Node {
+    let mut node = Node::with_group(3);
+    node.rules.pause_elections(true);
+    node.beat(&in_epoch(7, 3));
+    node.hang_up(3);
+    node.run(SCAN_MS, &[1, 2]);
+    assert!(!node.rules.has_due_elections(&node.groups, node.now_ms));
+    restarted(&node)
+}
+
+#[test]
+fn hold_and_its_end_outlast_restarts() {
+    let mut node = held_by_stray();
+    node.beat(&in_epoch(1, 1));
+    node.run(3 * TIMEOUT_MS, &[2]);
+    assert_eq!(node.master(), (Some(1), 1));
+    assert_eq!(node.send(&clean("a", &[3], false)).code, 0);
+    let mut node = restarted(&node);
+    node.run(3 * TIMEOUT_MS, &[2]);
+    assert!(node.trouble().unwrap().is_held());
+    node.beat(&in_epoch(1, 1));
+    node.run(SCAN_MS, &[2]);
+    let mut node = restarted(&node);
+    node.run(3 * TIMEOUT_MS, &[2]);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn operator_ends_the_hold_of_a_dead_master_by_an_election_after_the_clean() {
+    let mut node = held_by_stray();
+    node.run(3 * TIMEOUT_MS, &[2]);
+    assert_eq!(node.send(&designate("a", 2)).code, 2010);
+    assert_eq!(node.send(&clean("a", &[3], false)).code, 0);
+    assert_eq!(node.send(&register("a", 2, "h:2")).code, 0);
+    for refused in [designate("a", 1), elect("a", 2), elect("a", -1)] {
+        assert_eq!(node.send(&refused).code, 2010);
+    }
+    assert_eq!(node.send(&designate("a", 2)).code, 0);
+    assert_eq!(node.master(), (Some(2), 2));
+    assert!(!restarted(&node).trouble().unwrap().is_held());
+}
+
+#[test]
+fn stored_hold_is_no_group_and_leaves_with_its_group() {
+    let mut node = held_by_stray();
+    let (held, plain) = (&node.groups, Node::with_group(3).groups);
+    assert!(held.size_bytes() > plain.size_bytes());
+    assert_eq!((held.len(), held.member_count()), (1, 3));
+    assert_eq!(held.events(), plain.events());
+    assert_eq!(node.rules.report(held).len(), 1);
+    assert_eq!(node.send(&get_group("%HOLD%a")).code, 2008);
+    assert_eq!(node.send(&claim("%HOLD%b", 1)).code, 2014);
+    assert_eq!(node.send(&clean("%HOLD%a", &[], true)).code, 2009);
+    assert_eq!(node.send(&clean("a", &[], true)).code, 0);
+    assert_eq!(node.groups.size_bytes(), Groups::default().size_bytes());
+}
+
+#[test]
+fn holds_beyond_the_size_of_the_state_stay_in_memory() {
+    let mut node = Node::with_group(2);
+    let mut options = Options::default();
+    options.limits.state_bytes = node.groups.size_bytes();
+    node.rules.set_options(options);
+    let version = node.groups.version();
+    for stray in 3..6 {
+        node.beat(&in_epoch(stray as i32, stray));
+        node.close(stray.unsigned_abs());
+    }
+    node.run(2 * TIMEOUT_MS, &[1, 2]);
+    assert!(!node.rules.has_due_elections(&node.groups, node.now_ms));
+    assert_eq!(node.groups.version(), version + 1);
+    assert!(node.trouble().unwrap().to_string().contains("epoch 5"));
 }
 
 #[test]
