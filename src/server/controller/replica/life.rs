@@ -17,7 +17,7 @@ use super::format::Position;
 use super::gate::Gate;
 use super::handover::Comparison;
 use super::member::Member;
-use super::messages::{Request, Response, Stage, Standing};
+use super::messages::{Request, Response, Stage};
 use super::network::{CallError, Poll};
 use super::options::ReplicaOptions;
 use super::plan::{Duty, Forming, two_stores};
@@ -97,7 +97,7 @@ async fn live(
                 options.group,
             )));
         }
-        // A free node has promised nothing, so its settings may still be corrected.
+        // A free node has no vote and no log, so its settings may still be corrected.
         record = new;
     }
     let mut node = Node {
@@ -108,7 +108,7 @@ async fn live(
         gate: Arc::new(Gate::new(disk.clone())),
     };
     if disk.condition().doubt.is_some() && !matches!(node.record.phase, Phase::Member(_)) {
-        // The node may have become a member under this id since.
+        // The store may be a copy from before the node voted under this id.
         node.enter_anew(node.record.phase.clone()).await?;
     }
     loop {
@@ -125,7 +125,7 @@ fn random_id() -> io::Result<u64> {
     getrandom::u64().map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// Each method for a phase returns when the phase must be looked at again.
+/// Has one method for each [`Phase`]. When one returns, `live` calls that of the stored phase.
 struct Node<'a> {
     shared: &'a Shared,
     options: &'a ReplicaOptions,
@@ -158,7 +158,7 @@ impl Node<'_> {
         Ok(self.disk.save_record(self.record.clone()).await?)
     }
 
-    /// Gives up the Raft id, and with it every promise that was made under it.
+    /// Enters the phase with a new Raft id, so the node's earlier votes and log no longer count.
     async fn enter_anew(&mut self, phase: Phase) -> Result<(), Trouble> {
         self.record.raft_id = random_id()?;
         self.gate = Arc::new(Gate::new(self.disk.clone()));
@@ -264,7 +264,9 @@ impl Node<'_> {
                         generation: generation.id,
                     };
                     match self.fetch(&peer, request).await {
-                        Some(Response::Snapshot(start)) => {
+                        Some(Response::Snapshot(start))
+                            if self.confirm_join(generation, offer).await =>
+                        {
                             break (generation, start.restore()?, poll);
                         }
                         _ => sleep(self.options.time_unit).await,
@@ -272,18 +274,27 @@ impl Node<'_> {
                 }
             }
         };
-        let ended = self.shared.view(&poll, |view| view.ended());
-        self.record.ended.extend(ended.unwrap_or_default());
-        let is_member = |peer: &Standing| peer.stage == Stage::Member(generation);
-        if poll.values().flatten().any(is_member) {
-            // That generation may end during the write. If this node still looked ready, the next
-            // one would be founded with a Raft id that this node is about to give up.
-            self.shared.current().withdraw();
-        }
+        let ended = poll.values().flatten().flat_map(|peer| &peer.ended);
+        self.record.ended.extend(ended);
         self.record.phase = Phase::Member(generation);
         self.disk.reset(self.record.clone(), start).await?;
         self.shared.current().gone.clear();
         Ok(())
+    }
+
+    /// After `drop-peer`, a generation can end while this node joins it. The next one must not count on
+    /// this node's Raft id, which the node would give up on leaving the old one. So the node first stops
+    /// looking ready, and then checks that the generation goes on. If not, it is ready again.
+    async fn confirm_join(&self, generation: Generation, offer: Offer) -> bool {
+        self.shared.current().withdraw();
+        let poll = self.shared.peers.poll().await;
+        let peers = || poll.values().flatten();
+        let goes_on = peers().any(|peer| peer.stage == Stage::Member(generation))
+            && !peers().any(|peer| peer.ended.contains(&generation.id));
+        if !goes_on {
+            self.shared.announce(&self.record, Stage::Ready(offer));
+        }
+        goes_on
     }
 
     fn founding_state(&self, poll: &Poll, offered: &[u8]) -> io::Result<Groups> {

@@ -5,7 +5,7 @@ use tokio::time::{Instant, sleep};
 use super::format::{PlainSnapshot, decode};
 use super::member::ids_of;
 use super::messages::{Envelope, Request, Response, Stage, Standing};
-use super::plan::list;
+use super::plan::{View, list};
 use super::shared::Shared;
 use super::status::NotLeader;
 use super::types::Command;
@@ -57,7 +57,7 @@ pub(super) async fn respond(shared: &Shared, message: &[u8]) -> Result<Response,
 
 fn standing(shared: &Shared) -> Result<Standing, String> {
     let standing = shared.current().standing();
-    standing.ok_or_else(|| "it cannot use its store, and its status says why".to_owned())
+    standing.ok_or_else(|| "it is opening its store or cannot use it; see its status".to_owned())
 }
 
 fn advice(shared: &Shared) -> String {
@@ -162,7 +162,14 @@ fn still_responds(id: &str) -> String {
 }
 
 pub(super) async fn drop_peer(shared: &Shared, id: &str) -> Result<String, String> {
-    let poll = shared.peers.poll().await;
+    let mut poll = shared.peers.poll().await;
+    // A node that joins a group refuses polls for a moment.
+    let deadline = Instant::now() + shared.options().commit_timeout();
+    let is_settled = |view: View<'_>| view.refusal(id).is_none_or(|error| error.runs_java);
+    while shared.view(&poll, is_settled) != Some(true) && Instant::now() < deadline {
+        sleep(shared.options().time_unit).await;
+        poll = shared.peers.poll().await;
+    }
     let member = shared.member();
     let membership = shared.current().membership();
     let known = membership.as_ref().map(|membership| ids_of(membership, id));

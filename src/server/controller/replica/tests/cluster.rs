@@ -12,11 +12,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::controller::{Batch, Event, Groups};
 use crate::server::controller::java_store::{self, JavaStore};
+use crate::server::controller::replica::format::decode;
+use crate::server::controller::replica::messages::{Envelope, Request};
 use crate::server::controller::replica::{PeerLink, Replica, ReplicaOptions, Role, State, Status};
 
 pub(super) const UNIT: Duration = Duration::from_millis(40);
 pub(super) const THREE: [&str; 3] = ["n0", "n1", "n2"];
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 const MAPPED_FILE_SIZE: u64 = 1 << 20;
 
 /// A temporary folder, in memory if possible, because the tests' timeouts are short.
@@ -44,6 +46,8 @@ struct Wires {
     nodes: BTreeMap<String, Replica>,
     isolated: BTreeSet<String>,
     running_java: BTreeSet<String>,
+    /// While this is set, responses with a snapshot are held back, and counted here.
+    delayed_snapshots: Option<usize>,
 }
 
 struct Link {
@@ -67,8 +71,18 @@ impl PeerLink for Link {
         };
         Box::pin(async move {
             let node = node.ok_or(error)?;
+            let request = decode::<Envelope>(&message)?.request;
             let handled = tokio::spawn(async move { node.handle(&message).await });
-            Ok(timeout(limit, handled).await??)
+            let response = timeout(limit, handled).await??;
+            if matches!(request, Request::Snapshot { .. }) {
+                if let Some(count) = &mut self.wires.lock().unwrap().delayed_snapshots {
+                    *count += 1;
+                }
+                while self.wires.lock().unwrap().delayed_snapshots.is_some() {
+                    sleep(UNIT).await;
+                }
+            }
+            Ok(response)
         })
     }
 }
@@ -144,6 +158,22 @@ impl Cluster {
             remove(&self.options(id).store_path);
         }
         self.start(ids);
+    }
+
+    /// Replaces the disks, and runs `work` while the state is on its way to these nodes.
+    pub(super) async fn while_joining(&self, ids: &[&str], work: impl Future<Output = ()>) {
+        self.wires.lock().unwrap().delayed_snapshots = Some(0);
+        self.replace_disks(ids).await;
+        let delayed = async || {
+            self.wires
+                .lock()
+                .unwrap()
+                .delayed_snapshots
+                .filter(|count| *count == ids.len())
+        };
+        self.until("snapshots", delayed).await;
+        work.await;
+        self.wires.lock().unwrap().delayed_snapshots = None;
     }
 
     pub(super) fn isolate(&self, ids: &[&str]) {

@@ -86,6 +86,26 @@ async fn two_lost_disks_need_the_operator_and_keep_the_remaining_state() {
 
 #[tokio::test]
 #[ignore = "waits: for elections"]
+async fn dropped_majority_that_is_joining_the_old_group_votes_in_the_new_one() {
+    let cluster = Cluster::running(&THREE).await;
+    let generation = || Some(cluster.node("n0").shared.member()?.generation);
+    let old = generation().unwrap();
+    let drop_both = async {
+        cluster.advises("n0", State::Running, "no majority").await;
+        cluster.drop_peer("n0", "n1").await;
+        cluster.drop_peer("n0", "n2").await;
+        cluster
+            .until("a new group", async || {
+                generation().filter(|new| *new != old)
+            })
+            .await;
+    };
+    cluster.while_joining(&["n1", "n2"], drop_both).await;
+    cluster.all_have(&["first"]).await;
+}
+
+#[tokio::test]
+#[ignore = "waits: for elections"]
 async fn dropped_majority_that_returns_gives_up_its_older_state() {
     let cluster = Cluster::running(&THREE).await;
     cluster.stop(&["n1", "n2"]).await;
