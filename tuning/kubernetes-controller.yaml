@@ -35,7 +35,7 @@ metadata:
 spec:
   serviceName: controller
   replicas: 3
-  # A pod that cannot start must not keep the other two from starting. Upgrades still go one by one.
+  # Required: after a restart of all pods, none is ready until two of them run. Upgrades still go one by one.
   podManagementPolicy: Parallel
   # Brokers find a new pod within a few seconds.
   minReadySeconds: 5

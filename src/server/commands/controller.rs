@@ -44,20 +44,43 @@ pub(crate) fn status(members: &Members, identity: &Identity) -> i32 {
     let leader = responded.iter().find(|summary| summary.node.is_leader);
     let mut problems: Vec<String> = Vec::new();
     for summary in &responded {
-        // Followers may lag, so only the leader judges the groups.
-        let all = summary.problems.iter();
-        let is_judge = summary.node.is_leader || leader.is_none();
         let node = &summary.node;
-        let judged = all.filter(|problem| is_judge || Some(*problem) == node.advice.as_ref());
-        let is_apart = !is_judge && node.leader.is_none();
-        let apart = is_apart.then(|| {
-            let (id, advice) = (&node.id, node.advice.as_deref().unwrap_or_default());
-            format!("{id} does not follow the leader, so stop no other controller. {advice}")
-        });
-        for problem in judged.cloned().chain(apart).chain(own_problems(node)) {
+        // The state of any other node may be old, so only the leader judges the groups.
+        let found = match (leader, &node.leader) {
+            _ if node.is_leader => summary.problems.clone(),
+            (None, None) => Vec::from_iter(summary.no_leader()),
+            (None, Some(named)) => vec![format!(
+                "The leader {named} does not respond or has stepped down, so stop no other controller."
+            )],
+            (Some(leader), Some(named)) if *named == leader.node.id => {
+                Vec::from_iter(node.advice.clone())
+            }
+            (Some(_), _) => {
+                let (id, advice) = (&node.id, node.advice.as_deref().unwrap_or_default());
+                vec![format!(
+                    "{id} does not follow the leader, so stop no other controller. {advice}"
+                )]
+            }
+        };
+        for problem in found.into_iter().chain(own_problems(node)) {
             if !problems.contains(&problem) {
                 problems.push(problem);
             }
+        }
+    }
+    if let Some(leader) = leader.map(|summary| &summary.node) {
+        let is_outside = |(peer, summary): &(&Peer, &io::Result<Summary>)| {
+            leader.peers.iter().all(|known| known.id != peer.id)
+                || summary.as_ref().is_ok_and(|Summary { node, .. }| {
+                    node.id != peer.id || node.is_leader && node.id != leader.id
+                })
+        };
+        for (peer, _) in members.all.iter().zip(&summaries).filter(is_outside) {
+            problems.push(format!(
+                "{} is not in the group of the leader {}. If this lasts, compare \
+                 controllerDLegerPeers on all nodes.",
+                peer.id, leader.id
+            ));
         }
     }
     for problem in &problems {
@@ -110,9 +133,20 @@ fn describe(summary: &Summary) -> String {
         return role;
     }
     let (reachable, voters) = (summary.reachable_voters, summary.voters);
+    let line = format!("{role}; voters that respond: {reachable} of {voters}");
+    // After a start, a node has only an old snapshot of the groups until it has caught up.
+    if summary.node.leader.is_none() {
+        return line;
+    }
+    if summary.node.is_voting == Some(false) {
+        return format!("{line}; not voting");
+    }
     let known = summary.groups.range(GroupHealth::NoMaster..);
     let groups: usize = known.map(|(_, count)| count).sum();
-    format!("{role}; voters that respond: {reachable} of {voters}; broker names: {groups}")
+    match summary.groups.get(&GroupHealth::UnknownEpoch) {
+        Some(held @ 1..) => format!("{line}; broker names: {groups}, and held: {held}"),
+        _ => format!("{line}; broker names: {groups}"),
+    }
 }
 
 pub(crate) fn export(members: &Members, identity: &Identity) -> i32 {

@@ -52,11 +52,7 @@ pub(super) fn groups(node: &Node, status: &Status) -> Vec<GroupReport> {
     let mut groups = node.rules.borrow().report(&node.groups());
     // A node that is cut off or catching up cannot tell a missing store from its own lag, and the advice
     // for a missing store would do harm.
-    let mut own = status
-        .peers
-        .iter()
-        .filter(|peer| peer.id == node.members.own.id);
-    if status.leader.is_none() || !own.any(|peer| peer.role == Role::Voter) {
+    if status.voting != Voting::Yes {
         groups.retain(|group| !is_held(group));
     }
     groups
@@ -97,6 +93,13 @@ pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
         });
         report.peers = peers.collect();
     }
+    let is_stopping = node.shared.lifecycle.is_leaving();
+    let stopping = is_stopping.then(|| {
+        format!(
+            "{} is shutting down, so stop no other controller.",
+            report.id
+        )
+    });
     NodeReport {
         state: match status.state {
             State::Waiting => NodeState::Waiting,
@@ -104,10 +107,11 @@ pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
             State::Exported => NodeState::Exported,
             State::Failed => NodeState::Failed,
         },
-        advice: status.advice,
+        advice: stopping.or(status.advice),
         leader: status.leader,
         is_leader: status.is_leader,
         is_voting: Some(match status.voting {
+            _ if is_stopping => false,
             Voting::No => false,
             // Brokers that have had a master show that the group is not new.
             Voting::InNewGroup => node.rules.borrow().report(&node.groups()).is_empty(),

@@ -115,7 +115,10 @@ impl Summary {
     /// Why the next controller must not be stopped yet.
     pub(crate) fn not_voting(&self) -> Option<String> {
         let advice = self.node.advice.as_deref();
-        let reason = advice.unwrap_or("The controller is catching up with its leader.");
+        let reason = advice.unwrap_or(match self.reachable_voters < self.quorum {
+            true => "The controller does not reach a majority of the voters.",
+            false => "The controller is catching up with its leader.",
+        });
         (self.node.is_voting == Some(false)).then(|| reason.to_owned())
     }
 
@@ -138,7 +141,11 @@ pub(crate) fn own_problems(node: &NodeReport) -> Vec<String> {
             problems.push(format!(
                 "{id} does not vote yet, so stop no other controller."
             ));
-        } else if *id == node.id && node.is_voting == Some(false) {
+        } else if *id == node.id
+            && node.is_voting == Some(false)
+            && node.advice.is_none()
+            && !node.is_leader
+        {
             problems.push(format!(
                 "{id} lags behind the leader, so stop no other controller."
             ));

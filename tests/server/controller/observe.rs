@@ -95,7 +95,10 @@ fn pages_metrics_and_commands_show_each_condition_of_a_group() {
     assert!(export.stderr.contains("Nothing was exported"), "{export:?}");
     let status = node.command(&["status"]);
     assert_eq!(status.code, Some(1));
-    assert!(status.stdout.contains("broker names: 4\n"), "{status:?}");
+    assert!(
+        status.stdout.contains("broker names: 4, and held: 1\n"),
+        "{status:?}"
+    );
     for text in [node.json("/status")["problems"].to_string(), status.stdout] {
         for part in [
             "store is missing or outdated for 1 broker name: unknown_epoch",

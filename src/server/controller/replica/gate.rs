@@ -9,7 +9,7 @@ use super::messages::RaftCall;
 use super::store::Disk;
 use super::types::Vote;
 
-/// After this many polls in a row without a majority, a leader falls silent.
+/// After this many polls in a row without a majority, a leader sends no more heartbeats or entries.
 const POLLS_WITHOUT_MAJORITY: u32 = 2;
 /// After a voter has stored its vote, the winner writes twice before its first heartbeat. The voter
 /// waits twice as long.
@@ -49,7 +49,7 @@ impl Gate {
 
     pub(super) fn check_outgoing(&self, call: &RaftCall) -> Result<(), &'static str> {
         match call {
-            // Followers that still get the messages of such a leader would never elect another.
+            // The followers may still receive its heartbeats, and would then never elect another.
             RaftCall::Append { .. }
                 if self.seen().polls_without_majority >= POLLS_WITHOUT_MAJORITY =>
             {
@@ -80,7 +80,8 @@ impl Gate {
         (WRITES_OF_COMMIT * self.disk.condition().last_write_time).min(MAX_DISK_WAIT)
     }
 
-    /// Such a candidate could win only with the vote of a node that has forgotten the entry.
+    /// Refuses a candidate that lacks a committed entry. It could win only with the vote of a node that
+    /// has lost that entry.
     fn check_candidate(&self, call: &RaftCall) -> Result<(), &'static str> {
         match call {
             RaftCall::Vote { last, .. } | RaftCall::TakeOver { last, .. }
@@ -104,8 +105,8 @@ impl Gate {
     }
 }
 
-/// A deposed leader may lack even an entry of an earlier term than its own, which was committed later.
-/// Raft refuses that leader by itself.
+/// Whether the sender's log contradicts an entry that this node knows to be committed. A deposed
+/// leader does not count: its log may differ without any fault, and Raft refuses it.
 fn would_overwrite(call: &RaftCall, committed: Position, own_vote: Option<Vote>) -> bool {
     match call {
         RaftCall::Append {

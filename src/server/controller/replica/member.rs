@@ -80,8 +80,8 @@ impl Member {
         committed.membership().clone()
     }
 
-    /// openraft's leader keeps its state without a majority, so the time of the last response from
-    /// one decides.
+    /// openraft still calls a node the leader after it has lost its majority. So this also requires a
+    /// recent response from a majority.
     pub(super) fn is_leader(&self) -> bool {
         let metrics = self.metrics();
         let is_only_voter = metrics.membership_config.voter_ids().eq([self.raft_id]);
@@ -103,16 +103,21 @@ impl Member {
         metrics.membership_config.get_node(&leader).cloned()
     }
 
-    /// Whether this node leads, or has lately had all committed entries.
+    /// Whether this node leads, or has lately had all committed entries. A follower must also have
+    /// applied an entry of its present leader, because it starts from an old snapshot.
     pub(super) fn keeps_up(&self) -> bool {
-        let caught_up_at = self.gate.seen().caught_up_at;
-        self.is_leader() || caught_up_at.is_some_and(|at| at.elapsed() < self.options.lease())
+        let (caught_up_at, metrics) = (self.gate.seen().caught_up_at, self.metrics());
+        self.is_leader()
+            || caught_up_at.is_some_and(|at| at.elapsed() < self.options.lease())
+                && metrics.last_applied.map(|id| id.leader_id) == Some(metrics.vote.leader_id)
     }
 
     pub(super) async fn deliver(&self, call: RaftCall) -> io::Result<Response> {
         self.gate.check_incoming(&call).map_err(invalid)?;
+        // A leader that has just started names no committed entry, or an old one.
+        let polled = self.gate.seen().committed;
         let is_complete = matches!(&call, RaftCall::Append { previous, entries, committed, .. }
-            if entries.last().map(|entry| entry.position).or(*previous) >= *committed);
+            if entries.last().map(|entry| entry.position).or(*previous) >= polled.max(*committed));
         let arrived_at = Instant::now();
         let response = deliver(&self.raft, call).await?;
         let mut seen = self.gate.seen();
@@ -125,7 +130,8 @@ impl Member {
         Ok(response)
     }
 
-    /// Whoever gives up on a commit tells no broker of it, so a leader allows for slow disks.
+    /// Waits for `work`, and extends the timeout if the disk is slow. An election that is committed
+    /// after the timeout would send no notices to brokers.
     async fn await_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Elapsed> {
         let mut work = pin!(work);
         let mut result = timeout(self.options.commit_timeout(), &mut work).await;

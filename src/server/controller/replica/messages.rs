@@ -65,7 +65,7 @@ pub(super) enum RaftCall {
         to: u64,
         last: Option<Position>,
     },
-    /// That node asks for votes, although the lease of `leader` has not run out.
+    /// The receiver of a handover asks for votes, although the lease of `leader` has not run out.
     TakeOver {
         vote: PlainVote,
         last: Option<Position>,
@@ -98,7 +98,7 @@ pub(super) struct Standing {
     pub(super) stage: Stage,
     /// The ids in its peer list.
     pub(super) peers: BTreeSet<String>,
-    /// As in its record.
+    /// The generations that it knows to have ended.
     pub(super) ended: BTreeSet<u64>,
     /// The generation whose export it can hand to a node that missed it.
     pub(super) exported: Option<u64>,

@@ -33,6 +33,7 @@ pub(super) struct CallError {
     /// A controller runs at the peer's address, although it may be Java's. A peer that cannot be asked yet
     /// counts as running too.
     pub(super) has_responded: bool,
+    pub(super) runs_java: bool,
 }
 
 impl CallError {
@@ -40,6 +41,7 @@ impl CallError {
         Self {
             reason,
             has_responded: true,
+            runs_java: false,
         }
     }
 }
@@ -49,6 +51,7 @@ impl From<io::Error> for CallError {
         use io::ErrorKind::{InvalidData, PermissionDenied, Unsupported, WouldBlock};
         Self {
             reason: error.to_string(),
+            runs_java: error.kind() == Unsupported,
             has_responded: matches!(
                 error.kind(),
                 InvalidData | PermissionDenied | Unsupported | WouldBlock

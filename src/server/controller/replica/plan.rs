@@ -16,7 +16,7 @@ use super::types::Membership;
 
 const DROP_PEER: &str = "`namesrv controller drop-peer ID`";
 
-/// Part of every start, so it is no warning.
+/// Every start passes through this state, so it is not logged as a warning.
 pub(super) const ELECTING: &str = "The controllers are electing a leader. If that takes more than a \
                                    few seconds, check their disks and the network between them.";
 
@@ -139,13 +139,17 @@ impl View<'_> {
             return Voting::No;
         };
         let is_empty = |node: &Standing| node.stage.offer() == Some(Offer::default());
-        // A peer that refuses runs Java's controller, or does not know this node's address yet.
         let may_have_state = |id: &String| {
             self.refusal(id).is_some() || self.standing(id).is_some_and(|node| !is_empty(node))
         };
-        if self
-            .nodes()
-            .any(|(_, node)| self.living_generation(node).is_some())
+        // A peer of ours that refuses the poll may be in a group, or can form none with this node.
+        let is_refused = |id: &String| self.refusal(id).is_some_and(|error| !error.runs_java);
+        let has_group_state = |node: &Standing| {
+            let offer = node.stage.offer();
+            self.living_generation(node).is_some() || offer.is_some_and(|it| it.salvaged.is_some())
+        };
+        if self.own.peers.iter().any(is_refused)
+            || self.nodes().any(|(_, node)| has_group_state(node))
         {
             Voting::No
         } else if offer.has_state() {
@@ -356,7 +360,7 @@ impl View<'_> {
         members.filter_map(|(_, node)| node.vitals?.committed).max()
     }
 
-    /// The members of other generations that go on.
+    /// The nodes that belong to another generation which has not ended.
     fn strangers(&self, own: Generation) -> BTreeSet<&String> {
         self.ids_where(|node| self.living_generation(node).is_some_and(|its| its != own))
     }

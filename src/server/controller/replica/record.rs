@@ -1,4 +1,4 @@
-//! Whose a store is, and where its node stands in forming a group. The record is stored, so the
+//! The owner of a store, and that node's phase in forming a group. The record is stored, so the
 //! rules of `format` apply.
 //!
 //! ```text
@@ -20,8 +20,8 @@ const EXPORT_TERM_STEP: u64 = 1000;
 pub(super) struct Record {
     pub(super) group: String,
     pub(super) self_id: String,
-    /// Random, and replaced whenever the node gives up its log, so that no promise made under an
-    /// id is ever forgotten.
+    /// Random, and replaced whenever the node gives up its log, because Raft requires that an id
+    /// never loses a vote or an entry.
     pub(super) raft_id: u64,
     /// The ids of generations that were exported or replaced. Nobody may go on with them.
     pub(super) ended: BTreeSet<u64>,

@@ -40,7 +40,7 @@ pub(super) struct Current {
     pub(super) heard_brokers: usize,
 }
 
-/// What a member has even while it stays out of Raft.
+/// The parts of a member that exist even while its Raft is stopped.
 pub(super) struct Stored {
     pub(super) disk: Disk,
     pub(super) gate: Arc<Gate>,
@@ -87,7 +87,7 @@ impl Current {
         })
     }
 
-    /// Withdraws everything that was read from the store.
+    /// Drops everything that was read from the store. Polls are refused until the next `announce`.
     pub(super) fn withdraw(&mut self) {
         self.standing = None;
         self.export = None;
@@ -183,6 +183,9 @@ impl Shared {
             view.advise(member.generation, &membership, leader.is_some())
         });
         let has_majority = self.view(&poll, |view| view.has_majority(&membership)) == Some(true);
+        let is_new_and_complete = self.view(&poll, |view| {
+            view.ended().is_empty() && view.missing_voters(&membership).is_empty()
+        });
         let own = self.current().standing();
         poll.extend(own.map(|own| (self.options().self_id.clone(), Ok(own))));
         let shown = match leader {
@@ -190,12 +193,13 @@ impl Shared {
             None => membership,
         };
         let configs = shown.get_joint_config();
-        let is_first_election = member.metrics().last_applied.is_none_or(|id| id.index == 0)
+        let is_first_election = is_new_and_complete == Some(true)
+            && member.metrics().last_log_index <= Some(0)
             && member.gate.seen().committed.is_none();
         let voting = match leader {
             _ if !configs.iter().all(|set| set.contains(&member.raft_id)) => Voting::No,
-            Some(_) if member.keeps_up() => Voting::Yes,
-            None if !has_majority || is_first_election => Voting::AwaitsPeers,
+            Some(_) if has_majority && member.keeps_up() => Voting::Yes,
+            None if is_first_election => Voting::AwaitsPeers,
             _ => Voting::No,
         };
         self.publish(Status {

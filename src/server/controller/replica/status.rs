@@ -19,12 +19,12 @@ pub(crate) struct Status {
 /// Whether a rollout may go on to the next node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Voting {
-    /// The node is starting, joining a group or catching up, or cannot use its store.
+    /// The node is starting, joining a group or catching up, has no leader, or cannot use its store.
     #[default]
     No,
     /// The node has no state, and has found no peer with any.
     InNewGroup,
-    /// The node has its state, and the group needs more nodes before it can have a leader.
+    /// The node waits with Java's store for the import, or its new group is electing the first leader.
     AwaitsPeers,
     Yes,
 }

@@ -35,7 +35,7 @@ struct Content {
 pub(super) struct Seal {
     file: Arc<File>,
     content: Content,
-    /// The time of the file that is there now.
+    /// The creation time of the present database file.
     created: Option<Duration>,
     sync: mpsc::Sender<()>,
 }

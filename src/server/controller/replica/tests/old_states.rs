@@ -6,7 +6,8 @@ use super::cluster::{Cluster, THREE, remove};
 use crate::controller::{Batch, BrokerId, Event};
 use crate::server::controller::replica::State;
 
-const FILES: [&str; 2] = ["raft.redb", "seal"];
+/// In this order, the seal in the backup of a running node is never ahead of the database.
+const FILES: [&str; 2] = ["seal", "raft.redb"];
 
 impl Cluster {
     async fn apply(&self, event: Event) {
@@ -161,4 +162,26 @@ async fn group_whose_stores_were_all_copied_goes_on_without_its_sets() {
         cluster.all_have(&["first", "old"]).await;
         assert_eq!(cluster.set().await, (vec![1], true));
     }
+}
+
+/// Follows "A snapshot of a whole disk" in `docs/controller.md`.
+#[tokio::test]
+#[ignore = "waits: for elections"]
+async fn disk_snapshot_that_is_copied_as_the_manual_says_trusts_no_set() {
+    let cluster = Cluster::with_restored_and_lagging_node(true).await;
+    let manual = include_str!("../../../../../docs/controller.md");
+    let command = manual
+        .lines()
+        .find(|line| line.contains("cp -a namesrv-n1"))
+        .unwrap();
+    let mut shell = std::process::Command::new("sh");
+    shell
+        .args(["-c", command])
+        .current_dir(cluster.options("n1").store_path);
+    assert!(shell.status().unwrap().success());
+    cluster.start(&["n1", "n2"]);
+    cluster.advises("n1", State::Waiting, "is a copy").await;
+    cluster.drop_peer("n1", "n0").await;
+    cluster.all_have(&["first", "old"]).await;
+    assert_eq!(cluster.set().await, (vec![1], true));
 }
