@@ -4,7 +4,9 @@
 //! their table.
 
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
+use std::sync::Mutex;
 
 use crate::settings::Surroundings;
 use crate::settings::keys::{CONTROLLER_KEYS, Effect, Group, JavaType, KEYS, Key, Kind};
@@ -15,12 +17,33 @@ const MARKER: &str = "<!-- Generated from here on: UPDATE_MANUAL=1 cargo test --
 
 /// Checks that the page ends with `generated`, or rewrites it if `UPDATE_MANUAL` is set.
 pub(crate) fn assert_page_has(page: &str, generated: &str) {
+    assert_part_is(page, generated, |text| {
+        text.find(MARKER).expect("the page has the marker") + MARKER.len()..text.len()
+    });
+}
+
+/// The same for a table in the middle of a page, which is found by its first line.
+#[cfg(feature = "controller")]
+pub(crate) fn assert_page_has_table(page: &str, table: &str) {
+    assert_part_is(page, table, |text| {
+        let heading = table.lines().next().expect("a table has a heading");
+        let start = text.find(heading).expect(heading);
+        start..start + text[start..].find("\n\n").expect("text follows the table") + 1
+    });
+}
+
+fn assert_part_is(page: &str, generated: &str, find: impl FnOnce(&str) -> Range<usize>) {
+    // Several tests may rewrite parts of one page.
+    static PAGES: Mutex<()> = Mutex::new(());
+    let _lock = PAGES.lock();
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(page);
-    let text = fs::read_to_string(&path).expect(page);
-    let (introduction, found) = text.split_once(MARKER).expect("the page has the marker");
+    let mut text = fs::read_to_string(&path).expect(page);
+    let part = find(&text);
     if std::env::var_os("UPDATE_MANUAL").is_some() {
-        return fs::write(&path, [introduction, MARKER, generated].concat()).expect(page);
+        text.replace_range(part, generated);
+        return fs::write(&path, text).expect(page);
     }
+    let found = &text[part];
     let mut lines = found.lines().zip(generated.lines());
     let (in_page, in_code) = lines
         .find(|(in_page, in_code)| in_page != in_code)
@@ -162,7 +185,7 @@ fn comment_of(name: &str, fields: &str) -> String {
         .replace("`]", "`")
 }
 
-fn with_unit(name: &str, value: u64) -> String {
+pub(crate) fn with_unit(name: &str, value: u64) -> String {
     let units: &[(u64, &str)] = match name.rsplit('_').next() {
         Some("bytes") => &[(1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")],
         Some("ms") => &[(1000, " s"), (1, " ms")],

@@ -75,5 +75,7 @@ pub use net::{
     ListenOptions, Listener, PortProbe, connect, connect_within, listen, listen_alone, probe_bind,
 };
 pub use stream::Stream;
+#[cfg(feature = "controller")]
+pub(crate) use stream::buffers::{grow_receive_buffer, unacknowledged_bytes};
 pub use tasks::{Panicked, Queue};
 pub use turn::{sleep, yield_if_needed, yield_now, yield_to_io};

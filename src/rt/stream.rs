@@ -15,7 +15,7 @@ use super::sockets::{MAX_SLICES, Reading, SEND_FLAGS};
 use super::watch::Watch;
 
 #[cfg(feature = "server")]
-mod buffers;
+pub(super) mod buffers;
 mod completions;
 
 /// A connected TCP socket, owned by one task of one core.

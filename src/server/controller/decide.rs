@@ -36,7 +36,7 @@ pub(super) async fn tick(node: &Node) {
 fn update_rules(node: &Node) {
     let (mut rules, now_ms) = (node.rules.borrow_mut(), node.now_ms());
     let (settings, queue) = (node.shared.settings(), node.queue.borrow());
-    rules.set_options(options(&settings));
+    rules.set_options(options(&node.shared));
     rules.pause_elections(settings.are_elections_paused());
     for (connection, waited_ms) in queue.waits(now_ms).take_while(|(_, ms)| *ms >= PAUSE_MS) {
         rules.connection_waited(connection, waited_ms, now_ms);
@@ -87,7 +87,7 @@ pub(super) async fn run(node: &Node, replica: &Replica, notifier: &Rc<Notifier>)
                 for election in &decision.elections {
                     report_election(node, election);
                 }
-                // With a single node, reads do not wait for anything.
+                // With a single node, a batch of reads never yields, and could starve the other tasks.
                 tokio::task::yield_now().await;
             }
             Err(refusal) => {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_local;
 
-use super::limits::IN_FLIGHT_REQUESTS;
+use super::limits::{self, IN_FLIGHT_REQUESTS, SMALL_FRAME_BYTES};
 use super::node::Node;
 use super::outbox::{Caller, Outbox};
 use super::peers::{self, Direction, NONCE};
@@ -154,7 +154,13 @@ fn status(node: &Node) -> Response {
 }
 
 fn enqueue(node: &Node, caller: Caller, header: &Header<'_>, frame: &Frame<'_>) {
-    let request = match Request::decode(header.code, &header.ext, frame.body) {
+    if frame.body.len() > limits::parsed_body_bytes(&node.shared) {
+        return node.respond(
+            caller,
+            Response::refusal(SYSTEM_ERROR, remark::BODY_TOO_LARGE),
+        );
+    }
+    let mut request = match Request::decode(header.code, &header.ext, frame.body) {
         Ok(Some(_)) if !node.is_leader() => return node.respond(caller, Response::not_leader()),
         Ok(Some(request)) => request,
         Ok(None) => {
@@ -167,6 +173,13 @@ fn enqueue(node: &Node, caller: Caller, header: &Header<'_>, frame: &Frame<'_>) 
         }
         Err(refusal) => return node.respond(caller, refusal),
     };
+    // A decoded name takes many times its bytes in the frame, and the queue counts only those.
+    if let Request::GetDetails { groups: names } = &mut request
+        && frame.body.len() > SMALL_FRAME_BYTES
+    {
+        let groups = node.groups();
+        names.retain(|name| groups.get(name).is_some());
+    }
     let waiting = Waiting {
         request,
         caller,

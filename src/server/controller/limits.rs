@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use super::replica::MAX_PEER_MESSAGE_BYTES;
+use crate::controller;
+use crate::server::shared::Shared;
 use crate::settings::limits::Limits;
 
 const KIB: usize = 1024;
@@ -38,6 +40,31 @@ pub(super) const NAME_LOOKUPS: usize = 32;
 /// Pages of the store. redb's default is 1 GiB, but only the newest entries are read more than once.
 const CACHE_BYTES: usize = 2 * MIB;
 
+/// Under a memory limit, the size of each buffer in the kernel for a connection from another controller.
+pub(super) const PEER_SOCKET_BYTES: usize = 128 * KIB;
+
+/// The connections that get [`PEER_SOCKET_BYTES`]. They take up to 1/32 of the memory limit.
+pub(super) fn peer_sockets(shared: &Shared) -> usize {
+    shared.fit_to_memory(RESERVED_CONNECTIONS, 32 * 2 * PEER_SOCKET_BYTES)
+}
+
+/// The largest JSON body. Parsing takes up to about 32 times its size.
+pub(super) fn parsed_body_bytes(shared: &Shared) -> usize {
+    shared.fit_to_memory(REQUEST_BYTES, 512)
+}
+
+/// The limits of the rules, within the memory limit. In memory and in reports, the state takes several
+/// times its stored size.
+pub(super) fn of_rules(shared: &Shared) -> controller::Limits {
+    let ample = controller::Limits::default();
+    controller::Limits {
+        state_bytes: shared.fit_to_memory(ample.state_bytes, 128),
+        heartbeat_senders: shared.fit_to_memory(ample.heartbeat_senders, 32 * KIB),
+        response_bytes: shared.fit_to_memory(ample.response_bytes, 64),
+        ..ample
+    }
+}
+
 /// The limits in bytes, which shrink with the NameServer's under a memory limit.
 #[derive(Clone, Copy)]
 pub(super) struct Budgets {
@@ -63,7 +90,113 @@ impl Budgets {
 
 #[cfg(test)]
 mod tests {
+    use super::super::link::PEER_FRAMES;
+    use super::super::peers::MIN_LOOKUP_INTERVAL;
     use super::*;
+    use crate::manual::{assert_page_has_table, table, with_unit};
+    use crate::server::shared::controller::{MAX_CONNECTIONS, MAX_NOTICE_CONNECTIONS};
+    use crate::settings::Settings;
+    use crate::settings::limits::memory::MemoryPlan;
+
+    #[test]
+    fn manual_lists_the_limits_of_the_controller() {
+        const CLOSED: &str = "The connection is closed.";
+        const BUSY: &str = "Further requests get code 2.";
+        const NO_ID: &str = "A new id is refused. An imported state may have more.";
+        // Without `..`, a new limit does not compile until it has a row.
+        let controller::Limits {
+            groups,
+            members,
+            members_of_group,
+            state_bytes,
+            name_bytes,
+            heartbeat_senders,
+            connections_of_broker,
+            heartbeat_timeout_ms,
+            elections_in_batch,
+            events_in_batch,
+            response_bytes,
+        } = controller::Limits::default();
+        #[rustfmt::skip]
+        let rows = [
+            ("MAX_CONNECTIONS", MAX_CONNECTIONS, "connections",
+                "The oldest connection that has sent no request of a broker, administrator or controller \
+                 is closed. If there is no such connection, the new one is closed."),
+            ("RESERVED_CONNECTIONS", RESERVED_CONNECTIONS, "more for other controllers", CLOSED),
+            ("REQUEST_BYTES", REQUEST_BYTES, "for a request", CLOSED),
+            ("MAX_PEER_MESSAGE_BYTES", MAX_PEER_MESSAGE_BYTES, "from another controller", CLOSED),
+            ("header_bytes", PEER_FRAMES.header_bytes, "for a header", CLOSED),
+            ("SMALL_FRAME_BYTES", SMALL_FRAME_BYTES, "of frames or unsent responses of a connection",
+                "They count towards one of the next two limits. Requests of brokers are smaller."),
+            ("BUFFERED_BYTES", BUFFERED_BYTES, "for all brokers and tools", CLOSED),
+            ("PEER_BUFFERED_BYTES", PEER_BUFFERED_BYTES, "for other controllers", CLOSED),
+            ("TRANSFER_TIME", TRANSFER_TIME.as_secs() as usize, "s to send a frame, or to read responses",
+                CLOSED),
+            ("IN_FLIGHT_REQUESTS", IN_FLIGHT_REQUESTS, "of one connection",
+                "Further requests get code 2. Heartbeats still count."),
+            ("controllerRequestThreadPoolQueueCapacity", Settings::default().controller_queue_capacity(),
+                "requests that wait for the log", BUSY),
+            ("QUEUED_BYTES", QUEUED_BYTES, "of requests that wait for the log", BUSY),
+            ("BATCH_BYTES", BATCH_BYTES, "of requests in one decision", "The others wait for the next."),
+            ("COMMANDS", COMMANDS, "settings updates, exports and removals of peers", BUSY),
+            ("CALLS_TO_PEER", CALLS_TO_PEER, "connections to each other controller", "Messages wait."),
+            ("MAX_NOTICE_CONNECTIONS", MAX_NOTICE_CONNECTIONS,
+                "connections, each for up to `connectTimeoutMillis`", "Notices wait."),
+            ("NAME_LOOKUPS", NAME_LOOKUPS, "host names of brokers at once", "Notices to host names wait."),
+            ("NOTICES_TO_BROKER", NOTICES_TO_BROKER, "that wait for one broker", "The oldest is dropped."),
+            ("MIN_LOOKUP_INTERVAL", MIN_LOOKUP_INTERVAL.as_millis() as usize,
+                "ms between two lookups of a peer", "The lookup waits."),
+            ("groups", groups, "broker names", NO_ID),
+            ("members", members, "brokers", NO_ID),
+            ("members_of_group", members_of_group, "brokers of one name", NO_ID),
+            ("state_bytes", state_bytes, "of stored state",
+                "A new id or a longer address is refused. Holds may take an eighth more; further holds \
+                 are kept only in memory."),
+            ("name_bytes", name_bytes, "for a name, an address or a check code", "The request is refused."),
+            ("heartbeat_senders", heartbeat_senders, "brokers", "Only heartbeats of members count."),
+            ("MISSED_IDS", controller::MISSED_IDS as usize, "ids above those that a group has given out",
+                "The epoch of such a broker does not hold the group."),
+            ("connections_of_broker", connections_of_broker, "on record",
+                "The least recently used is forgotten."),
+            ("heartbeat_timeout_ms", heartbeat_timeout_ms as usize, "of silence",
+                "A longer timeout counts as this one."),
+            ("elections_in_batch", elections_in_batch, "in one commit", "The others follow in the next."),
+            ("events_in_batch", events_in_batch, "changes in one commit", "Further changes get code 2."),
+            ("response_bytes", response_bytes, "of responses in one decision",
+                "Requests for the details of groups (1006) get code 2."),
+        ];
+        let rows = rows.map(|(name, value, subject, beyond)| {
+            let value = with_unit(&name.to_lowercase(), value as u64);
+            [
+                format!("`{name}`"),
+                format!("{value} {subject}"),
+                beyond.to_owned(),
+            ]
+        });
+        assert_page_has_table(
+            "docs/limits.md",
+            &table(["limit", "value", "beyond it"], rows),
+        );
+
+        let rows = [64, 128, 512, 1024, 2048].map(|mib: u64| {
+            let plan = MemoryPlan::divide(Some(mib << 20), 1, &mut Limits::default());
+            let count = |is_alone| {
+                plan.expect("there is a limit")
+                    .controller_connections(is_alone)
+            };
+            [
+                format!("{mib} MiB"),
+                count(false).to_string(),
+                count(true).to_string(),
+            ]
+        });
+        let columns = [
+            "memory limit",
+            "connections inside a NameServer",
+            "connections alone",
+        ];
+        assert_page_has_table("docs/limits.md", &table(columns, rows));
+    }
 
     #[test]
     fn budgets_shrink_with_the_memory_but_keep_room_for_the_largest_frame() {

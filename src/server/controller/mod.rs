@@ -15,6 +15,7 @@ mod port;
 mod queue;
 mod replica;
 mod report;
+mod socket;
 mod thread;
 mod transport;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, Notify, Semaphore};
 
-use super::limits::{Budgets, COMMANDS};
+use super::limits::{self, Budgets, COMMANDS};
 use super::outbox::Caller;
 use super::peers::PeerAddresses;
 use super::queue::Queue;
@@ -19,7 +19,6 @@ use crate::server::shared::SharedRef;
 use crate::server::shared::controller::ControllerRef;
 use crate::session::CloseReason;
 use crate::session::controller::request_name;
-use crate::settings::Settings;
 use crate::settings::controller::Members;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::wire::codes::{remark, response};
@@ -31,7 +30,7 @@ pub(super) struct Node {
     pub(super) state: ControllerRef,
     pub(super) members: Members,
     pub(super) peers: Arc<PeerAddresses>,
-    /// Set once the port is ours.
+    /// Set once the controller listens on its port.
     pub(super) replica: OnceCell<Replica>,
     /// Why the last attempt to open the port has failed.
     pub(super) start_problem: RefCell<Option<String>>,
@@ -40,8 +39,10 @@ pub(super) struct Node {
     /// Wakes the task that decides.
     pub(super) has_work: Notify,
     pub(super) commands: Arc<Semaphore>,
-    /// The writer's outcomes have no number, so settings updates take turns.
+    /// Settings updates run one at a time, because the writer's outcomes do not name their request.
     pub(super) settings_turn: Mutex<()>,
+    /// Slots for the sockets whose buffers may grow under a memory limit.
+    pub(super) peer_sockets: Arc<Semaphore>,
     buffered: Arc<Semaphore>,
     peer_buffered: Arc<Semaphore>,
     refusal_lines: LineLimit,
@@ -55,7 +56,7 @@ impl Node {
             peers: PeerAddresses::start(&members),
             replica: OnceCell::new(),
             start_problem: RefCell::default(),
-            rules: RefCell::new(Rules::new(options(&settings), shared.clock.mono_ms())),
+            rules: RefCell::new(Rules::new(options(&shared), shared.clock.mono_ms())),
             queue: RefCell::new(Queue::new(
                 settings.controller_queue_capacity(),
                 budgets.queued_bytes,
@@ -63,6 +64,7 @@ impl Node {
             has_work: Notify::new(),
             commands: Arc::new(Semaphore::new(COMMANDS)),
             settings_turn: Mutex::new(()),
+            peer_sockets: Arc::new(Semaphore::new(limits::peer_sockets(&shared))),
             buffered: Arc::new(Semaphore::new(budgets.buffered_bytes)),
             peer_buffered: Arc::new(Semaphore::new(budgets.peer_buffered_bytes)),
             refusal_lines: LineLimit::default(),
@@ -187,10 +189,11 @@ impl Node {
     }
 }
 
-pub(super) fn options(settings: &Settings) -> Options {
+pub(super) fn options(shared: &SharedRef) -> Options {
+    let settings = shared.settings();
     Options {
         elect_unclean_master: settings.may_elect_unclean_master(),
         notify_brokers: settings.should_notify_of_roles(),
-        ..Options::default()
+        limits: limits::of_rules(shared),
     }
 }

@@ -18,7 +18,7 @@ use crate::wire::header::ExtFields;
 /// Time between two lookups of a peer's host name. A container gets a new address with each start.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 /// The same while messages arrive from an unknown address.
-const MIN_LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const MIN_LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The ext field that ties a response to its request.
 pub(super) const NONCE: &str = "nonce";
@@ -75,7 +75,7 @@ impl PeerAddresses {
         self.has_stranger.notify_waiters();
     }
 
-    /// Until then, a peer without an address may well be running.
+    /// Before the first lookups have ended, a peer without an address must not count as down.
     pub(super) fn are_all_looked_up(&self) -> bool {
         self.pending.load(Ordering::Relaxed) == 0
     }
@@ -101,7 +101,7 @@ impl PeerAddresses {
     }
 }
 
-/// A signed request cannot pass as a response.
+/// Part of each signature, so that a signed request cannot be replayed as a response.
 #[derive(Clone, Copy)]
 pub(super) enum Direction {
     Request,

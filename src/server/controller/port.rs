@@ -17,10 +17,11 @@ use super::limits::{REQUEST_BYTES, RESERVED_CONNECTIONS, SMALL_FRAME_BYTES, TRAN
 use super::link::PEER_FRAMES;
 use super::node::Node;
 use super::outbox::{Outbox, reserve};
+use super::socket::Socket;
 use super::transport::{self, Reader, idle_time};
 use crate::connection::EndReason;
 use crate::server::log::events;
-use crate::session::controller::STATUS;
+use crate::session::controller::{PEER_MESSAGE, STATUS};
 use crate::wire::codes::controller::request::GET_CONTROLLER_CONFIG;
 use crate::wire::frame::FrameError;
 
@@ -30,8 +31,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 const LINGER: Duration = Duration::from_secs(6);
 const LINGER_STEP: Duration = Duration::from_millis(20);
 
-/// The connections that have sent nothing that needs a role, the oldest first. When the port is full,
-/// one of them makes room. A broker's connection never does.
+/// The connections that have sent no request of a broker, administrator or controller. When the port
+/// is full, the oldest of them is closed.
 type Strangers = Rc<RefCell<BTreeMap<u64, AbortHandle>>>;
 
 pub(super) async fn serve(node: &Rc<Node>, listener: TcpListener, max_connections: usize) {
@@ -95,8 +96,6 @@ impl Connection {
 
     async fn serve(self, stream: TcpStream, socket_peer: SocketAddr) {
         let node = &self.node;
-        // This fails only if the peer has gone, which the first read notices.
-        let _ = stream.set_nodelay(true);
         // Boxed, so that a connection does not keep the memory of a handshake.
         let accepted = match Box::pin(transport::accept(stream, socket_peer, &node.shared)).await {
             Ok(accepted) => accepted,
@@ -113,12 +112,12 @@ impl Connection {
         let outbox = Outbox::new(self.id, accepted.client);
         let receive = async {
             let Err(reason) = self
-                .receive(FrameReader::new(accepted.reader), &outbox)
+                .receive(FrameReader::new(accepted.reader), &outbox, &accepted.socket)
                 .await;
             if matches!(reason, EndReason::Closed) {
                 self.report_close();
                 let drain = async {
-                    while !outbox.is_drained() {
+                    while !outbox.is_drained() || accepted.socket.is_backed_up() {
                         sleep(LINGER_STEP).await;
                     }
                 };
@@ -151,6 +150,7 @@ impl Connection {
         &self,
         mut reader: FrameReader<Reader>,
         outbox: &Rc<Outbox>,
+        socket: &Socket,
     ) -> Result<std::convert::Infallible, EndReason> {
         let (node, address) = (&self.node, outbox.client.ip());
         let mut is_stranger = true;
@@ -165,13 +165,20 @@ impl Connection {
             let memory = (size > SMALL_FRAME_BYTES)
                 .then(|| reserve(node.budget_of(address), size).ok_or(EndReason::Memory))
                 .transpose()?;
+            if size > REQUEST_BYTES {
+                socket.grow(&node.peer_sockets);
+            }
             let request = timeout(TRANSFER_TIME, reader.frame(size, &PEER_FRAMES)).await;
             let request = request.map_err(|_| EndReason::Idle)??;
-            if !request.1.is_response() && dispatch(node, outbox, &request, memory) && is_stranger {
+            let has_role = !request.1.is_response() && dispatch(node, outbox, &request, memory);
+            if has_role && is_stranger {
                 is_stranger = false;
                 self.strangers.borrow_mut().remove(&self.id);
             }
-            // These few bytes ask for much work, and one read can bring many of them.
+            if has_role && request.1.code == PEER_MESSAGE {
+                socket.grow(&node.peer_sockets);
+            }
+            // These requests are short but expensive, and one read can bring many of them.
             if matches!(request.1.code, GET_CONTROLLER_CONFIG | STATUS) {
                 tokio::task::yield_now().await;
             }

@@ -30,7 +30,9 @@ use crate::server::shared::controller::{
 use crate::settings::controller::Members;
 
 /// All brokers connect at once after a restart.
-const BACKLOG: i32 = 4096;
+const BACKLOG: usize = 4096;
+/// Connections that wait to be accepted can fill their receive buffers too.
+const LIMIT_BYTES_PER_BACKLOG_SLOT: usize = 256 * 1024;
 /// Pause before another attempt to open the port.
 const RETRY: Duration = Duration::from_secs(1);
 /// A stop does not wait longer for a disk that hangs. The store loses nothing without a shutdown.
@@ -76,7 +78,7 @@ impl Controller {
             tls,
             stop: Arc::clone(&stop),
         };
-        let listener = match listen(launch.addr) {
+        let listener = match listen(launch.addr, shared) {
             Err(problem) if shared.settings().is_controller_alone() => return Err(problem),
             listener => listener,
         };
@@ -95,10 +97,16 @@ impl Controller {
     }
 }
 
-fn listen(addr: SocketAddr) -> Result<TcpListener, String> {
+fn listen(addr: SocketAddr, shared: &SharedRef) -> Result<TcpListener, String> {
     let open = || {
         let listener = rt::listen_alone(addr)?;
-        SockRef::from(&listener).listen(BACKLOG)?;
+        let socket = SockRef::from(&listener);
+        if let Some(memory) = shared.memory {
+            // Accepted sockets inherit these sizes, which the kernel doubles.
+            socket.set_recv_buffer_size(memory.receive_bytes / 2)?;
+            socket.set_send_buffer_size(memory.receive_bytes / 2)?;
+        }
+        socket.listen(shared.fit_to_memory(BACKLOG, LIMIT_BYTES_PER_BACKLOG_SLOT) as i32)?;
         listener.set_nonblocking(true)?;
         Ok(listener)
     };
@@ -183,7 +191,7 @@ impl Launch {
                 Ok(listener) => break listener,
                 Err(problem) => pause_after(node, problem).await,
             }
-            listener = listen(self.addr);
+            listener = listen(self.addr, &self.shared);
         };
         node.start_problem.take();
         tracing::info!(

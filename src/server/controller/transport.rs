@@ -12,6 +12,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
+use super::socket::Socket;
 use crate::connection::EndReason;
 use crate::server::outgoing::ClientTls;
 use crate::server::shared::{Shared, SharedRef};
@@ -24,6 +25,7 @@ pub(super) type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 pub(super) struct Accepted {
     pub(super) reader: Reader,
     pub(super) writer: Writer,
+    pub(super) socket: Socket,
     /// The socket's peer, unless a trusted proxy has named another.
     pub(super) client: SocketAddr,
     pub(super) tls_slot: Option<TlsSlot>,
@@ -66,7 +68,8 @@ pub(super) async fn accept(
     let settings = shared.settings();
     let is_trusted = settings.trusted_proxies.contains(socket_peer.ip());
     let client = named_client.filter(|_| is_trusted).unwrap_or(socket_peer);
-    let (reader, writer) = stream.into_split();
+    let (reader, socket) = Socket::split(stream, shared.memory.is_some());
+    let writer = socket.clone();
     let reader = Cursor::new(received).chain(reader);
     let (reader, writer, tls_slot): (Reader, Writer, _) = match (protocol, &shared.tls) {
         (Protocol::Frames, _) if settings.tls.mode == TlsMode::Enforcing => {
@@ -90,6 +93,7 @@ pub(super) async fn accept(
     Ok(Accepted {
         reader,
         writer,
+        socket,
         client,
         tls_slot,
     })

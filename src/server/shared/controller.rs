@@ -14,15 +14,16 @@ use crate::route::command::Outcome;
 use crate::settings::Settings;
 use crate::settings::controller::Members;
 use crate::settings::keys::{self, Effect, Key};
+use crate::settings::limits::memory::MemoryPlan;
 
 /// `Origin::core` of a command from the controller.
 pub(crate) const CONTROLLER_CORE: usize = usize::MAX;
 
 /// More than the members of all groups.
-const MAX_CONNECTIONS: usize = 65_536;
+pub(crate) const MAX_CONNECTIONS: usize = 65_536;
 /// Open connections that carry notices. A broker that does not accept blocks one for
 /// `connectTimeoutMillis`.
-const MAX_NOTICE_CONNECTIONS: usize = 1024;
+pub(crate) const MAX_NOTICE_CONNECTIONS: usize = 1024;
 
 pub(crate) type ControllerRef = Arc<ControllerShared>;
 
@@ -110,15 +111,22 @@ pub(crate) struct Descriptors {
 
 impl Descriptors {
     /// Each broker connects to both ports, so the controller gets up to half of `available`.
-    pub(crate) fn share_of(available: usize, settings: &Settings) -> Self {
+    pub(crate) fn share_of(
+        available: usize,
+        settings: &Settings,
+        memory: Option<MemoryPlan>,
+    ) -> Self {
         let share = match (settings.has_controller(), settings.is_controller_alone()) {
             (false, _) => 0,
             (true, false) => available / 2,
             (true, true) => available,
         };
-        let notices = (share / 8).min(MAX_NOTICE_CONNECTIONS);
+        let in_memory = memory.map_or(usize::MAX, |memory| {
+            memory.controller_connections(settings.is_controller_alone())
+        });
+        let notices = (share.min(in_memory) / 8).min(MAX_NOTICE_CONNECTIONS);
         Self {
-            connections: (share - notices).min(MAX_CONNECTIONS),
+            connections: (share - notices).min(in_memory).min(MAX_CONNECTIONS),
             notices,
         }
     }
@@ -156,7 +164,7 @@ pub(crate) struct NodeReport {
     pub(crate) leader: Option<String>,
     pub(crate) is_leader: bool,
     pub(crate) term: u64,
-    /// It votes and keeps up, or only waits for more nodes to start. 0.2.0 does not report this.
+    /// It votes and keeps up, or waits for its group to form. 0.2.0 does not report this.
     pub(crate) is_voting: Option<bool>,
     #[serde(default)]
     pub(crate) are_elections_paused: bool,

@@ -36,7 +36,7 @@ use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::Settings;
 use crate::settings::limits::Limits;
-use crate::settings::limits::memory::MemoryPlan;
+use crate::settings::limits::memory::{CONTROLLER_CONNECTION_WEIGHT, MemoryPlan};
 use crate::transport::ServerConfigs;
 use backlog::Backlog;
 use budgets::Budgets;
@@ -227,7 +227,7 @@ impl Shared {
             .map_or(0, |c| c.connections.load(Ordering::Relaxed));
         let tables_bytes = self.published.load().size.bytes;
         let all = memory.connections(tables_bytes, self.budgets.extra_connection_bytes());
-        all.saturating_sub(of_controller)
+        all.saturating_sub(of_controller * CONTROLLER_CONNECTION_WEIGHT)
     }
 
     /// `ample`, but under a memory limit no more than one for each `limit_bytes_each` of it.

@@ -145,7 +145,8 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     drop(inherited);
     let spare = |(_, kept): &(_, Inherited)| kept.len().saturating_sub(cpus.serving.len());
     let max_connections = max_connections.saturating_sub(wanted.iter().map(spare).sum());
-    let controller_descriptors = Descriptors::share_of(max_connections, &plan.settings);
+    let controller_descriptors =
+        Descriptors::share_of(max_connections, &plan.settings, plan.memory);
     let mut ports = wanted.into_iter().map(|(addr, mut inherited)| {
         let reserved = reserve_port(addr, &mut inherited).map_err(|error| {
             let problem = cannot_listen(addr, &plan.settings, &error);

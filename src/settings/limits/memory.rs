@@ -18,6 +18,9 @@ const RECEIVE_BYTES: std::ops::RangeInclusive<usize> = 8 * KIB..=128 * KIB;
 /// Receive buffers are larger than the smallest only if this many connections fit then.
 const AMPLE_CONNECTIONS: usize = 256 * KIB;
 const MIN_CONNECTIONS: usize = 256;
+/// A connection to the controller counts as this many. No budget covers its send buffer and its small
+/// frames, and the controller's budgets have no share of their own.
+pub(crate) const CONTROLLER_CONNECTION_WEIGHT: usize = 3;
 /// A parsed topic with a name of the usual length.
 const PARSED_TOPIC_BYTES: usize = 128;
 
@@ -97,6 +100,15 @@ impl MemoryPlan {
             },
             receive_bytes,
         })
+    }
+
+    /// The connections that the controller's port may have. Inside a NameServer, they leave room for one
+    /// connection of each broker to the other port, even when the tables are full.
+    pub(crate) fn controller_connections(&self, is_alone: bool) -> usize {
+        match is_alone {
+            true => self.connections(0, 0) / CONTROLLER_CONNECTION_WEIGHT,
+            false => self.connections(usize::MAX, 0) / (CONTROLLER_CONNECTION_WEIGHT + 1),
+        }
     }
 
     /// The connections that fit beside tables of this size, if TLS and grown buffers take `extra_bytes`.

@@ -5,6 +5,7 @@ mod deployments;
 mod faults;
 mod forming;
 mod limits;
+mod memory;
 mod observe;
 mod port;
 mod protection;
