@@ -20,6 +20,8 @@ pub mod kv;
 pub mod liveness;
 pub mod read;
 pub mod recovery;
+#[cfg(feature = "server")]
+pub(crate) mod silence;
 pub mod snapshot;
 pub mod table;
 pub mod topics;

@@ -1,6 +1,7 @@
 //! The layer with cores, sockets, clock and files. It moves bytes and calls the layers below, which
 //! contain the rules of RocketMQ.
 
+mod brokers;
 mod commands;
 #[cfg(feature = "controller")]
 mod controller;

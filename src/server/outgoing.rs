@@ -52,17 +52,6 @@ impl Outgoing {
             Self::Tls(stream) => stream.sock.until = until,
         }
     }
-
-    /// Tells the peer that this was all.
-    pub(crate) fn finish(self) -> io::Result<()> {
-        match self {
-            Self::Plain(_) => Ok(()),
-            Self::Tls(mut stream) => {
-                stream.conn.send_close_notify();
-                stream.flush()
-            }
-        }
-    }
 }
 
 impl Read for Outgoing {

@@ -34,7 +34,7 @@ use crate::wire::reply::{Output, ReplyExt};
 pub(crate) const COPY_TABLES: &str = "copyTables";
 
 /// Ext field of a request for the topic list (206) that asks for the clients that may ignore a drain
-/// of this broker name.
+/// of this broker name. The response also names the silent masters, which cannot take over its writes.
 pub(crate) const OLD_CLIENTS_OF: &str = "oldClientsOf";
 
 pub(super) const BODY_CRC32: &str = "bodyCrc32";
@@ -217,7 +217,7 @@ impl RegisterJob {
             topics: limits.topics_in_registration,
             list_entries: limits.list_entries,
         };
-        register::parse(&input, &limits, pace)
+        register::parse_with_order(&input, &limits, pace)
             .await
             .map_err(|error| error.to_string())
     }

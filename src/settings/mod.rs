@@ -30,6 +30,7 @@ pub mod load;
 pub mod print;
 pub mod properties;
 pub(crate) mod protection;
+mod silence;
 pub mod text;
 pub mod update;
 pub mod values;
@@ -166,7 +167,7 @@ pub struct Settings {
 
     /// Keys without a field that were set, with their values in Java's format: those without effect
     /// here, the controller's, `tls.protocols`, `tls.ciphers`, `namesrv.pinThreads`, those of broker
-    /// lists, and `namesrv.views` with the content of its file.
+    /// lists and silent brokers, and `namesrv.views` with the content of its file.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that the settings listing (319) shows: unknown
     /// ones, and known ones that are not fields of Java's classes. Values are not trimmed, as in

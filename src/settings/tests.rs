@@ -60,6 +60,8 @@ pub(super) fn good(key: &keys::Key) -> (String, String) {
         (_, "tls.server.need.client.auth") => ("Require".to_owned(), "require".to_owned()),
         (_, "namesrv.cores") => ("3,0-1".to_owned(), "3-3,0-1".to_owned()),
         (_, "tls.protocols" | "tls.ciphers") => ("a.1; B_2:c".to_owned(), "a.1,B_2,c".to_owned()),
+        (_, "namesrv.silentBrokerMillis") => same("10000"),
+        (_, "namesrv.silentBrokerExemptTopics") => ("a; b%c".to_owned(), "a,b%c".to_owned()),
         (_, "namesrv.writerCore") => same("3"),
         (_, "namesrv.io") => same("epoll"),
         (_, "namesrv.log") => same("stderr"),
@@ -97,6 +99,10 @@ fn bad(key: &keys::Key) -> Vec<String> {
         Kind::Ignored(JavaType::Int, _) => owned(&["", "a", "2147483648", "1L"]),
         Kind::Ignored(JavaType::Long, _) => owned(&["", "a", "9223372036854775808"]),
         Kind::Formatted { .. } if key.name == "namesrv.log" => owned(&["", "a\\nb"]),
+        Kind::Formatted { .. } if key.name == silence::KEY => {
+            owned(&["", "10", "10s", "-1", "3600001"])
+        }
+        Kind::Formatted { .. } if key.name == silence::EXEMPT_KEY => owned(&["orders*"]),
         Kind::Formatted { .. } => owned(&["a\\nb", "%", "-1"]),
         Kind::NonEmpty(_) => owned(&["", "  "]),
         Kind::DefaultOf(names) => bad(find(names[0]).unwrap()),

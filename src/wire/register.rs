@@ -62,6 +62,24 @@ pub struct TopicConfig {
     pub shape: QueueShape,
 }
 
+/// The fields of [`TopicConfig`] are released, and none is for the order. So within the server, a key that
+/// repeats the name stands for `order=true` or `message.type=FIFO`. [`parse`] never returns such a key.
+impl TopicConfig {
+    #[inline]
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.key.as_ref().is_some_and(|key| *key == self.name)
+    }
+
+    #[inline]
+    pub(crate) fn has_other_key(&self) -> bool {
+        self.key.as_ref().is_some_and(|key| *key != self.name)
+    }
+}
+
+/// The attribute of an ordered topic, and its value (`TopicAttributes`).
+const MESSAGE_TYPE: &str = "message.type";
+const FIFO: &str = "FIFO";
+
 /// The queues of a static topic at one broker (`TopicQueueMappingInfo`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicQueueMappingInfo {
@@ -180,6 +198,22 @@ impl From<JsonError> for BodyError {
 /// apply them in order, so the last one counts, as in Java. If a key of the map occurs several
 /// times, the result may have only its last entry.
 pub async fn parse(
+    input: &RegisterInput<'_>,
+    limits: &BodyLimits,
+    pace: &Pace,
+) -> Result<RegisterBody, BodyError> {
+    let mut body = parse_with_order(input, limits, pace).await?;
+    for some in body.topics.chunks_mut(256) {
+        for topic in some.iter_mut().filter(|topic| topic.is_ordered()) {
+            topic.key = None;
+        }
+        pace.step(some.len()).await;
+    }
+    Ok(body)
+}
+
+/// Like [`parse`], but [`TopicConfig::is_ordered`] works on the result.
+pub(crate) async fn parse_with_order(
     input: &RegisterInput<'_>,
     limits: &BodyLimits,
     pace: &Pace,

@@ -41,6 +41,7 @@ mod restart;
 mod secure;
 mod settings;
 mod signatures;
+mod silent;
 mod start;
 mod stop;
 mod stuck;

@@ -39,6 +39,14 @@ groups:
           summary: "{{ $value }} broker names in {{ $labels.cluster }} have no master"
           description: "Their topics can be read and not written. Start the master, or let a slave take over."
 
+      - alert: MastersSilent
+        # without `for`, because a silent broker is removed within two minutes
+        expr: rocketmq_nameserver_silent_masters > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} masters do not respond to {{ $labels.instance }}"
+          description: "The status page names them. Routes send producers elsewhere if they can. Check the brokers' hosts and their pauses for garbage collection."
+
       - alert: TopicsLost
         expr: rocketmq_nameserver_lost_topics > 0
         for: 1m

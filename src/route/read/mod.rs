@@ -8,3 +8,4 @@ pub(crate) mod purpose;
 pub(crate) mod recent;
 pub mod route;
 mod sharing;
+pub(crate) mod silent;

@@ -49,7 +49,7 @@ pub(crate) fn write_entries_for(
     out: &mut Vec<u8>,
 ) {
     let audience = match snapshot.overlay {
-        Some(_) => &audience.of_topic(snapshot, topic),
+        Some(_) => &audience.of_route(snapshot, topic, query.zone),
         None => audience,
     };
     let acting = snapshot.settings.support_acting_master
@@ -231,7 +231,7 @@ fn end_list(out: &mut Vec<u8>, start: usize) {
 
 /// Whether a zone's route contains a broker: it has no master, or belongs to the zone. An acting
 /// master counts as a master, because Java's hook runs after the acting master was added.
-fn in_zone(group: &Group, acting: bool, zone: &str) -> bool {
+pub(super) fn in_zone(group: &Group, acting: bool, zone: &str) -> bool {
     let has_master = acting || group.has_master();
     !has_master
         || group

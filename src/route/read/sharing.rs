@@ -103,8 +103,12 @@ async fn is_same_route(both: [&Snapshot; 2], key: RouteKey, pace: &Pace) -> bool
 async fn changed_groups(both: [&Snapshot; 2], key: RouteKey, pace: &Pace) -> Vec<u32> {
     let [old, new] = both.map(|snapshot| {
         let topic = snapshot.topics.names.name(key.topic).unwrap_or_default();
-        Audience::of(snapshot, key.audience).of_topic(snapshot, topic)
+        Audience::of(snapshot, key.audience).of_route(snapshot, topic, None)
     });
+    for snapshot in both.iter().filter(|snapshot| snapshot.silence().is_some()) {
+        pace.step(ENTRY_UNITS * snapshot.entries(key.topic).records())
+            .await;
+    }
     let mut ids = Vec::new();
     for id in new.groups.changed_ids(old.groups) {
         let groups = old.groups.get(id).zip(new.groups.get(id));

@@ -22,6 +22,7 @@ use super::liveness::{Live, Source};
 use super::topics::copies::TopicCopies;
 use super::topics::entry::{Mappings, Shape, Topic};
 use super::topics::records::{Mask, bit_of, page_of};
+use super::topics::set::TopicSet;
 use super::topics::{Entries, Topics};
 use super::{Name, PerFormat};
 use crate::settings::Settings;
@@ -65,6 +66,8 @@ pub struct Snapshot {
     pub(crate) unconfirmed_brokers: usize,
     /// By group id. Nearly always empty.
     pub(super) unconfirmed_topics: Slots<UnconfirmedTopics>,
+    /// By group id: the topics that it has registered with `order=true` or `message.type=FIFO`.
+    pub(super) ordered_topics: Slots<TopicSet>,
     /// By group id.
     pub(super) perm_marks: Slots<PermMark>,
     /// Number of groups with filter servers, nearly always 0.
@@ -145,6 +148,7 @@ impl Snapshot {
             readiness: Readiness::default(),
             unconfirmed_brokers: 0,
             unconfirmed_topics: Slots::default(),
+            ordered_topics: Slots::default(),
             perm_marks: Slots::default(),
             groups_with_filter_servers: 0,
             hasher,
@@ -172,6 +176,7 @@ impl Snapshot {
         }
         free_each(self.groups.into_unshared(), pace).await;
         free_each(self.unconfirmed_topics.into_unshared(), pace).await;
+        free_each(self.ordered_topics.into_unshared(), pace).await;
         let overlay = self.overlay.and_then(Arc::into_inner);
         for mapped in overlay.into_iter().flat_map(|overlay| overlay.mapped) {
             free_each(mapped.groups.into_unshared(), pace).await;
@@ -262,6 +267,11 @@ impl Snapshot {
         group.is_some_and(|group| {
             self.unconfirmed_in_page(group, page_of(topic)) & bit_of(topic) != 0
         })
+    }
+
+    pub(super) fn is_ordered_at(&self, group: u32, topic: u32) -> bool {
+        let ordered = self.ordered_topics.get(group);
+        ordered.is_some_and(|topics| topics.of_page(page_of(topic)) & bit_of(topic) != 0)
     }
 
     pub(super) fn perm_mark(&self, group: u32) -> Option<PermMark> {

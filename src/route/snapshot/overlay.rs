@@ -1,9 +1,10 @@
-//! The effect of views and drains on responses. It lies beside the tables, which keep the
-//! registered values.
+//! The effect of views, drains and silent masters on responses. It lies beside the tables, which keep
+//! the registered values.
 //!
 //! A view has its own copy of each group, with the advertised addresses in its JSON. So a route in a
 //! view is joined like any other, at the same cost.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::broker_list::list_group;
@@ -16,8 +17,9 @@ use crate::route::kv::Kv;
 use crate::route::kv::drain::{self, Drain};
 use crate::settings::Settings;
 use crate::settings::views::View;
+use crate::wire::model::MASTER_ID;
 
-/// A snapshot has one only if there is a view, or a registered broker is drained.
+/// A snapshot has one only if there is a view, or a registered broker is drained or silent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overlay {
     pub(crate) views: Arc<[View]>,
@@ -27,6 +29,23 @@ pub(crate) struct Overlay {
     pub(in crate::route) drains: Arc<Vec<Option<Drain>>>,
     /// Whether `drains` contains [`Drain::Hidden`]. Without that, routes need no filter.
     pub(in crate::route) has_hidden: bool,
+    /// `None` unless a master is marked as silent.
+    pub(in crate::route) silence: Option<Arc<Silence>>,
+}
+
+#[derive(Debug)]
+pub(in crate::route) struct Silence {
+    /// The ids of the groups with a silent master, ascending.
+    pub(in crate::route) groups: Vec<u32>,
+    /// [`Overlay::drains`], with these groups as read-only unless they are hidden.
+    pub(in crate::route) drains: Vec<Option<Drain>>,
+    pub(in crate::route) exempt_topics: BTreeSet<String>,
+}
+
+impl Silence {
+    pub(in crate::route) fn has(&self, group: u32) -> bool {
+        self.groups.binary_search(&group).is_ok()
+    }
 }
 
 /// All groups as one view shows them.
@@ -46,6 +65,8 @@ pub(in crate::route) struct OverlayWriter {
     listings: Vec<Listing<Name>>,
     /// Memory of all mapped groups.
     bytes: usize,
+    /// The addresses of silent masters, by group id.
+    silent: BTreeMap<u32, Name>,
     has_changed: bool,
 }
 
@@ -55,6 +76,50 @@ impl OverlayWriter {
         let group = groups.get(id).map(|group| &**group);
         self.set_drain(id, group.and_then(|group| kv.drain_of(&group.name)));
         self.map_group(id, group);
+        if self
+            .silent
+            .get(&id)
+            .is_some_and(|addr| !has_master_at(group, addr))
+        {
+            self.silent.remove(&id);
+            self.outdate_silence();
+        }
+    }
+
+    /// Replaces the marks. It ignores those whose address is no longer the group's master.
+    pub(in crate::route) fn set_silent(
+        &mut self,
+        mut masters: BTreeMap<u32, Name>,
+        groups: &Slots<Group>,
+    ) {
+        masters.retain(|id, addr| has_master_at(groups.get(*id).map(|group| &**group), addr));
+        self.silent = masters;
+        self.outdate_silence();
+    }
+
+    /// The next [`Self::settle`] derives it again from the marks, the drains and the settings.
+    pub(in crate::route) fn outdate_silence(&mut self) {
+        self.next.silence = None;
+        self.has_changed = true;
+    }
+
+    fn derive_silence(&mut self, settings: &Settings) -> Option<Arc<Silence>> {
+        let last = *self.silent.last_key_value()?.0 as usize;
+        if settings.silent_broker_ms().is_none() {
+            self.silent.clear();
+            return None;
+        }
+        let mut drains = self.next.drains.to_vec();
+        drains.resize(drains.len().max(last + 1), None);
+        for id in self.silent.keys() {
+            drains[*id as usize].get_or_insert(Drain::ReadOnly);
+        }
+        let exempt = settings.silence_exempt_topics().into_iter();
+        Some(Arc::new(Silence {
+            groups: self.silent.keys().copied().collect(),
+            drains,
+            exempt_topics: exempt.map(str::to_owned).collect(),
+        }))
     }
 
     /// If the marks differ, looks up all groups.
@@ -97,7 +162,11 @@ impl OverlayWriter {
     }
 
     /// Replaces the overlay of the next snapshot, if it has changed.
-    pub(in crate::route) fn settle(&mut self, overlay: &mut Option<Arc<Overlay>>) {
+    pub(in crate::route) fn settle(
+        &mut self,
+        overlay: &mut Option<Arc<Overlay>>,
+        settings: &Settings,
+    ) {
         if !std::mem::take(&mut self.has_changed) {
             return;
         }
@@ -105,7 +174,12 @@ impl OverlayWriter {
             mapped.listed = listing.share();
         }
         self.next.has_hidden = self.next.drains.contains(&Some(Drain::Hidden));
-        let has_effect = !self.next.views.is_empty() || !self.next.drains.is_empty();
+        if self.next.silence.is_none() {
+            self.next.silence = self.derive_silence(settings);
+        }
+        let has_effect = self.next.silence.is_some()
+            || !self.next.views.is_empty()
+            || !self.next.drains.is_empty();
         *overlay = has_effect.then(|| Arc::new(self.next.clone()));
     }
 
@@ -118,7 +192,7 @@ impl OverlayWriter {
         drains.resize(drains.len().max(id + 1), None);
         drains[id] = drain;
         while drains.pop_if(|drain| drain.is_none()).is_some() {}
-        self.has_changed = true;
+        self.outdate_silence();
     }
 
     fn map_group(&mut self, id: u32, group: Option<&Group>) {
@@ -138,6 +212,11 @@ impl OverlayWriter {
             }
         }
     }
+}
+
+fn has_master_at(group: Option<&Group>, addr: &Name) -> bool {
+    let master = group.and_then(|group| group.member(MASTER_ID));
+    master.is_some_and(|master| master.addr == *addr)
 }
 
 /// A copy of the parts of a group that responses use, with the addresses of a view.

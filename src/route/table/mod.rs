@@ -89,7 +89,7 @@ impl Table {
         let mut next = Snapshot::new(hasher.clone(), settings, kv);
         let mut overlay = OverlayWriter::default();
         overlay.set_views(&next.settings);
-        overlay.settle(&mut next.overlay);
+        overlay.settle(&mut next.overlay, &next.settings);
         Self {
             next,
             overlay,
@@ -157,7 +157,8 @@ impl Table {
         self.settled_epoch = self.epoch;
         self.journal.end_command();
         self.next.size.bytes = self.estimated_bytes();
-        self.overlay.settle(&mut self.next.overlay);
+        self.overlay
+            .settle(&mut self.next.overlay, &self.next.settings);
         if let Some(list) = self.broker_list.take_changed() {
             self.next.broker_list = list;
             self.next.cluster_info = PerFormat::default();
@@ -194,6 +195,7 @@ impl Table {
     pub fn set_settings(&mut self, settings: Arc<Settings>) {
         self.overlay
             .update_views(&self.next.settings, &settings, &self.next.groups);
+        self.overlay.outdate_silence();
         self.next.settings = settings;
         self.next.settings_epoch = self.new_epoch();
         self.settle();
@@ -204,6 +206,15 @@ impl Table {
         self.overlay
             .update_drains(&self.next.kv, &kv, &self.next.groups);
         self.next.kv = kv;
+        self.settle();
+        self.dirty = true;
+    }
+
+    /// Replaces the marks of silent masters, which are given by broker name and address.
+    pub(super) fn set_silent_masters(&mut self, masters: Vec<(Name, Name)>) {
+        let with_id = |(name, addr): (Name, _)| Some((self.next.group_id(&name)?, addr));
+        let by_id = masters.into_iter().filter_map(with_id).collect();
+        self.overlay.set_silent(by_id, &self.next.groups);
         self.settle();
         self.dirty = true;
     }

@@ -269,6 +269,7 @@ impl Table {
     /// left. Returns the work.
     fn entries_removed(&mut self, group: u32, page: u32, topics: Mask) -> usize {
         self.confirm_topics(group, page, topics);
+        self.forget_order(group, page, topics);
         let mut units = 0;
         for id in ids_of(page, topics) {
             let is_last = self.queues.widths()[id as usize] == 0;

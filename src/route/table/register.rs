@@ -242,8 +242,9 @@ impl Table {
         if r.body.data_version.is_none() || r.body.version_defaulted {
             return false;
         }
-        let odd_keys = r.body.topics.iter().any(|topic| topic.key.is_some());
-        if odd_keys && self.next.settings.delete_topic_with_broker_registration {
+        if self.next.settings.delete_topic_with_broker_registration
+            && r.body.topics.iter().any(|topic| topic.has_other_key())
+        {
             return false;
         }
         let Some(name) = self.next.group(group).map(|g| &g.name) else {

@@ -1,6 +1,7 @@
 //! Stores the topics and static mappings of a registration.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use super::queues::Update;
 use super::row::Row;
@@ -8,7 +9,7 @@ use super::{STEP_UNITS, Table};
 use crate::route::Now;
 use crate::route::command::Registration;
 use crate::route::topics::entry::mapping_entries;
-use crate::route::topics::records::{bit_of, ids_of};
+use crate::route::topics::records::{Mask, bit_of, ids_of, page_of};
 use crate::wire::model::{MASTER_ID, PERM_WRITE, QueueShape};
 use crate::wire::pace::Pace;
 use crate::wire::register::TopicConfig;
@@ -88,6 +89,11 @@ impl Table {
         };
         self.register_queues(group, &r.body.topics, entry_of, update, pace)
             .await;
+        if self.next.ordered_topics.get(group).is_some()
+            || r.body.topics.iter().any(TopicConfig::is_ordered)
+        {
+            self.note_order(group, &r.body.topics, pace).await;
+        }
         self.start_grace_period(group, now);
         for (topic, mapping) in &r.body.mappings {
             self.put_mapping(group, topic, mapping, update.replaces_confirmed);
@@ -96,6 +102,42 @@ impl Table {
         }
         self.drop_unrepeated_mappings(group, &r.body.topics, pace)
             .await;
+    }
+
+    async fn note_order(&mut self, group: u32, topics: &[TopicConfig], pace: &Pace) {
+        for topic in topics {
+            pace.step(STEP_UNITS).await;
+            let differs = |id: &u32| self.next.is_ordered_at(group, *id) != topic.is_ordered();
+            let Some(id) = self.next.topic_id(&topic.name).filter(differs) else {
+                continue;
+            };
+            if !topic.is_ordered() {
+                self.forget_order(group, page_of(id), bit_of(id));
+            } else if let Some(ordered) = self.next.ordered_topics.get_mut(group) {
+                ordered.insert(page_of(id), bit_of(id));
+            } else {
+                self.next
+                    .ordered_topics
+                    .set(group, Arc::new([id].into_iter().collect()));
+            }
+            self.changed();
+        }
+    }
+
+    #[inline]
+    pub(super) fn forget_order(&mut self, group: u32, page: u32, topics: Mask) {
+        let all = &mut self.next.ordered_topics;
+        if topics != 0
+            && all
+                .get(group)
+                .is_some_and(|ordered| ordered.of_page(page) & topics != 0)
+            && let Some(ordered) = all.get_mut(group)
+        {
+            ordered.remove(page, topics);
+            if ordered.is_empty() {
+                all.clear(group);
+            }
+        }
     }
 
     /// Removes the group's topics that the registration does not list

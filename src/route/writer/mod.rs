@@ -11,13 +11,13 @@ pub mod staging;
 use std::mem::take;
 use std::sync::{Arc, Weak};
 
-use super::Now;
 use super::command::{Command, Effects, Envelope, Origin, Outcome};
 use super::recovery::compare::Corrections;
 use super::snapshot::Snapshot;
 use super::table::Table;
 use super::table::journal::Notes;
 use super::table::stall::STALL_MS;
+use super::{Name, Now};
 use crate::settings::launch::Launch;
 use crate::wire::pace::Pace;
 use persist::Persist;
@@ -180,6 +180,11 @@ impl Writer {
     ) {
         let effects = self.effects.get_or_insert_default();
         self.table.follow_elections(groups, effects, pace).await;
+    }
+
+    /// See [`Table::set_silent_masters`].
+    pub(crate) fn set_silent_masters(&mut self, masters: Vec<(Name, Name)>) {
+        self.table.set_silent_masters(masters);
     }
 
     /// Queues key-value changes from another NameServer. The writer drops `copy` when it has applied

@@ -9,11 +9,12 @@ use strum::{EnumIter, IntoEnumIterator as _};
 use super::json::{BrokerRow, Window, broker_row, in_pieces};
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::Broker;
-use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::{LiveEntry, Snapshot};
 use crate::server::health::absent::brokers::AbsentBroker;
 use crate::server::health::recorder::Present;
 use crate::server::shared::SharedRef;
 use crate::session::census::Program;
+use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 
 /// A broker is late after this share of its timeout: 75 of the usual 120 seconds, when it has missed
@@ -45,6 +46,8 @@ enum Health {
     Unmapped,
     Missing,
     NoMaster,
+    /// A master that is marked by `namesrv.silentBrokerMillis`.
+    Silent,
     Late,
     /// Restored, copied or without a connection, and not late.
     Unconfirmed,
@@ -131,7 +134,9 @@ pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Respons
         };
         let live = snapshot.brokers(&Pace::default()).await.into_iter();
         let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
-        let mut items: Vec<_> = live.map(|b| (health(&b, now_ms), Item::Live(b))).collect();
+        let mut items: Vec<_> = live
+            .map(|b| (health(snapshot, &b, now_ms), Item::Live(b)))
+            .collect();
         if query.health.is_some() || query.counts {
             let absent = present.absent.brokers.ledger.iter();
             let absent = absent.filter(|b| is_found(&b.name, &b.addr, &b.cluster));
@@ -180,11 +185,16 @@ fn row<'a>(
     }
 }
 
-fn health(broker: &Broker<'_>, now_ms: u64) -> Health {
-    let silent_ms = broker.live.live.silent_ms(now_ms);
+pub(super) fn is_late(broker: &LiveEntry, now_ms: u64) -> bool {
+    broker.live.silent_ms(now_ms) as f64 > broker.timeout_ms as f64 * LATE_SHARE
+}
+
+fn health(snapshot: &Snapshot, broker: &Broker<'_>, now_ms: u64) -> Health {
     if !broker.group.has_master() {
         Health::NoMaster
-    } else if silent_ms as f64 > broker.live.timeout_ms as f64 * LATE_SHARE {
+    } else if broker.member.id == MASTER_ID && snapshot.has_silent_master(&broker.group.name) {
+        Health::Silent
+    } else if is_late(broker.live, now_ms) {
         Health::Late
     } else if broker.live.is_unconfirmed() {
         Health::Unconfirmed

@@ -156,6 +156,10 @@ impl Page {
         );
         let drained = snapshot.kv.drained_brokers().count();
         self.gauge(&families::DRAINED_BROKER_GROUPS, single(drained as f64));
+        let silent = snapshot.silent_masters().len();
+        self.gauge(&families::SILENT_MASTERS, single(silent as f64));
+        let unwatched = shared.probes.findings.load().unwatched.len();
+        self.gauge(&families::UNWATCHED_MASTERS, single(unwatched as f64));
         let unconfirmed = Source::ALL.iter().zip(snapshot.unconfirmed_by_source());
         let unconfirmed = unconfirmed.map(|(source, count)| (source.name(), count as f64));
         self.gauge_by(

@@ -199,7 +199,8 @@ async fn explain(
         let (present, events) = (recorder.present(), lock(&history).events());
         let not_ready = readiness::not_ready(&shared);
         let census = shared.census();
-        let mut explanation = why::explain(&present, &query, &events, &census, not_ready).await;
+        let mut explanation =
+            why::explain(&shared, &present, &query, &events, &census, not_ready).await;
         explanation.add_elections(&shared);
         explanation.add_full_tables(&shared);
         pieces.object(&explanation)

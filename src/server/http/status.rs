@@ -1,6 +1,7 @@
 //! The first part of the status page: whether the cluster is healthy, and if not, why.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::atomic::Ordering;
 
 use serde::Serialize;
@@ -9,6 +10,7 @@ use super::brokers::{self, AbsentRow};
 use super::history::Report;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::ClusterSize;
+use crate::route::silence::Findings;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::server::health::controller::Summary;
@@ -77,6 +79,8 @@ pub(super) async fn status<'a>(
     let settings = &snapshot.settings;
     let mut linked = outage.problems();
     linked.extend(without_master(&sizes));
+    let findings = shared.probes.findings.load_full();
+    linked.extend(silent_masters(snapshot, &findings));
     let controller = Summary::of(shared).map(|(summary, _)| summary);
     let of_controller = controller.iter().flat_map(|summary| &summary.problems);
     linked.extend(of_controller.map(|text| (text.clone(), "#controller")));
@@ -87,6 +91,7 @@ pub(super) async fn status<'a>(
     };
     let problems = problems(shared, &linked, &report);
     let mut notices = notices(snapshot);
+    notices.extend(gaps_in_probes(&findings));
     notices.extend(old_clients(shared, snapshot).await);
     notices.extend(costly_lists(settings.broker_lists(), &report));
     Status {
@@ -133,6 +138,39 @@ fn without_master(
         );
         (text, "#brokers/no_master")
     })
+}
+
+fn silent_masters(
+    snapshot: &Snapshot,
+    findings: &Findings,
+) -> impl Iterator<Item = (String, &'static str)> {
+    let marked = "silent, so routes send producers elsewhere if they can";
+    let spared =
+        "silent but still writable, because this server was late or too many fell silent at once";
+    let marked = masters_are(&snapshot.silent_masters(), marked, "#brokers/silent");
+    marked
+        .into_iter()
+        .chain(masters_are(&findings.spared, spared, "#brokers"))
+}
+
+fn gaps_in_probes(findings: &Findings) -> impl Iterator<Item = (String, &'static str)> {
+    let unwatched = "not reached by probes, and will never be marked as silent (check firewalls and tls.enable)";
+    let rare = "refusing probes, which delays a mark by up to 30 s (with ACL 1.0, see globalWhiteRemoteAddresses)";
+    let gaps = [
+        (&findings.unwatched, unwatched),
+        (&findings.rarely_probed, rare),
+    ];
+    gaps.into_iter()
+        .filter_map(|(names, state)| masters_are(names, state, "#brokers"))
+}
+
+fn masters_are(
+    names: &[impl Display],
+    state: &str,
+    link: &'static str,
+) -> Option<(String, &'static str)> {
+    let subject = count(names.len(), "master is", "masters are");
+    (!names.is_empty()).then(|| (format!("{subject} {state}: {}.", few(names)), link))
 }
 
 fn notices(snapshot: &Snapshot) -> Vec<(String, &'static str)> {

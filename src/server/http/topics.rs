@@ -11,7 +11,7 @@ use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::server::health::absent::topics::AbsentTopic;
 use crate::server::health::recorder::Present;
-use crate::server::health::writable::unwritable_topics;
+use crate::server::health::writable::{route_of, unwritable_topics};
 use crate::wire::model::{PERM_READ, PERM_WRITE};
 use crate::wire::pace::Pace;
 
@@ -51,7 +51,10 @@ struct Row<'a> {
     /// Broker names with queues of the topic.
     brokers: usize,
     read_queues: i64,
+    /// As registered.
     write_queues: i64,
+    /// Those that producers can use, after drains and the marks of silent masters.
+    writable_queues: u64,
     health: Health,
     #[serde(flatten)]
     absence: Option<Absence<'a>>,
@@ -152,6 +155,7 @@ fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
         brokers: 0,
         read_queues: 0,
         write_queues: 0,
+        writable_queues: 0,
         health,
         absence,
     };
@@ -172,5 +176,8 @@ fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
             row.write_queues += i64::from(queues.write_queues);
         }
     }
+    row.writable_queues = route_of(snapshot, row.topic, id, None)
+        .choice(None)
+        .writable_queues();
     row
 }

@@ -13,6 +13,7 @@ pub(super) mod counters;
 pub(super) mod lifecycle;
 pub mod mailbox;
 pub(super) mod overload;
+pub(super) mod probes;
 mod reload_gate;
 pub(super) mod save_status;
 pub(super) mod writer_inbox;
@@ -46,6 +47,7 @@ use counters::{CoreNumbers, Latencies, NamedCounters};
 use lifecycle::Lifecycle;
 use mailbox::Mailbox;
 use overload::Overload;
+use probes::Probes;
 use save_status::Saving;
 use writer_inbox::WriterInbox;
 
@@ -82,6 +84,7 @@ pub(super) struct Shared {
     pub(super) buffers: Buffers,
     pub(super) backlog: Backlog,
     pub(super) overload: Overload,
+    pub(super) probes: Probes,
     pub(super) lifecycle: Lifecycle,
     pub(super) counters: Counters,
     /// Brokers that joined and left, with the time, for the status page.
@@ -205,7 +208,8 @@ impl Shared {
     /// Connections that may exist now. Under a memory limit, this falls as the tables grow,
     /// and with TLS and grown receive buffers.
     pub(super) fn connection_limit(&self) -> usize {
-        self.max_connections.min(self.connections_in_memory())
+        let all = self.max_connections.min(self.connections_in_memory());
+        all.saturating_sub(self.probes.connections.load(Ordering::Relaxed))
     }
 
     /// The setting of the host that an operator must raise for more connections.

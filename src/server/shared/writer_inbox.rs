@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::mailbox::Mailbox;
 use super::reload_gate::Reloads;
+use crate::route::Name;
 use crate::route::command::Envelope;
 use crate::route::kv::copy::KvCopy;
 use crate::route::recovery::compare::Corrections;
@@ -30,6 +31,8 @@ pub(crate) enum Message {
     Corrections(Corrections),
     /// Key-value changes that this server has missed.
     KvCopy(Arc<KvCopy>),
+    /// The broker names and addresses of all silent masters.
+    SilentMasters(Vec<(Name, Name)>),
     Command(Submitted),
 }
 
@@ -37,6 +40,7 @@ pub(crate) struct WriterInbox {
     commands: Mailbox<Submitted>,
     corrections: Mailbox<Corrections>,
     kv_copies: Mailbox<Arc<KvCopy>>,
+    silent_masters: Mailbox<Vec<(Name, Name)>>,
     reloads: Reloads,
     /// The longest stall of a core that the writer does not know of yet.
     core_stall_ms: AtomicU64,
@@ -48,6 +52,7 @@ impl WriterInbox {
             commands: Mailbox::new(command_capacity.max(1)),
             corrections: Mailbox::new(WAITING_CORRECTIONS),
             kv_copies: Mailbox::new(1),
+            silent_masters: Mailbox::new(1),
             reloads: Reloads::new(),
             core_stall_ms: AtomicU64::new(0),
         }
@@ -67,6 +72,11 @@ impl WriterInbox {
     /// Returns false, and drops the copy, if another one waits already.
     pub(crate) fn try_send_kv_copy(&self, copy: Arc<KvCopy>) -> bool {
         self.kv_copies.push(copy).is_ok()
+    }
+
+    /// Drops the list if another one waits already.
+    pub(crate) fn offer_silent_masters(&self, masters: Vec<(Name, Name)>) {
+        let _ = self.silent_masters.push(masters);
     }
 
     /// See [`Reloads::run`].
@@ -113,6 +123,9 @@ impl WriterInbox {
         }
         if let Poll::Ready(copy) = self.kv_copies.poll_pop(cx) {
             return Poll::Ready(Message::KvCopy(copy));
+        }
+        if let Poll::Ready(masters) = self.silent_masters.poll_pop(cx) {
+            return Poll::Ready(Message::SilentMasters(masters));
         }
         self.commands.poll_pop(cx).map(Message::Command)
     }

@@ -13,6 +13,7 @@ use super::checks::Plan;
 use crate::route::table::Table;
 use crate::route::writer::Writer;
 use crate::rt::{self, Engine, Queue};
+use crate::server::brokers::thread::Notifier;
 use crate::server::files::config::Files;
 use crate::server::health::watchdog;
 use crate::server::process::clock::Clock;
@@ -25,11 +26,11 @@ use crate::server::shared::controller::{ControllerShared, Descriptors};
 use crate::server::shared::lifecycle::Lifecycle;
 use crate::server::shared::mailbox::Mailbox;
 use crate::server::shared::overload::Overload;
+use crate::server::shared::probes::Probes;
 use crate::server::shared::save_status::Saving;
 use crate::server::shared::writer_inbox::WriterInbox;
 use crate::server::shared::{CoreShared, Counters, Shared, SharedRef};
 use crate::server::tls::Tls;
-use crate::server::writer::notify::Notifier;
 use crate::server::writer::retired::RetiredSnapshots;
 use crate::server::writer::task::WriterTask;
 use crate::session::jobs::DigestKeys;
@@ -72,6 +73,7 @@ pub(super) fn share(
         budgets: Budgets::new(limits, all_connections, plan.memory.is_some()),
         buffers: Buffers::new(limits),
         overload: Overload::default(),
+        probes: Probes::default(),
         memory: plan.memory,
         backlog: Backlog::default(),
         lifecycle: Lifecycle::default(),

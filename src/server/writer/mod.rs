@@ -1,5 +1,4 @@
-//! The task that changes the tables, and the notices that it sends to brokers.
+//! The task that changes the tables.
 
-pub(super) mod notify;
 pub(super) mod retired;
 pub(super) mod task;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::notify::Notifier;
 use super::retired::RetiredSnapshots;
 use crate::route::Now;
 use crate::route::command::{Command, Effects, Outcome};
@@ -16,6 +15,7 @@ use crate::route::liveness::connections::core_of;
 use crate::route::table::stall::STALL_MS;
 use crate::route::writer::{Action, Phase, Writer};
 use crate::rt;
+use crate::server::brokers::thread::Notifier;
 use crate::server::files::config::{Files, Written};
 use crate::server::log::{events, journal_queue, table_changed};
 use crate::server::process::progress::BEAT;
@@ -81,17 +81,21 @@ impl WriterTask {
                     in_slices(self.writer.correct(corrections, now, self.phase(), &pace)).await;
                     self.act().await;
                 }
+                Woken::Message(Message::SilentMasters(masters)) => {
+                    self.writer.set_silent_masters(masters);
+                    self.act().await;
+                }
                 Woken::Message(Message::Command(first)) => self.batch(first).await,
                 Woken::Written((file, result)) => {
                     let result = result.as_ref().copied().map_err(String::as_str);
                     let changes = self.writer.written(file, result);
                     self.act().await;
-                    events::settings_changed(&changes);
+                    self.announce_settings(&changes);
                 }
                 Woken::Message(Message::Reload(step)) => {
                     let changes = self.writer.reload(step);
                     self.act().await;
-                    events::settings_changed(&changes);
+                    self.announce_settings(&changes);
                 }
                 Woken::Time => {}
             }
@@ -100,6 +104,13 @@ impl WriterTask {
             self.busy_ms += busy_ms(|| self.shared.clock.mono_ms(), work).await;
             // While other cores keep the inbox filled, nothing above waits.
             rt::yield_if_needed().await;
+        }
+    }
+
+    fn announce_settings(&self, changes: &[(String, String)]) {
+        events::settings_changed(changes);
+        if !changes.is_empty() {
+            self.shared.probes.settings_changed.notify_one();
         }
     }
 

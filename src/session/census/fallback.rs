@@ -16,6 +16,7 @@ use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::wire::codes::version::V5_0_0;
+use crate::wire::fastjson;
 use crate::wire::pace::Pace;
 
 /// The first numbers of `MQVersion` without the fallback. Each release follows its snapshot.
@@ -108,12 +109,23 @@ pub(in crate::session) struct OldClientsQuery {
 }
 
 impl OldClientsQuery {
-    /// `{"oldClients":{"4.9.4":2}}`. Anyone may ask, so the response has no addresses.
+    /// `{"oldClients":{"4.9.4":2}}`, with `"silentMasters":["broker-a"]` if there are any. Anyone may ask,
+    /// so the response has no addresses.
     pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         let is_wanted = |group: &Group| *group.name == *self.broker_name;
         let old = OldClients::reading(is_wanted, &self.censuses, snapshot, self.now_ms, pace).await;
         let hosts = old.hosts_by_release().into_iter();
         let members: Vec<_> = hosts.map(|(name, n)| format!("\"{name}\":{n}")).collect();
-        format!("{{\"oldClients\":{{{}}}}}", members.join(",")).into_bytes()
+        let mut body = format!("{{\"oldClients\":{{{}}}", members.join(",")).into_bytes();
+        let silent = snapshot.silent_masters();
+        if !silent.is_empty() {
+            body.extend_from_slice(b",\"silentMasters\":[");
+            fastjson::write_joined(&mut body, silent, |out, name| {
+                fastjson::write_string_standard(out, name)
+            });
+            body.push(b']');
+        }
+        body.push(b'}');
+        body
     }
 }

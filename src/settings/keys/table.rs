@@ -5,7 +5,7 @@ use super::{Effect, Group, JavaType, Key, Kind, Place};
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
-use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings, broker_lists};
+use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings, broker_lists, silence};
 
 use Effect::{AtOnce, AtRestart, Never};
 use Group::{Jvm, Namesrv, NettyClient, NettyServer, Own};
@@ -218,7 +218,7 @@ pub static KEYS: &[Key] = &[
     ignored("clientOnewaySemaphoreValue", NettyClient, Int, "65535", NO_SEMAPHORE),
     ignored("clientAsyncSemaphoreValue", NettyClient, Int, "65535", NO_SEMAPHORE),
     key("connectTimeoutMillis", NettyClient, number!(connect_timeout_millis, 1, INT_MAX), AtRestart,
-        "milliseconds to wait for a connection to a broker that must be notified (905)"),
+        "milliseconds to wait for a connection to a broker that is notified or probed"),
     ignored("channelNotActiveInterval", NettyClient, Long, "60000", NO_CLIENT),
     ignored("scanAvailableNameSrv", NettyClient, Bool, "true", NO_CLIENT),
     ignored("clientChannelMaxIdleTimeSeconds", NettyClient, Int, "120", NO_CLIENT),
@@ -391,4 +391,19 @@ pub static KEYS: &[Key] = &[
             set: Settings::set_vouched_releases,
         },
         AtOnce, "further releases of RocketMQ whose brokers may get changes instead of full lists"),
+    key(silence::KEY, Own,
+        Kind::Formatted {
+            form: "0, or milliseconds from 1000 to 3600000",
+            get: |s| s.silent_broker_ms().unwrap_or(0).to_string(),
+            set: Settings::set_silent_broker_ms,
+        },
+        AtOnce, "probe masters, and show one as read-only in routes after this time without a sign of \
+                 life; 0 is off; 10000 is recommended, but keyed sends then move to other queues"),
+    key(silence::EXEMPT_KEY, Own,
+        Kind::Formatted {
+            form: "whole topic names, like orders,payments",
+            get: |s| s.silence_exempt_topics().join(","),
+            set: Settings::set_silence_exempt_topics,
+        },
+        AtOnce, "topics whose queues stay writable on a silent master, so that their keys do not move"),
 ];

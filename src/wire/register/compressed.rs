@@ -22,6 +22,8 @@ use crate::wire::inflate::Inflater;
 
 /// Largest block. The attributes of a topic, or the largest mapping, fit into it.
 const BLOCK_BYTES: usize = 1 << 20;
+/// The attribute of an ordered topic, as brokers write it.
+const FIFO_MEMBER: &[u8] = br#""message.type":"FIFO""#;
 
 /// Parses a compressed body. Bytes after the last block are ignored.
 pub(super) async fn parse(
@@ -135,8 +137,8 @@ fn refusal(error: InflateError, source: &Source<'_>) -> BodyError {
     }
 }
 
-/// Parses a topic as `TopicConfig.decode` of 5.x does: five parts separated by single blanks. The
-/// attributes after them do not matter to a NameServer. As in Java, invalid UTF-8 is replaced.
+/// Parses a topic as `TopicConfig.decode` of 5.x does: five parts separated by single blanks, and
+/// then the attributes as JSON. As in Java, invalid UTF-8 is replaced.
 fn topic(text: &[u8]) -> Option<TopicConfig> {
     let mut parts = text.splitn(6, |&byte| byte == b' ');
     let name = String::from_utf8_lossy(parts.next()?).into_owned();
@@ -149,8 +151,12 @@ fn topic(text: &[u8]) -> Option<TopicConfig> {
         perm,
         topic_sys_flag: 0,
     };
+    let is_ordered = parts.next().is_some_and(|attributes| {
+        attributes.len() > FIFO_MEMBER.len()
+            && memchr::memmem::find(attributes, FIFO_MEMBER).is_some()
+    });
     Some(TopicConfig {
-        key: None,
+        key: is_ordered.then(|| name.clone()),
         name,
         shape,
     })

@@ -10,7 +10,7 @@ mod usual;
 use std::collections::BTreeMap;
 
 use super::{
-    BodyError, BodyLimits, FilterServers, Malformed, RegisterBody, TopicConfig,
+    BodyError, BodyLimits, FIFO, FilterServers, MESSAGE_TYPE, Malformed, RegisterBody, TopicConfig,
     TopicQueueMappingInfo,
 };
 use crate::wire::json::{self, JsonError, Kind, Value};
@@ -196,7 +196,7 @@ impl Reader<'_, '_> {
         let mut topics: Vec<TopicConfig> = Vec::new();
         let mut renamed = false;
         while let Some(topic) = self.next_topic().await? {
-            renamed |= topic.key.is_some();
+            renamed |= topic.has_other_key();
             if topics
                 .last()
                 .is_some_and(|last| map_key(last) == map_key(&topic))
@@ -225,7 +225,9 @@ impl Reader<'_, '_> {
         };
         let mut topic = self.topic().await?;
         if !key.is(&topic.name) {
-            topic.key = Some(self.name(key)?).filter(|key| *key != topic.name);
+            topic.key = Some(self.name(key)?)
+                .filter(|key| *key != topic.name)
+                .or(topic.key);
         }
         Ok(Some(topic))
     }
@@ -236,7 +238,7 @@ impl Reader<'_, '_> {
         self.source.check_name(entry.name).ok()?;
         self.pass_member(&text[entry.bytes..]).await;
         Some(TopicConfig {
-            key: None,
+            key: entry.is_ordered.then(|| entry.name.to_owned()),
             name: entry.name.to_owned(),
             shape: entry.shape,
         })
@@ -257,11 +259,11 @@ impl Reader<'_, '_> {
         if !self.begin_object("TopicConfig").await? {
             return Err(Malformed::Null("TopicConfig").into());
         }
-        let (mut name, mut shape) = (None, DEFAULT_SHAPE);
+        let (mut name, mut shape, mut is_ordered) = (None, DEFAULT_SHAPE, false);
         while let Some(key) = self.key().await? {
             match field(key, &FIELDS, &mut next)? {
-                Some(0) => self.skip_object().await?,
-                Some(1) => _ = self.boolean_or(false).await?,
+                Some(0) => is_ordered |= self.attributes().await?,
+                Some(1) => is_ordered |= self.boolean_or(false).await?,
                 Some(2) => shape.perm = self.int32_or(shape.perm).await?,
                 Some(3) => shape.read_queues = self.int32_or(shape.read_queues).await?,
                 Some(4) => self.filter_type().await?,
@@ -272,10 +274,26 @@ impl Reader<'_, '_> {
             }
         }
         Ok(TopicConfig {
-            key: None,
+            key: name.as_ref().filter(|_| is_ordered).cloned(),
             name: name.ok_or(Malformed::Null("topicName"))?,
             shape,
         })
+    }
+
+    /// Returns whether the topic has the type FIFO.
+    async fn attributes(&mut self) -> Result<bool, BodyError> {
+        let mut is_fifo = false;
+        if self.begin_object("object").await? {
+            let depth = self.lexer.depth();
+            while let Some(key) = self.key().await? {
+                let is_string = self.token().await? == Kind::String;
+                is_fifo |= is_string && key.is(MESSAGE_TYPE) && self.lexer.text().is(FIFO);
+                while self.lexer.depth() > depth {
+                    self.token().await?;
+                }
+            }
+        }
+        Ok(is_fifo)
     }
 
     /// Checks a `TopicFilterType`. As in Java, an unknown name is accepted, because it becomes

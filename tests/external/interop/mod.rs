@@ -13,6 +13,7 @@
 //! - the queues that a producer chooses, compared with `why` (`drain/choice.rs`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
+//! - masters that freeze, only if asked for (`silent`);
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
 //! - failover by Java's controller and by DLedger (`controller.rs`, only in the full matrix);
@@ -54,6 +55,7 @@ mod secure;
 mod server;
 pub(crate) mod shell;
 pub(crate) mod signed;
+mod silent;
 mod standby;
 mod static_topic;
 mod traffic;

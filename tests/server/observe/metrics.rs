@@ -303,6 +303,8 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_broker_lists_total",
     "rocketmq_nameserver_broker_list_bytes_total",
     "rocketmq_nameserver_drained_broker_groups",
+    "rocketmq_nameserver_silent_masters",
+    "rocketmq_nameserver_unwatched_masters",
     "rocketmq_nameserver_missing_brokers",
     "rocketmq_nameserver_lost_topics",
     "rocketmq_nameserver_unwritable_topics",

@@ -60,7 +60,7 @@ fn counts_are_the_totals_of_the_filters() {
     );
     let brokers = json!({
         "all": 2, "problem": 1, "drained": 1, "unmapped": 0, "missing": 1, "no_master": 0, "late": 0,
-        "unconfirmed": 0, "up": 1, "unregistered": 0,
+        "silent": 0, "unconfirmed": 0, "up": 1, "unregistered": 0,
     });
     let page = site.json("/brokers?counts=true");
     assert_eq!([&page["counts"], &page["total"]], [&brokers, &json!(1)]);

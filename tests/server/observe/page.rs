@@ -162,7 +162,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     expect(&browser, &[&format!("Similar names: {only}")]);
 
     browser.click("#tools", "Topics");
-    expect(&browser, &["Write queues"]);
+    expect(&browser, &["Writable queues"]);
     browser.click("#filters", "Problems");
     expect(&browser, &["2 of 2", &only, &stuck]);
     browser.click("#view", &stuck);

@@ -73,7 +73,7 @@ fn topics_are_sorted_and_can_be_searched() {
         "total": 1,
         "topics": [{
             "topic": "Payments", "clusters": ["c"], "brokers": 3, "readQueues": 24, "writeQueues": 24,
-            "health": "ok"
+            "writableQueues": 24, "health": "ok"
         }]
     });
     assert_eq!(found, expected);

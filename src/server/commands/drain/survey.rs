@@ -82,6 +82,9 @@ impl Survey {
         let Some(names) = read_topics(client)? else {
             return Ok(None);
         };
+        let mut hazards = read_hazards(client, order.broker)?;
+        // Only those matter that would have to take over.
+        hazards.silent_masters.remove(order.broker);
         let mut topics = Topics::default();
         client.ask_routes(&names, |topic, response| {
             if response.code != response::TOPIC_NOT_EXIST {
@@ -90,18 +93,23 @@ impl Survey {
                 self.judge(
                     order,
                     topic,
-                    &self.route(&data, conf.as_deref()),
+                    &self.route(&data, conf.as_deref(), &hazards.silent_masters),
                     &mut topics,
                 );
             }
             Ok(())
         })?;
-        topics.old_clients = read_old_clients(client, order.broker)?;
+        topics.old_clients = hazards.old_clients;
         Ok(Some(topics))
     }
 
     /// Masters and zones come from the broker list, because a route shows an acting slave as master.
-    fn route<'a>(&'a self, data: &'a RouteData, order: Option<&'a str>) -> Route<'a> {
+    fn route<'a>(
+        &'a self,
+        data: &'a RouteData,
+        order: Option<&'a str>,
+        silent: &BTreeSet<String>,
+    ) -> Route<'a> {
         let holders = data.queues.iter().map(|(name, queues)| {
             let group = self.cluster.brokers.get(name);
             Holder {
@@ -110,6 +118,7 @@ impl Survey {
                 has_master: group.is_some_and(|group| group.addrs.contains_key(&MASTER_ID)),
                 zone: self.zone_of(name),
                 drain: self.marks.get(name).map(|mark| Drain::of_mark(mark)),
+                is_silent: silent.contains(name),
             }
         });
         Route {
@@ -167,21 +176,24 @@ pub(super) fn read_marks(client: &mut Client) -> io::Result<Marks> {
     Ok(tables.remove(NAMESPACE).unwrap_or_default())
 }
 
-/// Release 0.1.1 ignores the ext field, and so reports no client.
-fn read_old_clients(client: &mut Client, broker: &str) -> io::Result<BTreeMap<String, usize>> {
-    #[derive(Default, Deserialize)]
-    #[serde(default, rename_all = "camelCase")]
-    struct Body {
-        old_clients: BTreeMap<String, usize>,
-    }
+/// The dangers to a drain that the raw tables do not show.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Hazards {
+    old_clients: BTreeMap<String, usize>,
+    silent_masters: BTreeSet<String>,
+}
+
+/// Release 0.1.1 ignores the ext field, and so reports none.
+fn read_hazards(client: &mut Client, broker: &str) -> io::Result<Hazards> {
     let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
     let ext = &[(OLD_CLIENTS_OF, broker)];
-    let mut body = Body::default();
+    let mut body = Hazards::default();
     client.ask_all(&[Request { code, ext }], |_, response| {
         body = serde_json::from_str(response.success()?).unwrap_or_default();
         Ok(())
     })?;
-    Ok(body.old_clients)
+    Ok(body)
 }
 
 /// A release without drains stores the mark too, but its routes keep the permission.

@@ -24,6 +24,8 @@ pub(crate) enum Obstacle {
     NoMaster,
     ReadOnly,
     NoWriteQueues,
+    /// By `namesrv.silentBrokerMillis`.
+    Silent,
     OtherZone,
     /// The `orderTopicConf` or static mapping gives the broker no queue.
     NotChosen,
@@ -44,6 +46,8 @@ pub(crate) struct Holder<'a> {
     pub(crate) has_master: bool,
     pub(crate) zone: Option<&'a str>,
     pub(crate) drain: Option<Drain>,
+    /// The master is marked as silent, and the route is not exempt.
+    pub(crate) is_silent: bool,
 }
 
 /// The parts of a topic's route that decide where producers write.
@@ -100,8 +104,10 @@ impl Holder<'_> {
             Some(Obstacle::NoMaster)
         } else if self.queues.perm & PERM_WRITE == 0 {
             Some(Obstacle::ReadOnly)
+        } else if self.queues.write_queues <= 0 {
+            Some(Obstacle::NoWriteQueues)
         } else {
-            (self.queues.write_queues <= 0).then_some(Obstacle::NoWriteQueues)
+            self.is_silent.then_some(Obstacle::Silent)
         }
     }
 

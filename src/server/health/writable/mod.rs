@@ -25,17 +25,27 @@ fn holder<'a>(group: &'a Group, shape: &Shape, drain: Option<Drain>) -> Holder<'
         has_master: group.has_master(),
         zone: group.zone_name.as_deref(),
         drain,
+        is_silent: false,
     }
 }
 
-/// The route of a topic, with the drains that clients see in it.
-pub(crate) fn route_of<'a>(snapshot: &'a Snapshot, topic: &str, id: u32) -> Route<'a> {
+/// The route of a topic, with the drains and silent masters that clients of this zone see in it.
+pub(crate) fn route_of<'a>(
+    snapshot: &'a Snapshot,
+    topic: &str,
+    id: u32,
+    zone: Option<&str>,
+) -> Route<'a> {
+    let avoids_silent = snapshot.avoids_silent_masters(topic, zone);
     let audience = Audience::client(snapshot, None).of_topic(snapshot, topic);
     let holders = snapshot
         .resolved(snapshot.entries(id))
         .map(|(group, shape)| {
             let mark = snapshot.kv.drain_of(&group.name);
-            holder(group, shape, mark.and_then(|mark| audience.effect_of(mark)))
+            Holder {
+                is_silent: avoids_silent && snapshot.has_silent_master(&group.name),
+                ..holder(group, shape, mark.and_then(|mark| audience.effect_of(mark)))
+            }
         });
     let mappings = snapshot.mappings(topic).into_iter();
     let mappings = mappings.flat_map(|mappings| mappings.by_broker.values());
@@ -91,7 +101,7 @@ pub(crate) async fn failing_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> F
         if purpose == Purpose::Directory {
             continue;
         }
-        let mut route = route_of(snapshot, name, id);
+        let mut route = route_of(snapshot, name, id, None);
         if !purpose.has_producers() {
             route.holders.iter_mut().for_each(|h| h.drain = None);
         }

@@ -53,6 +53,7 @@ const lastHeard = row => [brokerState(row), row.isConfirmed === false && narrowN
 const DRAINS = { readonly: "drained", hide: "hidden" };
 const advertised = row => Object.entries(row.advertisedAddrs ?? {});
 const brokerTags = row => [tag(role(row.brokerId)), row.health === "no_master" && tag("no master", "bad"),
+  row.health === "silent" && tag("silent", "bad"),
   row.drain && tag(DRAINS[row.drain], "warn"), advertised(row).some(([, address]) => address == null) && tag("not mapped", "warn")];
 const viewNotes = row => advertised(row).map(([view, address]) => note(`view ${view}: `, address ?? make("span", { class: "warn" }, "no rule")));
 
@@ -111,7 +112,7 @@ const TOPIC_COLUMNS = [
   ["Topic", row => [link("topic", row.topic), topicState(row)]],
   ["Brokers", ifRouted("brokers"), "number"],
   ["Read queues", ifRouted("readQueues"), "number wide-only"],
-  ["Write queues", row => row.health === "unwritable" ? "0" : ifRouted("writeQueues")(row), "number"],
+  ["Writable queues", ifRouted("writableQueues"), "number"],
 ];
 const isBrokenTopic = row => ["lost", "unwritable"].includes(row.health);
 
@@ -139,7 +140,7 @@ async function topics({ part, search }, pager, counts) {
 }
 
 const OBSTACLES = { hidden: "hidden", drained: "drained", no_master: "no master", read_only: "read-only", no_write_queues: "no write queues",
-  not_chosen: "not chosen by producers", unmapped: "not in the static mapping", too_few_queues: "too few queues" };
+  silent: "silent", not_chosen: "not chosen by producers", unmapped: "not in the static mapping", too_few_queues: "too few queues" };
 const addresses = row => Object.entries(row.brokerAddrs).map(([id, address]) => make("div", {}, word(address), tag(role(id))));
 const QUEUE_COLUMNS = [
   ["Broker", row => [link("broker", row.brokerName), row.obstacle && tag(OBSTACLES[row.obstacle], "bad"),
@@ -264,7 +265,7 @@ export const VIEWS = new Map(Object.entries({
   brokers: {
     show: brokers, field: "Search",
     filters: {
-      "": "All", problem: "Problems", missing: "Missing", no_master: "No master", late: "Late", unconfirmed: "Unconfirmed", up: "Up",
+      "": "All", problem: "Problems", missing: "Missing", no_master: "No master", silent: "Silent", late: "Late", unconfirmed: "Unconfirmed", up: "Up",
       drained: "Drained", unmapped: "Not mapped", unregistered: "Unregistered",
     },
   },

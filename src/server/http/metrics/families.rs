@@ -69,6 +69,10 @@ families! {
         "Topics with queues in the cluster.";
     DRAINED_BROKER_GROUPS: GAUGE, "rocketmq_nameserver_drained_broker_groups", &[],
         "Broker names that are drained, whether or not they are registered.";
+    SILENT_MASTERS: GAUGE, "rocketmq_nameserver_silent_masters", &[],
+        "Masters that are marked because they gave no sign of life for namesrv.silentBrokerMillis.";
+    UNWATCHED_MASTERS: GAUGE, "rocketmq_nameserver_unwatched_masters", &[],
+        "Masters that probes do not reach, and that are therefore never marked as silent.";
     MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
         "Brokers that left within a day without unregistering, and have not returned.";
     LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],

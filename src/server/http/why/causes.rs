@@ -1,4 +1,4 @@
-//! Sentences about the brokers to which producers do not write, with what is known of each cause.
+//! Explains why producers do not write to some brokers of a topic, and who or what caused that.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use crate::wire::model::MASTER_ID;
 const DETAILS: usize = 2;
 
 /// One sentence for each kind of obstacle, followed by what is known of its cause. Brokers that the
-/// zone hides are explained elsewhere.
+/// zone hides are left to `routed::zones`.
 pub(super) fn obstacles<'a>(
     present: &Present,
     route: &Route<'a>,
@@ -31,7 +31,7 @@ pub(super) fn obstacles<'a>(
     for (name, target) in &choice.targets {
         add(target.obstacle, name);
     }
-    // An undrain would not help these.
+    // A drained broker may have a second obstacle, which would remain after an undrain.
     for holder in &route.holders {
         if choice.rule == Rule::Permissions && holder.drain.is_some() {
             add(holder.obstacle_without_drain(), holder.name);
@@ -68,6 +68,10 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
              mqadmin wipeWritePerm removes it."
         ),
         Obstacle::NoWriteQueues => format!("writeQueueNums is 0: {list}."),
+        Obstacle::Silent => format!(
+            "The master is silent, so its queues are read-only until it responds again \
+             (namesrv.silentBrokerMillis): {list}."
+        ),
         Obstacle::OtherZone => return None,
         Obstacle::NotChosen if rule == Rule::Unreadable => return None,
         Obstacle::NotChosen => format!("Without a queue in the {source}: {list}."),
@@ -88,8 +92,8 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
     })
 }
 
-/// Names the brokers that have left the clusters of a topic's holders, the latest first. The record
-/// of absent brokers does not say which topics they had.
+/// Lists the broker names that have left the topic's clusters, the latest first. They may have had queues
+/// of the topic, but the server does not record that.
 pub(super) fn departed_brokers(present: &Present, choice: &Choice<'_>) -> Vec<String> {
     let snapshot = &present.snapshot;
     let groups = choice

@@ -1,11 +1,11 @@
-//! What the controller knows about broker names that have no master in the tables.
+//! Explains from the embedded controller's report why a broker name has no master.
 
 use crate::controller::GroupReport;
 use crate::server::health::controller::{GroupHealth, Summary};
 use crate::server::log::phrases::count;
 use crate::server::shared::controller::Report;
 
-/// Broker names that get a reason of their own.
+/// This many broker names are explained one by one. The others are only counted.
 const EXPLAINED: usize = 3;
 
 pub(super) fn reasons(names: &[&str], summary: &Summary, report: &Report) -> Vec<String> {

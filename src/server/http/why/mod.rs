@@ -3,6 +3,7 @@
 
 mod absent;
 mod causes;
+mod doubts;
 mod elections;
 mod nearest;
 mod routed;
@@ -27,7 +28,7 @@ pub(super) struct Query {
     pub(super) topic: String,
     /// Explains the route that a client in zone mode gets.
     zone: Option<String>,
-    /// Most rows of [`Explanation::queues`] and [`Explanation::targets`].
+    /// The maximum number of rows in [`Explanation::queues`] and [`Explanation::targets`].
     limit: Option<usize>,
 }
 
@@ -36,10 +37,10 @@ pub(super) struct Query {
 enum Verdict {
     Ok,
     NeverSeen,
-    /// Its last broker has left without unregistering.
+    /// The topic's last broker has left without unregistering.
     Lost,
     Deleted,
-    /// Its last broker has unregistered, or no longer registers it.
+    /// The topic's last broker has unregistered, or no longer lists the topic.
     Removed,
     Unwritable,
     /// Producers of an ordered or static topic also choose queues to which sends fail.
@@ -55,17 +56,17 @@ pub(super) struct Explanation<'a> {
     verdict: Verdict,
     summary: String,
     reasons: Vec<String>,
-    /// Similar names, if this one was never seen.
+    /// Topics with similar names. Empty unless the verdict is [`Verdict::NeverSeen`].
     nearest: Vec<&'a str>,
     #[serde(flatten)]
     absence: Option<Absence<'a>>,
-    /// Broker names with queues of the topic.
+    /// The number of broker names with queues of the topic.
     brokers: usize,
-    /// Those that producers cannot use come first.
+    /// One row for each broker name. Rows that producers cannot write to come first.
     queues: Vec<Queues<'a>>,
     /// The queues that producers choose, by broker name.
     targets: BTreeMap<&'a str, Target>,
-    /// Broker names of the topic that have no master, or have left with it.
+    /// The topic's broker names without a master. For a lost topic, its last broker name.
     #[serde(skip)]
     without_master: Vec<&'a str>,
 }
@@ -104,7 +105,7 @@ impl<'a> Explanation<'a> {
         }
     }
 
-    /// Adds what this server's controller knows, if it has one.
+    /// If this server has a controller, adds its explanation for each missing master.
     pub(super) fn add_elections(&mut self, shared: &Shared) {
         if let Some((summary, report)) = Summary::of(shared) {
             self.reasons
@@ -112,7 +113,8 @@ impl<'a> Explanation<'a> {
         }
     }
 
-    /// Full tables refuse a new topic, and a lost one whose broker returns. That reason comes first.
+    /// A topic may be absent because the tables were too full to take its registration. So warnings about
+    /// full tables go before all other reasons.
     pub(super) fn add_full_tables(&mut self, shared: &Shared) {
         if matches!(
             self.verdict,
@@ -124,8 +126,9 @@ impl<'a> Explanation<'a> {
     }
 }
 
-/// `events` are the recent ones, newest first. `not_ready` is the reason why `/readyz` fails.
+/// `events` are the recent log events, newest first. `not_ready` is the reason why `/readyz` fails.
 pub(super) async fn explain<'a>(
+    shared: &Shared,
     present: &'a Present,
     query: &'a Query,
     events: &[LogEvent],
@@ -134,7 +137,7 @@ pub(super) async fn explain<'a>(
 ) -> Explanation<'a> {
     let topic = &*query.topic;
     let mut explanation = if let Some(id) = present.snapshot.topic_id(topic) {
-        routed::explain(present, query, id, events, census)
+        routed::explain(shared, present, query, id, events, census)
     } else if let Some(vanished) = present.absent.topics.get(topic) {
         let mut explanation = absent::vanished(present, vanished);
         if let (Verdict::Lost, Fate::BrokerLeft(broker, _)) = (explanation.verdict, &vanished.fate)

@@ -2,13 +2,13 @@
 
 use crate::wire::pace::Pace;
 
-/// Most names in a result.
+/// The maximum number of suggestions.
 const NAMES: usize = 5;
-/// Most typing errors in a name.
+/// The maximum edit distance of a suggestion.
 const MAX_DISTANCE: usize = 3;
-/// A name that contains the other one, as with a namespace, ranks behind all typing errors.
+/// The rank of a match by substring, such as `shop%orders` for `orders`. Typing errors rank better.
 const CONTAINED: usize = MAX_DISTANCE + 1;
-/// Shorter names are contained in too many others.
+/// A shorter substring would match too many names.
 const MIN_CONTAINED_BYTES: usize = 4;
 /// Pairs of characters that one search may compare. After that it finds only names that differ in
 /// case, or that contain each other.

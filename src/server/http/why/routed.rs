@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::causes::{departed_brokers, obstacles};
-use super::{Explanation, Query, Queues, Verdict};
+use super::{Explanation, Query, Queues, Verdict, doubts};
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -14,11 +14,13 @@ use crate::server::health::writable::{fallback_warning, route_of};
 use crate::server::http::json;
 use crate::server::log::phrases::{count, few};
 use crate::server::log::recent::LogEvent;
+use crate::server::shared::Shared;
 use crate::session::census::{OldClients, Report};
 use crate::wire::answers::RouteData;
 use crate::wire::model::PERM_READ;
 
 pub(super) fn explain<'a>(
+    shared: &Shared,
     present: &'a Present,
     query: &'a Query,
     id: u32,
@@ -26,14 +28,14 @@ pub(super) fn explain<'a>(
     census: &Report<'_>,
 ) -> Explanation<'a> {
     let (snapshot, topic) = (&*present.snapshot, &*query.topic);
-    // As on the wire, a blank zone is none.
+    // A blank zone means no zone, as it does in a route request.
     let zone = query.zone.as_deref().filter(|zone| !zone.trim().is_empty());
     let in_zone = zone.map(|zone| names_in_route(snapshot, topic, zone));
-    let route = route_of(snapshot, topic, id);
+    let route = route_of(snapshot, topic, id, zone);
     let (choice, without_zone) = (route.choice(zone), route.choice(None));
     let row = |(group, shape): (&'a Group, &Shape)| {
         let obstacle = without_zone.at(&group.name).obstacle;
-        // A hidden broker is in no route, so a route says nothing about its zone.
+        // A drain hides a broker in every zone, so its absence does not show that it is in another one.
         let in_zone = in_zone
             .as_ref()
             .filter(|_| obstacle != Some(Obstacle::Hidden));
@@ -51,6 +53,18 @@ pub(super) fn explain<'a>(
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
     let (verdict, summary) = judge(topic, zone, &route, &choice, &rows);
     let mut explanation = Explanation::new(topic, verdict, summary);
+    let doubts = doubts::find(
+        shared,
+        present,
+        &choice,
+        snapshot.silence_exemption(topic, zone),
+    );
+    if doubts.queues > 0 {
+        let queues = count(doubts.queues as usize, "writable queue", "writable queues");
+        let summary = explanation.summary.trim_end_matches('.');
+        explanation.summary = format!("{summary}. But sends to {queues} may fail.");
+    }
+    explanation.reasons = doubts.reasons;
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
     let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect();
     let is_in_zone = |name: &str| !elsewhere.contains(name);
@@ -122,7 +136,7 @@ fn judge(
     }
 }
 
-/// A sentence to follow the summary, unless producers simply go by permissions.
+/// Says where producers get their list of queues. Empty in the usual case, in which permissions decide.
 fn source(route: &Route<'_>, rule: Rule) -> String {
     let conf = route.order.unwrap_or_default();
     match rule {
@@ -162,8 +176,9 @@ fn judge_queues(choice: &Choice<'_>) -> (Verdict, String) {
     (Verdict::Ok, format!("with {queues} on {brokers}"))
 }
 
-/// Consumers take only the first `readQueueNums` queues of a broker, and none without the permission
-/// (`MQClientInstance.topicRouteData2TopicSubscribeInfo`). A static topic has one list for both sides.
+/// Warns of queues that get messages, but have no consumer. Consumers read only the first `readQueueNums`
+/// queues of a broker, and need the read permission (`MQClientInstance.topicRouteData2TopicSubscribeInfo`).
+/// Producers and consumers of a static topic always use the same queues.
 fn unread_queues(route: &Route<'_>, choice: &Choice<'_>) -> Option<String> {
     let unread = route.holders.iter().filter_map(|holder| {
         let is_readable = holder.queues.perm & PERM_READ != 0;
@@ -188,7 +203,10 @@ fn old_clients(
     census: &Report<'_>,
 ) -> Option<String> {
     let read_only = rows.iter().filter(|row| {
-        let is_read_only = matches!(row.obstacle, Some(Obstacle::Drained | Obstacle::ReadOnly));
+        let is_read_only = matches!(
+            row.obstacle,
+            Some(Obstacle::Drained | Obstacle::ReadOnly | Obstacle::Silent)
+        );
         is_read_only && row.write_queues > 0 && row.is_shown()
     });
     let names: Vec<_> = read_only.map(|row| row.broker_name).collect();
@@ -198,7 +216,7 @@ fn old_clients(
     fallback_warning(&few(&names), &old.hosts_by_release())
 }
 
-/// Names the broker names whose queues may be out of date.
+/// Lists the broker names whose queues no registration has confirmed yet.
 fn unconfirmed(snapshot: &Snapshot, topic: u32) -> Option<String> {
     let is_unconfirmed = |group: &&Group| {
         let first = group.members.first();

@@ -5,12 +5,14 @@
 
 use crate::wire::json::{leading_integer, plain_string};
 use crate::wire::model::QueueShape;
+use crate::wire::register::{FIFO, MESSAGE_TYPE};
 
 /// An entry whose key equals the name of its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StandardEntry<'a> {
     pub(super) name: &'a str,
     pub(super) shape: QueueShape,
+    pub(super) is_ordered: bool,
     /// Length of the entry.
     pub(super) bytes: usize,
 }
@@ -21,11 +23,11 @@ pub(super) fn parse_standard_entry(text: &[u8]) -> Option<StandardEntry<'_>> {
     let mut rest = Rest(text);
     let name = rest.key()?;
     rest.literal("{")?;
-    if rest.literal("\"attributes\":{").is_some() {
-        rest.attributes()?;
+    let mut is_ordered = rest.literal("\"attributes\":{").is_some() && rest.attributes()?;
+    if rest.literal("\"order\":false").is_none() {
+        rest.literal("\"order\":true")?;
+        is_ordered = true;
     }
-    rest.literal("\"order\":")?;
-    rest.literal("false").or_else(|| rest.literal("true"))?;
     rest.literal(",\"perm\":")?;
     let perm = rest.number()?;
     rest.literal(",\"readQueueNums\":")?;
@@ -46,6 +48,7 @@ pub(super) fn parse_standard_entry(text: &[u8]) -> Option<StandardEntry<'_>> {
     Some(StandardEntry {
         name,
         shape,
+        is_ordered,
         bytes: text.len() - rest.0.len(),
     })
 }
@@ -75,16 +78,17 @@ impl<'a> Rest<'a> {
         Some(key)
     }
 
-    /// The attributes, whose values must be strings, and the comma after them.
-    fn attributes(&mut self) -> Option<()> {
+    /// The attributes, whose values must be strings, and the comma after them. Returns whether the topic
+    /// has the type FIFO.
+    fn attributes(&mut self) -> Option<bool> {
+        let mut is_fifo = false;
         while self.literal("},").is_none() {
-            self.key()?;
-            self.string()?;
+            is_fifo |= (self.key()?, self.string()?) == (MESSAGE_TYPE, FIFO);
             if !self.0.starts_with(b"}") {
                 self.literal(",")?;
             }
         }
-        Some(())
+        Some(is_fifo)
     }
 
     #[inline]
@@ -123,6 +127,8 @@ mod tests {
         let name = member.value.field("topicName").cloned();
         assert_eq!(name, Some(Value::String(member.key.clone())));
         assert!(matches!(member.value.field("order"), Some(Value::Bool(_))));
+        let is_fifo = matches!(member.value.field("attributes"), Some(Value::Object(all))
+            if all.iter().any(|one| one.key == MESSAGE_TYPE && one.value == Value::String(FIFO.into())));
         let start = entry.find(&*member.key).expect("it is written as it is");
         StandardEntry {
             name: &entry[start..start + member.key.len()],
@@ -132,6 +138,7 @@ mod tests {
                 perm: number("perm"),
                 topic_sys_flag: number("topicSysFlag"),
             },
+            is_ordered: is_fifo || member.value.field("order") == Some(&Value::Bool(true)),
             bytes,
         }
     }

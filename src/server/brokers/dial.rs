@@ -1,0 +1,113 @@
+//! Opens connections to brokers.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::server::outgoing::{ClientTls, late};
+use crate::settings::Settings;
+
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
+
+/// With or without TLS.
+pub(super) type Stream = Box<dyn Duplex>;
+
+pub(crate) struct Dialer {
+    pub(super) tls: Option<ClientTls>,
+    /// `connectTimeoutMillis`
+    pub(super) timeout: Duration,
+    lookups: Arc<Semaphore>,
+}
+
+impl Dialer {
+    pub(crate) fn new(settings: &Settings, tls: Option<ClientTls>, max_lookups: usize) -> Self {
+        Self {
+            tls,
+            timeout: Duration::from_millis(settings.connect_timeout_millis.into()),
+            lookups: Arc::new(Semaphore::new(max_lookups)),
+        }
+    }
+
+    /// Connects to `host:port`. The lookup, each of its addresses and the handshake get the whole timeout.
+    pub(super) async fn connect(&self, address: &str) -> io::Result<Stream> {
+        let mut result = Err(io::Error::other("its host name has no address"));
+        for target in within(self.timeout, self.resolve(address)).await? {
+            result = within(self.timeout, TcpStream::connect(target)).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        let stream = result?;
+        stream.set_nodelay(true)?;
+        // If a firewall forgets the connection, it must fail soon enough for a new one to be tried.
+        // Some sandboxes lack this option.
+        let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(self.timeout));
+        let Some(tls) = &self.tls else {
+            return Ok(Box::new(stream));
+        };
+        let name = ServerName::from(stream.peer_addr()?.ip());
+        let handshake = TlsConnector::from(tls.load_full()).connect(name, stream);
+        Ok(Box::new(within(self.timeout, Box::pin(handshake)).await?))
+    }
+
+    async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(literal) = address.parse() {
+            return Ok(vec![literal]);
+        }
+        let name = address.to_owned();
+        look_up(&self.lookups, move || Ok(name.to_socket_addrs()?.collect())).await
+    }
+}
+
+pub(super) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    timeout(limit, work).await.unwrap_or_else(|_| Err(late()))
+}
+
+/// A lookup cannot be cancelled, so it keeps its slot until its thread is free.
+async fn look_up<T: Send + 'static>(
+    slots: &Arc<Semaphore>,
+    resolve: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let slot = Arc::clone(slots)
+        .acquire_owned()
+        .await
+        .map_err(io::Error::other)?;
+    let lookup = spawn_blocking(move || {
+        let _slot = slot;
+        resolve()
+    });
+    lookup.await?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn lookup_that_hangs_keeps_its_slot_after_its_notice_was_given_up() {
+        let slots = Arc::new(Semaphore::new(1));
+        let (resolver, hanging) = std::sync::mpsc::channel::<()>();
+        let given_up = look_up(&slots, move || Ok(hanging.recv())).now_or_never();
+        assert!(given_up.is_none());
+        assert_eq!(slots.available_permits(), 0);
+        drop(resolver);
+        assert!(look_up(&slots, || Ok(())).await.is_ok());
+    }
+}

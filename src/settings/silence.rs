@@ -1,0 +1,36 @@
+//! The settings that keep producers away from a master that has stopped responding.
+
+use std::ops::RangeInclusive;
+
+use super::Settings;
+use super::text::list_items;
+
+pub(super) const KEY: &str = "namesrv.silentBrokerMillis";
+pub(super) const EXEMPT_KEY: &str = "namesrv.silentBrokerExemptTopics";
+
+/// A smaller number was probably meant as seconds.
+const LIMITS_MS: RangeInclusive<u64> = 1000..=3_600_000;
+
+impl Settings {
+    /// `None` if masters are not probed.
+    pub(crate) fn silent_broker_ms(&self) -> Option<u64> {
+        self.stored(KEY).filter(|ms| *ms > 0)
+    }
+
+    pub(super) fn set_silent_broker_ms(&mut self, text: &str) -> Option<()> {
+        let ms: u64 = text.parse().ok()?;
+        (ms == 0 || LIMITS_MS.contains(&ms)).then(|| drop(self.inert.insert(KEY, ms.to_string())))
+    }
+
+    pub(crate) fn silence_exempt_topics(&self) -> Vec<&str> {
+        self.names(EXEMPT_KEY)
+    }
+
+    /// Takes only the characters of `TopicValidator`, so a pattern is refused instead of matching nothing.
+    pub(super) fn set_silence_exempt_topics(&mut self, text: &str) -> Option<()> {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "%|_-".contains(c);
+        let names: Vec<_> = list_items(text).collect();
+        let are_valid = names.iter().all(|name| name.chars().all(is_allowed));
+        are_valid.then(|| drop(self.inert.insert(EXEMPT_KEY, names.join(","))))
+    }
+}
