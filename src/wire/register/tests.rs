@@ -275,3 +275,40 @@ fn size_grows_with_what_is_held() {
     let topics = body.topics.capacity() * size_of::<TopicConfig>();
     assert_eq!(body.size_bytes(), empty + topics + 2);
 }
+
+#[test]
+fn every_form_notes_ordered_topics_but_only_for_the_server() {
+    let fifo = r#"{"message.type":"FIFO"}"#;
+    let with_attributes = |text| RECORDED_JSON.replacen("{}", text, 1).into_bytes();
+    let texts = [
+        &format!("T 4 4 6 SINGLE_TAG {fifo}"),
+        r#"U 4 4 6 SINGLE_TAG {"message.type":"NORMAL"}"#,
+    ];
+    for body in &[
+        RECORDED_JSON.replacen("false", "true", 1).into_bytes(),
+        RECORDED_JSON.replacen("false", " true", 1).into_bytes(),
+        with_attributes(fifo),
+        with_attributes(r#"{"x":[{}],"message.type":"FIFO"}"#),
+        zlib(&plaintext("{}", &texts, "[]", Some(&[]))),
+    ] {
+        let input = RegisterInput {
+            version: 479,
+            compressed: false,
+            body,
+            now_ms: NOW_MS,
+        };
+        let (limits, pace) = (BodyLimits::default(), Pace::default());
+        let noted = run_to_end(parse_with_order(&input, &limits, &pace)).unwrap();
+        assert!(
+            noted
+                .topics
+                .iter()
+                .map(TopicConfig::is_ordered)
+                .eq([true, false])
+        );
+        assert_eq!(
+            decode(479, false, body).unwrap().topics,
+            two_topics().topics
+        );
+    }
+}
