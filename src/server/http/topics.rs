@@ -176,8 +176,6 @@ fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
             row.write_queues += i64::from(queues.write_queues);
         }
     }
-    row.writable_queues = route_of(snapshot, row.topic, id, None)
-        .choice(None)
-        .writable_queues();
+    row.writable_queues = route_of(snapshot, row.topic, id, None).writable_queues();
     row
 }

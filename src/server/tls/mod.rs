@@ -57,8 +57,8 @@ impl Tls {
             Err(problems) if !opens_connections(settings) => {
                 let reason = problems.join("; ");
                 warnings.push(format!(
-                    "notifyMinBrokerIdChanged, clusterTest and namesrv.warmFrom are off, and cannot \
-                     work until this is corrected: {reason}"
+                    "notifyMinBrokerIdChanged, namesrv.silentBrokerMillis, clusterTest and \
+                     namesrv.warmFrom are off, and cannot work until this is corrected: {reason}"
                 ));
                 // A request can turn notices on. They must not go to unverified brokers then.
                 build_client(Trust::Nobody(reason), None, &suites).map(Some)
@@ -79,6 +79,7 @@ impl Tls {
 
 fn opens_connections(settings: &Settings) -> bool {
     settings.notify_min_broker_id_changed
+        || settings.silent_broker_ms().is_some()
         || settings.cluster_test
         || settings.has_controller()
         || !settings.warm_from.0.is_empty()

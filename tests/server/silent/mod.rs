@@ -3,6 +3,7 @@
 mod limits;
 mod master;
 
+use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::sleep;
@@ -13,7 +14,7 @@ use testkit::harness::{Home, PATIENCE, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::request::{Body, MappingSpec, RegisterSpec, Request};
-use testkit::requests::{Broker, delete_kv, put_kv, route, update_settings};
+use testkit::requests::{Broker, delete_kv, put_kv, route};
 
 use crate::controller::{Member, Node, ask_all, form_pair, free_addresses, outlive_master};
 use crate::observe::site::{Site, column};
@@ -55,6 +56,20 @@ impl Pair {
         ask_all(&mut self.brokers, requests);
     }
 
+    fn reload_with(&self, key: &str, value: &str) {
+        let (home, file) = (&self.site.server.home, "namesrv.properties");
+        fs::write(
+            home.path(file),
+            format!("{}{key}={value}\n", home.read(file)),
+        )
+        .unwrap();
+        self.site.server.signal("HUP");
+        let is_set = |row: &Value| row["key"] == key && row["value"] == value;
+        self.site.json_when("/settings", |rows| {
+            rows.as_array().unwrap().iter().any(is_set)
+        });
+    }
+
     /// Reads often enough for the server to keep the route's body.
     fn is_a_writable(&self, read: &Request) -> bool {
         let mut client = self.site.server.connect();
@@ -93,7 +108,7 @@ fn frozen_master_is_read_only_until_it_wakes_and_operators_see_that() {
     }
     let writable = |pair: &Pair| ["t", "u"].map(|topic| pair.is_a_writable(&route(topic)));
     assert_eq!(pair.a.responses(), 0);
-    pair.send(&[update_settings(&format!("{KEY}=1000"))]);
+    pair.reload_with(KEY, "1000");
     // Without any drain, the route would be shared for another audience than during the mark.
     pair.send(&[put_kv("NAMESRV_DRAIN", &format!("c{:0200}", 0), "readonly")]);
     assert_eq!(writable(&pair), [true; 2]);
@@ -137,7 +152,7 @@ fn frozen_master_is_read_only_until_it_wakes_and_operators_see_that() {
     assert_eq!(writable(&pair), [true; 2]);
     pair.a.freeze();
     pair.wait_for_marks(1);
-    pair.send(&[update_settings(&format!("{KEY}=0"))]);
+    pair.reload_with(KEY, "0");
     assert_eq!(writable(&pair), [true; 2]);
     wait_until("the end of the probes", PATIENCE, || {
         pair.b.connections.load(SeqCst) == 0
@@ -196,7 +211,7 @@ fn mark_spares_ordered_topics_and_last_queues() {
     pair.a.freeze();
     pair.wait_for_marks(1);
     assert!(!pair.is_a_writable(&route("listed")));
-    pair.send(&[update_settings("namesrv.silentBrokerExemptTopics=listed")]);
+    pair.reload_with("namesrv.silentBrokerExemptTopics", "listed");
     let mut moved = [&exempt[..], &["alone", "t"]].concat();
     moved.retain(|topic| !pair.is_a_writable(&route(topic)));
     assert_eq!(moved, ["t"]);

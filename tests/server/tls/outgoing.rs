@@ -26,6 +26,7 @@ fn client_files_are_needed_only_where_they_are_used() {
     let (home, enforcing) = (Home::new(), ("tls.server.mode", "enforcing"));
     for used in [
         ("notifyMinBrokerIdChanged", "true"),
+        ("namesrv.silentBrokerMillis", "10000"),
         ("clusterTest", "true"),
         ("namesrv.warmFrom", "127.0.0.1:1"),
     ] {

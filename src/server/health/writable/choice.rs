@@ -148,6 +148,15 @@ impl<'a> Route<'a> {
         choice
     }
 
+    /// [`Choice::writable_queues`] without a zone. Lists of wide topics are much cheaper this way.
+    pub(crate) fn writable_queues(&self) -> u64 {
+        if self.order.is_some() || !self.mappings.is_empty() {
+            return self.choice(None).writable_queues();
+        }
+        let usable = self.holders.iter().filter(|h| h.obstacle().is_none());
+        usable.map(|h| at_least_0(h.queues.write_queues)).sum()
+    }
+
     fn choose_permitted(&self, zone: Option<&str>) -> Choice<'a> {
         let target = |holder: &Holder<'a>| {
             let obstacle = holder.obstacle().or_else(|| holder.lacks_address(zone));

@@ -8,7 +8,6 @@ use std::time::Instant;
 use testkit::harness::Server;
 use testkit::java::program_log;
 use testkit::process::say;
-use testkit::requests::update_settings;
 
 use super::{RECOMMENDED, seconds, start_master, wait_for_perm};
 use crate::interop::network::enter_own_network;
@@ -32,7 +31,7 @@ fn probes_over_tls_fill_no_log() {
 
 fn run(peers: &[Peers], directory: &Path, uses_tls: &str) {
     enter_own_network();
-    let server = Server::with(&[("tls.enable", uses_tls)]);
+    let server = Server::with(&[RECOMMENDED, ("tls.enable", uses_tls)]);
     let acl_2 = [&BROKER_KEYS[..], &["authenticationEnabled=true"]].concat();
     let kinds = [
         ("open-5", &peers[0], &[][..], ""),
@@ -55,14 +54,6 @@ fn run(peers: &[Peers], directory: &Path, uses_tls: &str) {
         ]);
         start_master(&peers, directory, name, &server, settings)
     });
-    let (key, value) = RECOMMENDED;
-    assert_eq!(
-        server
-            .connect()
-            .ask(&update_settings(&format!("{key}={value}")))
-            .code,
-        0
-    );
     sleep(seconds(15));
     let log_of = |name: &str| fs::read_to_string(program_log(&directory.join(name))).unwrap();
     let lengths = brokers.each_ref().map(|broker| log_of(&broker.name).len());
