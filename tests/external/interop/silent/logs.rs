@@ -60,7 +60,7 @@ fn run(peers: &[Peers], directory: &Path, uses_tls: &str) {
     sleep(seconds(60));
     for (broker, length) in brokers.iter().zip(lengths) {
         // A line has the name of its thread, and these threads handle probes.
-        let threads = ["ClientManage", "NettyServer", "NettyEvent"];
+        let threads = ["ClientManageThread", "NettyServer", "NettyEvent"];
         let log = log_of(&broker.name);
         let lines = log[length..]
             .lines()
