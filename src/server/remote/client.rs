@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::route::recovery::file::is_format_2;
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
 use crate::server::process::threads;
-use crate::session::access::{ACCESS_KEY, SIGNATURE, sign};
+use crate::session::access::{ACCESS_KEY, SIGNATURE, sign_with_body};
 use crate::session::audience::RAW_TABLES;
 use crate::settings::accounts::{Account, Accounts};
 use crate::settings::limits::MAX_FRAME_BYTES;
@@ -164,6 +164,16 @@ impl Client {
     pub(crate) fn ask_all(
         &mut self,
         requests: &[Request<'_>],
+        take: impl FnMut(usize, Response<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.ask_all_with_body(requests, &[], take)
+    }
+
+    /// Like [`Client::ask_all`], with this body in each request.
+    pub(crate) fn ask_all_with_body(
+        &mut self,
+        requests: &[Request<'_>],
+        body: &[u8],
         mut take: impl FnMut(usize, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
         self.stream.set_deadline(self.until);
@@ -178,7 +188,7 @@ impl Client {
                 take(position, response)
             };
             for batch in open.chunks(BATCH) {
-                self.send(requests, batch)?;
+                self.send(requests, body, batch)?;
                 let mut waiting = batch.iter().copied().collect();
                 while !BTreeSet::is_empty(&waiting) {
                     self.receive()?;
@@ -213,7 +223,12 @@ impl Client {
         })
     }
 
-    fn send(&mut self, requests: &[Request<'_>], positions: &[usize]) -> io::Result<()> {
+    fn send(
+        &mut self,
+        requests: &[Request<'_>],
+        body: &[u8],
+        positions: &[usize],
+    ) -> io::Result<()> {
         let mut frames = Vec::new();
         for position in positions {
             let request = requests[*position];
@@ -221,7 +236,7 @@ impl Client {
             let signature;
             if let Some((access_key, account)) = &self.account {
                 ext.push((ACCESS_KEY, access_key));
-                signature = sign(&ext, &account.secret_key);
+                signature = sign_with_body(&ext, body, &account.secret_key);
                 ext.push((SIGNATURE, &signature));
             }
             let fields = HeaderFields {
@@ -232,7 +247,7 @@ impl Client {
                 remark: None,
                 ext: Some(&ext),
             };
-            encode_request(&mut frames, SerializeType::Json, &fields, &[])
+            encode_request(&mut frames, SerializeType::Json, &fields, body)
                 .map_err(io::Error::other)?;
         }
         self.stream.write_all(&frames)

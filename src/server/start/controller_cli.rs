@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 
 use super::cli::{Cli, Command};
 use super::inputs::Review;
+use super::switch_cli::SwitchOptions;
 use crate::server::commands::controller;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
@@ -35,7 +36,7 @@ pub(super) struct ControllerOptions {
 /// A misspelt command must not start a controller.
 fn spare_word(word: &str) -> Result<String, &'static str> {
     match word.chars().all(|c| c.is_alphabetic() || "-_".contains(c)) && !word.is_empty() {
-        true => Err("the commands are status, health, export and drop-peer"),
+        true => Err("the commands are status, health, switch, export and drop-peer"),
         false => Ok(word.to_owned()),
     }
 }
@@ -45,6 +46,10 @@ enum ControllerCommand {
     /// Show the state of all controllers. Exits with 1 if they have a problem, and with 2 if none
     /// responds
     Status,
+
+    /// Make a slave the master, while a drain keeps producers away. Exits with 1 if it elects nobody,
+    /// with 2 if it cannot confirm the switch, and with 3 if it leaves a drain behind
+    Switch(SwitchOptions),
 
     /// Stop all controllers, and have each write its state as a store for Java's controller. Exits
     /// with 1 if that fails, and with 2 if this node's controller does not respond
@@ -109,6 +114,9 @@ impl ControllerOptions {
             Some(ControllerCommand::DropPeer { id }) => {
                 controller::drop_peer(id, &members, &identity)
             }
+            Some(ControllerCommand::Switch(switch)) => switch
+                .run(options, &settings, &members.all, &identity)
+                .map_err(|problem| vec![problem])?,
             _ => controller::status(&members, &identity),
         })
     }

@@ -15,5 +15,6 @@ mod port;
 mod reload;
 mod restore;
 mod run;
+mod switch_cli;
 
 pub use boot::main;

@@ -14,7 +14,7 @@ use crate::wire::json::{self, Member, Value};
 const GET_BROKER_RUNTIME_INFO: i32 = 28;
 const GET_MAX_OFFSET: i32 = 30;
 const GET_MIN_OFFSET: i32 = 31;
-const GET_ALL_CONSUMER_OFFSET: i32 = 43;
+pub(super) const GET_ALL_CONSUMER_OFFSET: i32 = 43;
 const GET_TOPIC_STATS_INFO: i32 = 202;
 
 /// The broker's own groups, which check transactions and revive popped messages
@@ -153,7 +153,7 @@ fn unread(queues: &Queues, next: &BTreeMap<i32, i64>) -> u64 {
     }))
 }
 
-fn ask(broker: &mut Client, code: i32) -> io::Result<String> {
+pub(super) fn ask(broker: &mut Client, code: i32) -> io::Result<String> {
     let mut body = String::new();
     broker.ask_all(&[Request { code, ext: &[] }], |_, response| {
         response.success()?.clone_into(&mut body);
@@ -183,26 +183,27 @@ fn queues<'a>(
 }
 
 /// An unknown form must never pass for an empty broker.
-fn unreadable(what: &str) -> io::Error {
+pub(super) fn unreadable(what: &str) -> io::Error {
     io::Error::other(format!("the response with {what} has an unknown form"))
 }
 
 /// The progress of one group in one topic.
-struct Progress {
-    topic: String,
-    group: String,
+pub(super) struct Progress {
+    pub(super) topic: String,
+    pub(super) group: String,
     /// The offset of the next message, by queue id.
-    next: BTreeMap<i32, i64>,
+    pub(super) next: BTreeMap<i32, i64>,
+}
+
+pub(super) fn members<'v, 'a>(value: &'v Value<'a>) -> Option<&'v [Member<'a>]> {
+    match value {
+        Value::Object(members) => Some(members),
+        _ => None,
+    }
 }
 
 /// Reads `{"offsetTable":{"TOPIC@GROUP":{0:17}}}`.
-fn consumer_offsets(body: &str) -> Option<Vec<Progress>> {
-    fn members<'v, 'a>(value: &'v Value<'a>) -> Option<&'v [Member<'a>]> {
-        match value {
-            Value::Object(members) => Some(members),
-            _ => None,
-        }
-    }
+pub(super) fn consumer_offsets(body: &str) -> Option<Vec<Progress>> {
     let offset =
         |queue: &Member<'_>| Some((queue.key.parse().ok()?, json::int64(&queue.value).ok()??));
     let progress = |member: &Member<'_>| {

@@ -7,6 +7,7 @@
 mod broker;
 pub(crate) mod list;
 mod survey;
+pub(crate) mod switch;
 pub(crate) mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,7 +215,8 @@ fn change(
     client.ask_all(&[Request { code, ext: &ext }], |_, response| {
         response.success().map(drop)
     })?;
-    if let Some(topic) = survey.topics.as_ref().and_then(|t| t.witness.as_deref()) {
+    let witness = survey.topics.as_ref().and_then(|t| t.witness.as_deref());
+    if let Some(topic) = order.drain.and(witness) {
         check_drained(&mut client, topic, order.broker)?;
     }
     let state = match order.drain {

@@ -1,0 +1,118 @@
+//! Reads the settings, topics and offsets of a master or a slave.
+
+use std::collections::BTreeMap;
+use std::{fmt, io};
+
+use crate::server::commands::drain::broker::{
+    GET_ALL_CONSUMER_OFFSET, ask, consumer_offsets, members, unreadable,
+};
+use crate::server::remote::client::Client;
+use crate::wire::json::{self, Member, Value};
+
+const GET_ALL_TOPIC_CONFIG: i32 = 21;
+const GET_BROKER_CONFIG: i32 = 26;
+const GET_ALL_DELAY_OFFSET: i32 = 45;
+
+pub(super) struct Config {
+    /// `allAckInSyncStateSet`
+    pub(super) waits_for_slaves: bool,
+    /// As a master, the broker fails sends while its sync-state set is smaller.
+    pub(super) needed_replicas: usize,
+    pub(super) name_servers: Vec<String>,
+}
+
+pub(super) fn config(broker: &mut Client) -> io::Result<Config> {
+    // Unlike a properties file, these lines have no escapes.
+    let text = ask(broker, GET_BROKER_CONFIG)?;
+    let values: BTreeMap<_, _> = text.lines().filter_map(|l| l.split_once('=')).collect();
+    let value = |key| values.get(key).map_or("", |value| value.trim());
+    let count = |key| value(key).parse().unwrap_or(1_usize);
+    let waits_for_slaves = value("allAckInSyncStateSet").eq_ignore_ascii_case("true");
+    let servers = value("namesrvAddr").split_terminator(';');
+    Ok(Config {
+        waits_for_slaves,
+        needed_replicas: match waits_for_slaves {
+            true => count("minInSyncReplicas"),
+            false => count("minInSyncReplicas").max(count("inSyncReplicas")),
+        },
+        name_servers: servers.map(str::to_owned).collect(),
+    })
+}
+
+/// Whether each topic of the broker is ordered. Routes do not show that.
+pub(super) fn topics(broker: &mut Client) -> io::Result<BTreeMap<String, bool>> {
+    let body = ask(broker, GET_ALL_TOPIC_CONFIG)?;
+    let topics = table(
+        &body,
+        "topicConfigTable",
+        |Member { key, value, .. }| {
+            let kind = value
+                .field("attributes")
+                .and_then(|all| all.entry("message.type"));
+            let is_fifo = matches!(kind, Some(Value::String(kind)) if kind == "FIFO");
+            let has_order = value.field("order").map_or(Ok(None), json::boolean).ok()?;
+            Some((key.to_string(), is_fifo || has_order == Some(true)))
+        },
+    );
+    topics.ok_or_else(|| unreadable("its topics"))
+}
+
+/// The owner of an offset.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reader {
+    Consumer {
+        group: String,
+        topic: String,
+        queue: i32,
+    },
+    DelayLevel(String),
+}
+
+impl fmt::Display for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Consumer { group, topic, .. } => write!(f, "group {group} in {topic}"),
+            Self::DelayLevel(level) => write!(f, "delay level {level}"),
+        }
+    }
+}
+
+/// The offsets that a slave copies about every 12 seconds (`SlaveSynchronize`).
+pub(super) type Offsets = BTreeMap<Reader, i64>;
+
+pub(super) fn offsets(broker: &mut Client) -> io::Result<Offsets> {
+    let levels = table(
+        &ask(broker, GET_ALL_DELAY_OFFSET)?,
+        "offsetTable",
+        |level| {
+            let offset = json::int64(&level.value).ok()??;
+            Some((Reader::DelayLevel(level.key.to_string()), offset))
+        },
+    );
+    let mut offsets = levels.ok_or_else(|| unreadable("its delay offsets"))?;
+    let consumers = consumer_offsets(&ask(broker, GET_ALL_CONSUMER_OFFSET)?);
+    for read in consumers.ok_or_else(|| unreadable("its consumer offsets"))? {
+        for (queue, offset) in read.next {
+            let (group, topic) = (read.group.clone(), read.topic.clone());
+            offsets.insert(
+                Reader::Consumer {
+                    group,
+                    topic,
+                    queue,
+                },
+                offset,
+            );
+        }
+    }
+    Ok(offsets)
+}
+
+/// Converts each member of the object in the field `name`.
+fn table<K: Ord, V>(
+    body: &str,
+    name: &str,
+    convert: impl Fn(&Member<'_>) -> Option<(K, V)>,
+) -> Option<BTreeMap<K, V>> {
+    let body = json::parse(body).ok()?;
+    members(body.field(name)?)?.iter().map(convert).collect()
+}

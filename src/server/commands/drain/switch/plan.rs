@@ -1,0 +1,210 @@
+//! Chooses the new master, and finds the reasons to refuse. Every party is read here, so a wrong
+//! address, certificate or account shows before anything is drained.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Switch;
+use super::controllers::{Controllers, Group, Replica};
+use super::member::{self, Config};
+use crate::route::kv::drain::Drain;
+use crate::server::commands::drain::survey::Survey;
+use crate::server::commands::drain::{SHOWN, broker, old_clients, print, stranded, union};
+use crate::server::health::writable::fallback_warning;
+use crate::server::log::phrases;
+use crate::server::process::threads::on_each;
+use crate::wire::answers::ClusterInfo;
+use crate::wire::model::MASTER_ID;
+
+pub(super) struct Plan {
+    /// In the order of the servers.
+    pub(super) surveys: Vec<Survey>,
+    pub(super) cluster: String,
+    pub(super) master_epoch: i64,
+    pub(super) old: Replica,
+    pub(super) new: Replica,
+    /// The size of the sync-state set from which the new master accepts messages.
+    pub(super) needed_replicas: usize,
+    pub(super) warnings: Vec<String>,
+}
+
+/// A broker's state before the switch.
+struct Inspection {
+    replica: Replica,
+    config: Config,
+    /// Whether each topic is ordered.
+    topics: BTreeMap<String, bool>,
+    log_end: u64,
+}
+
+impl Plan {
+    /// Returns `None` if the wanted broker is the master already.
+    pub(super) fn make(
+        switch: &Switch<'_>,
+        controllers: &Controllers<'_>,
+    ) -> Result<Option<Self>, String> {
+        let name = switch.broker;
+        let surveys = survey(switch)?;
+        let reached: Vec<_> = surveys.iter().collect();
+        let cluster = cluster_of(name, &surveys)?;
+        let group = controllers.group()?;
+        let master = group
+            .master()
+            .ok_or_else(|| format!("{name} has no master; `namesrv controller status` says why"))?;
+        for (server, survey) in switch.servers.iter().zip(&surveys) {
+            if !has_master(&survey.cluster, name, master) {
+                return Err(format!(
+                    "the controller has {master} as the master of {name}, but {server} does not. \
+                     Try again when that broker has registered there"
+                ));
+            }
+        }
+        if switch.to == Some(master.id) {
+            print(&format!("{master} is already the master of {name}"));
+            if surveys.iter().any(|survey| survey.marks.contains_key(name)) {
+                print(&format!("warning: {name} is drained, and stays so"));
+            }
+            return Ok(None);
+        }
+        controllers.check_permission()?;
+        let (new, old) = (choose(switch, &group)?, inspect(switch, master)?);
+        if !old.config.waits_for_slaves && !switch.force && switch.timeout <= switch.quiet_time {
+            let reason = "the master has allAckInSyncStateSet=false, so --timeout must be longer \
+                          than --quiet-time";
+            return Err(reason.to_owned());
+        }
+        let mut warnings = risks(switch, &reached, &old);
+        if !warnings.is_empty() && !switch.force {
+            let risks = warnings.join("; ");
+            return Err(format!("{risks}. Add --force to switch anyway"));
+        }
+        warnings.extend(side_effects(switch, &old.config));
+        warnings.extend(fallback_warning(name, &old_clients(&reached)));
+        Ok(Some(Self {
+            surveys,
+            cluster,
+            master_epoch: group.master_epoch,
+            old: old.replica,
+            new: new.replica,
+            needed_replicas: new.config.needed_replicas,
+            warnings,
+        }))
+    }
+}
+
+pub(super) fn has_master(list: &ClusterInfo, name: &str, master: &Replica) -> bool {
+    let group = list.brokers.get(name);
+    group.and_then(|group| group.addrs.get(&MASTER_ID)) == Some(&master.addr)
+}
+
+/// Unlike a drain, a switch needs every server: the clients of a missing one would keep sending.
+fn survey(switch: &Switch<'_>) -> Result<Vec<Survey>, String> {
+    let order = switch.order(Some(Drain::ReadOnly));
+    let surveys = on_each(switch.servers, |server| {
+        Survey::read(order, server, switch.identity).map_err(|error| {
+            format!(
+                "{server} cannot be read: {error}. Every NameServer must take the drain; leave one \
+                 out only if it is down and stays down"
+            )
+        })
+    });
+    surveys.into_iter().collect()
+}
+
+fn cluster_of(name: &str, surveys: &[Survey]) -> Result<String, String> {
+    let groups = surveys.iter().flat_map(|survey| &survey.cluster.brokers);
+    let groups: BTreeMap<_, _> = groups.map(|(name, group)| (&**name, group)).collect();
+    let cluster = groups.get(name).map(|group| group.cluster.clone());
+    cluster.ok_or_else(|| {
+        let nearest = groups.keys().min_by_key(|n| strsim::osa_distance(n, name));
+        let hint = nearest.map(|nearest| format!("; the most similar brokerName is {nearest}"));
+        format!(
+            "no server knows a broker named {name}{}",
+            hint.unwrap_or_default()
+        )
+    })
+}
+
+/// The slave of `--to`, or else the one with the most messages, and then with the lowest id.
+fn choose(switch: &Switch<'_>, group: &Group) -> Result<Inspection, String> {
+    let is_wanted = |slave: &&Replica| switch.to.is_none_or(|id| id == slave.id);
+    let slaves = on_each(group.candidates().filter(is_wanted), |s| inspect(switch, s));
+    let merit = |slave: &Inspection| (slave.log_end, Reverse(slave.replica.id));
+    if let Some(best) = slaves
+        .into_iter()
+        .max_by_key(|s| s.as_ref().ok().map(merit))
+    {
+        return best;
+    }
+    let name = switch.broker;
+    Err(match (switch.to, group.members().find(is_wanted)) {
+        (None, _) => format!("{name} has no slave that is alive and in the sync-state set"),
+        (Some(_), Some(slave)) => format!("{slave} is down, or not in the sync-state set"),
+        (Some(id), None) => {
+            let members = phrases::list(group.members().take(SHOWN), group.members().count());
+            format!("{name} has no broker {id}; it has {members}")
+        }
+    })
+}
+
+fn inspect(switch: &Switch<'_>, replica: &Replica) -> Result<Inspection, String> {
+    let inspection = switch.ask(&replica.addr, |client| {
+        member::offsets(client)?;
+        Ok(Inspection {
+            replica: replica.clone(),
+            config: member::config(client)?,
+            topics: member::topics(client)?,
+            log_end: broker::status(client)?.log_end,
+        })
+    });
+    inspection.map_err(|error| {
+        format!(
+            "broker {} at {error}. This command must reach the brokers, with the same useTLS and \
+             the same admin account of namesrv.accounts as the NameServers",
+            replica.id
+        )
+    })
+}
+
+/// The reasons to refuse that `--force` turns into warnings.
+fn risks(switch: &Switch<'_>, surveys: &[&Survey], master: &Inspection) -> Vec<String> {
+    let state = "have no other writable group, so their sends fail during the switch";
+    let mut risks = stranded(switch.order(Some(Drain::ReadOnly)), surveys, state);
+    if surveys.iter().all(|survey| survey.topics.is_none()) {
+        let risk = "no server lists its topics (enableAllTopicList=false), so one might have no \
+                    other writable group";
+        risks.push(risk.to_owned());
+    }
+    let undrainable = union(surveys, |topics| &topics.undrainable);
+    let mut fixed: BTreeSet<_> = undrainable.iter().map(|(_, topic)| topic).collect();
+    fixed.extend(
+        master
+            .topics
+            .iter()
+            .filter_map(|(topic, is_ordered)| is_ordered.then_some(topic)),
+    );
+    if !fixed.is_empty() {
+        risks.push(format!(
+            "these topics are ordered or static, so their sends can fail or lose their order: {}",
+            phrases::list(fixed.iter().take(SHOWN), fixed.len())
+        ));
+    }
+    risks
+}
+
+fn side_effects(switch: &Switch<'_>, master: &Config) -> Vec<String> {
+    let mut effects = vec![
+        "keys move to other queues and back, so messages with one key can overtake each other"
+            .to_owned(),
+        "consumers may see duplicates".to_owned(),
+    ];
+    // One server can have several names, so only the counts are comparable.
+    if master.name_servers.len() > switch.servers.len() {
+        effects.push(format!(
+            "the master registers with more NameServers than you have named: {}. Clients of the \
+             others get no drain, and their sends can fail",
+            master.name_servers.join(";")
+        ));
+    }
+    effects
+}

@@ -1,0 +1,257 @@
+//! The steps of a switch, from the drain until the NameServers have the new master.
+
+use std::time::Instant;
+
+use super::Switch;
+use super::controllers::{Controllers, Election};
+use super::marks::Marks;
+use super::member::{self, Offsets};
+use super::pace::{Obstacle, Pace};
+use super::plan::{Plan, has_master};
+use crate::server::commands::drain::wait::seconds;
+use crate::server::commands::drain::{broker, print};
+use crate::server::process::threads::on_each;
+use crate::server::remote::client::read_info;
+
+/// The last poll and the sends before it need time too, so the wait is a tenth longer. With Java's
+/// defaults, that is the timeout of a send.
+const POLL_MARGIN_DIVISOR: u32 = 10;
+
+pub(super) enum Failure {
+    NotElected(String),
+    /// The result of the election is unknown.
+    Unknown(String),
+    Elected {
+        reason: String,
+        /// The servers that have not shown the new master.
+        outdated: Vec<String>,
+    },
+}
+
+pub(super) struct Steps<'a> {
+    pub(super) switch: &'a Switch<'a>,
+    pub(super) plan: &'a Plan,
+    pub(super) controllers: &'a Controllers<'a>,
+    pub(super) marks: &'a Marks<'a>,
+    pub(super) pace: Pace,
+}
+
+/// The master's state when all clients had the drain.
+struct Baseline {
+    offsets: Offsets,
+    waits_for_slaves: bool,
+    log_end: u64,
+    at: Instant,
+}
+
+impl Steps<'_> {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        self.prepare().map_err(Failure::NotElected)?;
+        self.elect()?;
+        let mut outdated = Vec::new();
+        let result = self.wait_for_routes(&mut outdated);
+        let result = result.and_then(|()| self.wait_for_replicas());
+        result.map_err(|reason| Failure::Elected { reason, outdated })
+    }
+
+    fn prepare(&self) -> Result<(), String> {
+        self.marks.set()?;
+        self.wait_for_clients()?;
+        self.wait_for_slave()?;
+        self.pace.check_signals()
+    }
+
+    /// An earlier drain may be only a moment old, so it does not shorten the wait.
+    fn wait_for_clients(&self) -> Result<(), String> {
+        let poll = self.switch.client_poll;
+        let time = poll.saturating_add(poll / POLL_MARGIN_DIVISOR);
+        print(&format!(
+            "waiting {} for clients to poll their routes",
+            seconds(time)
+        ));
+        self.pace
+            .wait(time.saturating_add(self.switch.timeout), |waited| {
+                self.check_plan()?;
+                require(waited >= time, || {
+                    "producers may still have the old routes".to_owned()
+                })
+            })
+    }
+
+    /// Checks that the drains and the roles are still as planned.
+    fn check_plan(&self) -> Result<(), Obstacle> {
+        self.marks.check()?;
+        let (group, new) = (self.controllers.group()?, &self.plan.new);
+        if group.master_epoch != self.plan.master_epoch {
+            let master = group
+                .master()
+                .map_or_else(|| "nobody".to_owned(), ToString::to_string);
+            let reason = format!("another election was held meanwhile, and {master} is the master");
+            return Err(Obstacle::Final(reason));
+        }
+        let is_candidate = group.candidates().any(|slave| slave.id == new.id);
+        require(is_candidate, || {
+            format!("{new} is down, or not in the sync-state set")
+        })
+    }
+
+    fn wait_for_slave(&self) -> Result<(), String> {
+        let Switch {
+            timeout,
+            quiet_time,
+            ..
+        } = *self.switch;
+        print(&format!(
+            "waiting until {} has all messages and offsets",
+            self.plan.new
+        ));
+        let mut baseline = None;
+        self.pace.wait(timeout, |_| {
+            self.check_plan()?;
+            let baseline = match &baseline {
+                Some(baseline) => baseline,
+                None => baseline.insert(self.read_baseline()?),
+            };
+            self.check_writes(baseline)?;
+            self.check_offsets(baseline)?;
+            require(!self.needs_quiet(baseline) || baseline.at.elapsed() >= quiet_time, || {
+                let time = seconds(quiet_time);
+                format!("the master has allAckInSyncStateSet=false, so it must store nothing for {time}")
+            })?;
+            self.check_topics()?;
+            self.check_messages()?;
+            // The requests above may have been slow, and the election follows at once.
+            self.check_plan()?;
+            if self.check_writes(baseline)? && !baseline.waits_for_slaves {
+                print("warning: writes go on without allAckInSyncStateSet=true, so the last ones can be lost");
+            }
+            Ok(())
+        })
+    }
+
+    fn read_baseline(&self) -> Result<Baseline, String> {
+        self.switch.ask(&self.plan.old.addr, |master| {
+            Ok(Baseline {
+                offsets: member::offsets(master)?,
+                waits_for_slaves: member::config(master)?.waits_for_slaves,
+                log_end: broker::status(master)?.log_end,
+                at: Instant::now(),
+            })
+        })
+    }
+
+    /// Nothing fences the old master. Unless it waits for its slaves, it acknowledges messages that
+    /// the new master never gets.
+    fn needs_quiet(&self, baseline: &Baseline) -> bool {
+        !baseline.waits_for_slaves && !self.switch.force
+    }
+
+    /// Returns whether writes go on. Waiting for a gap between them would not make the election safe.
+    fn check_writes(&self, baseline: &Baseline) -> Result<bool, Obstacle> {
+        let has_grown = self.log_end(&self.plan.old.addr)? != baseline.log_end;
+        if has_grown && self.needs_quiet(baseline) {
+            let reason = "writes go on in spite of the drain, and an election could lose the last \
+                          ones. They may be retries, delayed messages, transactions, or sends of \
+                          clients that poll less often than --client-poll. Set \
+                          allAckInSyncStateSet=true on the brokers, or add --force";
+            return Err(Obstacle::Final(reason.to_owned()));
+        }
+        Ok(has_grown)
+    }
+
+    fn log_end(&self, addr: &str) -> Result<u64, String> {
+        Ok(self.switch.ask(addr, broker::status)?.log_end)
+    }
+
+    /// The offsets of busy consumers are always ahead of their copies, so the baseline is the goal,
+    /// unless an offset was reset or deleted since.
+    fn check_offsets(&self, baseline: &Baseline) -> Result<(), Obstacle> {
+        let current = self.switch.ask(&self.plan.old.addr, member::offsets)?;
+        let copied = self.switch.ask(&self.plan.new.addr, member::offsets)?;
+        for (reader, offset) in &current {
+            let goal = baseline.offsets.get(reader).min(Some(offset));
+            require(copied.get(reader) >= goal, || {
+                format!("the slave lacks the offset of {reader}")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_topics(&self) -> Result<(), Obstacle> {
+        let wanted = self.switch.ask(&self.plan.old.addr, member::topics)?;
+        let copied = self.switch.ask(&self.plan.new.addr, member::topics)?;
+        wanted.keys().try_for_each(|topic| {
+            require(copied.contains_key(topic), || {
+                format!("the slave lacks the topic {topic}")
+            })
+        })
+    }
+
+    /// The master is read first, so a slave that keeps up passes while writes go on.
+    fn check_messages(&self) -> Result<(), Obstacle> {
+        let wanted = self.log_end(&self.plan.old.addr)?;
+        let missing = wanted.saturating_sub(self.log_end(&self.plan.new.addr)?);
+        require(missing == 0, || {
+            format!("the slave lacks {missing} bytes of messages")
+        })
+    }
+
+    fn elect(&self) -> Result<(), Failure> {
+        let new = &self.plan.new;
+        print(&format!("electing {new}"));
+        match self.controllers.elect(&self.plan.cluster, new.id) {
+            Election::Held => Ok(()),
+            Election::Refused(reason) => Err(Failure::NotElected(format!(
+                "the controller has refused: {reason}"
+            ))),
+            Election::Unknown(reason) => {
+                print(&format!("  the result is unknown: {reason}"));
+                let result = self.pace.wait(self.switch.timeout, |_| {
+                    let is_elected = self.controllers.group()?.master_broker_id == Some(new.id);
+                    require(is_elected, || {
+                        "the controller does not show the election".to_owned()
+                    })
+                });
+                result.map_err(Failure::Unknown)
+            }
+        }
+    }
+
+    /// A broker registers as master only after it has taken that role.
+    fn wait_for_routes(&self, outdated: &mut Vec<String>) -> Result<(), String> {
+        let (switch, new) = (self.switch, &self.plan.new);
+        print("waiting until every NameServer has the new master");
+        self.pace.wait(switch.timeout, |_| {
+            let problems = on_each(switch.servers, |server| {
+                let problem = match switch.ask(server, read_info) {
+                    Ok(list) if has_master(&list, switch.broker, new) => return None,
+                    Ok(_) => format!("{server} lacks the new master"),
+                    Err(error) => error,
+                };
+                Some((server.clone(), problem))
+            });
+            let (servers, problems): (_, Vec<_>) = problems.into_iter().flatten().unzip();
+            *outdated = servers;
+            require(problems.is_empty(), || problems.join("; "))
+        })
+    }
+
+    /// An election reduces the sync-state set to the new master.
+    fn wait_for_replicas(&self) -> Result<(), String> {
+        let needed = self.plan.needed_replicas;
+        if needed <= 1 {
+            return Ok(());
+        }
+        print("waiting until the new master has enough slaves to accept messages");
+        self.pace.wait(self.switch.timeout, |_| {
+            let size = self.controllers.group()?.in_sync_replicas.len();
+            require(size >= needed, || {
+                format!("the sync-state set has {size} of {needed} brokers")
+            })
+        })
+    }
+}
+
+fn require(is_met: bool, state: impl FnOnce() -> String) -> Result<(), Obstacle> {
+    is_met.then_some(()).ok_or_else(|| state().into())
+}

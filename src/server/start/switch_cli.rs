@@ -1,0 +1,83 @@
+//! The command line of `namesrv controller switch`.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+
+use super::cli::Cli;
+use crate::server::commands::drain::switch::Switch;
+use crate::server::commands::drain::wait::parse_time;
+use crate::server::remote::client::Identity;
+use crate::settings::Settings;
+use crate::settings::controller::Peer;
+
+#[derive(Debug, Args)]
+pub(super) struct SwitchOptions {
+    /// The brokerName of a master and its slaves
+    #[arg(value_name = "BROKER_NAME", value_parser = NonEmptyStringValueParser::new())]
+    broker: String,
+    /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
+    #[arg(value_name = "HOST:PORT")]
+    servers: Vec<String>,
+    /// The new master's id in mqadmin getSyncStateSet. By default the slave with the most messages
+    #[arg(long, value_name = "ID")]
+    to: Option<i64>,
+    /// The longest pollNameServerInterval of the clients
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "30s")]
+    client_poll: Duration,
+    /// Without allAckInSyncStateSet=true, the drained master must store nothing for this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "15s")]
+    quiet_time: Duration,
+    /// The limit of each wait after the client poll, such as 90s or 10m
+    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "60s")]
+    timeout: Duration,
+    /// Switch even if a topic has no other group or is ordered or static, or if writes go on that the
+    /// election can lose
+    #[arg(long)]
+    force: bool,
+}
+
+impl SwitchOptions {
+    pub(super) fn run(
+        &self,
+        options: &Cli,
+        settings: &Settings,
+        controllers: &[Peer],
+        identity: &Identity,
+    ) -> Result<i32, String> {
+        let servers = options.servers(&self.servers, settings)?;
+        if servers.is_empty() {
+            return Err(
+                "name all NameServers with -n, as host:port, or set NAMESRV_ADDR".to_owned(),
+            );
+        }
+        let switch = Switch {
+            broker: &self.broker,
+            to: self.to,
+            force: self.force,
+            client_poll: self.client_poll,
+            quiet_time: self.quiet_time,
+            timeout: self.timeout,
+            servers: &servers,
+            controllers,
+            identity,
+            settings_args: &settings_args(options),
+        };
+        Ok(switch.run())
+    }
+}
+
+/// The options `-c` and `-D`, fit to be printed.
+fn settings_args(options: &Cli) -> Vec<String> {
+    let file = options
+        .config_file
+        .iter()
+        .flat_map(|file| ["-c".to_owned(), file.clone()]);
+    let defines = options.defines.iter().map(|(key, value)| {
+        let name = key.to_lowercase();
+        let is_secret = name.contains("password") || name.contains("secret");
+        format!("-D{key}={}", if is_secret { "..." } else { value })
+    });
+    file.chain(defines).collect()
+}
