@@ -48,7 +48,7 @@ enum ControllerCommand {
     Status,
 
     /// Make a slave the master, while a drain keeps producers away. Exits with 1 if it elects nobody,
-    /// with 2 if it cannot confirm the switch, and with 3 if it leaves a drain behind
+    /// with 3 if it leaves a drain behind, and with 4 if it cannot confirm the switch
     Switch(SwitchOptions),
 
     /// Stop all controllers, and have each write its state as a store for Java's controller. Exits

@@ -5,7 +5,9 @@ use super::pace::Obstacle;
 use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::survey::{Survey, read_marks};
 use crate::server::commands::drain::{change, print};
+use crate::server::commands::why::printable;
 use crate::server::process::threads::on_each;
+use crate::server::say;
 
 pub(super) struct Marks<'a> {
     switch: &'a Switch<'a>,
@@ -34,9 +36,10 @@ impl<'a> Marks<'a> {
             broker, identity, ..
         } = *self.switch;
         let undrain = self.undrain_command(self.own.iter().map(|(server, _)| *server));
-        print(&format!(
+        // Unlike `print`, this keeps the command's backslashes.
+        say(&printable(&format!(
             "draining {broker}. If this process is killed, run: {undrain}"
-        ));
+        )));
         let order = self.switch.order(Some(Drain::ReadOnly));
         let results = on_each(&self.own, |(server, survey)| {
             let result = change(order, server, survey, identity).map(drop);

@@ -12,6 +12,7 @@ use crate::wire::json::{self, Member, Value};
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
 const GET_BROKER_CONFIG: i32 = 26;
 const GET_ALL_DELAY_OFFSET: i32 = 45;
+const GET_BROKER_EPOCH_CACHE: i32 = 1007;
 
 pub(super) struct Config {
     /// `allAckInSyncStateSet`
@@ -37,6 +38,15 @@ pub(super) fn config(broker: &mut Client) -> io::Result<Config> {
         },
         name_servers: servers.map(str::to_owned).collect(),
     })
+}
+
+/// The end of the commit log. The broker's status has it too, but scans the whole timer wheel for
+/// each request (`TimerWheel.getAllNum`).
+pub(super) fn log_end(broker: &mut Client) -> io::Result<u64> {
+    let body = ask(broker, GET_BROKER_EPOCH_CACHE)?;
+    let body: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
+    let end = body["maxOffset"].as_u64();
+    end.ok_or_else(|| unreadable("the end of its log"))
 }
 
 /// Whether each topic of the broker is ordered. Routes do not show that.

@@ -20,7 +20,7 @@ use self::plan::Plan;
 use self::steps::{Failure, Steps};
 use super::{Order, RESPONSE_LIMIT, print};
 use crate::route::kv::drain::Drain;
-use crate::server::commands::diff::printable;
+use crate::server::commands::why::printable;
 use crate::server::complain;
 use crate::server::remote::client::{Client, Identity};
 use crate::settings::controller::Peer;
@@ -28,7 +28,8 @@ use crate::settings::controller::Peer;
 /// Exit status: the command has elected nobody, and has left no drain.
 const NOT_SWITCHED: i32 = 1;
 /// Exit status: the election was or may have been held, but a step failed. No drain is left.
-const UNCONFIRMED: i32 = 2;
+/// A wrong command line has 2.
+const UNCONFIRMED: i32 = 4;
 /// Exit status: a drain of this command is or may be left.
 const DRAIN_LEFT: i32 = 3;
 

@@ -9,7 +9,7 @@ use super::controllers::{Controllers, Group, Replica};
 use super::member::{self, Config};
 use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::survey::Survey;
-use crate::server::commands::drain::{SHOWN, broker, old_clients, print, stranded, union};
+use crate::server::commands::drain::{SHOWN, old_clients, print, stranded, union};
 use crate::server::health::writable::fallback_warning;
 use crate::server::log::phrases;
 use crate::server::process::threads::on_each;
@@ -154,7 +154,7 @@ fn inspect(switch: &Switch<'_>, replica: &Replica) -> Result<Inspection, String>
             replica: replica.clone(),
             config: member::config(client)?,
             topics: member::topics(client)?,
-            log_end: broker::status(client)?.log_end,
+            log_end: member::log_end(client)?,
         })
     });
     inspection.map_err(|error| {

@@ -8,8 +8,8 @@ use super::marks::Marks;
 use super::member::{self, Offsets};
 use super::pace::{Obstacle, Pace};
 use super::plan::{Plan, has_master};
+use crate::server::commands::drain::print;
 use crate::server::commands::drain::wait::seconds;
-use crate::server::commands::drain::{broker, print};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::read_info;
 
@@ -134,7 +134,7 @@ impl Steps<'_> {
             Ok(Baseline {
                 offsets: member::offsets(master)?,
                 waits_for_slaves: member::config(master)?.waits_for_slaves,
-                log_end: broker::status(master)?.log_end,
+                log_end: member::log_end(master)?,
                 at: Instant::now(),
             })
         })
@@ -160,7 +160,7 @@ impl Steps<'_> {
     }
 
     fn log_end(&self, addr: &str) -> Result<u64, String> {
-        Ok(self.switch.ask(addr, broker::status)?.log_end)
+        self.switch.ask(addr, member::log_end)
     }
 
     /// The offsets of busy consumers are always ahead of their copies, so the baseline is the goal,
