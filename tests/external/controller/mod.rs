@@ -4,6 +4,7 @@
 //! controller and ours while it runs. The tests cover
 //! - failovers under kills and freezes (`failover.rs`);
 //! - the switch from Java and back, with its usual mistakes (`switch.rs`);
+//! - planned switches of a master under all kinds of sends (`planned`);
 //! - stores that one program writes and the other reads (`store.rs`);
 //! - the commands of mqadmin, and a controller without a NameServer (`admin.rs`).
 //!
@@ -20,6 +21,7 @@ mod brokers;
 mod differential;
 mod failover;
 mod nodes;
+mod planned;
 mod store;
 mod switch;
 

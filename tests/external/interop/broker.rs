@@ -140,14 +140,21 @@ impl Broker {
     /// Gives a broker that has never run a topic with 4 queues. A slave would otherwise wait up to a
     /// minute for its master's topics.
     pub(crate) fn store_topic(&self, topic: &str) {
+        self.store_topics(&[topic]);
+    }
+
+    pub(crate) fn store_topics(&self, topics: &[&str]) {
         let folder = self.home.join("store/config");
         fs::create_dir_all(&folder).unwrap();
-        let config = serde_json::json!({
-            "topicName": topic, "readQueueNums": 4, "writeQueueNums": 4, "perm": 6,
+        let configs = topics.iter().map(|topic| {
+            let config = serde_json::json!({
+                "topicName": topic, "readQueueNums": 4, "writeQueueNums": 4, "perm": 6,
+            });
+            ((*topic).to_owned(), config)
         });
         let topics = serde_json::json!({
             "dataVersion": {"counter": 1, "timestamp": 1},
-            "topicConfigTable": {topic: config},
+            "topicConfigTable": serde_json::Map::from_iter(configs),
         });
         fs::write(folder.join("topics.json"), topics.to_string()).unwrap();
     }

@@ -31,8 +31,19 @@ struct Answer {
 
 impl Shell {
     pub(crate) fn start(peers: &Peers, name: &str, home: &Path, flags: &[&str]) -> Self {
+        Self::start_program(peers, "Shell", name, home, flags)
+    }
+
+    /// Starts another class or source file that takes commands in the same way.
+    pub(crate) fn start_program(
+        peers: &Peers,
+        main: &str,
+        name: &str,
+        home: &Path,
+        flags: &[&str],
+    ) -> Self {
         peers.make_home(home);
-        let command = peers.java("Shell", HEAP_MIB, home, flags);
+        let command = peers.java(main, HEAP_MIB, home, flags);
         let log = home.join("stderr.log");
         let (mut process, stdin, stdout) = Process::start_piped(name, command, &log);
         process.also_log(program_log(home));

@@ -7,6 +7,7 @@ mod forming;
 mod limits;
 mod memory;
 mod observe;
+mod planned;
 mod port;
 mod protection;
 mod rollout;

@@ -1,0 +1,199 @@
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.producer.LocalTransactionState;
+import org.apache.rocketmq.client.producer.SendCallback;
+import org.apache.rocketmq.client.producer.SendResult;
+import org.apache.rocketmq.client.producer.SendStatus;
+import org.apache.rocketmq.client.producer.TransactionListener;
+import org.apache.rocketmq.client.producer.TransactionMQProducer;
+import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageExt;
+
+/**
+ * A producer and a consumer with default timers. It takes commands as Shell.java does.
+ *
+ * <pre>
+ *   connect NS TOPIC  starts both clients
+ *   send KIND...      sends five messages of each kind a second, until "stop"
+ *   stored BROKER     the number of sends that this group has acknowledged
+ *   stop              ends the sends
+ *   failed            a line for each failed send
+ *   missing           the other messages that were not consumed yet
+ *   counts            a line of statistics
+ * </pre>
+ */
+public final class Traffic implements TransactionListener {
+    private static final int ONE_MINUTE_LEVEL = 5;
+
+    private final Set<String> sent = ConcurrentHashMap.newKeySet();
+    private final Set<String> consumed = ConcurrentHashMap.newKeySet();
+    private final Map<String, String> failed = new ConcurrentHashMap<>();
+    private final Map<String, Integer> stored = new ConcurrentHashMap<>();
+    private final AtomicInteger duplicates = new AtomicInteger();
+    private final List<Thread> senders = new ArrayList<>();
+    private volatile boolean isStopped;
+    private TransactionMQProducer producer;
+    private String topic;
+
+    public static void main(String[] args) {
+        PrintStream answers = System.out;
+        System.setOut(System.err);
+        Traffic traffic = new Traffic();
+        try (BufferedReader commands = new BufferedReader(new InputStreamReader(System.in))) {
+            for (String line; (line = commands.readLine()) != null; ) {
+                List<String> lines = traffic.run(line.split(" "));
+                answers.println("ok " + lines.size());
+                lines.forEach(answers::println);
+            }
+        } catch (Exception failure) {
+            failure.printStackTrace();
+        }
+        System.exit(0);
+    }
+
+    private List<String> run(String[] words) throws Exception {
+        List<String> lines = new ArrayList<>();
+        switch (words[0]) {
+            case "connect" -> connect(words[1], words[2]);
+            case "send" -> List.of(words).subList(1, words.length).forEach(this::startSender);
+            case "stored" -> lines.add(stored.getOrDefault(words[1], 0).toString());
+            case "stop" -> {
+                isStopped = true;
+                for (Thread sender : senders) {
+                    sender.join();
+                }
+            }
+            case "failed" -> failed.forEach((body, reason) -> lines.add(body + ": " + reason));
+            case "missing" -> sent.stream()
+                .filter(body -> !consumed.contains(body) && !failed.containsKey(body))
+                .forEach(lines::add);
+            case "counts" -> lines.add(topic + ": " + sent.size() + " sent, " + failed.size()
+                + " failed, " + consumed.size() + " consumed, " + duplicates + " duplicates");
+            default -> throw new IllegalArgumentException(words[0]);
+        }
+        return lines;
+    }
+
+    private void connect(String servers, String name) throws Exception {
+        topic = name;
+        producer = new TransactionMQProducer("producers-" + topic);
+        producer.setNamesrvAddr(servers);
+        producer.setTransactionListener(this);
+        producer.start();
+        // The first sends load classes in all JVMs, which can exceed the default timeout.
+        for (var queue : producer.fetchPublishMessageQueues(topic)) {
+            producer.send(message("first " + sent.size()), queue, 60_000);
+        }
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("consumers-" + topic);
+        consumer.setNamesrvAddr(servers);
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        consumer.subscribe(topic, "*");
+        consumer.registerMessageListener(
+            (MessageListenerConcurrently) (messages, context) -> consume(messages.get(0)));
+        consumer.start();
+    }
+
+    private ConsumeConcurrentlyStatus consume(MessageExt message) {
+        String body = new String(message.getBody());
+        if (body.startsWith("retried") && message.getReconsumeTimes() < 3) {
+            // The retries come after 10, 30 and 60 seconds, so they outlast the drain.
+            return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+        }
+        if (!consumed.add(body)) {
+            duplicates.incrementAndGet();
+        }
+        return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+    }
+
+    private Message message(String body) {
+        sent.add(body);
+        return new Message(topic, body.getBytes());
+    }
+
+    private void startSender(String kind) {
+        Thread sender = new Thread(() -> {
+            for (int number = 0; !isStopped; number++) {
+                String body = kind + " " + number;
+                try {
+                    Thread.sleep(200);
+                    send(kind, number, message(body), new Outcome(body));
+                } catch (Exception failure) {
+                    new Outcome(body).onException(failure);
+                }
+            }
+        });
+        senders.add(sender);
+        sender.start();
+    }
+
+    private void send(String kind, int number, Message message, Outcome outcome) throws Exception {
+        switch (kind) {
+            case "sync", "retried" -> outcome.onSuccess(producer.send(message));
+            case "async" -> producer.send(message, outcome);
+            case "keyed" ->
+                outcome.onSuccess(producer.send(message, new SelectMessageQueueByHash(), number));
+            case "oneway" -> producer.sendOneway(message);
+            case "delayed" -> {
+                message.setDelayTimeLevel(ONE_MINUTE_LEVEL);
+                outcome.onSuccess(producer.send(message));
+            }
+            case "timed" -> {
+                // Clients of 4.9 have no setter for this property.
+                message.getProperties().put("TIMER_DELAY_SEC", "60");
+                outcome.onSuccess(producer.send(message));
+            }
+            case "transaction" ->
+                outcome.onSuccess(producer.sendMessageInTransaction(message, number));
+            default -> throw new IllegalArgumentException(kind);
+        }
+    }
+
+    /** Every other transaction stays open until a broker checks it, 40 seconds later or more. */
+    @Override
+    public LocalTransactionState executeLocalTransaction(Message message, Object number) {
+        return commitIf((int) number % 2 == 0);
+    }
+
+    @Override
+    public LocalTransactionState checkLocalTransaction(MessageExt message) {
+        return commitIf(System.currentTimeMillis() - message.getBornTimestamp() > 40_000);
+    }
+
+    private static LocalTransactionState commitIf(boolean isDue) {
+        return isDue ? LocalTransactionState.COMMIT_MESSAGE : LocalTransactionState.UNKNOW;
+    }
+
+    private final class Outcome implements SendCallback {
+        private final String body;
+
+        Outcome(String body) {
+            this.body = body;
+        }
+
+        @Override
+        public void onSuccess(SendResult result) {
+            if (result.getSendStatus() == SendStatus.SEND_OK) {
+                stored.merge(result.getMessageQueue().getBrokerName(), 1, Integer::sum);
+            } else {
+                onException(new IllegalStateException(result.getSendStatus().toString()));
+            }
+        }
+
+        @Override
+        public void onException(Throwable failure) {
+            failed.put(body, java.time.LocalTime.now() + " " + failure.toString().split("\n")[0]);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! NameServers with controllers, `broker-a` with a master and a slave, and `broker-b`.
+
+use std::path::Path;
+use std::thread;
+use std::time::Instant;
+
+use namesrv::wire::answers::RouteData;
+use namesrv::wire::codes::response::QUERY_NOT_FOUND;
+
+use crate::controller::nodes::{GroupState, Nodes, wait_slowly};
+use crate::interop::broker::Broker;
+use crate::interop::peers::Peers;
+use testkit::harness::Ended;
+use testkit::peer::Peer;
+use testkit::ports::free_ports;
+use testkit::process::say;
+use testkit::requests::{get_kv, route};
+
+pub(super) const GROUP: &str = "broker-a";
+/// For the clients of 4.9.4 and 5.3.3.
+pub(super) const TOPICS: [&str; 2] = ["v4", "v5"];
+
+pub(super) struct Cluster {
+    pub(super) nodes: Nodes,
+    pub(super) servers: String,
+    _brokers: [Broker; 3],
+}
+
+impl Cluster {
+    /// Starts the brokers beside running nodes. Their timers for replication are the defaults.
+    pub(super) fn start(peers: &Peers, directory: &Path, nodes: Nodes, settings: &[&str]) -> Self {
+        let servers = nodes.list(|node| node.name_server);
+        let controllers = nodes.list(|node| node.controller);
+        let mut brokers = [GROUP, GROUP, "broker-b"].map(|name| {
+            let [port] = free_ports();
+            let home = directory.join(format!("{name}-{port}"));
+            let mut broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
+            name.clone_into(&mut broker.name);
+            broker.configure(&[
+                &format!("brokerName={name}\nnamesrvAddr={servers}\ncontrollerAddr={controllers}"),
+                "messageIndexEnable=false\nreviveQueueNum=1",
+            ]);
+            if name == GROUP {
+                broker.configure(&["enableControllerMode=true\nbrokerId=-1\nbrokerRole=SLAVE"]);
+            }
+            broker.configure(settings);
+            broker.store_topics(&TOPICS);
+            broker
+        });
+        thread::scope(|scope| {
+            for broker in &mut brokers {
+                scope.spawn(|| broker.start(peers));
+            }
+        });
+        let cluster = Self {
+            nodes,
+            servers,
+            _brokers: brokers,
+        };
+        cluster.wait_for_sync();
+        cluster.wait_for_routes();
+        cluster
+    }
+
+    fn wait_for_routes(&self) {
+        for node in &self.nodes.all {
+            wait_slowly("both masters are registered", || {
+                let body = Peer::connect(node.name_server)
+                    .ask(&route(TOPICS[0]))
+                    .body?;
+                let route = RouteData::parse(str::from_utf8(&body).unwrap()).unwrap();
+                (route.queues.len() == 2).then_some(())
+            });
+        }
+    }
+
+    pub(super) fn wait_for_sync(&self) -> GroupState {
+        wait_slowly("both brokers are in sync", || {
+            let state = self.nodes.states(&[GROUP])?.remove(GROUP);
+            state.filter(|state| state.in_sync.len() == 2)
+        })
+    }
+
+    /// Runs the command. The master must change only if it succeeds, and no drain may be left.
+    pub(super) fn switch(&self, options: &str) -> Ended {
+        let (before, began) = (self.wait_for_sync(), Instant::now());
+        let line = format!("switch {GROUP} -n {} {options}", self.servers);
+        let ended = self.nodes.run(line.trim_end());
+        let Ended {
+            code,
+            stdout,
+            stderr,
+        } = &ended;
+        say(&format!(
+            "{stdout}{stderr}   exit code {code:?} after {:.0?}",
+            began.elapsed()
+        ));
+        assert_eq!(
+            self.wait_for_sync().master != before.master,
+            *code == Some(0)
+        );
+        for node in &self.nodes.all {
+            let mark = Peer::connect(node.name_server).ask(&get_kv("NAMESRV_DRAIN", GROUP));
+            assert_eq!(mark.code, QUERY_NOT_FOUND);
+        }
+        ended
+    }
+}

@@ -1,0 +1,166 @@
+//! `namesrv controller switch`. This file has the switches that succeed.
+
+mod failures;
+mod refusals;
+mod scene;
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use self::scene::{ELECTED, MARKS, Mock, Scene};
+use super::{ask_all, get_group};
+use testkit::harness::{PATIENCE, wait_until};
+use testkit::ports::refusing_address;
+use testkit::requests::put_kv;
+
+#[test]
+fn switch_waits_for_the_slave_and_then_for_every_name_server() {
+    let scene = Scene::new();
+    scene.master.state().topics["new"] = json!({});
+    scene.master.state().consumer_offset = 31;
+    scene.master.state().delay_offset = 6;
+    scene.master.state().log_end = 1200;
+    let mut run = scene.start("ba --to 2");
+    run.wait_for("lacks the offset of group billing in t");
+    // Consumers go on, but the goal stays.
+    scene.master.state().consumer_offset = 50;
+    scene.slave.state().consumer_offset = 31;
+    run.wait_for("lacks the offset of delay level 3");
+    scene.slave.state().delay_offset = 6;
+    run.wait_for("lacks the topic new");
+    scene.slave.state().topics["new"] = json!({});
+    run.wait_for("lacks 200 bytes");
+    scene.assert_state(1, ["readonly"; 2]);
+    scene.slave.state().log_end = 1200;
+    run.wait_for(ELECTED);
+    scene.promote_at(&scene.node.server);
+    run.wait_for(&format!(
+        "\n  {} lacks the new master",
+        scene.second.address
+    ));
+    scene.assert_state(2, ["readonly"; 2]);
+    scene.promote_at(&scene.second);
+    run.ends(
+        0,
+        &[
+            "warning: keys move",
+            "warning: consumers may see duplicates",
+        ],
+    );
+    scene.assert_state(2, ["", ""]);
+
+    scene.start("ba --to 2").ends(0, &["is already the master"]);
+    assert_eq!(scene.node.master_of("ba"), (Some(2), 2));
+}
+
+#[test]
+fn offset_that_was_reset_is_not_awaited() {
+    let scene = Scene::new();
+    scene.master.state().consumer_offset = 40;
+    let mut run = scene.start("ba");
+    run.wait_for("lacks the offset");
+    scene.master.state().consumer_offset = 30;
+    scene.promote(&mut run);
+    run.ends(0, &[]);
+}
+
+#[test]
+fn switch_without_all_ack_takes_a_client_poll_and_the_quiet_time() {
+    let scene = Scene::new();
+    scene.master.state().config = "allAckInSyncStateSet=false";
+    let began = Instant::now();
+    scene.assert_switches("ba --client-poll 200ms --quiet-time 200ms", &[]);
+    assert!(began.elapsed() >= Duration::from_millis(420));
+}
+
+#[test]
+fn writes_may_go_on_with_all_ack() {
+    let scene = Scene::new();
+    scene.master.state().growth = 1;
+    scene.slave.state().growth = 1000;
+    scene.assert_switches("ba", &[]);
+}
+
+#[test]
+fn default_is_the_slave_with_the_most_messages() {
+    let (scene, third) = (Scene::new(), Mock::new(3));
+    let mut peer = scene.node.connect();
+    let set = scene.master.member.change_set(1, &[1, 2, 3], 2);
+    ask_all(
+        &mut peer,
+        &[third.member.claim_id(), third.member.heartbeat(1), set],
+    );
+    scene.start("ba --client-poll 1m").wait_for("to broker 2");
+    scene.slave.state().log_end = 999;
+    scene
+        .start("ba --client-poll 1m --to 2")
+        .wait_for("to broker 2");
+    scene.start("ba").wait_for(ELECTED);
+    assert_eq!(scene.node.master_of("ba"), (Some(3), 2));
+}
+
+#[test]
+fn earlier_drain_stays() {
+    for mark in ["readonly", "hide"] {
+        let scene = Scene::new();
+        scene.second.connect().ask(&put_kv(MARKS, "ba", mark));
+        let mut run = scene.start("ba");
+        scene.promote(&mut run);
+        run.ends(0, &["the earlier drain of ba was not touched"]);
+        scene.assert_state(2, ["", mark]);
+    }
+}
+
+#[test]
+fn drain_lasts_until_the_new_master_has_enough_slaves() {
+    let scene = Scene::new();
+    scene.slave.state().config = "allAckInSyncStateSet=true\nminInSyncReplicas=2\n";
+    let mut run = scene.start("ba");
+    scene.promote(&mut run);
+    run.wait_for("has 1 of 2 brokers");
+    scene.assert_state(2, ["readonly"; 2]);
+    ask_all(
+        &mut scene.node.connect(),
+        &[scene.slave.member.change_set(2, &[1, 2], 3)],
+    );
+    run.ends(0, &[]);
+}
+
+#[test]
+fn controller_that_is_down_is_skipped_and_an_unnamed_server_gets_a_warning() {
+    let scene = Scene::new();
+    scene.master.state().config = "allAckInSyncStateSet=true\nnamesrvAddr=a:1;b:1;c\x1b:1\n";
+    let (down, up) = (refusing_address(), scene.node.address);
+    let mut run = scene.start(&format!("ba -DcontrollerDLegerPeers=n1-{down};n0-{up}"));
+    scene.promote(&mut run);
+    let text = run.ends(0, &["more NameServers than you have named: a:1;b:1;c"]);
+    assert!(!text.contains('\x1b'), "{text}");
+}
+
+#[test]
+fn switch_under_nohup_outlasts_its_terminal() {
+    let scene = Scene::new();
+    scene.slave.state().log_end = 900;
+    let mut run = scene.start_after("trap '' HUP", "ba");
+    run.wait_for("lacks 100 bytes");
+    run.signal("HUP");
+    scene.slave.state().log_end = 1000;
+    scene.promote(&mut run);
+    run.ends(0, &[]);
+}
+
+#[test]
+fn every_request_is_signed() {
+    let scene = Scene::new();
+    let (server, file) = (&scene.node.server, "namesrv.properties");
+    fs::write(server.home.path("accounts"), "ops secret admin\n").unwrap();
+    let more = "namesrv.accounts=accounts\nnamesrv.requireSignature=all\n";
+    fs::write(server.home.path(file), server.home.read(file) + more).unwrap();
+    server.signal("HUP");
+    wait_until("the reload", PATIENCE, || {
+        scene.node.ask(&get_group("ba")).code != 0
+    });
+    scene.start("ba --timeout 1s").wait_for(ELECTED);
+}

@@ -1,0 +1,114 @@
+//! The reasons for which a switch does not begin.
+
+use serde_json::json;
+
+use super::scene::Scene;
+use crate::controller::ask_all;
+use testkit::ports::refusing_address;
+use testkit::request::{MappingSpec, RegisterSpec};
+use testkit::requests::put_kv;
+
+#[test]
+fn wrong_arguments_change_nothing() {
+    let scene = Scene::new();
+    scene.assert_refuses("bax", "the most similar brokerName is ba");
+    scene.assert_refuses("bb", "enableControllerMode=true");
+    scene.assert_refuses("ba --to 0", "has no broker 0; it has broker 1 (");
+    scene.master.state().config = "allAckInSyncStateSet=false";
+    scene.assert_refuses("ba", "--timeout must be longer than --quiet-time");
+    let ended = scene.node.command(&["switch", "ba"]);
+    assert_eq!(ended.code, Some(255));
+    assert!(ended.stderr.contains("name all NameServers"), "{ended:?}");
+    scene.start("ba --to two").ends(2, &["--to"]);
+}
+
+#[test]
+fn slave_outside_the_set_is_refused_even_by_force() {
+    let scene = Scene::with(&[("enableElectUncleanMaster", "true")], &[]);
+    ask_all(
+        &mut scene.node.connect(),
+        &[scene.master.member.change_set(1, &[1], 2)],
+    );
+    scene.assert_refuses("ba --force", "has no slave that is alive and in");
+    scene.assert_refuses("ba --force --to 2", "not in the sync-state set");
+}
+
+#[test]
+fn topic_without_another_group_needs_force() {
+    let scene = Scene::new();
+    let spec = RegisterSpec::new(&["t", "lonely", "%RETRY%g"], 2);
+    scene.register(&scene.second, &scene.master.member, spec);
+    scene.assert_refuses("ba", "fail during the switch: lonely. Add --force");
+    scene.assert_switches("ba --force", &["warning: these topics have no other"]);
+}
+
+#[test]
+fn ordered_and_static_topics_need_force() {
+    let scene = Scene::with(&[], &[("orderMessageEnable", "true")]);
+    scene
+        .second
+        .connect()
+        .ask(&put_kv("ORDER_TOPIC_CONFIG", "t", "bb:8;ba:8"));
+    let mut spec = RegisterSpec::new(&["t", "static"], 2);
+    let mapping = MappingSpec {
+        topic: "static".to_owned(),
+        bname: "ba".to_owned(),
+        total_queues: 1,
+        epoch: 1,
+        ids: vec![(0, 0)],
+    };
+    spec.mappings.push(("static".to_owned(), mapping));
+    scene.register(&scene.second, &scene.master.member, spec);
+    for broker in [&scene.master, &scene.slave] {
+        broker.state().topics = json!({
+            "fifo": {"attributes": {"message.type": "FIFO"}},
+            "flag": {"order": true},
+            "plain": {"order": false, "attributes": {"message.type": "NORMAL"}},
+        });
+    }
+    scene.assert_refuses("ba", "order: fifo, flag, static, t. Add --force");
+    scene.assert_switches("ba --force", &["warning: these topics are ordered"]);
+}
+
+#[test]
+fn unlisted_topics_need_force() {
+    let settings = [("enableAllTopicList", "false")];
+    let scene = Scene::with(&settings, &settings);
+    scene.assert_refuses("ba", "enableAllTopicList=false");
+    scene.assert_switches("ba --force", &[]);
+}
+
+#[test]
+fn every_party_must_respond_even_with_force() {
+    let (scene, down) = (Scene::new(), refusing_address());
+    scene.assert_refuses(
+        &format!("ba {down} --force"),
+        &format!("{down} cannot be read"),
+    );
+    let args = format!("ba --force -DcontrollerDLegerPeers=n0-{down}");
+    scene.assert_refuses(&args, "no controller responds as the leader");
+    for broker in [&scene.master, &scene.slave] {
+        broker.state().code = 16;
+        let reason = format!(
+            "{} cannot be read: requests must be signed",
+            broker.member.address
+        );
+        scene.assert_refuses("ba --force", &reason);
+        broker.state().code = 0;
+    }
+    scene.master.state().topics = json!([]);
+    scene.assert_refuses("ba --force", "its topics has an unknown form");
+}
+
+#[test]
+fn name_servers_must_have_the_controllers_master() {
+    let scene = Scene::new();
+    scene.promote_at(&scene.second);
+    scene.assert_refuses("ba", &format!("but {} does not", scene.second.address));
+}
+
+#[test]
+fn permission_to_elect_is_checked_first() {
+    let scene = Scene::with(&[("namesrv.adminAllow", "127.0.0.3")], &[]);
+    scene.assert_refuses("ba", "only an administrator may elect");
+}

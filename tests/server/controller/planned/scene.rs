@@ -1,0 +1,275 @@
+//! Two real NameServers, one with a controller, and a master and a slave whose state the test sets.
+
+use std::io::{BufRead, BufReader, Read};
+use std::net::{SocketAddr, TcpListener};
+use std::process::{Child, ChildStdout, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+
+use serde_json::{Value, json};
+
+use crate::controller::{Member, Node, field, form_pair};
+use testkit::harness::Server;
+use testkit::peer::Peer;
+use testkit::ports::refusing_address;
+use testkit::process::send_signal;
+use testkit::request::{Body, RegisterSpec};
+use testkit::requests::{Broker, get_kv};
+
+pub(super) const MARKS: &str = "NAMESRV_DRAIN";
+pub(super) const ELECTED: &str = "waiting until every NameServer";
+
+pub(super) struct State {
+    pub(super) config: &'static str,
+    pub(super) log_end: u64,
+    /// The log grows by this much whenever it is read.
+    pub(super) growth: u64,
+    pub(super) consumer_offset: u64,
+    pub(super) delay_offset: u64,
+    pub(super) topics: Value,
+    /// The code of every response.
+    pub(super) code: i32,
+}
+
+impl State {
+    fn respond(&mut self, request: &Value) -> Vec<u8> {
+        let body = match request["code"].as_i64().unwrap() {
+            21 => json!({"topicConfigTable": self.topics}).to_string(),
+            26 => self.config.to_owned(),
+            1007 => {
+                self.log_end += self.growth;
+                json!({"maxOffset": self.log_end}).to_string()
+            }
+            43 => format!(
+                r#"{{"offsetTable":{{"t@billing":{{0:{}}}}}}}"#,
+                self.consumer_offset
+            ),
+            45 => format!(r#"{{"offsetTable":{{3:{}}}}}"#, self.delay_offset),
+            _ => String::new(),
+        };
+        response(request, self.code, &body)
+    }
+}
+
+pub(super) fn response(request: &Value, code: i32, body: &str) -> Vec<u8> {
+    let header = json!({"code": code, "flag": 1, "opaque": request["opaque"]}).to_string();
+    let lengths = [4 + header.len() + body.len(), header.len()];
+    let lengths = lengths.map(|length| (length as u32).to_be_bytes()).concat();
+    [&lengths, header.as_bytes(), body.as_bytes()].concat()
+}
+
+/// `respond` gets the header and the frame of each request. `None` closes the connection.
+pub(super) fn listen(
+    respond: impl Fn(&Value, &[u8]) -> Option<Vec<u8>> + Send + 'static,
+) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for mut peer in listener.incoming().flatten().map(Peer::over) {
+            while let Ok(frame) = peer.read_frame() {
+                let mut values = serde_json::Deserializer::from_slice(&frame[8..]).into_iter();
+                match respond(&values.next().unwrap().unwrap(), &frame) {
+                    Some(response) => peer.offer(&response),
+                    None => break,
+                }
+            }
+        }
+    });
+    address
+}
+
+pub(super) struct Mock {
+    pub(super) member: Member,
+    state: Arc<Mutex<State>>,
+}
+
+impl Mock {
+    pub(super) fn new(id: i64) -> Self {
+        let state = Arc::new(Mutex::new(State {
+            config: "allAckInSyncStateSet=true\n",
+            log_end: 1000,
+            growth: 0,
+            consumer_offset: 30,
+            delay_offset: 5,
+            topics: json!({"t": {"order": false, "attributes": {}}}),
+            code: 0,
+        }));
+        let shared = Arc::clone(&state);
+        let address = listen(move |request, _| Some(shared.lock().unwrap().respond(request)));
+        let member = Member::at("ba", id, address);
+        Self { member, state }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+}
+
+/// The topic `t` is on `ba`, which has the brokers 1 and 2, and on `bb`.
+pub(super) struct Scene {
+    pub(super) node: Node,
+    pub(super) second: Server,
+    pub(super) master: Mock,
+    pub(super) slave: Mock,
+    /// The brokers are alive while these are open.
+    connections: Mutex<Vec<Peer>>,
+}
+
+impl Scene {
+    pub(super) fn new() -> Self {
+        Self::with(&[], &[])
+    }
+
+    /// With settings for each server.
+    pub(super) fn with(first: &[(&str, &str)], second: &[(&str, &str)]) -> Self {
+        let node = Node::start(&[first, &[("notifyBrokerRoleChanged", "false")]].concat());
+        let (master, slave) = (Mock::new(1), Mock::new(2));
+        let scene = Self {
+            connections: Mutex::new(form_pair(&node, &master.member, &slave.member).into()),
+            second: Server::with(second),
+            node,
+            master,
+            slave,
+        };
+        let other = Member::at("bb", 1, refusing_address());
+        for server in scene.servers() {
+            for member in [&scene.master.member, &other] {
+                scene.register(server, member, RegisterSpec::new(&["t", "u"], 1));
+            }
+        }
+        scene
+    }
+
+    pub(super) fn servers(&self) -> [&Server; 2] {
+        [&self.node.server, &self.second]
+    }
+
+    pub(super) fn register(&self, server: &Server, master: &Member, spec: RegisterSpec) {
+        let (name, addr) = (&master.name, &master.address.to_string());
+        let request = Broker { name, addr }.register_body(Body::Register(spec));
+        let mut peer = server.connect();
+        assert_eq!(peer.ask(&request).code, 0);
+        self.connections.lock().unwrap().push(peer);
+    }
+
+    /// Registers the slave as master.
+    pub(super) fn promote_at(&self, server: &Server) {
+        self.register(
+            server,
+            &self.slave.member,
+            RegisterSpec::new(&["t", "u"], 9),
+        );
+    }
+
+    /// Waits for the election, and lets the new master register everywhere.
+    pub(super) fn promote(&self, run: &mut Run) {
+        run.wait_for(ELECTED);
+        for server in self.servers() {
+            self.promote_at(server);
+        }
+    }
+
+    /// Checks the controller's master, and the mark on each server.
+    #[track_caller]
+    pub(super) fn assert_state(&self, master: i64, marks: [&str; 2]) {
+        let found = self.servers().map(|server| {
+            let answer = server.connect().ask(&get_kv(MARKS, "ba"));
+            field(&answer, "value").unwrap_or_default().to_owned()
+        });
+        assert_eq!(found, marks);
+        assert_eq!(self.node.master_of("ba").0, Some(master));
+    }
+
+    pub(super) fn start(&self, args: &str) -> Run {
+        self.start_after(":", args)
+    }
+
+    /// Starts the command after a line of shell.
+    pub(super) fn start_after(&self, shell: &str, args: &str) -> Run {
+        let servers = self.servers().map(|s| s.address.to_string()).join(";");
+        let shell = format!("{shell}; exec \"$0\" \"$@\" 2>&1");
+        let mut command = self.node.server.home.command_in(&shell);
+        command.args([
+            "controller",
+            "switch",
+            "-c",
+            "namesrv.properties",
+            "-n",
+            &servers,
+        ]);
+        if !args.contains("--client-poll") {
+            command.arg("--client-poll=0");
+        }
+        let mut child = command
+            .args(args.split(' '))
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        Run {
+            output: BufReader::new(child.stdout.take().unwrap()),
+            child,
+            text: String::new(),
+        }
+    }
+
+    /// Starts a switch that waits for the slave's last message.
+    pub(super) fn start_held(&self, args: &str) -> Run {
+        self.slave.state().log_end = 900;
+        let mut run = self.start(args);
+        run.wait_for("the slave lacks 100 bytes");
+        run
+    }
+
+    /// The command must refuse before it drains.
+    #[track_caller]
+    pub(super) fn assert_refuses(&self, args: &str, reason: &str) {
+        let run = self.start(&format!("{args} --timeout 1s"));
+        run.ends(1, &["nothing was changed", reason]);
+        self.assert_state(1, ["", ""]);
+    }
+
+    #[track_caller]
+    pub(super) fn assert_switches(&self, args: &str, parts: &[&str]) {
+        let mut run = self.start(args);
+        self.promote(&mut run);
+        run.ends(0, parts);
+        self.assert_state(2, ["", ""]);
+    }
+}
+
+/// A running command. Its own timeouts limit the waits for its output.
+pub(super) struct Run {
+    child: Child,
+    output: BufReader<ChildStdout>,
+    text: String,
+}
+
+impl Run {
+    #[track_caller]
+    pub(super) fn wait_for(&mut self, part: &str) {
+        while !self.text.contains(part) {
+            let bytes = self.output.read_line(&mut self.text).unwrap();
+            assert!(bytes > 0, "no `{part}` in {}", self.text);
+        }
+    }
+
+    pub(super) fn signal(&self, name: &str) {
+        send_signal(self.child.id(), name);
+    }
+
+    #[track_caller]
+    pub(super) fn ends(mut self, code: i32, parts: &[&str]) -> String {
+        self.output.read_to_string(&mut self.text).unwrap();
+        let (status, text) = (self.child.wait().unwrap(), self.text.clone());
+        let has_parts = parts.iter().all(|part| text.contains(part));
+        assert!(status.code() == Some(code) && has_parts, "{status}: {text}");
+        text
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
