@@ -7,7 +7,7 @@
 //!
 //! `MODEL_OPS=1000000 cargo test --release --test pure model:: -- --ignored` runs longer,
 //! `MODEL_SEED=7` uses other random numbers. A failing sequence is shortened and printed as a list
-//! of steps, which can be pasted into `support/kept.rs`.
+//! of steps, which can be pasted into `support/regressions.rs`.
 
 use std::fmt::Write as _;
 
@@ -15,9 +15,9 @@ use proptest::test_runner::{
     Config, FileFailurePersistence, RngSeed, TestCaseError, TestError, TestRunner,
 };
 
-use testkit::kept;
 use testkit::model::replay;
 use testkit::node::Node;
+use testkit::regressions;
 use testkit::workload::sequences;
 
 /// Largest number of steps in a sequence: enough to fill the tables, and few enough to shrink.
@@ -45,7 +45,7 @@ fn answers_of_the_oracle_in_a_long_run() {
 #[test]
 fn kept_sequences() {
     let mut failures = String::new();
-    for (name, ops) in kept::sequences() {
+    for (name, ops) in regressions::sequences() {
         for rule in [false, true] {
             if let Err(reason) = replay(Node::new(&[], rule), &ops) {
                 let _ = writeln!(failures, "{name}, unchanged rule {rule}: {reason}");

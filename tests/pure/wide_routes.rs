@@ -7,7 +7,7 @@ use testkit::answer::read_answers;
 use testkit::node::Node;
 use testkit::request::{Body, FilterSpec, MappingSpec, RegisterSpec, Request};
 use testkit::requests::{BROKER, Broker, SECOND_BROKER, delete_kv, put_kv, route};
-use testkit::server::Server;
+use testkit::server::SimServer;
 use testkit::server::setup::{RepeatedRoutes, Setup};
 
 const OTHER: Broker<'_> = Broker {
@@ -36,7 +36,7 @@ impl Twins {
             RepeatedRoutes::Joined,
         ];
         let mut twins = Self(kinds.map(|repeated_routes| {
-            let mut server = Server::new(Setup {
+            let mut server = SimServer::new(Setup {
                 repeated_routes,
                 ..Setup::default()
             });

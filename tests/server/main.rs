@@ -17,7 +17,6 @@ mod codes;
 mod container;
 #[cfg(feature = "controller")]
 mod controller;
-mod current;
 mod cut_off;
 mod drain;
 mod engines;
@@ -37,6 +36,7 @@ mod observe;
 mod others;
 mod overload;
 mod proxied;
+mod recovery;
 mod restart;
 mod secure;
 mod settings;

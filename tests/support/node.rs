@@ -10,12 +10,12 @@ use namesrv::settings::keys;
 use namesrv::settings::limits::Limits;
 use namesrv::wire::frame::SerializeType;
 
-use super::server::Server;
+use super::server::SimServer;
 use super::server::setup::{Fact, Setup};
 
 /// A server without sockets.
 pub struct Node {
-    pub server: Server,
+    pub server: SimServer,
     /// Number of commands that reached the writer.
     pub commands: u64,
 }
@@ -43,7 +43,7 @@ impl Node {
             ..Setup::default()
         };
         Self {
-            server: Server::new(setup),
+            server: SimServer::new(setup),
             commands: 0,
         }
     }

@@ -5,7 +5,7 @@
 //! one request at a time. It compares every answer, and after every operation all tables. Each
 //! accepted difference is a rule of `support/oracle/rules.rs`, and the run prints how often each rule was
 //! needed. After any other difference, the test removes operations as long as the difference
-//! remains, and prints the rest as steps that can be pasted into `support/kept.rs`. The sequences
+//! remains, and prints the rest as steps that can be pasted into `support/regressions.rs`. The sequences
 //! of that file run first. `odd_requests` sends malformed and unusual requests, one at a time;
 //! `excuse.rs` has their accepted differences.
 //!
@@ -44,8 +44,8 @@ use crate::differential::sequence::{End, Sequence, Tally};
 use crate::differential::servers::Servers;
 use testkit::harness::target;
 use testkit::java::{Jars, is_installed};
-use testkit::kept;
 use testkit::process::say;
+use testkit::regressions;
 use testkit::rundir::RunDir;
 use testkit::workload::{Op, sequences};
 
@@ -71,7 +71,7 @@ fn answers_of_java() {
     let strategy = sequences(SEQUENCE);
     let from = number("DIFF_FROM", 1);
     let (mut tally, mut count) = (Tally::default(), 0);
-    let mut kept = kept::sequences().into_iter().map(|(_, ops)| ops);
+    let mut kept = regressions::sequences().into_iter().map(|(_, ops)| ops);
     if !dialect.is_5() && from <= 1 {
         let end = Sequence::new(&mut servers, dialect, 0, &mut tally).expire();
         assert_eq!(end, Ok(End::Clean), "expiry after two minutes");

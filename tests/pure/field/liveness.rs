@@ -4,8 +4,8 @@ use namesrv::route::command::{Event, RemovalReason};
 
 use super::world::{World, addr, one, query, register, route, set, unregister, version, versioned};
 use testkit::answer::Answer;
-use testkit::manual::ManualConnection;
 use testkit::request::{Request, VersionSpec};
+use testkit::stepped_connection::SteppedConnection;
 
 const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a while";
 
@@ -20,7 +20,7 @@ fn state(state: i64) -> VersionSpec {
 fn f20_refused_commands_are_never_answered_with_success() {
     let mut world = World::new(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
-    let mut hand = ManualConnection::new(world.node.snapshot());
+    let mut hand = SteppedConnection::new(world.node.snapshot());
     let mut refuse = |request: &Request| {
         let origin = hand.submission(request).origin;
         hand.call(|connection, env| connection.command_refused(origin, env));

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::world::{World, change, one, register, route, set, unregister};
 use testkit::answer::Answer;
-use testkit::manual::ManualConnection;
 use testkit::request::{FilterSpec, Request};
+use testkit::stepped_connection::SteppedConnection;
 
 #[test]
 fn f76_an_unknown_cluster_is_empty() {
@@ -81,7 +81,7 @@ fn f81_cluster_info_is_of_one_moment() {
     for n in 0..100 {
         world.join(&register(&format!("b-{n}"), 0, n, &["t1", "t2"]));
     }
-    let mut hand = ManualConnection::new(world.node.snapshot());
+    let mut hand = SteppedConnection::new(world.node.snapshot());
     assert!(hand.receive(&Request::new(106).json_frame()).is_empty());
     // while the answer is unsent, half of the brokers leave and others come
     for n in 0..50 {

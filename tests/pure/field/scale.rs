@@ -23,8 +23,8 @@ use super::world::{
     World, addr, change, one, put, query, register, route, route_of, set, topic, version, versioned,
 };
 use testkit::answer::{Answer, read_answers};
-use testkit::manual::ManualConnection;
 use testkit::request::{RegisterForm, Request};
+use testkit::stepped_connection::SteppedConnection;
 
 fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|n| format!("{prefix}{n:05}")).collect()
@@ -106,7 +106,7 @@ fn f04_a_registration_costs_nothing_for_other_brokers() {
 fn f05_routes_are_answered_while_registrations_wait() {
     let mut world = World::new(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
-    let mut hand = ManualConnection::new(world.node.snapshot());
+    let mut hand = SteppedConnection::new(world.node.snapshot());
     let _held = hand.submission(&register("b-2", 0, 2, &["t1", "t2"]));
     hand.receive(&route("t1").json_frame());
     assert_eq!(one(&hand.sent()).code, 0);
@@ -140,7 +140,7 @@ fn a_list_that_is_too_large_is_refused_before_it_is_sorted() {
     let mut writer = Writer::new();
     let topics = names(&"t".repeat(1000), 20_000);
     writer.register_topics(0, topics.iter().map(|name| (name.as_str(), 8)), 1);
-    let mut hand = ManualConnection::new(&Arc::new(writer.table.snapshot()));
+    let mut hand = SteppedConnection::new(&Arc::new(writer.table.snapshot()));
     for request in [Request::new(206), Request::new(224).with("cluster", "c1")] {
         let Some(Action::Run(job)) = hand.receive(&request.json_frame()).pop() else {
             panic!("a list is made by a job");
@@ -321,7 +321,7 @@ fn f13_a_shared_topic_is_updated_in_constant_time() {
 fn f14_no_more_than_64_changes_of_a_connection_wait() {
     let world = World::new(&[]);
     let wipe = Request::new(205).with("brokerName", "b-1").json_frame();
-    let mut hand = ManualConnection::new(world.node.snapshot());
+    let mut hand = SteppedConnection::new(world.node.snapshot());
     assert_eq!(hand.receive(&wipe.repeat(200)).len(), 64);
     assert_eq!(hand.connection.unhandled_bytes(), (200 - 64) * wipe.len());
     assert!(hand.sent().is_empty());
@@ -334,7 +334,7 @@ fn f15_a_turn_ends_when_its_answers_are_large() {
     let answer = world.text(&Request::new(206)).len();
     let ask = Request::new(206).json_frame();
     let bytes = ask.repeat(1000);
-    let mut hand = ManualConnection::new(world.node.snapshot());
+    let mut hand = SteppedConnection::new(world.node.snapshot());
     assert!(hand.receive(&bytes).is_empty());
     let sent = hand.sent();
     let (turn, made) = (hand.limits.turn_bytes, sent.len());

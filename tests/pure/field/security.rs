@@ -2,8 +2,8 @@
 
 use super::world::{World, configure, one, put, query, register, route, unregister, version};
 use testkit::answer::{Answer, Remark};
-use testkit::manual::ManualConnection;
 use testkit::request::Request;
+use testkit::stepped_connection::SteppedConnection;
 
 #[test]
 fn f66_changes_can_need_a_signature() {
@@ -46,7 +46,7 @@ fn f67_changes_can_be_refused_to_an_address() {
         let world = World::new(&[(key, "10.0.0.0/8")]);
         let codes_of = |peer: &str, requests: &[Request]| {
             let ask = |request: &Request| {
-                let mut hand = ManualConnection::new(world.node.snapshot());
+                let mut hand = SteppedConnection::new(world.node.snapshot());
                 hand.connection.set_peer(peer.parse().unwrap());
                 let actions = hand.receive(&request.json_frame());
                 // Requests that are not answered at once have been sent to the writer.

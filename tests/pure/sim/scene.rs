@@ -3,12 +3,12 @@
 use super::peer::{Ask, Identity, Queue, Register};
 use testkit::answer::{Answer, read_answers};
 use testkit::request::{Body, Request};
-use testkit::server::Server;
+use testkit::server::SimServer;
 use testkit::server::setup::{Setup, Want};
 
 /// A server, step by step.
 pub(crate) struct Scene {
-    pub(crate) server: Server,
+    pub(crate) server: SimServer,
     opaque: i32,
     pub(crate) observer: u64,
 }
@@ -19,7 +19,7 @@ impl Scene {
     }
 
     pub(crate) fn with(setup: Setup) -> Self {
-        let mut server = Server::new(setup);
+        let mut server = SimServer::new(setup);
         let observer = server.connect(0);
         Self {
             server,

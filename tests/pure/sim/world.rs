@@ -16,7 +16,7 @@ use super::client::{Client, Link};
 use super::peer::Ask;
 use super::process::Processes;
 use testkit::rng::Rng;
-use testkit::server::Server;
+use testkit::server::SimServer;
 use testkit::server::setup::{Setup, Want};
 use testkit::server::socket::Socket;
 
@@ -80,7 +80,7 @@ pub(crate) fn run(seed: u64, plan: &Plan) -> Result<Report, String> {
 
 struct World<'a> {
     plan: &'a Plan,
-    server: Server,
+    server: SimServer,
     auditor: Auditor,
     agenda: BTreeMap<(u64, u64), Entry>,
     entries: u64,
@@ -117,7 +117,7 @@ enum Entry {
 impl<'a> World<'a> {
     fn new(seed: u64, plan: &'a Plan) -> Self {
         let mut world = World {
-            server: Server::new(plan.setup.clone()),
+            server: SimServer::new(plan.setup.clone()),
             auditor: Auditor::new(2 * TICK_MS + 60_000),
             agenda: BTreeMap::new(),
             entries: 0,

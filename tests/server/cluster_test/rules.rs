@@ -7,10 +7,10 @@ use namesrv::session::upstream::{FROM_CLUSTER_TEST, UpstreamQuery, UpstreamReply
 
 use super::world::{order_conf, register};
 use testkit::answer::{Answer, read_answers};
-use testkit::manual::ManualConnection;
 use testkit::node::Node;
 use testkit::request::Request;
 use testkit::requests::{no_route, route};
+use testkit::stepped_connection::SteppedConnection;
 
 const LOCAL: &str = r#"{"brokerDatas":[{"brokerAddrs":{0:"10.0.0.1:10911"},"brokerName":"ba","cluster":"C","enableActingMaster":false}],"filterServerTable":{},"orderTopicConf":"ba:4","queueDatas":[{"brokerName":"ba","perm":6,"readQueueNums":8,"topicSysFlag":0,"writeQueueNums":8}]}"#;
 
@@ -81,23 +81,23 @@ fn other_requests_go_on_as_always() {
     assert_eq!(answer(&mut node, &Request::new(206)).code, 0);
 }
 
-fn hand() -> ManualConnection {
-    ManualConnection::new(node().snapshot())
+fn hand() -> SteppedConnection {
+    SteppedConnection::new(node().snapshot())
 }
 
-fn receive(hand: &mut ManualConnection, request: &Request) -> Option<UpstreamQuery> {
+fn receive(hand: &mut SteppedConnection, request: &Request) -> Option<UpstreamQuery> {
     match hand.receive(&request.json_frame()).pop()? {
         Action::UpstreamQuery(query) => Some(query),
         other => panic!("no question but {other:?}"),
     }
 }
 
-fn reply(hand: &mut ManualConnection, query: UpstreamQuery, body: Option<&'static [u8]>) {
+fn reply(hand: &mut SteppedConnection, query: UpstreamQuery, body: Option<&'static [u8]>) {
     let body = body.map(Bytes::from_static);
     hand.call(|connection, env| connection.upstream_replied(UpstreamReply { query, body }, env));
 }
 
-fn sent(hand: &mut ManualConnection) -> Vec<(i32, Answer)> {
+fn sent(hand: &mut SteppedConnection) -> Vec<(i32, Answer)> {
     read_answers(&hand.sent()).unwrap()
 }
 

@@ -2,8 +2,8 @@
 
 use std::net::TcpListener;
 
-use crate::current::ready_site;
 use crate::observe::site::{Site, get, url_in_log};
+use crate::recovery::ready_site;
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::requests::BROKER;
 

@@ -330,7 +330,7 @@ fn no_metric_is_without_a_test() {
     // Only a server with current tables is ready at once.
     assert_eq!(site.metric("rocketmq_nameserver_up", &[]), 0.0);
     assert_eq!(
-        crate::current::ready_site(&[]).metric("rocketmq_nameserver_up", &[]),
+        crate::recovery::ready_site(&[]).metric("rocketmq_nameserver_up", &[]),
         1.0
     );
 }

@@ -7,7 +7,7 @@ use super::cluster::{
     wait_for_missing,
 };
 use super::site::{Site, column};
-use crate::current::ready_site;
+use crate::recovery::ready_site;
 use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::request::Request;
 use testkit::requests::{BROKER, put_kv};

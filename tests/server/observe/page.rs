@@ -5,7 +5,7 @@ use std::fs;
 use super::browser::{Browser, DESKTOP, PHONE};
 use super::cluster::{deletion, registration, send, wait_for_missing};
 use super::site::{Site, escaped};
-use crate::current::ready_site;
+use crate::recovery::ready_site;
 use testkit::harness::{Home, PATIENCE, target, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;

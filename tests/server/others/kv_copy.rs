@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::ORDER;
 use super::switch::like_java;
-use crate::current::ready_site;
 use crate::observe::site::Site;
+use crate::recovery::ready_site;
 use testkit::answer::Answer;
 use testkit::harness::{Home, PATIENCE, Server, cores, wait_until};
 use testkit::ports::free_ports;

@@ -35,12 +35,12 @@ pub fn laws_of(send: Send, data: &[u8]) {
     // With these limits nearly all frames are large, and each answer ends a turn
     let mut small = limits.clone();
     (small.large_frame_bytes, small.turn_bytes) = (64, 1);
-    let whole = Server::new(true, limits.clone(), send).run(&steps, usize::MAX);
-    let cut = Server::new(true, limits.clone(), send).run(&steps, piece);
+    let whole = SimServer::new(true, limits.clone(), send).run(&steps, usize::MAX);
+    let cut = SimServer::new(true, limits.clone(), send).run(&steps, piece);
     same(&whole, &cut, "in pieces");
-    let large = Server::new(true, small, send).run(&steps, 1 + piece / 8);
+    let large = SimServer::new(true, small, send).run(&steps, 1 + piece / 8);
     same(&whole, &large, "as large frames");
-    let full = Server::new(false, limits, send).run(&steps, usize::MAX);
+    let full = SimServer::new(false, limits, send).run(&steps, usize::MAX);
     same(
         &whole,
         &full,
@@ -87,7 +87,7 @@ fn same(whole: &[Vec<u8>], other: &[Vec<u8>], what: &str) {
 }
 
 /// A node and its connections, with the answers that each must still get.
-struct Server {
+struct SimServer {
     node: Node,
     limits: Limits,
     send: Send,
@@ -102,7 +102,7 @@ struct Conn {
     rest: Vec<u8>,
 }
 
-impl Server {
+impl SimServer {
     fn new(unchanged_rule: bool, limits: Limits, send: Send) -> Self {
         let mut node = Node::with_limits(&[], unchanged_rule, limits.clone());
         let conns = (0..CONNS).map(|_| Conn::open(&mut node)).collect();

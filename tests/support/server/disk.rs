@@ -1,4 +1,4 @@
-//! The files of a [`Server`]. A write begins, reaches the disk, and is reported in three steps, so
+//! The files of a [`SimServer`]. A write begins, reaches the disk, and is reported in three steps, so
 //! the disk can be slow, and a crash can come between any two.
 
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use namesrv::route::command::{Change, Origin};
 use namesrv::route::writer::{FileWrite, Reload, StoredFile};
 use namesrv::settings::{Settings, keys, properties};
 
-use super::Server;
+use super::SimServer;
 use super::setup::{Fact, Fault, Want};
 
 /// The reason for which a full disk refuses a write.
@@ -62,7 +62,7 @@ impl Disk {
     }
 }
 
-impl Server {
+impl SimServer {
     pub(super) fn begin_write(&mut self, write: FileWrite) {
         let (disk, file) = (&mut self.disk, write.file());
         disk.in_flight

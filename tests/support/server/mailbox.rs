@@ -7,10 +7,10 @@ use namesrv::route::command::{Command, Origin};
 use namesrv::route::writer::{Action, Phase};
 use namesrv::wire::pace::{Pace, run_to_end};
 
-use super::Server;
+use super::SimServer;
 use super::setup::{Fact, Fault, Want};
 
-impl Server {
+impl SimServer {
     /// The writer applies up to `most` commands that wait.
     pub fn apply(&mut self, most: usize) {
         if self.mailbox.is_empty() {
@@ -45,7 +45,7 @@ impl Server {
     }
 
     /// The writer's tick, `late_ms` later than planned. Removed brokers are dead at once, but stay
-    /// visible until the next [`Server::publish`].
+    /// visible until the next [`SimServer::publish`].
     pub fn tick(&mut self, late_ms: u64) {
         self.publish();
         let reported_ms = match self.setup.fault {

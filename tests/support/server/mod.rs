@@ -4,12 +4,12 @@
 //! the sockets. Each core has a snapshot, which it loads after every receive and every wait. A turn
 //! may stop between receiving and handling. Commands wait in the mailbox, a batch is applied and
 //! later published, and then its outcomes wait in the inboxes of the cores. The caller decides when
-//! each of these steps happens. [`Server::wants`] lists those that must happen at some time.
+//! each of these steps happens. [`SimServer::wants`] lists those that must happen at some time.
 //!
 //! A connection is only called for events that it waits for. So a connection that forgets an event
 //! gets stuck, as with a real socket.
 //!
-//! [`Server::facts`] lists for the auditor everything that happened, in order. Deliberate errors in
+//! [`SimServer::facts`] lists for the auditor everything that happened, in order. Deliberate errors in
 //! this module show that the auditor finds them.
 
 pub mod disk;
@@ -41,7 +41,7 @@ use disk::{Disk, Files};
 use setup::{Fact, Fault, Setup, Want};
 use socket::Socket;
 
-pub struct Server {
+pub struct SimServer {
     pub now_ms: u64,
     pub facts: Vec<Fact>,
     pub wants: Vec<Want>,
@@ -102,7 +102,7 @@ struct Conn {
     job: Option<Job>,
 }
 
-impl Server {
+impl SimServer {
     pub fn new(setup: Setup) -> Self {
         let table = setup.table(&Files::default());
         Self::with_table(setup, table)

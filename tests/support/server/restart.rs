@@ -1,13 +1,13 @@
-//! A kill of a [`Server`], and its next start.
+//! A kill of a [`SimServer`], and its next start.
 
 use std::mem::take;
 
 use namesrv::route::liveness::Source;
 use namesrv::route::recovery::file::{Save, read_file};
 
-use super::Server;
+use super::SimServer;
 
-impl Server {
+impl SimServer {
     /// Brings the file with the tables up to date.
     pub(super) fn save_tables(&mut self) {
         let now = self.now();

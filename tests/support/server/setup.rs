@@ -163,7 +163,7 @@ pub enum Fact {
     },
 }
 
-/// Something that must happen at some time: see [`super::Server::work`].
+/// Something that must happen at some time: see [`super::SimServer::work`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
     /// The connection receives.

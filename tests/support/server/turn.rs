@@ -6,13 +6,13 @@ use namesrv::route::command::Envelope;
 use namesrv::session::Env;
 use namesrv::session::jobs::Job;
 
-use super::Server;
+use super::SimServer;
 use super::setup::{Fact, Fault, Want};
 
 /// A connection that takes more steps without an event is in an endless loop.
 const STEPS_PER_TURN: usize = 10_000;
 
-impl Server {
+impl SimServer {
     /// Handles an event of a connection, and then everything that is possible without another
     /// event.
     pub(super) fn turn(&mut self, conn: u64, event: impl FnOnce(&mut Self)) {

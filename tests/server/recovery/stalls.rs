@@ -29,7 +29,7 @@ fn close_during_a_suspend_leaves_the_broker_unconfirmed() {
     let home = Home::new();
     home.write_settings(&[("namesrv.adminAddress", "127.0.0.1:0")]);
     let mut compiler = std::process::Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "tests/server/current/suspend.c", "-o"]);
+    compiler.args(["-shared", "-fPIC", "tests/server/recovery/suspend.c", "-o"]);
     compiler.arg(home.path("suspend.so"));
     compiler.arg(format!("-DMARK={:?}", home.path("resumed")));
     assert!(compiler.status().unwrap().success());

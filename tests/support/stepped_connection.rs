@@ -14,14 +14,14 @@ use namesrv::wire::pace::{Pace, run_to_end};
 use super::request::Request;
 
 /// A connection, and the tables that it sees.
-pub struct ManualConnection {
+pub struct SteppedConnection {
     pub connection: Connection,
     pub snapshot: Arc<Snapshot>,
     pub limits: Limits,
     keys: DigestKeys,
 }
 
-impl ManualConnection {
+impl SteppedConnection {
     pub fn new(snapshot: &Arc<Snapshot>) -> Self {
         Self {
             connection: Connection::new(3, 77, 0, u64::MAX),
