@@ -3,8 +3,8 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::why::printable;
 use crate::server::health::controller::{GroupHealth, Summary, own_problems};
+use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request};
 use crate::server::shared::controller::NodeState;

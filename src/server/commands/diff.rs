@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::server::complain;
 use crate::server::log::phrases;
+use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
 use crate::server::remote::kv;
@@ -96,22 +97,14 @@ pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
         },
     );
     status.unwrap_or_else(|problem| {
-        complain(&printable(&problem));
+        complain(&unambiguous(&problem));
         2
     })
 }
 
-/// Escapes control characters and invisible ones, so that text from a peer can neither command the
-/// terminal nor forge a line.
-pub(super) fn printable(text: &str) -> String {
-    let mut escaped = String::new();
-    for character in text.chars() {
-        match character {
-            '"' | '\'' => escaped.push(character),
-            _ => escaped.extend(character.escape_debug()),
-        }
-    }
-    escaped
+/// Backslashes are escaped too, so that values which differ never look the same.
+fn unambiguous(text: &str) -> String {
+    printable(&text.replace('\\', r"\\"))
 }
 
 struct Comparison {
@@ -355,14 +348,14 @@ fn report(servers: &[String], views: &[View], differences: &BTreeSet<Item>, most
         if *count > most {
             continue;
         }
-        let _ = writeln!(text, "{kind} {}", printable(&name));
+        let _ = writeln!(text, "{kind} {}", unambiguous(&name));
         for (server, view) in servers.iter().zip(views) {
             let value = match view.texts.get(item) {
                 Some(value) => value,
                 None if matches!(item, Item::Unconfirmed(_)) => continue,
                 None => "missing",
             };
-            let _ = writeln!(text, "  {server}: {}", printable(value));
+            let _ = writeln!(text, "  {server}: {}", unambiguous(value));
         }
     }
     for (kind, count) in counts {

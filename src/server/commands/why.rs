@@ -1,12 +1,12 @@
 //! `namesrv why`: prints why a topic has no route. The response comes from the HTTP interface of
 //! each server, because the protocol of clients has no request for it.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde::Deserialize;
 
 use crate::server::health::readiness::reachable;
+use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::{complain, say};
 use crate::settings::Settings;
@@ -101,18 +101,6 @@ fn print(server: Option<&str>, explanation: &Explanation) -> i32 {
     } else {
         UNUSABLE
     }
-}
-
-/// Names come from peers, so they must not move the cursor, begin a line or reverse the text.
-pub(super) fn printable(text: &str) -> String {
-    let mut printable = String::new();
-    for c in text.chars() {
-        let _ = match c {
-            '"' | '\'' | '\\' => printable.write_char(c),
-            _ => write!(printable, "{}", c.escape_debug()),
-        };
-    }
-    printable
 }
 
 #[cfg(test)]

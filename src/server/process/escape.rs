@@ -1,4 +1,4 @@
-//! Keeps text from peers inert in the log and in `/metrics`.
+//! Keeps text from peers inert in the log, in `/metrics` and in terminals.
 
 use std::borrow::Cow;
 
@@ -31,4 +31,16 @@ pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
 /// with equal labels.
 pub(crate) fn escape_label(name: &str) -> String {
     escape_controls(&name.replace(r"\u{", r"\u{5c}u{")).into_owned()
+}
+
+/// For the output of commands. It also escapes invisible characters, and writes a line break as `\n`.
+pub(crate) fn printable(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        match character {
+            '"' | '\'' | '\\' => escaped.push(character),
+            _ => escaped.extend(character.escape_debug()),
+        }
+    }
+    escaped
 }

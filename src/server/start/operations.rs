@@ -122,7 +122,7 @@ impl Operation {
             Self::Drain(drain) => drain.run(options, review),
             Self::Controller(controller) => controller.run(options, review),
             Self::Undrain { target } => {
-                let (servers, identity) = reach(&target.servers, options, review)?;
+                let (servers, identity) = servers_and_identity(&target.servers, options, review)?;
                 let order = Order {
                     broker: &target.broker,
                     drain: None,
@@ -144,10 +144,10 @@ impl DrainOptions {
     fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
         let Some(broker) = &self.broker else {
             let addresses = self.list.as_deref().unwrap_or_default();
-            let (servers, identity) = reach(addresses, options, review)?;
+            let (servers, identity) = servers_and_identity(addresses, options, review)?;
             return Ok(drain::list::run(&servers, &identity));
         };
-        let (servers, identity) = reach(&self.servers, options, review)?;
+        let (servers, identity) = servers_and_identity(&self.servers, options, review)?;
         let order = Order {
             broker,
             drain: Some(match self.hide {
@@ -166,7 +166,7 @@ impl DrainOptions {
 }
 
 /// The servers of a drain. The settings say how they are reached, with TLS and signatures.
-fn reach(
+fn servers_and_identity(
     addresses: &[String],
     options: &Cli,
     review: Review,

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 use self::survey::{Survey, TopicSet, Topics, check_drained};
 use self::wait::{Wait, Waiter};
-use super::diff::printable;
 use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::server::health::writable::fallback_warning;
 use crate::server::log::phrases;
+use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request};
 use crate::server::{complain, say};

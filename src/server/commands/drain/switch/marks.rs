@@ -5,7 +5,7 @@ use super::pace::Obstacle;
 use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::survey::{Survey, read_marks};
 use crate::server::commands::drain::{change, print};
-use crate::server::commands::why::printable;
+use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::say;
 

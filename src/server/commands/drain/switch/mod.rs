@@ -20,8 +20,8 @@ use self::plan::Plan;
 use self::steps::{Failure, Steps};
 use super::{Order, RESPONSE_LIMIT, print};
 use crate::route::kv::drain::Drain;
-use crate::server::commands::why::printable;
 use crate::server::complain;
+use crate::server::process::escape::printable;
 use crate::server::remote::client::{Client, Identity};
 use crate::settings::controller::Peer;
 
