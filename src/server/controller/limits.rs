@@ -141,7 +141,7 @@ mod tests {
             ("COMMANDS", COMMANDS, "settings updates, exports and removals of peers", BUSY),
             ("CALLS_TO_PEER", CALLS_TO_PEER, "connections to each other controller", "Messages wait."),
             ("MAX_NOTICE_CONNECTIONS", MAX_NOTICE_CONNECTIONS,
-                "connections, each for up to `connectTimeoutMillis`", "Notices wait."),
+                "connections; each step of one may take `connectTimeoutMillis`", "Notices wait."),
             ("NAME_LOOKUPS", NAME_LOOKUPS, "host names of brokers at once", "Notices to host names wait."),
             ("NOTICES_TO_BROKER", NOTICES_TO_BROKER, "that wait for one broker", "The oldest is dropped."),
             ("MIN_LOOKUP_INTERVAL", MIN_LOOKUP_INTERVAL.as_millis() as usize,
