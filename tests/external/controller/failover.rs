@@ -71,7 +71,11 @@ fn real_master_that_restarts_before_it_is_deposed_gets_its_slave_back() {
         let mut brokers = start(peers, directory, &mut nodes);
         let master = brokers.wait_for_sync(&nodes);
         brokers.all[master].kill();
+        // Otherwise the slave could win the election for which the starting master asks.
+        brokers.all[1 - master].signal("STOP");
         brokers.restart(master);
+        brokers.wait_for_master(&nodes, master);
+        brokers.all[1 - master].signal("CONT");
         // Messages flow only when the slave copies them again, or has left the set.
         brokers.wait_for_messages();
         brokers.wait_for_sync(&nodes);
