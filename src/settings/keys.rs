@@ -7,6 +7,7 @@
 //! have an effect, which are only in [`Settings::default_with`].
 
 mod controller;
+pub(super) mod silence;
 mod table;
 
 use super::{Settings, Surroundings};

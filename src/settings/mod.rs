@@ -30,7 +30,6 @@ pub mod load;
 pub mod print;
 pub mod properties;
 pub(crate) mod protection;
-mod silence;
 pub mod text;
 pub mod update;
 pub mod values;

@@ -1,11 +1,12 @@
 //! The table of keys. Each group is in the order in which Java declares the fields, which is the
 //! order of `-p`.
 
+use super::silence;
 use super::{Effect, Group, JavaType, Key, Kind, Place};
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
-use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings, broker_lists, silence};
+use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings, broker_lists};
 
 use Effect::{AtOnce, AtRestart, Never};
 use Group::{Jvm, Namesrv, NettyClient, NettyServer, Own};

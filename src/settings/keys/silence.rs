@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use super::Settings;
-use super::text::list_items;
+use crate::settings::Settings;
+use crate::settings::text::list_items;
 
-pub(super) const KEY: &str = "namesrv.silentBrokerMillis";
-pub(super) const EXEMPT_KEY: &str = "namesrv.silentBrokerExemptTopics";
+pub(crate) const KEY: &str = "namesrv.silentBrokerMillis";
+pub(crate) const EXEMPT_KEY: &str = "namesrv.silentBrokerExemptTopics";
 
 /// A smaller number was probably meant as seconds.
 const LIMITS_MS: RangeInclusive<u64> = 1000..=3_600_000;
