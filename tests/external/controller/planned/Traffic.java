@@ -36,6 +36,7 @@ import org.apache.rocketmq.common.message.MessageExt;
  */
 public final class Traffic implements TransactionListener {
     private static final int ONE_MINUTE_LEVEL = 5;
+    private static final int WARM_UP_ATTEMPTS = 10;
 
     private final Set<String> sent = ConcurrentHashMap.newKeySet();
     private final Set<String> consumed = ConcurrentHashMap.newKeySet();
@@ -92,10 +93,7 @@ public final class Traffic implements TransactionListener {
         producer.setNamesrvAddr(servers);
         producer.setTransactionListener(this);
         producer.start();
-        // The first sends load classes in all JVMs, which can exceed the default timeout.
-        for (var queue : producer.fetchPublishMessageQueues(topic)) {
-            producer.send(message("first " + sent.size()), queue, 60_000);
-        }
+        warmUp(WARM_UP_ATTEMPTS);
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("consumers-" + topic);
         consumer.setNamesrvAddr(servers);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
@@ -103,6 +101,22 @@ public final class Traffic implements TransactionListener {
         consumer.registerMessageListener(
             (MessageListenerConcurrently) (messages, context) -> consume(messages.get(0)));
         consumer.start();
+    }
+
+    /** The first requests load classes in all JVMs, which can exceed the default timeouts. */
+    private void warmUp(int attempts) throws Exception {
+        try {
+            for (var queue : producer.fetchPublishMessageQueues(topic)) {
+                String body = "first " + queue.getBrokerName() + " " + queue.getQueueId();
+                producer.send(message(body), queue, 60_000);
+            }
+        } catch (Exception failure) {
+            if (attempts == 1) {
+                throw failure;
+            }
+            Thread.sleep(1000);
+            warmUp(attempts - 1);
+        }
     }
 
     private ConsumeConcurrentlyStatus consume(MessageExt message) {
