@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namesrv::wire::answers::RouteData;
 use namesrv::wire::codes::response::QUERY_NOT_FOUND;
@@ -13,12 +13,15 @@ use crate::interop::peers::Peers;
 use testkit::harness::Ended;
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
-use testkit::process::say;
+use testkit::process::{say, wait_for};
 use testkit::requests::{get_kv, route};
 
 pub(super) const GROUP: &str = "broker-a";
 /// For the clients of 4.9.4 and 5.3.3.
 pub(super) const TOPICS: [&str; 2] = ["v4", "v5"];
+/// An old master may wait up to 90 s each for its `TransactionalMessageCheckService` and its
+/// `ReputMessageService` to stop.
+const SYNC_LIMIT: Duration = Duration::from_secs(300);
 
 pub(super) struct Cluster {
     pub(super) nodes: Nodes,
@@ -75,7 +78,8 @@ impl Cluster {
     }
 
     pub(super) fn wait_for_sync(&self) -> GroupState {
-        wait_slowly("both brokers are in sync", || {
+        wait_for("both brokers are in sync", SYNC_LIMIT, || {
+            thread::sleep(Duration::from_millis(100));
             let state = self.nodes.states(&[GROUP])?.remove(GROUP);
             state.filter(|state| state.in_sync.len() == 2)
         })
