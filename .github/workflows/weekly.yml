@@ -33,7 +33,7 @@ jobs:
 
   controller:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 200
     env:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
@@ -50,3 +50,14 @@ jobs:
       - run: cargo test --workspace --locked --test pure controller::sim::seeds
       - run: |
           sudo --preserve-env env "PATH=$PATH" .ci/group manual --test pure --test server --test external -- controller:: --skip interop::
+
+  silent-masters:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
+      - run: rustup toolchain install
+      - run: |
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test server --test external -- silent::
