@@ -10,11 +10,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use testkit::harness::{Home, PATIENCE, wait_until};
+use testkit::harness::{Home, PATIENCE, Server, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::request::{Body, MappingSpec, RegisterSpec, Request};
-use testkit::requests::{Broker, delete_kv, put_kv, route};
+use testkit::requests::{BROKER, Broker, delete_kv, put_kv, route};
 
 use crate::controller::{Member, Node, ask_all, form_pair, free_addresses, outlive_master};
 use crate::observe::site::{Site, column};
@@ -309,5 +309,23 @@ fn why_doubts_overdue_and_deposed_masters_without_the_setting() {
         &site,
         "/why?topic=v",
         &["8 writable queues may fail", "is overdue: bb"],
+    );
+}
+
+#[test]
+#[ignore = "waits: the server is down for longer than a period of registrations"]
+fn why_does_not_blame_a_master_for_the_servers_downtime() {
+    let mut server = Site::start().server;
+    let mut broker = server.connect();
+    ask_all(&mut broker, &[BROKER.register(1, &["t", "u"])]);
+    server.signal("TERM");
+    server.wait_for_end(PATIENCE);
+    let home = server.kill();
+    fs::remove_file(home.path("namesrv.log")).unwrap();
+    sleep(Duration::from_secs(36));
+    let (_, why) = Site::of(Server::in_home(home)).get("/why?topic=t");
+    assert!(
+        why.contains("8 writable queues") && !why.contains("overdue"),
+        "{why}"
     );
 }

@@ -47,7 +47,7 @@ pub(super) fn find(
             .is_ok()
         {
             spared.push(name.to_owned());
-        } else if silent_ms > OVERDUE_MS || is_late(master, now_ms) {
+        } else if silent_ms.min(shared.clock.up_ms()) > OVERDUE_MS || is_late(master, now_ms) {
             overdue.push(format!("{name} (last heard {} s ago)", silent_ms / 1000));
         } else {
             continue;
