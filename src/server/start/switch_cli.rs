@@ -24,13 +24,13 @@ pub(super) struct SwitchOptions {
     #[arg(long, value_name = "ID")]
     to: Option<i64>,
     /// The longest pollNameServerInterval of the clients
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "30s")]
     client_poll: Duration,
     /// Without allAckInSyncStateSet=true, the drained master must store nothing for this time
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "15s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "15s")]
     quiet_time: Duration,
     /// The limit of each wait after the client poll, such as 90s or 10m
-    #[arg(long, value_name = "TIME", value_parser = parse_time, default_value = "60s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "60s")]
     timeout: Duration,
     /// Switch even if a topic has no other group or is ordered or static, or if writes go on that the
     /// election can lose
@@ -66,6 +66,20 @@ impl SwitchOptions {
         };
         Ok(switch.run())
     }
+}
+
+/// A number from Java's settings means milliseconds. As seconds, it would drain the group for hours.
+fn parse_time_with_unit(text: &str) -> Result<Duration, &'static str> {
+    let time = parse_time(text)?;
+    let is_clear = time.is_zero() || text.ends_with(char::is_alphabetic);
+    is_clear
+        .then_some(time)
+        .ok_or("add a unit, as in 30s or 30000ms")
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
+    let time = Some(parse_time_with_unit(text)?).filter(|time| !time.is_zero());
+    time.ok_or("the new master needs time to register, so give more than 0")
 }
 
 /// The options `-c` and `-D`, fit to be printed.

@@ -74,6 +74,19 @@ impl Survey {
         Ok(survey)
     }
 
+    /// For a broker that is drained already: the survey as it would be without that drain.
+    pub(super) fn read_undrained(order: Order<'_>, client: &mut Client) -> io::Result<Self> {
+        let mut survey = Self {
+            cluster: read_info(client)?,
+            marks: read_marks(client)?,
+            topics: None,
+        };
+        survey.marks.remove(order.broker);
+        client.until = Instant::now() + ROUTES_LIMIT;
+        survey.topics = survey.read_topics(client, order)?;
+        Ok(survey)
+    }
+
     pub(super) fn zone_of(&self, broker: &str) -> Option<&str> {
         self.cluster.brokers.get(broker)?.zone_name.as_deref()
     }

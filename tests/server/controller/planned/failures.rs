@@ -59,6 +59,18 @@ fn changes_of_another_operator_are_respected() {
 }
 
 #[test]
+fn loss_of_the_other_group_ends_the_switch() {
+    let scene = Scene::new();
+    let run = scene.start_held("ba --timeout 10s");
+    ask_all(
+        &mut scene.second.connect(),
+        &[put_kv(MARKS, "bb", "readonly")],
+    );
+    run.ends(1, &["was not switched: these topics have no other group"]);
+    scene.assert_state(1, ["", ""]);
+}
+
+#[test]
 fn another_election_ends_the_switch() {
     let scene = Scene::new();
     let run = scene.start_held("ba");
@@ -78,7 +90,7 @@ fn slave_that_leaves_the_set_is_awaited() {
     scene.assert_state(1, ["readonly"; 2]);
     ask_all(&mut peer, &[scene.master.member.change_set(1, &[1, 2], 3)]);
     scene.promote(&mut run);
-    run.ends(0, &[]);
+    run.ends(0, &["ba has no failover until a slave is in sync"]);
 }
 
 #[test]

@@ -71,7 +71,10 @@ fn switch_without_all_ack_takes_a_client_poll_and_the_quiet_time() {
     let scene = Scene::new();
     scene.master.state().config = "allAckInSyncStateSet=false";
     let began = Instant::now();
-    scene.assert_switches("ba --client-poll 200ms --quiet-time 200ms", &[]);
+    scene.assert_switches(
+        "ba --client-poll 200ms --quiet-time 200ms",
+        &["may still have the old routes"],
+    );
     assert!(began.elapsed() >= Duration::from_millis(420));
 }
 

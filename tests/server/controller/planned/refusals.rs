@@ -11,6 +11,10 @@ use testkit::requests::put_kv;
 #[test]
 fn wrong_arguments_change_nothing() {
     let scene = Scene::new();
+    scene
+        .start("ba --client-poll 2 --timeout 1s")
+        .ends(2, &["add a unit"]);
+    scene.start("ba --timeout 0s").ends(2, &["more than 0"]);
     scene.assert_refuses("bax", "the most similar brokerName is ba");
     scene.assert_refuses("bb", "enableControllerMode=true");
     scene.assert_refuses("ba --to 0", "has no broker 0; it has broker 1 (");

@@ -59,6 +59,16 @@ impl<'a> Marks<'a> {
         Ok(drains.into_iter().try_for_each(|drain| drain.map(drop))?)
     }
 
+    /// Reads again what the switch's own drains take from producers.
+    pub(super) fn survey_own(&self) -> Result<Vec<Survey>, String> {
+        let order = self.switch.order(Some(Drain::ReadOnly));
+        let surveys = on_each(&self.own, |(server, _)| {
+            self.switch
+                .ask(server, |client| Survey::read_undrained(order, client))
+        });
+        surveys.into_iter().collect()
+    }
+
     fn read(&self, server: &str) -> Result<Option<Drain>, String> {
         let marks = self.switch.ask(server, read_marks)?;
         Ok(marks

@@ -80,6 +80,7 @@ impl Switch<'_> {
             controllers: &controllers,
             marks: &marks,
             pace,
+            surveyed_at: Instant::now().into(),
         };
         let result = steps.run();
         let (status, outdated) = self.report(&plan, result);
@@ -99,6 +100,10 @@ impl Switch<'_> {
         match result {
             Ok(()) => {
                 print(&format!("{new} is the master of {broker}"));
+                print(&format!(
+                    "warning: {broker} has no failover until a slave is in sync again; \
+                     `namesrv controller status` shows that"
+                ));
                 (0, Vec::new())
             }
             Err(Failure::NotElected(reason)) => {

@@ -159,17 +159,21 @@ fn inspect(switch: &Switch<'_>, replica: &Replica) -> Result<Inspection, String>
     });
     inspection.map_err(|error| {
         format!(
-            "broker {} at {error}. This command must reach the brokers, with the same useTLS and \
-             the same admin account of namesrv.accounts as the NameServers",
+            "broker {} at {error}. Check that it runs. This command must reach the brokers, with the same \
+             useTLS and the same admin account of namesrv.accounts as the NameServers",
             replica.id
         )
     })
 }
 
+pub(super) fn without_other_group(switch: &Switch<'_>, surveys: &[&Survey]) -> Vec<String> {
+    let state = "have no other group that is writable and not silent, so their sends fail during the switch";
+    stranded(switch.order(Some(Drain::ReadOnly)), surveys, state)
+}
+
 /// The reasons to refuse that `--force` turns into warnings.
 fn risks(switch: &Switch<'_>, surveys: &[&Survey], master: &Inspection) -> Vec<String> {
-    let state = "have no other writable group, so their sends fail during the switch";
-    let mut risks = stranded(switch.order(Some(Drain::ReadOnly)), surveys, state);
+    let mut risks = without_other_group(switch, surveys);
     if surveys.iter().all(|survey| survey.topics.is_none()) {
         let risk = "no server lists its topics (enableAllTopicList=false), so one might have no \
                     other writable group";

@@ -1,5 +1,6 @@
 //! The steps of a switch, from the drain until the NameServers have the new master.
 
+use std::cell::Cell;
 use std::time::Instant;
 
 use super::Switch;
@@ -7,7 +8,7 @@ use super::controllers::{Controllers, Election};
 use super::marks::Marks;
 use super::member::{self, Offsets};
 use super::pace::{Obstacle, Pace};
-use super::plan::{Plan, has_master};
+use super::plan::{Plan, has_master, without_other_group};
 use crate::server::commands::drain::print;
 use crate::server::commands::drain::wait::seconds;
 use crate::server::process::threads::on_each;
@@ -16,6 +17,8 @@ use crate::server::remote::client::read_info;
 /// The last poll and the sends before it need time too, so the wait is a tenth longer. With Java's
 /// defaults, that is the timeout of a send.
 const POLL_MARGIN_DIVISOR: u32 = 10;
+/// A survey reads the routes of all topics, so it is repeated only this often in a client poll.
+const SURVEYS_PER_POLL: u32 = 6;
 
 pub(super) enum Failure {
     NotElected(String),
@@ -34,6 +37,7 @@ pub(super) struct Steps<'a> {
     pub(super) controllers: &'a Controllers<'a>,
     pub(super) marks: &'a Marks<'a>,
     pub(super) pace: Pace,
+    pub(super) surveyed_at: Cell<Instant>,
 }
 
 /// The master's state when all clients had the drain.
@@ -72,6 +76,7 @@ impl Steps<'_> {
         self.pace
             .wait(time.saturating_add(self.switch.timeout), |waited| {
                 self.check_plan()?;
+                self.check_other_groups()?;
                 require(waited >= time, || {
                     "producers may still have the old routes".to_owned()
                 })
@@ -95,6 +100,21 @@ impl Steps<'_> {
         })
     }
 
+    /// If a topic's other groups fail meanwhile, its producers need the drained group back.
+    fn check_other_groups(&self) -> Result<(), Obstacle> {
+        let pause = self.switch.client_poll / SURVEYS_PER_POLL;
+        if self.switch.force || self.surveyed_at.get().elapsed() < pause {
+            return Ok(());
+        }
+        let surveys = self.marks.survey_own()?;
+        self.surveyed_at.set(Instant::now());
+        let risks = without_other_group(self.switch, &surveys.iter().collect::<Vec<_>>());
+        match risks.is_empty() {
+            true => Ok(()),
+            false => Err(Obstacle::Final(risks.join("; "))),
+        }
+    }
+
     fn wait_for_slave(&self) -> Result<(), String> {
         let Switch {
             timeout,
@@ -108,7 +128,8 @@ impl Steps<'_> {
         let mut baseline = None;
         self.pace.wait(timeout, |_| {
             self.check_plan()?;
-            let baseline = match &baseline {
+ self.check_other_groups()?;
+ let baseline = match &baseline {
                 Some(baseline) => baseline,
                 None => baseline.insert(self.read_baseline()?),
             };
