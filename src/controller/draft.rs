@@ -421,6 +421,7 @@ impl<'a> Draft<'a> {
             _ if is_designated => id.filter(|id| ballot.is_eligible(*id)),
             (_, Some(Health::Alive)) | (None, Some(Health::Uncertain)) => group.master,
             (_, Some(Health::Uncertain)) => ballot.successor().and(group.master),
+            (Some(id), None) => ballot.successor_asked_by(id),
             (_, Some(Health::Dead) | None) => ballot.successor(),
         };
         if winner.is_none() {

@@ -84,6 +84,15 @@ impl Ballot<'_> {
         self.candidates().max_by_key(merit).map(|sender| sender.id)
     }
 
+    /// The winner if `asker` requests the election of a group without a master. A request can overtake the
+    /// asker's first heartbeat. An overdue rival may be dead, so the asker must then ask again.
+    pub(super) fn successor_asked_by(&self, asker: BrokerId) -> Option<BrokerId> {
+        let is_any_punctual = self.candidates().any(|it| it.is_punctual(self.clock));
+        let may_win = self.group.sync_state_set.contains(&asker);
+        self.successor()
+            .filter(|id| is_any_punctual || *id == asker || !may_win)
+    }
+
     /// Whether the controller must hold an election by itself. The brokers of a group without a
     /// master ask for one.
     pub(super) fn is_due(&self) -> bool {

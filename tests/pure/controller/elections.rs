@@ -372,3 +372,16 @@ fn master_that_restarts_before_it_is_deposed_never_gets_its_old_epoch() {
         assert_eq!(node.master(), (Some(winner), 3));
     }
 }
+
+#[test]
+fn slave_that_died_with_the_master_does_not_win_when_that_master_returns() {
+    let mut node = Node::with_group(2);
+    node.hang_up(1);
+    node.run(TIMEOUT_MS / 2, &[]);
+    assert_eq!(node.send(&register("a", 1, "h:1")).code, 0);
+    // A real broker's request can overtake its first heartbeat.
+    assert_ne!(node.send(&elect("a", 1)).code, 0);
+    node.beat_on(&beat("a", 1), 11);
+    assert_eq!(node.send(&elect("a", 1)).code, 0);
+    assert_eq!(node.master(), (Some(1), 3));
+}
