@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
 use std::panic::resume_unwind;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
@@ -36,6 +37,8 @@ pub(crate) struct Link {
     bits_per_second: Option<u32>,
     /// One in this many packets is lost.
     loses_one_in: Option<u32>,
+    /// Whether a full queue drops packets.
+    drops: bool,
 }
 
 impl Link {
@@ -44,6 +47,7 @@ impl Link {
             round_trip,
             bits_per_second: None,
             loses_one_in: None,
+            drops: true,
         }
     }
 
@@ -61,11 +65,24 @@ impl Link {
         }
     }
 
+    /// Lets the queues grow instead. Among hundreds of senders that lose packets, TCP's congestion
+    /// control leaves a few almost silent for half a minute.
+    pub(crate) fn without_drops(self) -> Self {
+        Self {
+            drops: false,
+            ..self
+        }
+    }
+
     /// Starts a server at one end and runs `test` at the other.
     pub(crate) fn run(self, settings: &[(&str, &str)], test: impl FnOnce(Server, &Cut) + Send) {
         let ends = End::new(SERVER_IP, CLIENT_IP)
             .and_then(|server| Ok((server, End::new(CLIENT_IP, SERVER_IP)?)));
         let (server_end, client_end) = ends.expect("no network namespace with a TUN device");
+        if !self.drops {
+            server_end.lengthen_queue();
+            client_end.lengthen_queue();
+        }
         let cut = Cut::default();
         let done = AtomicBool::new(false);
         thread::scope(|scope| {
@@ -99,7 +116,8 @@ impl Link {
             free_at = free_at.max(now);
             packets += 1;
             let is_lost = self.loses_one_in.is_some_and(|n| packets.is_multiple_of(n));
-            if is_lost || cut.0.load(Ordering::Relaxed) || free_at - now > LONGEST_QUEUE {
+            let is_full = self.drops && free_at - now > LONGEST_QUEUE;
+            if is_lost || is_full || cut.0.load(Ordering::Relaxed) {
                 continue;
             }
             if let Some(rate) = self.bits_per_second {
@@ -183,5 +201,12 @@ impl End {
         configuration.address(own).destination(other).mtu(MTU).up();
         let device = network.run(|| Device::new(&configuration))?;
         Ok(Self { network, device })
+    }
+
+    /// Makes room in the device for bursts that the test has not received yet.
+    fn lengthen_queue(&self) {
+        let arguments = ["link", "set", "tun0", "txqueuelen", "32000"];
+        let ip = || Command::new("ip").args(arguments).status();
+        assert!(self.network.run(ip).expect("needs iproute2").success());
     }
 }

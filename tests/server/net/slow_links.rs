@@ -28,10 +28,11 @@ fn register_at_once(server: &Server, brokers: usize, kilobytes: usize) {
         peer.stream.write_all(&request.json_frame()).ok()?;
         peer.answer_or_end()
     });
-    let accepted = answers
+    let failed: Vec<_> = answers
         .iter()
-        .filter(|answer| **answer == Some((1, accepted())));
-    assert_eq!(accepted.count(), brokers);
+        .filter(|answer| **answer != Some((1, accepted())))
+        .collect();
+    assert!(failed.is_empty(), "{failed:?}");
 }
 
 #[test]
@@ -53,7 +54,8 @@ fn large_registration_over_a_slow_link_is_accepted() {
 #[ignore = "alone: without CPU time for the link, a frame can stop for longer than the server waits"]
 fn cold_start_refuses_nobody() {
     let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(300);
-    link.run(&[], |server, _| register_at_once(&server, 800, 400));
+    link.without_drops()
+        .run(&[], |server, _| register_at_once(&server, 800, 400));
 }
 
 /// A Java broker waits three seconds for an answer. Then it closes the connection, on which it has
