@@ -52,7 +52,7 @@ pub(crate) use self::{
     core::spawn_core_with,
     engine::IoPath,
     net::acceptor::Acceptor,
-    sockets::{inbox::limit_read_ahead, ring::ACCEPTED_AHEAD, uring::Payload, waiter::Span},
+    sockets::{inbox::limit_read_ahead, ring::ACCEPTED_AHEAD, uring::Payload},
     tcp_info::inspect_accepted,
     turn::{has_other_work, move_to, yield_to_other_queues},
 };

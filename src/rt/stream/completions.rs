@@ -10,7 +10,7 @@ use crate::rt::sockets::Reading;
 use crate::rt::sockets::ring::Ring;
 use crate::rt::sockets::uring::Payload;
 use crate::rt::sockets::uring::buffers::Buffer;
-use crate::rt::sockets::waiter::{Owner, Span};
+use crate::rt::sockets::waiter::Owner;
 use crate::rt::tasks::Core;
 use crate::rt::watch::Watch;
 
@@ -34,13 +34,11 @@ impl Stream {
         }
     }
 
-    /// From now on, events wake the running task whichever waker waits, and load `memory` into the CPU's
-    /// cache. The stream must stay with that task.
-    pub(crate) fn bind_to_running_task(&self, memory: [Span; 2]) {
+    /// From now on, events wake the running task whichever waker waits. The stream must stay with that task.
+    pub(crate) fn bind_to_running_task(&self) {
         self.watch.state().set_owner(Owner {
             id: Core::with(Core::running_task),
             wake: |id| Core::with(|core| core.make_runnable(id)),
-            memory,
         });
     }
 

@@ -16,7 +16,7 @@ use super::tuning::{SOCKET_CHECK_MS, SWEEP_MS};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::route::Now;
 use crate::route::command::Origin;
-use crate::rt::{self, Queue, Span, Stream};
+use crate::rt::{self, Queue, Stream};
 use crate::server::log::events;
 use crate::server::remote::upstream;
 use crate::server::shared::buffers::Pressure;
@@ -57,8 +57,7 @@ pub(crate) fn serve(
     };
     task.link.address.set(task.peer().map(|peer| peer.ip()));
     async move {
-        let memory = [Span::of(&task), Span::of(&*task.link)];
-        task.stream.bind_to_running_task(memory);
+        task.stream.bind_to_running_task();
         let reason = loop {
             match poll_fn(|cx| task.turn(cx)).await {
                 Some(reason) => break reason,
