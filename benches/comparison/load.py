@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import select
 import signal
 import subprocess
@@ -17,7 +18,7 @@ from .plan import Benchmark, Case
 from .results import Run
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-SETUP_PROGRESS = " connections are ready"
+SETUP_PROGRESS = re.compile(r"(\d+) of (\d+) connections are ready$")
 SETUP_DONE = "all brokers and clients are connected"
 
 
@@ -84,8 +85,10 @@ def _await_setup(output: _Output, limits: Limits) -> str | None:
     while (line := output.next_line(deadline)) is not None:
         if line.startswith(SETUP_DONE):
             return None
-        if line.endswith(SETUP_PROGRESS) and line != progress:
-            progress, deadline = line, min(end, time.monotonic() + limits.stalled_setup_s)
+        if (counts := SETUP_PROGRESS.search(line)) and line != progress:
+            progress = line
+            # When all are ready, the brokers fetch their first lists, and the line no longer changes.
+            deadline = end if counts[1] == counts[2] else min(end, time.monotonic() + limits.stalled_setup_s)
     if output.has_ended:
         return f"loadgen ended: {output.last_line}"
     if deadline < end:

@@ -265,6 +265,10 @@ class Programs(WithStore):
             self.assertEqual(failed.failure, "no result")
             self.assertIn(problem, failed.problem)
 
+    def test_first_lists_are_no_stall(self) -> None:
+        body = f"echo setup: 9 of 9 connections are ready; sleep 0.2; echo {SETUP_DONE}; echo '{{}}' >${{3#*=}}"
+        self.assertEqual(self.load(body, Limits(stalled_setup_s=0.05)).result, {})
+
     def test_the_result_is_kept_if_the_server_must_be_killed_at_the_end(self) -> None:
         killed = self.folder / "killed"
         body = f"echo {SETUP_DONE}; until [ -e {killed} ]; do sleep 0.01; done; echo '{{}}' >${{3#*=}}"
