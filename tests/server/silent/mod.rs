@@ -143,7 +143,10 @@ fn frozen_master_is_read_only_until_it_wakes_and_operators_see_that() {
         .wait_for_log(&["masters are marked as silent", "ba"]);
     let drain = Home::new().run(&["drain", "bb", &site.server.address.to_string()]);
     assert!(
-        drain.code == Some(1) && drain.stderr.contains("writable queue"),
+        drain.code == Some(1)
+            && drain
+                .stderr
+                .contains("writable queue: t; silent masters cannot take over: ba."),
         "{drain:?}"
     );
 

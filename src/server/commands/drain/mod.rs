@@ -142,7 +142,15 @@ fn stranded(order: Order<'_>, surveys: &[&Survey], state: &str) -> Vec<String> {
     let in_zone = in_zone.map(|(zone, topics)| {
         format!("for producers in zone {zone}, these topics {state}: {topics}")
     });
-    for_all.into_iter().chain(in_zone).collect()
+    let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+    let silent: BTreeSet<_> = topics
+        .flat_map(|topics| &topics.silent_alternatives)
+        .collect();
+    let cause = (!silent.is_empty()).then(|| {
+        let names = phrases::list(silent.iter().take(SHOWN), silent.len());
+        format!("silent masters cannot take over: {names}")
+    });
+    for_all.into_iter().chain(in_zone).chain(cause).collect()
 }
 
 fn warnings(order: Order<'_>, surveys: &[&Survey]) -> Vec<String> {

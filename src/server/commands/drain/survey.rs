@@ -10,7 +10,7 @@ use super::{Order, RESPONSE_LIMIT};
 use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::route::read::purpose::Purpose;
 use crate::server::commands::diff::order_in_route;
-use crate::server::health::writable::choice::{Holder, Route, Rule};
+use crate::server::health::writable::choice::{Holder, Obstacle, Route, Rule};
 use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
 use crate::server::remote::kv;
 use crate::session::jobs::OLD_CLIENTS_OF;
@@ -44,6 +44,8 @@ pub(super) struct Topics {
     pub(super) stranded: TopicSet,
     /// Topics that would lose it only for producers in the broker's zone.
     pub(super) stranded_in_zone: TopicSet,
+    /// Broker names whose queues of a stranded topic do not count, because the master is silent.
+    pub(super) silent_alternatives: BTreeSet<String>,
     /// Producers choose their queues from `orderTopicConf` or a static mapping, without regard to
     /// permissions.
     pub(super) undrainable: TopicSet,
@@ -172,7 +174,16 @@ impl Survey {
             .is_some_and(|zone| is_stranded(Some(zone)))
         {
             topics.stranded_in_zone.insert(entry());
+        } else {
+            return;
         }
+        let silent = after
+            .holders
+            .iter()
+            .filter(|holder| holder.obstacle() == Some(Obstacle::Silent));
+        topics
+            .silent_alternatives
+            .extend(silent.map(|holder| holder.name.to_owned()));
     }
 }
 
