@@ -10,7 +10,7 @@ use crate::compare::limit::Limit;
 use crate::compare::{FAILED, Stop, write};
 use crate::judge::verdict::{BUSY_LIMIT, Verdict};
 use crate::options::Options;
-use crate::report::metric::{text, value};
+use crate::report::metric::{check_path, text, value};
 use crate::report::result::{RunResult, TOOL};
 use crate::report::text::verdict;
 use crate::run::Target;
@@ -58,7 +58,7 @@ pub struct FindMaxArgs {
 fn parse_objective(text: &str) -> Result<(String, Limit), String> {
     match Limit::parse(text)? {
         limit if limit.is_ratio => Err("an objective cannot be a ratio".to_owned()),
-        limit => Ok((text.trim().to_owned(), limit)),
+        limit => check_path(&limit.metric).map(|()| (text.trim().to_owned(), limit)),
     }
 }
 

@@ -241,7 +241,7 @@ fn run_once(
     let earlier = baseline.iter().map(|baseline| ("baseline", baseline));
     let runs: Vec<_> = earlier.chain([("this run", &extended.result)]).collect();
     output.write(&extended, &runs)?;
-    let result = extended.result;
+    let result = extended.result.clone();
     let mut exit_code = result.exit_code;
     let primary = primary_of(&[], baseline.as_ref().unwrap_or(&result));
     let rounds = [[baseline.into_iter().collect(), vec![result]]];
@@ -251,7 +251,10 @@ fn run_once(
         false => (Word::NoDifference, Vec::new()),
     };
     for fail_if in &output.fail_if {
-        let checked = fail_if.check(&rounds, verdict, &rows)?;
+        let checked = match fail_if.check_alone(&extended) {
+            Some(checked) => checked,
+            None => fail_if.check(&rounds, verdict, &rows)?,
+        };
         println!("{checked}");
         if checked.failed && exit_code == 0 {
             exit_code = FAILED;

@@ -1,6 +1,6 @@
 //! Conditions on a metric, for `--fail-if` and `--slo`.
 
-use crate::report::metric::{check_path, resolve};
+use crate::report::metric::{check_path, is_extended, resolve};
 
 /// The ending of a metric's path, a unit that its limit may have, and the size of that unit.
 const UNITS: [(&str, &str, f64); 14] = [
@@ -38,7 +38,10 @@ impl Limit {
         let at = text.find(['<', '>']).ok_or(shape)?;
         let (metric, rest) = (text[..at].trim(), &text[at + 1..]);
         let limit = rest.strip_prefix('=').unwrap_or(rest).trim();
-        check_path(metric)?;
+        let is_ratio = limit.ends_with('x');
+        if is_ratio || !is_extended(metric) {
+            check_path(metric)?;
+        }
         let path = resolve(metric);
         let mut units = UNITS.iter().filter(|(ending, ..)| path.ends_with(ending));
         let value = units.find_map(|(_, unit, size)| {
@@ -49,7 +52,7 @@ impl Limit {
             is_above: text[at..].starts_with('>'),
             is_inclusive: rest.starts_with('='),
             value: value.filter(|value| !value.is_nan()).ok_or(shape)?,
-            is_ratio: limit.ends_with('x'),
+            is_ratio,
         })
     }
 

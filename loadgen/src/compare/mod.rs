@@ -201,6 +201,11 @@ impl Runs {
 
 fn compare_and_write(args: &CompareArgs, adds_open_loop: bool) -> Result<i32, Box<dyn Error>> {
     args.primary.iter().try_for_each(|path| check_path(path))?;
+    args.output
+        .fail_if
+        .iter()
+        .filter_map(FailIf::metric)
+        .try_for_each(check_path)?;
     let (a, b, all) = match (&args.results[..], &args.a, &args.b) {
         ([a, b], ..) => (a, b, stored_runs(a, b)?),
         (_, Some(a), Some(b)) => (a, b, live::runs(args, [a, b], adds_open_loop)?),

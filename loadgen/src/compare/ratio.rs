@@ -16,6 +16,7 @@ use statrs::distribution::{ContinuousCDF, StudentsT};
 use statrs::statistics::{Data, OrderStatistics, Statistics};
 
 use crate::compare::limit::Limit;
+use crate::report::extended::ExtendedResult;
 use crate::report::metric::{is_gain, metrics, resolve, text, value};
 use crate::report::result::RunResult;
 
@@ -247,6 +248,18 @@ impl FailIf {
             fail_if,
             failed,
             found,
+        })
+    }
+
+    /// Checks a single run, including its figures under `traffic` and `overload`. Returns `None` if
+    /// the condition needs a baseline, or if the run has no such number.
+    pub fn check_alone(&self, run: &ExtendedResult) -> Option<Checked> {
+        let limit = self.limit.as_ref().filter(|limit| !limit.is_ratio)?;
+        let value = value(run, &limit.metric)?;
+        Some(Checked {
+            fail_if: self.text.clone(),
+            failed: limit.is_passed_by(value),
+            found: text(&limit.metric, value),
         })
     }
 }

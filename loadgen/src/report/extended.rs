@@ -20,7 +20,7 @@ pub struct ExtendedResult {
 }
 
 /// The server's responses in the measured time.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Traffic {
     received_bytes_per_s: u64,
     /// Only the bodies of broker lists.

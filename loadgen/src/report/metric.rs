@@ -2,11 +2,13 @@
 
 use clap::ValueEnum;
 use serde::Serialize;
+use serde_json::json;
 
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::verdict::Machine;
 use crate::options::Options;
 use crate::plan::request::Op;
+use crate::report::extended::{Overload, ScarceCpu, Traffic};
 use crate::report::first_names;
 use crate::report::result::{Disturbance, RunResult, ServerUse};
 use crate::units::{count_text, latency_text};
@@ -61,11 +63,29 @@ pub fn is_gain(path: &str) -> bool {
     resolve(path).ends_with("answered_per_s")
 }
 
+/// Whether this number lies beside the [`RunResult`], where comparisons and searches do not see it.
+pub(crate) fn is_extended(path: &str) -> bool {
+    let overload = Overload {
+        cpu: Some(ScarceCpu::default()),
+        ..Overload::default()
+    };
+    value(
+        &json!({"traffic": Traffic::default(), "overload": overload}),
+        path,
+    )
+    .is_some()
+}
+
 /// # Errors
-/// No result has such a number.
+/// No [`RunResult`] has such a number.
 pub fn check_path(path: &str) -> Result<(), String> {
     if value(&example(), path).is_some() {
         return Ok(());
+    }
+    if is_extended(path) {
+        return Err(format!(
+            "only a single run can check `{path}`, with --fail-if and a limit that is not a ratio"
+        ));
     }
     Err(format!(
         "`{path}` is not a number in the result file (--json). Often used:\n{METRICS}"

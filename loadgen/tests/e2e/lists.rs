@@ -86,6 +86,36 @@ fn only_a_registered_broker_may_get_a_partial_list() {
 
 #[test]
 #[ignore = "waits: a run takes seconds"]
+fn fail_if_checks_the_traffic() {
+    let words = [
+        "--fail-if=traffic.received_bytes_per_s > 1",
+        "--fail-if=traffic.refused_lists > 0",
+    ];
+    let (code, text, _) = start(serve(Fault::None), &words).end();
+    assert!(
+        code == 6 && text.contains("> 1`: FAILED") && text.contains("> 0`: passed"),
+        "{text}"
+    );
+}
+
+#[test]
+fn figures_of_a_single_run_are_refused_before_a_comparison() {
+    for words in [
+        "--server=127.0.0.1:1 --fail-if=traffic.full_lists>2x",
+        "compare a.json b.json --fail-if=overload.cpu.used_share>1",
+        "compare a.json b.json --primary=traffic.full_lists",
+        "find-max --server=127.0.0.1:1 --slo=overload.during.timeouts<1",
+    ] {
+        let (code, text) = output(loadgen().args(words.split(' ')));
+        assert!(
+            code != 0 && text.contains("only a single run"),
+            "{words}: {text}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
 fn a_missed_change_is_wrong() {
     let words = "--first-lists --lose=30% --lose-after=0 --removal-window=1s --watch=0";
     expect(
