@@ -13,6 +13,8 @@ pub(super) const SHEDDING_PATIENCE_MS: u64 = 100;
 pub(super) const SHEDDING_QUEUE: usize = 8;
 /// A long queue is refused in parts, with a check of the sockets in between, so that reads overtake that too.
 pub(super) const REFUSALS_PER_CHECK: u32 = 16;
+/// A busy core gives up to this many turns at once, while nothing is refused. See also `cold-start`.
+pub(super) const TURNS_PER_ROUND: usize = 16;
 /// A core that never runs out of more important work gives a turn after this many checks of its sockets.
 pub(super) const CHECKS_PER_TURN: u32 = 8;
 /// The same while refusals go on, and reads need nearly all of the time.

@@ -3,7 +3,7 @@
 //!
 //! Such a response gets its turn when the core has nothing more important to do, the network has no
 //! backlog, and its memory is reserved. It is refused when it has waited too long, whatever it has
-//! waited for.
+//! waited for. Until refusals begin, deferred reads also get a share of a busy core, in rounds.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,9 +14,9 @@ use super::job_queue::Patience;
 use super::link::{Mail, Reservation};
 use super::tuning::{
     CHECKS_PER_TURN, REFUSALS_PER_CHECK, ROOM_CHECK, SHEDDING_CHECKS_PER_TURN,
-    SHEDDING_PATIENCE_MS, STARVED_MS,
+    SHEDDING_PATIENCE_MS, STARVED_MS, TURNS_PER_ROUND,
 };
-use crate::rt;
+use crate::rt::{self, Queue};
 use crate::server::shared::overload::Resource;
 
 /// The gate at the front of one queue.
@@ -26,6 +26,8 @@ pub(super) struct Gate<'a> {
     busy_checks: u32,
     /// Whether the response at the front has waited for a pause of all cores.
     has_paused: bool,
+    /// When the next round may begin. `None` if the queue has no share of a busy core.
+    next_round_us: Option<u64>,
 }
 
 /// The work that needs the CPU more urgently than a long response.
@@ -35,6 +37,12 @@ struct Rivals {
     paused_ms: u64,
     has_handshakes: bool,
     has_tasks: bool,
+}
+
+impl Rivals {
+    fn are_waiting(self) -> bool {
+        self.has_handshakes || self.has_tasks
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -49,7 +57,27 @@ impl<'a> Gate<'a> {
             patience,
             busy_checks: 0,
             has_paused: false,
+            next_round_us: None,
         }
+    }
+
+    fn with_rounds(patience: &'a Patience) -> Self {
+        Self {
+            next_round_us: Some(0),
+            ..Self::new(patience)
+        }
+    }
+
+    /// Whether turns go ahead of the waiting rivals now.
+    fn is_round_due(&self, rivals: Rivals, now_us: u64) -> bool {
+        rivals.are_waiting()
+            && self.next_round_us.is_some_and(|next_us| now_us >= next_us)
+            && !self.patience.is_shedding(now_us / 1000)
+    }
+
+    /// Leaves other work as much time as the round has taken.
+    fn end_round(&mut self, began_us: u64, now_us: u64) {
+        self.next_round_us = Some(now_us + (now_us - began_us).min(SHEDDING_PATIENCE_MS * 1000));
     }
 
     /// Waits for the turn of a response that was queued at `since_ms`, and needs `own_bytes` of memory
@@ -63,19 +91,15 @@ impl<'a> Gate<'a> {
         let (shared, patience) = (&core.shared, self.patience);
         self.has_paused = false;
         loop {
-            let now_ms = shared.clock.mono_ms();
+            let now_us = shared.clock.mono_us();
+            let now_ms = now_us / 1000;
             if patience.is_late(since_ms, now_ms) {
                 shared
                     .overload
                     .note_shed(patience.note_refusal(now_ms), now_ms);
                 return None;
             }
-            let rivals = Rivals {
-                paused_ms: shared.overload.turns_paused_ms(now_ms),
-                has_handshakes: core.jobs.handshakes.len() > 0,
-                has_tasks: rt::has_other_work(),
-            };
-            if let Some(wait) = self.give_way(rivals, now_ms) {
+            if let Some(wait) = self.give_way(core.rivals(now_ms), now_us) {
                 match wait {
                     Wait::Sleep(duration) => rt::sleep(duration).await,
                     Wait::Yield => core.yield_to_reads().await,
@@ -102,8 +126,8 @@ impl<'a> Gate<'a> {
     }
 
     /// How to wait for the rivals, or `None` if the response may have the CPU now.
-    fn give_way(&mut self, rivals: Rivals, now_ms: u64) -> Option<Wait> {
-        let is_shedding = self.patience.is_shedding(now_ms);
+    fn give_way(&mut self, rivals: Rivals, now_us: u64) -> Option<Wait> {
+        let is_shedding = self.patience.is_shedding(now_us / 1000);
         // A lone request pauses only once. Otherwise a busy host would get it refused.
         if rivals.paused_ms > 0 && (is_shedding || !self.has_paused) {
             self.has_paused = true;
@@ -113,7 +137,10 @@ impl<'a> Gate<'a> {
             true => SHEDDING_CHECKS_PER_TURN,
             false => CHECKS_PER_TURN,
         };
-        if self.busy_checks >= most_checks || !(rivals.has_handshakes || rivals.has_tasks) {
+        if !rivals.are_waiting()
+            || self.busy_checks >= most_checks
+            || self.is_round_due(rivals, now_us)
+        {
             return None;
         }
         self.busy_checks += 1;
@@ -128,15 +155,41 @@ impl<'a> Gate<'a> {
 impl Core {
     /// Gives the deferred reads of the connections their turns, oldest first.
     pub(super) async fn give_turns(self: Rc<Self>) {
-        let mut gate = Gate::new(&self.jobs.patience);
+        let mut gate = Gate::with_rounds(&self.jobs.patience);
         for count in (0..REFUSALS_PER_CHECK).cycle() {
             let (connection, wanted) = self.jobs.turns.next().await;
             let memory = gate.admit(&self, wanted.since_ms, wanted.bytes).await;
             let must_yield = memory.is_some() || count == 0;
+            let now_us = self.shared.clock.mono_us();
+            let is_round = gate.is_round_due(self.rivals(now_us / 1000), now_us);
             connection.send(Mail::Turn(memory));
-            if must_yield {
+            if is_round {
+                self.finish_round(&mut gate).await;
+                gate.end_round(now_us, self.shared.clock.mono_us());
+            } else if must_yield {
                 self.yield_to_reads().await;
             }
+        }
+    }
+
+    /// Gives the turns of a round after its first one, and waits until the connections have used them.
+    async fn finish_round(&self, gate: &mut Gate<'_>) {
+        for (connection, wanted) in (1..TURNS_PER_ROUND).map_while(|_| self.jobs.turns.pop()) {
+            let memory = gate.admit(self, wanted.since_ms, wanted.bytes).await;
+            connection.send(Mail::Turn(memory));
+        }
+        // The connections are ahead of this task in their queue, and their sends leave with the next check.
+        rt::move_to(Queue::Default);
+        rt::yield_now().await;
+        rt::move_to(Queue::Urgent);
+        self.yield_to_reads().await;
+    }
+
+    fn rivals(&self, now_ms: u64) -> Rivals {
+        Rivals {
+            paused_ms: self.shared.overload.turns_paused_ms(now_ms),
+            has_handshakes: self.jobs.handshakes.len() > 0,
+            has_tasks: rt::has_other_work(),
         }
     }
 
@@ -202,6 +255,27 @@ mod tests {
         assert_eq!(waits(rivals), (Some(Wait::Yield), limits));
         rivals.has_handshakes = true;
         assert_eq!(waits(rivals), (Some(Wait::Sleep(ROOM_CHECK)), limits));
+    }
+
+    #[test]
+    fn rounds_take_half_of_a_busy_core_until_refusals_begin() {
+        let patience = Patience::default();
+        let mut gate = Gate::with_rounds(&patience);
+        let tasks = Rivals {
+            has_tasks: true,
+            ..Rivals::default()
+        };
+        assert_eq!(gate.give_way(tasks, 1000), None);
+        gate.end_round(1000, 3000);
+        assert_eq!(gate.give_way(tasks, 4999), Some(Wait::Yield));
+        assert_eq!(gate.give_way(tasks, 5000), None);
+        let handshakes = Rivals {
+            has_handshakes: true,
+            ..Rivals::default()
+        };
+        assert_eq!(gate.give_way(handshakes, 5000), None);
+        patience.note_refusal(5);
+        assert_eq!(gate.give_way(tasks, 5000), Some(Wait::Yield));
     }
 
     #[test]
