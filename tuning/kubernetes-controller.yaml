@@ -72,9 +72,9 @@ spec:
             - name: controllerDLegerPeers
               value: controller0-controller-0.$(NAMESPACE):9878;controller1-controller-1.$(NAMESPACE):9878;controller2-controller-2.$(NAMESPACE):9878
           ports: [{ containerPort: 9878 }, { containerPort: 9887 }]
-          livenessProbe: { httpGet: { path: /livez, port: 9887 } }
+          livenessProbe: { httpGet: { path: /livez, port: 9887 }, timeoutSeconds: 10 }
           # The next pod is replaced only when this one votes.
-          readinessProbe: { httpGet: { path: /votingz, port: 9887 }, periodSeconds: 2 }
+          readinessProbe: { httpGet: { path: /votingz, port: 9887 }, periodSeconds: 2, timeoutSeconds: 10 }
           volumeMounts: [{ name: store, mountPath: /home/rocketmq/DLedgerController }]
           resources:
             requests: { cpu: 100m, memory: 64Mi }

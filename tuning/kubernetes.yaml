@@ -60,7 +60,7 @@ spec:
             - -Dnamesrv.warmFrom=nameserver:9876
           ports: [{ containerPort: 9876 }, { containerPort: 9887 }]
           # copying the tables may take a minute
-          startupProbe: { httpGet: { path: /livez, port: 9887 }, failureThreshold: 12 }
+          startupProbe: { httpGet: { path: /livez, port: 9887 }, timeoutSeconds: 10, failureThreshold: 12 }
           # an overloaded server serves routes before pages, so the probes must be patient
           livenessProbe: { httpGet: { path: /livez, port: 9887 }, timeoutSeconds: 10, failureThreshold: 12 }
           readinessProbe: { httpGet: { path: /readyz, port: 9887 }, timeoutSeconds: 10 }
