@@ -43,6 +43,12 @@ pub mod controller;
 #[doc(hidden)]
 #[cfg_attr(
     not(feature = "server"),
+    expect(dead_code, reason = "only the server has a ring and metrics")
+)]
+pub mod load;
+#[doc(hidden)]
+#[cfg_attr(
+    not(feature = "server"),
     expect(dead_code, reason = "only the server has files and a memory limit")
 )]
 pub mod route;

@@ -1,13 +1,8 @@
 //! Lets the owner of the socket skip the turns whose outcome it can foresee.
 
-use super::{Batch, Connection, Order, Outgoing};
+use super::{Batch, Connection, Order};
 
 impl Connection {
-    /// Whether the socket has left a part of a batch unsent.
-    pub(crate) fn is_behind(&self) -> bool {
-        !matches!(self.outgoing, Outgoing::Nothing)
-    }
-
     /// Treats the batch from [`Connection::next_batch`] as sent, and takes the buffer of the `empty`
     /// one in exchange. If the socket then takes only a part, call [`Connection::sent`] before
     /// [`Connection::next_batch`] and [`Connection::next_step`].

@@ -16,6 +16,8 @@ pub struct FrameBuffer {
     granted: usize,
     /// The value of `filled` at the last progress.
     noted: usize,
+    /// The request has its response already, and its rest is discarded.
+    is_refused: bool,
 }
 
 impl FrameBuffer {
@@ -26,6 +28,7 @@ impl FrameBuffer {
             filled: 0,
             granted: 0,
             noted: 0,
+            is_refused: false,
         }
     }
 
@@ -38,8 +41,28 @@ impl FrameBuffer {
         self.total
     }
 
-    pub(super) fn granted_bytes(&self) -> usize {
-        self.granted
+    pub(crate) fn granted_bytes(&self) -> usize {
+        if self.is_refused { 0 } else { self.granted }
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
+    /// The bytes that have arrived, unless the frame is refused.
+    pub(super) fn start(&self) -> &[u8] {
+        self.buf.get(..self.filled).unwrap_or_default()
+    }
+
+    /// Frees the buffer. The rest of the frame needs no memory.
+    pub(super) fn refuse(&mut self) {
+        (self.buf, self.granted, self.is_refused) = (Vec::new(), self.total, true);
+    }
+
+    /// The granted part that has not arrived yet.
+    #[cfg(feature = "server")]
+    pub(super) fn expected_bytes(&self) -> usize {
+        self.granted.saturating_sub(self.filled)
     }
 
     pub(super) fn filled_bytes(&self) -> usize {
@@ -72,8 +95,10 @@ impl FrameBuffer {
     /// Takes bytes from the front of `input`. They are already in memory, so this needs no grant.
     pub(super) fn fill(&mut self, input: &mut &[u8]) {
         let (taken, rest) = input.split_at(input.len().min(self.total - self.filled));
-        self.buf.truncate(self.filled);
-        self.buf.extend_from_slice(taken);
+        if !self.is_refused {
+            self.buf.truncate(self.filled);
+            self.buf.extend_from_slice(taken);
+        }
         self.filled += taken.len();
         *input = rest;
     }

@@ -6,8 +6,7 @@
 //! and only one frame at a time exceeds the budget. A frame that was slow while others waited goes
 //! behind all that were not.
 //!
-//! Slow frames keep what they have overdrawn. So under a memory limit the budget also has a ceiling,
-//! and a frame may exceed the budget only if all of its rest fits below that.
+//! A memory limit adds a condition to both kinds of grant: all that the frame still needs must fit.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -25,8 +24,6 @@ const SLOW: u64 = 1 << 63;
 pub struct Budget {
     used: AtomicUsize,
     total: usize,
-    /// No overdraft takes `used` above this.
-    ceiling: usize,
     /// The connection that may exceed the total.
     overdrawn_by: AtomicU64,
     /// Size of the incomplete frames whose buffer has its final size. This is only address space, but
@@ -37,13 +34,7 @@ pub struct Budget {
 impl Budget {
     /// A budget of `total` bytes.
     pub fn new(total: usize) -> Self {
-        Self::with_ceiling(total, usize::MAX)
-    }
-
-    /// The largest frame must fit between `total` and `ceiling`.
-    pub(crate) fn with_ceiling(total: usize, ceiling: usize) -> Self {
         Self {
-            ceiling,
             used: AtomicUsize::new(0),
             total,
             overdrawn_by: AtomicU64::new(NOBODY),
@@ -84,6 +75,10 @@ impl Budget {
         taken.is_ok()
     }
 
+    pub(crate) fn is_overdrawn_by(&self, id: u64) -> bool {
+        self.overdrawn_by.load(Ordering::Relaxed) == id
+    }
+
     fn reserve(&self, bytes: usize) -> bool {
         let step = |reserved: usize| Some(reserved + bytes).filter(|sum| *sum <= self.total);
         self.reserved
@@ -102,8 +97,8 @@ impl Budget {
 #[derive(Debug, Default)]
 pub struct FrameMemory {
     frames: BTreeMap<u64, Frame>,
-    /// Connections that wait for memory, oldest frame first: id and wanted bytes.
-    waiting: BTreeMap<u64, (u64, usize)>,
+    /// Connections that wait for memory, oldest frame first.
+    waiting: BTreeMap<u64, (u64, Wish)>,
     /// Number of frames so far.
     count: u64,
 }
@@ -114,8 +109,6 @@ struct Frame {
     age: u64,
     /// Bytes taken from the budget for this frame.
     held: usize,
-    /// An upper limit for the bytes that it still needs.
-    missing: usize,
     /// Its share of [`Budget::reserved`].
     reserved: usize,
     /// When the last memory was granted. `None` while the connection waits for memory, and after
@@ -123,16 +116,40 @@ struct Frame {
     receiving_since_ms: Option<u64>,
     /// Whether the frame seemed stalled and got some extra time.
     had_grace: bool,
+    /// How long it has waited for memory. A sender whose packets were dropped meanwhile pauses for up to as long.
+    waited_ms: u64,
+}
+
+/// The memory for which a frame waits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wish {
+    /// The next step.
+    pub(crate) bytes: usize,
+    /// All that the request still needs until it is handled.
+    pub(crate) needed_bytes: usize,
+    pub(crate) since_ms: u64,
+}
+
+/// The memory that a limit leaves for frames.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    pub(crate) for_all_bytes: usize,
+    /// For the one frame that exceeds the budget.
+    pub(crate) for_one_bytes: usize,
 }
 
 impl FrameMemory {
     /// A connection needs `bytes` more. [`FrameMemory::next_grant`] returns it when it gets them.
     pub fn ask(&mut self, id: u64, bytes: usize, budget: &Budget) {
-        self.ask_for_part(id, bytes, bytes, budget);
+        let wish = Wish {
+            bytes,
+            needed_bytes: bytes,
+            since_ms: u64::MAX,
+        };
+        self.ask_within_limit(id, wish, budget);
     }
 
-    /// The same for a frame that needs at most `missing` bytes to become complete.
-    pub(crate) fn ask_for_part(&mut self, id: u64, bytes: usize, missing: usize, budget: &Budget) {
+    pub(crate) fn ask_within_limit(&mut self, id: u64, wish: Wish, budget: &Budget) {
         // If this connection exceeded the budget, another one may do so now: the one whose frame is
         // oldest.
         budget.end_overdraft(id);
@@ -141,42 +158,55 @@ impl FrameMemory {
             Frame {
                 age: self.count,
                 held: 0,
-                missing,
                 reserved: 0,
                 receiving_since_ms: None,
                 had_grace: false,
+                waited_ms: 0,
             }
         });
         frame.receiving_since_ms = None;
         frame.had_grace = false;
-        frame.missing = missing;
-        self.waiting.insert(frame.age, (id, bytes));
+        let (_, known) = self.waiting.entry(frame.age).or_insert((id, wish));
+        *known = Wish {
+            since_ms: known.since_ms,
+            ..wish
+        };
     }
 
     /// The next connection that gets memory, and how much.
     pub fn next_grant(&mut self, now_ms: u64, budget: &Budget) -> Option<(u64, usize)> {
-        let (&oldest, &(_, bytes)) = self.waiting.first_key_value()?;
-        let age = match budget.take(bytes) {
-            true => oldest,
-            false => self.overdraw(budget)?,
+        let room = Room {
+            for_all_bytes: usize::MAX,
+            for_one_bytes: usize::MAX,
         };
-        let (id, bytes) = self.waiting.remove(&age)?;
-        if let Some(frame) = self.frames.get_mut(&id) {
-            frame.held += bytes;
-            frame.receiving_since_ms = Some(now_ms);
-        }
-        Some((id, bytes))
+        self.next_grant_in(room, now_ms, budget)
     }
 
-    /// Exceeds the budget for the oldest waiting frame that can become complete. Returns its age.
-    fn overdraw(&self, budget: &Budget) -> Option<u64> {
-        if budget.overdrawn_by.load(Ordering::Relaxed) != NOBODY {
+    pub(crate) fn next_grant_in(
+        &mut self,
+        room: Room,
+        now_ms: u64,
+        budget: &Budget,
+    ) -> Option<(u64, usize)> {
+        let mut waiting = self.waiting.iter();
+        let (&age, &(id, wish)) =
+            waiting.find(|(_, (_, w))| w.needed_bytes <= room.for_one_bytes)?;
+        let is_taken = wish.needed_bytes <= room.for_all_bytes && budget.take(wish.bytes);
+        if !is_taken && !budget.overdraw(id, wish.bytes) {
             return None;
         }
-        let room = budget.ceiling.saturating_sub(budget.used());
-        let mut waiting = self.waiting.iter();
-        let (age, &(id, bytes)) = waiting.find(|(_, (id, _))| self.frames[id].missing <= room)?;
-        budget.overdraw(id, bytes).then_some(*age)
+        self.waiting.remove(&age);
+        if let Some(frame) = self.frames.get_mut(&id) {
+            frame.held += wish.bytes;
+            frame.waited_ms += now_ms.saturating_sub(wish.since_ms);
+            frame.receiving_since_ms = Some(now_ms);
+        }
+        Some((id, wish.bytes))
+    }
+
+    /// The connections that wait, oldest frame first.
+    pub(crate) fn wishes(&self) -> impl Iterator<Item = (u64, Wish)> {
+        self.waiting.values().copied()
     }
 
     /// Whether a connection that has just been granted memory may reserve a buffer for all `bytes` of its
@@ -231,13 +261,13 @@ impl FrameMemory {
                 budget.end_overdraft(*id);
                 frame.age |= SLOW;
             }
-            if silent_ms < limits.stalled_frame_ms {
+            if silent_ms < limits.stalled_frame_ms + frame.waited_ms {
                 continue;
             }
             if frame.had_grace {
                 stalled.push(*id);
             } else {
-                frame.had_grace = true;
+                (frame.had_grace, frame.waited_ms) = (true, 0);
                 let begun_ms = now_ms - limits.stalled_frame_ms + limits.grace_ms;
                 frame.receiving_since_ms = Some(begun_ms);
             }
@@ -290,16 +320,37 @@ mod tests {
     }
 
     #[test]
-    fn slow_frames_together_stay_below_the_ceiling_and_one_can_finish() {
-        let (mut memory, budget) = (FrameMemory::default(), Budget::with_ceiling(100, 300));
-        assert!(budget.take(100));
-        memory.ask_for_part(1, 50, 200, &budget);
-        assert_eq!(memory.next_grant(0, &budget), Some((1, 50)));
-        memory.ask_for_part(2, 50, 200, &budget);
-        assert!(memory.stalled(1000, &budget, &limits()).is_empty());
-        assert_eq!(memory.next_grant(1000, &budget), None);
-        memory.ask_for_part(1, 50, 150, &budget);
-        assert_eq!(memory.next_grant(1000, &budget), Some((1, 50)));
+    fn under_a_limit_only_a_frame_that_can_finish_goes_on() {
+        let (mut memory, budget) = (FrameMemory::default(), Budget::new(1000));
+        for (id, needed_bytes) in [(1, 300), (2, 200), (3, 200), (4, 100)] {
+            let wish = Wish {
+                bytes: 50,
+                needed_bytes,
+                since_ms: 0,
+            };
+            memory.ask_within_limit(id, wish, &budget);
+        }
+        let room = Room {
+            for_all_bytes: 100,
+            for_one_bytes: 200,
+        };
+        assert_eq!(memory.next_grant_in(room, 0, &budget), Some((2, 50)));
+        assert_eq!(memory.next_grant_in(room, 0, &budget), None);
+    }
+
+    #[test]
+    fn a_frame_may_pause_for_as_long_as_it_has_waited() {
+        let (mut memory, budget) = (FrameMemory::default(), Budget::new(100));
+        let wish = Wish {
+            bytes: 50,
+            needed_bytes: 50,
+            since_ms: 0,
+        };
+        memory.ask_within_limit(1, wish, &budget);
+        assert_eq!(memory.next_grant(20_000, &budget), Some((1, 50)));
+        let stalled =
+            [49_000, 50_000, 50_500].map(|ms| memory.stalled(ms, &budget, &limits()).len());
+        assert_eq!(stalled, [0, 0, 1]);
     }
 
     #[test]

@@ -18,7 +18,6 @@ mod ahead;
 mod batch;
 mod frame_buffer;
 pub mod memory;
-#[cfg(feature = "server")]
 mod overload;
 mod step;
 
@@ -209,7 +208,7 @@ impl Connection {
     /// The buffer for the next bytes of a large frame, if one is arriving. Receiving into it saves
     /// a copy.
     pub fn room(&mut self) -> Option<&mut [u8]> {
-        let large = self.large.as_mut()?;
+        let large = self.large.as_mut().filter(|large| !large.is_refused())?;
         self.input.is_empty().then(|| large.room())
     }
 
@@ -226,7 +225,8 @@ impl Connection {
         if large.made_progress(env.limits) || is_complete {
             self.note_activity(env.now.mono_ms);
         }
-        let large = self.large.take_if(|_| is_complete)?;
+        let large = self.large.take_if(|_| is_complete);
+        let large = large.filter(|large| !large.is_refused())?;
         let memory = RunningJob {
             granted_bytes: large.granted_bytes(),
             copied_bytes: large.ungranted_bytes(),
@@ -301,7 +301,8 @@ impl Connection {
 
     /// The large frame that is arriving, so that the owner of the memory can prepare its buffer.
     pub fn large_frame(&mut self) -> Option<&mut FrameBuffer> {
-        self.large.as_deref_mut()
+        let large = self.large.as_deref_mut();
+        large.filter(|large| !large.is_refused())
     }
 
     /// Ends the connection at once.
@@ -524,7 +525,7 @@ impl Connection {
         }
     }
 
-    fn unsent_bytes(&self) -> usize {
+    pub(crate) fn unsent_bytes(&self) -> usize {
         let before = match &self.outgoing {
             Outgoing::Nothing => 0,
             Outgoing::Rest(batch) => batch.unsent_bytes(),
@@ -549,7 +550,6 @@ impl Connection {
     }
 
     /// Since when nothing has happened, if the connection may be closed to make room for another.
-    #[cfg(feature = "server")]
     pub(crate) fn evictable_since_ms(&self) -> Option<u64> {
         let is_needed =
             self.session.carries_broker() || self.waiting_requests() > 0 || self.large.is_some();

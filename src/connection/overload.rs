@@ -1,18 +1,42 @@
 //! Tells an overloaded server whether a connection waits for it or for the peer.
 
-use super::Connection;
+use super::{Connection, Outgoing};
 use crate::session::Env;
 use crate::session::jobs::BodyJob;
 use crate::settings::limits::Limits;
+use crate::wire::frame::cut_head;
 
 impl Connection {
-    /// The memory that the response of the next turn needs: see [`Connection::wants_turn`].
-    pub(crate) fn turn_bytes(&self) -> usize {
-        self.session.deferred_response_bytes()
+    /// Whether the socket has left a part of a batch unsent.
+    pub(crate) fn is_behind(&self) -> bool {
+        !matches!(self.outgoing, Outgoing::Nothing)
+    }
+
+    /// If the oldest deferred read is a route: when it came, and the memory that its response needs.
+    pub(crate) fn deferred_route(&self) -> Option<(u64, usize)> {
+        self.session.deferred_route()
+    }
+
+    /// The size of the arriving frame, once its header is complete.
+    pub(crate) fn refusable_bytes(&self, limits: &Limits) -> Option<usize> {
+        let head = cut_head(self.large.as_ref()?.start(), &limits.frame).ok()??;
+        Some(head.total_bytes)
+    }
+
+    /// Responds with code 2 and `remark` to the arriving frame, and discards its rest. Does nothing while
+    /// its header is incomplete.
+    pub fn refuse_frame(&mut self, remark: &str, env: &Env<'_>) {
+        if let Some(large) = &mut self.large
+            && let Ok(Some(head)) = cut_head(large.start(), &env.limits.frame)
+        {
+            let next = self.session.refuse(&head, remark, env, &mut self.responses);
+            large.refuse();
+            self.follow(next, Default::default());
+        }
     }
 
     /// Responds with code 2 in place of [`Connection::job_done`].
-    pub(crate) fn job_refused(&mut self, job: &BodyJob, env: &Env<'_>) {
+    pub fn job_refused(&mut self, job: &BodyJob, env: &Env<'_>) {
         self.job = None;
         self.session.job_refused(job, env, &mut self.responses);
     }
@@ -33,22 +57,21 @@ impl Connection {
             || self.large.is_none() && self.waiting_requests() == 0 && !self.has_request(limits)
     }
 
+    #[cfg(feature = "server")]
     pub(crate) fn has_job(&self) -> bool {
         self.job.is_some()
     }
 
     /// The part of a large frame that has no memory yet.
     pub(crate) fn missing_bytes(&self) -> Option<usize> {
-        let large = self.large.as_ref()?;
+        let large = self.large.as_ref().filter(|large| !large.is_refused())?;
         Some(large.total_bytes() - large.granted_bytes())
     }
 
     /// The granted part of a large frame that has not arrived yet.
+    #[cfg(feature = "server")]
     pub(crate) fn expected_bytes(&self) -> usize {
-        let large = self.large.as_ref();
-        large.map_or(0, |large| {
-            large.granted_bytes().saturating_sub(large.filled_bytes())
-        })
+        self.large.as_ref().map_or(0, |it| it.expected_bytes())
     }
 
     /// See [`Session::note_unread`](crate::session::Session::note_unread).

@@ -1,15 +1,16 @@
 //! Limits of the host: CPUs, memory, locked memory, descriptors. This module only reads and sets
 //! them; its callers decide what to report.
 
-use std::fs;
 use std::io;
-use std::path::Path;
 
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use rustix::thread::{
     CpuSet, disable_transparent_huge_pages, sched_getaffinity, sched_setaffinity,
 };
+
+#[cfg(feature = "server")]
+use super::cgroup::memory_limit_bytes;
 
 /// The CPUs that this process may run on, ascending (`sched_getaffinity`: containers and
 /// `taskset` narrow it).
@@ -49,42 +50,13 @@ pub(crate) fn reduce_share() {
     let _ = setpriority_process(None, 10);
 }
 
-/// How much memory the control groups of this process allow, if they limit it.
-#[must_use]
-pub fn memory_limit_bytes() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    lowest_memory_limit(&groups, Path::new("/sys/fs/cgroup"))
-}
-
-/// The machine's memory, capped by [`memory_limit_bytes`] and by `RLIMIT_AS`.
+/// The machine's memory, capped by its control groups and by `RLIMIT_AS`.
 #[cfg(feature = "server")]
 pub(crate) fn usable_memory_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
     let machine_bytes = machine.totalram as u64 * u64::from(machine.mem_unit);
     let limits = [memory_limit_bytes(), getrlimit(Resource::As).current];
     limits.into_iter().flatten().fold(machine_bytes, u64::min)
-}
-
-/// `groups` has lines like `0::/a/b`, or `4:memory:/a/b` with the first version of control groups.
-/// A limit of `/a` holds for `/a/b` too.
-fn lowest_memory_limit(groups: &str, mount: &Path) -> Option<u64> {
-    let limits = groups.lines().filter_map(|line| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, files): (_, &[&str]) = match controllers {
-            // Above `memory.high`, the kernel slows the process until it is useless.
-            "" => (mount.to_owned(), &["memory.max", "memory.high"]),
-            "memory" => (mount.join("memory"), &["memory.limit_in_bytes"]),
-            _ => return None,
-        };
-        let lowest = root.join(group.trim_start_matches('/'));
-        let folders = lowest
-            .ancestors()
-            .take_while(|path| path.starts_with(&root));
-        let paths = folders.flat_map(|folder| files.iter().map(|file| folder.join(file)));
-        let limit = |path| fs::read_to_string(path).ok()?.trim().parse().ok();
-        paths.filter_map(limit).min()
-    });
-    limits.min()
 }
 
 /// Keeps the kernel from using huge pages. Each core has its own heap, which would start with
@@ -116,13 +88,17 @@ pub(crate) fn return_free_memory() {
     unsafe { libmimalloc_sys::mi_collect(true) };
 }
 
+#[cfg(feature = "server")]
+pub(super) fn page_bytes() -> usize {
+    // SAFETY: this only reads a number.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
+}
+
 /// Has the kernel map the pages of `memory` with one system call, which costs half as much as a page fault
 /// for each of them.
 #[cfg(feature = "server")]
 pub(crate) fn map_pages(memory: &mut [std::mem::MaybeUninit<u8>]) {
-    // SAFETY: this only reads a number.
-    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
-    let to_first_page = memory.as_ptr().align_offset(page_bytes);
+    let to_first_page = memory.as_ptr().align_offset(page_bytes());
     let Some(pages) = memory.get_mut(to_first_page..) else {
         return;
     };
@@ -178,13 +154,12 @@ pub(crate) fn reserve_descriptors(count: usize) {
     let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last);
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use super::*;
 
-    #[cfg(feature = "server")]
     #[test]
     fn mapped_pages_cause_no_page_faults() {
         let release = rustix::system::uname();
@@ -195,7 +170,7 @@ mod tests {
         }
         avoid_huge_pages();
         let faults = || {
-            let status = fs::read_to_string("/proc/thread-self/stat").unwrap();
+            let status = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
             let mut fields = status.rsplit_once(") ").unwrap().1.split(' ');
             fields.nth(7).unwrap().parse::<u64>().unwrap()
         };
@@ -207,28 +182,5 @@ mod tests {
         buffer.resize(4 << 20, 2);
         assert!(faults() - before < 20, "{} faults", faults() - before);
         assert_eq!(std::hint::black_box(buffer)[99..101], [1, 2]);
-    }
-
-    #[test]
-    fn lowest_memory_limit_on_the_way_up_counts() {
-        let folder = tempfile::tempdir().unwrap();
-        let mount = folder.path();
-        let write = |file: &str, text: &str| {
-            let path = mount.join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        };
-        write("pod/memory.max", "1000\n");
-        write("pod/server/memory.max", "max\n");
-        write("pod/server/memory.high", "max\n");
-        write("pod/throttled/memory.max", "900\n");
-        write("pod/throttled/memory.high", "800\n");
-        write("memory/old/memory.limit_in_bytes", "3000\n");
-        write("memory/memory.limit_in_bytes", "9223372036854771712\n");
-        let limit = |groups| lowest_memory_limit(groups, mount);
-        assert_eq!(limit("0::/pod/server\n"), Some(1000));
-        assert_eq!(limit("0::/pod/throttled/server\n"), Some(800));
-        assert_eq!(limit("0::/elsewhere\n"), None);
-        assert_eq!(limit("9:cpu:/pod\n4:memory:/old/er\n0::/\n"), Some(3000));
     }
 }

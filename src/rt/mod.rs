@@ -25,6 +25,7 @@
     expect(dead_code, reason = "only the server lets the ring move its bytes")
 )]
 
+mod cgroup;
 mod core;
 mod engine;
 mod host;
@@ -49,6 +50,7 @@ mod watch;
 pub use self::core::{CoreHandle, spawn, spawn_core};
 #[cfg(feature = "server")]
 pub(crate) use self::{
+    cgroup::{SocketMemory, heap_bytes, memory_group},
     core::spawn_core_with,
     engine::IoPath,
     net::acceptor::Acceptor,
@@ -56,10 +58,10 @@ pub(crate) use self::{
     tcp_info::inspect_accepted,
     turn::{has_other_work, move_to, yield_to_other_queues},
 };
+pub use cgroup::memory_limit_bytes;
 pub use engine::{Engine, NoIoUring};
 pub use host::{
-    avoid_huge_pages, lower_priority, memlock_limit_bytes, memory_limit_bytes,
-    raise_descriptor_limit, usable_cpus,
+    avoid_huge_pages, lower_priority, memlock_limit_bytes, raise_descriptor_limit, usable_cpus,
 };
 #[cfg(feature = "server")]
 pub(crate) use host::{
@@ -76,6 +78,6 @@ pub use net::{
 };
 pub use stream::Stream;
 #[cfg(feature = "controller")]
-pub(crate) use stream::buffers::{grow_receive_buffer, unacknowledged_bytes};
+pub(crate) use stream::buffers::{fix_receive_buffer, unacknowledged_bytes};
 pub use tasks::{Panicked, Queue};
 pub use turn::{sleep, yield_if_needed, yield_now, yield_to_io};

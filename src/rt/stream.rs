@@ -132,6 +132,12 @@ impl Stream {
         super::tcp_info::waits_for_reader(self.socket.as_fd())
     }
 
+    /// The shortest round trip so far.
+    #[cfg(feature = "server")]
+    pub(crate) fn round_trip_us(&self) -> u64 {
+        super::tcp_info::round_trip_us(self.socket.as_fd())
+    }
+
     /// Waits for the end of a connect that is under way.
     pub(super) fn poll_connected(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.socket.take_error()? {

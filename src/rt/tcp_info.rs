@@ -39,6 +39,10 @@ pub(super) fn waits_for_reader(socket: BorrowedFd<'_>) -> bool {
     fills_window && u64::from(info.tcpi_rtt) <= 2 * u64::from(info.tcpi_min_rtt) + QUEUED_US
 }
 
+pub(super) fn round_trip_us(socket: BorrowedFd<'_>) -> u64 {
+    read(socket).map_or(0, |(info, _)| info.tcpi_min_rtt.into())
+}
+
 /// Also returns the number of bytes that the kernel has filled in.
 fn read(socket: BorrowedFd<'_>) -> Option<(libc::tcp_info, usize)> {
     // SAFETY: `tcp_info` consists of integers, for which zero is a valid value.

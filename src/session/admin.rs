@@ -88,6 +88,11 @@ pub(super) fn get_kv(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: 
     let value = namespace
         .zip(key)
         .and_then(|(ns, key)| env.snapshot.kv.get(ns, key));
+    // A remark repeats the names. `mqadmin updateTopic` takes a refusal for an empty value, and overwrites it.
+    let names_bytes = || [namespace, key].into_iter().flatten().map(str::len).sum();
+    if !env.has_room_for(value.map_or_else(names_bytes, |it| it.len())) {
+        return reply.busy(out);
+    }
     match value {
         Some(value) => {
             let ext = [("value", &**value)];

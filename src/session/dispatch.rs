@@ -17,7 +17,7 @@ use crate::route::JsonFormat;
 use crate::route::command::{Command, Unregistration};
 use crate::route::read::lists;
 use crate::route::read::route::{RouteQuery, write_entries_for};
-use crate::route::snapshot::shared_routes::RouteKey;
+use crate::route::snapshot::shared_routes::{AudienceId, RouteKey};
 use crate::settings::accounts::Role;
 use crate::wire::answers;
 use crate::wire::codes::{remark, request, response, version};
@@ -99,7 +99,10 @@ impl Session {
             request::GET_BROKER_MEMBER_GROUP
                 if header.ext.boolean("listUnconfirmed") == Some(true) =>
             {
-                list_unconfirmed(header, env, reply, out);
+                match env.is_short_of_memory() {
+                    true => reply.busy(out),
+                    false => list_unconfirmed(header, env, reply, out),
+                }
             }
             request::GET_BROKER_MEMBER_GROUP => member_group(header, env, reply, out),
             request::WIPE_WRITE_PERM_OF_BROKER | request::ADD_WRITE_PERM_OF_BROKER => {
@@ -108,9 +111,7 @@ impl Session {
                 return self.submit(header, Command::SetWritePerm { broker_name, add });
             }
             request::PUT_KV_CONFIG => return self.put_kv(header, reply, out),
-            request::GET_KV_CONFIG
-            | request::GET_KVLIST_BY_NAMESPACE
-            | request::GET_NAMESRV_CONFIG
+            request::GET_KVLIST_BY_NAMESPACE | request::GET_NAMESRV_CONFIG
                 if env.is_short_of_memory() =>
             {
                 reply.busy(out);
@@ -177,11 +178,9 @@ impl Session {
                 return Some(next);
             }
             // The remark repeats the name.
-            match name.is_some_and(|name| name.len() > SHORT_RESPONSE_BYTES)
-                && env.is_short_of_memory()
-            {
-                true => reply.busy(out),
-                false => no_route(reply, name, out),
+            match env.has_room_for(name.map_or(0, str::len)) {
+                true => no_route(reply, name, out),
+                false => reply.busy(out),
             }
             return None;
         };
@@ -195,24 +194,17 @@ impl Session {
             order_conf: env.cluster_test || settings.order_message_enable,
         };
         let audience = self.audience(env.snapshot, is_raw);
-        // A route in zone mode is always joined, because clients can name any number of zones.
-        let key = query.zone.is_none().then_some(RouteKey {
-            topic: id,
-            audience: audience.id,
-            format: query.format,
-            has_order_conf: query.order_conf,
-        });
-        let shared = &env.snapshot.shared_routes;
-        if shared.may_have(id)
-            && let Some(body) = key.and_then(|key| shared.read(key, env.now.mono_ms))
-            && env.has_room_for(body.len())
+        let key = route_key(id, audience.id, query);
+        let routes = &env.snapshot.shared_routes;
+        let shared = key.filter(|_| routes.may_have(id));
+        let shared = shared.and_then(|key| routes.read(key, env.now.mono_ms));
+        if let Some(room_bytes) = env.room_bytes()
+            && self.defer_if_wide(header, (topic, id), query, shared.as_ref(), room_bytes, env)
         {
-            reply.shared(out, ReplyExt::None, [body]);
             return None;
         }
-        if let Some(room_bytes) = env.room_bytes()
-            && self.defer_if_wide(header, (topic, id), query, room_bytes, env)
-        {
+        if let Some(body) = shared {
+            reply.shared(out, ReplyExt::None, [body]);
             return None;
         }
         let join = |body: &mut Vec<u8>| {
@@ -306,6 +298,17 @@ impl Session {
     }
 }
 
+/// A route in zone mode has no shared body, because clients can name any number of zones.
+#[inline]
+fn route_key(topic: u32, audience: AudienceId, query: RouteQuery<'_>) -> Option<RouteKey> {
+    query.zone.is_none().then_some(RouteKey {
+        topic,
+        audience,
+        format: query.format,
+        has_order_conf: query.order_conf,
+    })
+}
+
 /// The JSON format of a route response: strict JSON for clients from 4.9.4 on, and for those that
 /// ask for it.
 fn route_format(header: &Header<'_>) -> JsonFormat {
@@ -334,14 +337,13 @@ fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
 /// GET_BROKER_MEMBER_GROUP (901): the response has the same leftover error text as in Java.
 fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
     let (cluster, broker) = (header.ext.get("clusterName"), header.ext.get("brokerName"));
+    let group = lists::member_group(env.snapshot, cluster, broker, requested_format(header));
+    if !env.has_room_for(group.len()) {
+        return reply.busy(out);
+    }
     let remark = Some(remark::STALE_DEFAULT);
     reply.write(out, response::SUCCESS, remark, ReplyExt::None, |body| {
-        body.extend_from_slice(&lists::member_group(
-            env.snapshot,
-            cluster,
-            broker,
-            requested_format(header),
-        ));
+        body.extend_from_slice(&group);
     });
 }
 

@@ -119,7 +119,6 @@ impl Session {
     }
 
     /// Whether a broker has registered over this connection, or has been heard on it.
-    #[cfg(feature = "server")]
     pub(crate) fn carries_broker(&self) -> bool {
         self.registered || self.peer.has_foreign_broker()
     }

@@ -56,6 +56,8 @@ pub(super) struct WideRoute {
     pub(super) is_raw: bool,
     /// The estimated size of the response.
     pub(super) bytes: usize,
+    /// The same, or 0 if connections share its body.
+    pub(super) own_bytes: usize,
     pub(super) received_ms: u64,
 }
 

@@ -1,7 +1,6 @@
 //! Work that takes too long for one turn: digesting and parsing registrations, and making large
 //! responses. It runs in slices on the core of the connection.
 
-#[cfg(feature = "server")]
 mod cost;
 
 use std::fmt;

@@ -137,7 +137,6 @@ impl Peer {
     }
 
     /// Whether [`Self::open_connection`] was called.
-    #[cfg(feature = "server")]
     pub(super) fn has_foreign_broker(&self) -> bool {
         self.open.is_some()
     }

@@ -3,7 +3,6 @@
 //! These are fields, not constants, so that tests can lower them. `docs/limits.md` is generated from
 //! their comments and defaults. Limits that only one module needs are constants of that module.
 
-#[cfg(feature = "server")]
 pub(crate) mod memory;
 
 use super::Settings;
@@ -24,7 +23,7 @@ const TLS_CONNECTION_BYTES: usize = 20 * KIB;
 
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Open connections. The number of file descriptors and a memory limit may reduce this.
+    /// Open connections. The number of file descriptors and the free memory may reduce this.
     pub connections: usize,
     /// Sizes of frame and header. A larger one closes the connection. 16 MiB is Java's default for
     /// `com.rocketmq.remoting.frameMaxLength`; real headers have less than 1 KiB. A frame size above
@@ -81,7 +80,7 @@ pub struct Limits {
     /// announcing a long frame.
     pub large_frame_step_bytes: usize,
     /// Time in which a large frame must fill its step while others wait for memory. 128 KiB in 10 s
-    /// is much slower than any link that brokers use.
+    /// is much slower than any link that brokers use. The time for which the frame itself has waited is added.
     pub stalled_frame_ms: u64,
     /// If memory is short, one large frame may exceed the total. If it does not fill its step in
     /// this time, another large frame may exceed the total, too, and faster frames go first from then on.
@@ -144,7 +143,7 @@ impl Limits {
 
     /// Reduces the memory budgets, so that at least half of the memory is left for the tables, and
     /// the number of TLS connections, so that strangers cannot use up that half with idle ones.
-    /// The server itself also reserves memory for its cores and sockets: see `docs/limits.md`.
+    /// The server itself goes by the memory in use instead: see `docs/overload.md`.
     #[must_use]
     pub fn fit_into(mut self, memory_bytes: Option<u64>) -> Self {
         let budgets = [
@@ -167,10 +166,9 @@ impl Limits {
 }
 
 /// The share of a memory limit that the tables get (`route::memory` says what counts).
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableMemory {
-    /// While the server runs: what the budgets of [`Limits`] and the program leave. Requests that
-    /// need more are refused.
+    /// While the server runs. Requests that need more are refused.
     pub(crate) serving_bytes: usize,
     /// While tables are restored. No request is in memory then, so a file that was saved under
     /// other limits may use the budgets too.

@@ -119,6 +119,15 @@ impl<'a> Inflater<'a> {
     }
 }
 
+/// The size of a stream's content, up to `cap`, rounded up to a whole piece.
+pub(crate) async fn inflated_bytes(input: &[u8], cap: usize, pace: &Pace) -> usize {
+    let (mut inflater, mut bytes) = (Inflater::new(input, cap), OUT_BYTES);
+    while inflater.take(OUT_BYTES, pace).await.is_ok() {
+        bytes += OUT_BYTES;
+    }
+    bytes
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]

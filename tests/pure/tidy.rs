@@ -15,7 +15,7 @@ const FOLDER_FILES: usize = 18;
 const COMPAT_EXPORT: &str = "pub use crate::compat::paths::";
 
 /// From the lowest to the highest layer.
-const PURE_LAYERS: [&str; 7] = [
+const PURE_LAYERS: [&str; 8] = [
     "wire",
     "settings",
     "controller",
@@ -23,6 +23,7 @@ const PURE_LAYERS: [&str; 7] = [
     "route",
     "session",
     "connection",
+    "load",
 ];
 
 #[test]

@@ -10,7 +10,7 @@ use namesrv::rt::usable_cpus;
 use crate::memory::send_16_mib_at_once;
 use crate::secure::{Authority, SecurePeer};
 use crate::tls::HELLO;
-use testkit::harness::{Home, Server};
+use testkit::harness::{Home, Server, need_descriptors};
 use testkit::requests::{no_route, route};
 
 /// Control groups of one test, with one CPU and little memory.
@@ -49,6 +49,12 @@ impl Groups {
         self.0[1].join(name)
     }
 
+    pub(crate) fn resize(&self, memory_bytes: u64) {
+        let files = ["memory.limit_in_bytes", "memory.max"].map(|name| self.file(name));
+        let file = files.iter().find(|file| file.exists()).unwrap();
+        fs::write(file, memory_bytes.to_string()).unwrap();
+    }
+
     /// Starts a server in these groups.
     pub(crate) fn serve(&self, home: Home) -> Server {
         let enter = self.0.iter();
@@ -60,7 +66,7 @@ impl Groups {
 impl Drop for Groups {
     fn drop(&mut self) {
         for group in &self.0 {
-            // The second version has one group for both limits, which is gone already.
+            // Under cgroup v2 both paths are equal, so the second removal fails.
             let _ = fs::remove_dir(group);
         }
     }
@@ -83,33 +89,19 @@ fn limits_of_a_container_are_followed() {
 #[test]
 #[ignore = "root: makes control groups"]
 fn strangers_cannot_use_up_the_memory_with_tls() {
-    /// From the table in `docs/overload.md`.
-    const CONNECTIONS: usize = 484;
-    let groups = Groups::new(64 << 20).expect("no control group can be made");
-    let authority = Authority::new();
-    let identity = authority.sign();
+    need_descriptors(6000);
+    let groups = Groups::new(32 << 20).expect("no control group can be made");
+    let (authority, home) = (Authority::new(), Home::new());
+    let settings = [("namesrv.cores", "1")];
+    authority.sign().write_settings(&home, &settings);
+    let server = groups.serve(home);
+    // Together, their handshakes would need more than the limit.
+    let mut silent: Vec<_> = (0..2500).map(|_| server.connect()).collect();
+    silent.iter_mut().for_each(|peer| peer.offer(&HELLO));
+    server.wait_for_log(&["sheds load", "no room for more connections"]);
     let client = authority.client(None);
-    let serve = || {
-        let home = Home::new();
-        identity.write_settings(&home, &[("namesrv.cores", "1")]);
-        groups.serve(home)
-    };
-    let connect = |server: &Server| {
-        let mut peer = SecurePeer::connect(server, &client);
-        assert_eq!(peer.ask(&route("t")), no_route("t"));
-        peer
-    };
-
-    let server = serve();
-    let mut silent: Vec<_> = (0..CONNECTIONS + 100).map(|_| server.connect()).collect();
-    silent.iter_mut().for_each(|peer| peer.send(&HELLO));
-    connect(&server);
-    drop(server);
-
-    let server = serve();
-    let _idle: Vec<_> = (0..CONNECTIONS).map(|_| connect(&server)).collect();
-    let mut another = server.connect();
-    another.send(&HELLO);
-    server.wait_for_log(&["connection closed", "no memory for more TLS connections"]);
-    assert_eq!(server.connect().ask(&route("t")), no_route("t"));
+    // The connections of the strangers are idle after a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    let mut peer = SecurePeer::connect(&server, &client);
+    assert_eq!(peer.ask(&route("t")), no_route("t"));
 }

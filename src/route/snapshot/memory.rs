@@ -41,7 +41,6 @@ pub(crate) struct Size {
 
 impl Size {
     /// An upper estimate for a list of all topics and brokers.
-    #[cfg(feature = "server")]
     pub(crate) fn list_bytes(&self) -> usize {
         self.topic_bytes / 4 + self.broker_bytes / COPIES_OF_BROKER_TEXT
     }

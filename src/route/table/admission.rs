@@ -5,6 +5,7 @@
 mod tests;
 
 use std::collections::HashSet;
+use std::mem::replace;
 use std::sync::Arc;
 
 use super::{STEP_UNITS, Table};
@@ -32,10 +33,12 @@ struct Growth {
 }
 
 impl Table {
-    /// Limits the memory of the tables. Without this, only their numbers are limited.
-    pub(crate) fn limit_memory(&mut self, memory: TableMemory) {
-        self.next.size.limit_bytes = Some(memory.serving_bytes);
-        self.recovery.limit_memory(memory.restoring_bytes);
+    /// Limits the memory of the tables. With `None`, only their numbers are limited.
+    pub(crate) fn limit_memory(&mut self, memory: Option<TableMemory>) {
+        let serving_bytes = memory.map(|memory| memory.serving_bytes);
+        self.dirty |= replace(&mut self.next.size.limit_bytes, serving_bytes) != serving_bytes;
+        self.recovery
+            .limit_memory(memory.map(|memory| memory.restoring_bytes));
         self.settle();
     }
 

@@ -19,6 +19,7 @@ use super::table::journal::Notes;
 use super::table::stall::STALL_MS;
 use super::{Name, Now};
 use crate::settings::launch::Launch;
+use crate::settings::limits::TableMemory;
 use crate::wire::pace::Pace;
 use persist::Persist;
 pub use persist::{FileWrite, Reload, StoredFile};
@@ -204,6 +205,11 @@ impl Writer {
     /// Takes a step of a reload. Returns the settings that have changed.
     pub fn reload(&mut self, step: Reload) -> Vec<(String, String)> {
         self.persist.reload(step, &mut self.table)
+    }
+
+    /// See [`Table::limit_memory`].
+    pub(crate) fn limit_memory(&mut self, memory: Option<TableMemory>) {
+        self.table.limit_memory(memory);
     }
 
     /// See [`Table::count_old_snapshots`].

@@ -100,7 +100,7 @@ async fn watch_while_enabled(prober: &Rc<Prober>, shared: &Shared) {
         watch.doubt(if is_late {
             now_ms
         } else {
-            shared.overload.last_behind_ms()
+            shared.load.overload.last_behind_ms()
         });
         let mut open = collect_responses(&mut watch, now_ms);
         publish(watch.judge(now_ms, limit_ms), shared);
@@ -131,8 +131,10 @@ async fn watch_while_enabled(prober: &Rc<Prober>, shared: &Shared) {
 }
 
 fn allowed_connections(shared: &Shared) -> usize {
-    let all = shared.max_connections.min(shared.connections_in_memory());
-    let unused = all.saturating_sub(shared.connections.load(Relaxed));
+    let all = shared
+        .max_connections
+        .min(shared.load.connections_in_memory());
+    let unused = all.saturating_sub(shared.load.connections.load(Relaxed));
     MAX_PROBE_CONNECTIONS.min(all / 4).min(unused)
 }
 

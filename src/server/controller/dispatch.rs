@@ -296,7 +296,7 @@ async fn submit_settings(node: &Node, body: Bytes) -> Response {
     };
     let busy = || Response::refusal(SYSTEM_BUSY, remark::OVERLOAD);
     let size_bytes = envelope.command.size_bytes();
-    if !shared.budgets.try_reserve_command(size_bytes) {
+    if !shared.load.budgets.try_reserve_command(size_bytes) {
         return busy();
     }
     if shared
@@ -304,7 +304,7 @@ async fn submit_settings(node: &Node, body: Bytes) -> Response {
         .submit(shared.clock.mono_us(), envelope)
         .is_err()
     {
-        shared.budgets.release_command(size_bytes);
+        shared.load.budgets.release_command(size_bytes);
         return busy();
     }
     match poll_fn(|cx| node.state.outcomes.poll_pop(cx)).await {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::replica::MAX_PEER_MESSAGE_BYTES;
 use crate::controller;
 use crate::server::shared::Shared;
-use crate::settings::limits::Limits;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
@@ -65,7 +64,9 @@ pub(super) fn of_rules(shared: &Shared) -> controller::Limits {
     }
 }
 
-/// The limits in bytes, which shrink with the NameServer's under a memory limit.
+const AMPLE_LIMIT_BYTES: usize = 5632 * MIB;
+
+/// The limits in bytes, which shrink in proportion to a memory limit below [`AMPLE_LIMIT_BYTES`].
 #[derive(Clone, Copy)]
 pub(super) struct Budgets {
     pub(super) buffered_bytes: usize,
@@ -75,9 +76,9 @@ pub(super) struct Budgets {
 }
 
 impl Budgets {
-    pub(super) fn within(limits: &Limits) -> Self {
-        let full = Limits::default().kept_total_bytes;
-        let scale = |bytes: usize| bytes * limits.kept_total_bytes.min(full) / full;
+    pub(super) fn within(limit_bytes: Option<usize>) -> Self {
+        let limit_bytes = limit_bytes.unwrap_or(usize::MAX).min(AMPLE_LIMIT_BYTES);
+        let scale = |bytes: usize| bytes * limit_bytes / AMPLE_LIMIT_BYTES;
         Self {
             buffered_bytes: scale(BUFFERED_BYTES).max(REQUEST_BYTES),
             peer_buffered_bytes: scale(PEER_BUFFERED_BYTES)
@@ -96,7 +97,7 @@ mod tests {
     use crate::manual::{assert_page_has_table, table, with_unit};
     use crate::server::shared::controller::{MAX_CONNECTIONS, MAX_NOTICE_CONNECTIONS};
     use crate::settings::Settings;
-    use crate::settings::limits::memory::MemoryPlan;
+    use crate::settings::limits::memory::controller_connections;
 
     #[test]
     fn manual_lists_the_limits_of_the_controller() {
@@ -178,12 +179,8 @@ mod tests {
             &table(["limit", "value", "beyond it"], rows),
         );
 
-        let rows = [64, 128, 512, 1024, 2048].map(|mib: u64| {
-            let plan = MemoryPlan::divide(Some(mib << 20), 1, &mut Limits::default());
-            let count = |is_alone| {
-                plan.expect("there is a limit")
-                    .controller_connections(is_alone)
-            };
+        let rows = [64, 128, 512, 1024, 2048].map(|mib: usize| {
+            let count = |is_alone| controller_connections(mib * MIB, is_alone);
             [
                 format!("{mib} MiB"),
                 count(false).to_string(),
@@ -200,11 +197,8 @@ mod tests {
 
     #[test]
     fn budgets_shrink_with_the_memory_but_keep_room_for_the_largest_frame() {
-        let in_kib = |kept_mib| {
-            let it = Budgets::within(&Limits {
-                kept_total_bytes: kept_mib * MIB,
-                ..Limits::default()
-            });
+        let in_kib = |limit_mib: usize| {
+            let it = Budgets::within(Some(limit_mib * MIB));
             [
                 it.buffered_bytes,
                 it.peer_buffered_bytes,
@@ -213,9 +207,9 @@ mod tests {
             ]
             .map(|bytes| bytes / KIB)
         };
-        assert_eq!(in_kib(512), [65_536, 262_144, 32_768, 2048]);
-        assert_eq!(in_kib(2048), in_kib(512));
-        assert_eq!(in_kib(128), [16_384, 65_536, 8192, 512]);
-        assert_eq!(in_kib(4), [1028, 15_364, 1028, 256]);
+        assert_eq!(in_kib(5632), [65_536, 262_144, 32_768, 2048]);
+        assert_eq!(in_kib(20_000), in_kib(5632));
+        assert_eq!(in_kib(1408), [16_384, 65_536, 8192, 512]);
+        assert_eq!(in_kib(44), [1028, 15_364, 1028, 256]);
     }
 }

@@ -51,7 +51,7 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(shared: SharedRef, state: ControllerRef, members: Members) -> Self {
-        let (settings, budgets) = (shared.settings(), Budgets::within(&shared.limits));
+        let (settings, budgets) = (shared.settings(), Budgets::within(shared.first_limit_bytes));
         Self {
             peers: PeerAddresses::start(&members),
             replica: OnceCell::new(),

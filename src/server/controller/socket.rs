@@ -48,7 +48,7 @@ impl Socket {
             && self.0.grown.set(slot).is_ok()
         {
             let socket = SockRef::from(self.0.stream.as_ref());
-            rt::grow_receive_buffer(&socket, PEER_SOCKET_BYTES);
+            rt::fix_receive_buffer(&socket, PEER_SOCKET_BYTES);
             // The kernel doubles this number. If it refuses, sending only takes longer.
             let _ = socket.set_send_buffer_size(PEER_SOCKET_BYTES / 2);
         }

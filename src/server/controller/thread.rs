@@ -28,6 +28,7 @@ use crate::server::shared::controller::{
     ControllerRef, Descriptors, NodeReport, NodeState, Report,
 };
 use crate::settings::controller::Members;
+use crate::settings::limits::memory::CONTROLLER_SOCKET_BYTES;
 
 /// All brokers connect at once after a restart.
 const BACKLOG: usize = 4096;
@@ -101,10 +102,10 @@ fn listen(addr: SocketAddr, shared: &SharedRef) -> Result<TcpListener, String> {
     let open = || {
         let listener = rt::listen_alone(addr)?;
         let socket = SockRef::from(&listener);
-        if let Some(memory) = shared.memory {
+        if shared.first_limit_bytes.is_some() {
             // Accepted sockets inherit these sizes, which the kernel doubles.
-            socket.set_recv_buffer_size(memory.receive_bytes / 2)?;
-            socket.set_send_buffer_size(memory.receive_bytes / 2)?;
+            socket.set_recv_buffer_size(CONTROLLER_SOCKET_BYTES / 2)?;
+            socket.set_send_buffer_size(CONTROLLER_SOCKET_BYTES / 2)?;
         }
         socket.listen(shared.fit_to_memory(BACKLOG, LIMIT_BYTES_PER_BACKLOG_SLOT) as i32)?;
         listener.set_nonblocking(true)?;
@@ -224,7 +225,7 @@ impl Launch {
             peers: members.all.iter().map(|peer| peer.id.clone()).collect(),
             store_path: settings.controller_store_path().into(),
             mapped_file_size: settings.mapped_file_bytes(),
-            cache_bytes: Budgets::within(&self.shared.limits).cache_bytes,
+            cache_bytes: Budgets::within(self.shared.first_limit_bytes).cache_bytes,
             time_unit: TIME_UNIT,
         };
         let shared = Arc::clone(&self.shared);

@@ -36,7 +36,7 @@ pub(super) struct TlsSlot(SharedRef);
 
 impl Drop for TlsSlot {
     fn drop(&mut self) {
-        self.0.budgets.release_tls_connection();
+        self.0.load.budgets.release_tls_connection();
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn accept(
     let settings = shared.settings();
     let is_trusted = settings.trusted_proxies.contains(socket_peer.ip());
     let client = named_client.filter(|_| is_trusted).unwrap_or(socket_peer);
-    let (reader, socket) = Socket::split(stream, shared.memory.is_some());
+    let (reader, socket) = Socket::split(stream, shared.first_limit_bytes.is_some());
     let writer = socket.clone();
     let reader = Cursor::new(received).chain(reader);
     let (reader, writer, tls_slot): (Reader, Writer, _) = match (protocol, &shared.tls) {
@@ -78,7 +78,7 @@ pub(super) async fn accept(
         (Protocol::Frames, _) => (Box::new(reader), Box::new(writer), None),
         (Protocol::Tls, None) => return Err(Failure::TlsDisabled.into()),
         (Protocol::Tls, Some(configs)) => {
-            if !shared.budgets.try_reserve_tls_connection() {
+            if !shared.load.budgets.try_reserve_tls_connection() {
                 return Err(Failure::TooManyTls.into());
             }
             let slot = TlsSlot(Arc::clone(shared));

@@ -2,6 +2,7 @@
 
 pub(super) mod absent;
 pub(super) mod controller;
+pub(super) mod memory;
 pub(super) mod outage;
 pub(super) mod periodic_log;
 pub(super) mod readiness;

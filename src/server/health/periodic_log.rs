@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{shedding, usage};
+use crate::load::overload::Resource;
 use crate::route::kv::Kv;
 use crate::server::log::events;
 use crate::server::shared::Shared;
-use crate::server::shared::overload::Resource;
 
 const REFUSED_MS: u64 = 60_000;
 /// Time between two listings of the key-value tables, as in Java.
@@ -42,7 +42,7 @@ impl Summary {
     pub(crate) fn log_changes(&mut self, shared: &Shared) {
         let now_ms = shared.clock.mono_ms();
         for (resource, was_short) in Resource::ALL.into_iter().zip(&mut self.is_short) {
-            let is_short = shared.overload.is_short_of(resource, now_ms);
+            let is_short = shared.load.overload.is_short_of(resource, now_ms);
             match (std::mem::replace(was_short, is_short), is_short) {
                 (false, true) => tracing::warn!("{}", shedding::warning(shared, resource)),
                 (true, false) => tracing::info!(resource = resource.name(), "the shortage is over"),
@@ -56,7 +56,7 @@ impl Summary {
             }
         }
         if now_ms >= self.next_full_ms {
-            for warning in usage::all(shared).filter_map(|usage| usage.warning()) {
+            for warning in usage::warnings(shared) {
                 self.next_full_ms = now_ms + FULL_MS;
                 tracing::warn!("{warning}");
             }

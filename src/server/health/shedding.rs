@@ -1,7 +1,7 @@
 //! Tells an operator which resource is short and what to do, on the status page and in the log.
 
+use crate::load::overload::Resource;
 use crate::server::shared::Shared;
-use crate::server::shared::overload::Resource;
 use crate::settings::broker_lists::BrokerLists;
 
 pub(crate) fn warning(shared: &Shared, resource: Resource) -> String {

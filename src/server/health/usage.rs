@@ -1,4 +1,4 @@
-//! How full the tables are, for the metrics, the status page and the log.
+//! How full the tables and the memory are, for the metrics, the status page and the log.
 
 use std::sync::atomic::Ordering;
 
@@ -7,7 +7,10 @@ use crate::server::shared::Shared;
 /// From this share of a limit on, the server warns.
 const NEARLY_FULL: f64 = 0.8;
 
-/// One limit of the tables.
+/// From this share of the memory limit on, the server warns. Requests give way only above half of it.
+const NEARLY_HALF: f64 = 0.45;
+
+/// One limit of the tables, or the memory limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     pub(crate) limit_name: &'static str,
@@ -26,6 +29,32 @@ pub(crate) fn memory(shared: &Shared) -> Option<Usage> {
     })
 }
 
+/// The memory of the whole process, if it has a limit.
+pub(crate) fn process(shared: &Shared) -> Option<Usage> {
+    Some(Usage {
+        limit_name: "process",
+        used: shared.load.sampled_bytes(),
+        limit: shared.load.limit_bytes()?,
+    })
+}
+
+/// A warning for each limit that is nearly reached.
+pub(crate) fn warnings(shared: &Shared) -> impl Iterator<Item = String> {
+    let filling = process(shared).filter(|usage| usage.share() >= NEARLY_HALF);
+    let of_process = filling.map(|usage| {
+        format!(
+            "The server uses {} MiB of its memory limit of {} MiB. Above half of it, peers that do not \
+             read are closed first, and then idle clients. Raise the memory limit.",
+            usage.used >> 20,
+            usage.limit >> 20
+        )
+    });
+    all(shared)
+        .filter_map(|usage| usage.warning())
+        .chain(of_process)
+}
+
+/// The limits of the tables.
 pub(crate) fn all(shared: &Shared) -> impl Iterator<Item = Usage> {
     let (snapshot, limits) = (shared.published.load(), &shared.limits);
     let (topics, _, brokers) = snapshot.counts();
@@ -55,7 +84,7 @@ impl Usage {
         let (limit, remedy) = match self.limit_name {
             "memory" => (
                 format!("{} MiB of memory", self.limit >> 20),
-                "Raise the server's memory limit and restart it, or delete topics",
+                "Raise the server's memory limit, or delete topics",
             ),
             name => (
                 format!("{} {}", self.limit, name.replace('_', " ")),

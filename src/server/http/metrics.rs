@@ -10,6 +10,8 @@ use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily};
 use prometheus::{Encoder, TextEncoder};
 
+use crate::load::budgets::BudgetUse;
+use crate::load::overload::Resource;
 use crate::route::command::RemovalReason;
 use crate::route::liveness::Source;
 use crate::route::read::overview::ClusterSize;
@@ -19,11 +21,9 @@ use crate::server::health::{readiness, usage};
 use crate::server::log::removal_word;
 use crate::server::process::escape::escape_label;
 use crate::server::process::log_queue::LOG_QUEUE;
-use crate::server::shared::budgets::BudgetUse;
 use crate::server::shared::counters::{
     self, CoreNumbers, LATENCY_BOUNDS_US, RequestCounts, request_counts,
 };
-use crate::server::shared::overload::Resource;
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::tally::{ListKind, RegistrationResult};
 use crate::wire::pace::Pace;
@@ -111,7 +111,7 @@ impl Page {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         self.gauge(
             &families::CONNECTIONS,
-            single(shared.connections.load(Ordering::Relaxed) as f64),
+            single(shared.load.connections.load(Ordering::Relaxed) as f64),
         );
         self.gauge(
             &families::CONNECTIONS_LIMIT,
@@ -209,6 +209,7 @@ impl Page {
         self.counter_by(&families::REFUSED_TOTAL, counters.refused.all());
         let is_short = |resource| {
             shared
+                .load
                 .overload
                 .is_short_of(resource, shared.clock.mono_ms())
         };
@@ -220,14 +221,19 @@ impl Page {
 
     fn queues(&mut self, shared: &Shared) {
         let budget = |bytes: BudgetUse| (bytes.used as f64, bytes.total as f64);
-        let kept = shared.buffers.used() as f64;
+        let kept = shared.load.buffered_bytes() as f64;
         let budgets = [
-            ("large_frames", budget(shared.budgets.large_frame_bytes())),
-            ("changes", budget(shared.budgets.command_bytes())),
+            (
+                "large_frames",
+                budget(shared.load.budgets.large_frame_bytes()),
+            ),
+            ("changes", budget(shared.load.budgets.command_bytes())),
             ("kept", (kept, shared.limits.kept_total_bytes as f64)),
         ];
         let tables = usage::memory(shared).map(|of| ("tables", (of.used as f64, of.limit as f64)));
-        let budgets = || budgets.into_iter().chain(tables);
+        let process =
+            usage::process(shared).map(|of| ("process", (of.used as f64, of.limit as f64)));
+        let budgets = || budgets.into_iter().chain(tables).chain(process);
         self.gauge_by(
             &families::TABLES_USAGE_RATIO,
             usage::all(shared).map(|usage| (usage.limit_name, usage.share())),

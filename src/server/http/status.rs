@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::brokers::{self, AbsentRow};
 use super::history::Report;
+use crate::load::overload::Resource;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::ClusterSize;
 use crate::route::silence::Findings;
@@ -21,7 +22,6 @@ use crate::server::health::{readiness, shedding, usage};
 use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
-use crate::server::shared::overload::Resource;
 use crate::session::census::OldClients;
 use crate::settings::broker_lists::BrokerLists;
 use crate::wire::pace::Pace;
@@ -59,6 +59,9 @@ pub(super) struct Status<'a> {
     topics: usize,
     clusters: usize,
     connections: usize,
+    /// The memory that counts against the limit, and that limit if there is one.
+    memory_bytes: usize,
+    memory_limit_bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     controller: Option<Summary>,
     /// Whether the process is `namesrv controller`, which has no routes.
@@ -120,7 +123,9 @@ pub(super) async fn status<'a>(
         broker_names,
         topics,
         clusters: sizes.len(),
-        connections: shared.connections.load(Ordering::Relaxed),
+        connections: shared.load.connections.load(Ordering::Relaxed),
+        memory_bytes: shared.load.sampled_bytes(),
+        memory_limit_bytes: shared.load.limit_bytes(),
         controller,
         is_controller_alone,
         report,
@@ -246,7 +251,7 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
     problems.extend(readiness::not_ready(shared).map(|reason| format!("Not ready: {reason}.")));
     problems.extend(linked.iter().map(|(text, _)| text.clone()));
     let now_ms = shared.clock.mono_ms();
-    let is_short = |resource: &Resource| shared.overload.is_short_of(*resource, now_ms);
+    let is_short = |resource: &Resource| shared.load.overload.is_short_of(*resource, now_ms);
     let shortages = Resource::ALL.into_iter().filter(is_short);
     problems.extend(shortages.map(|resource| shedding::warning(shared, resource)));
     if report.busy > 0 {
@@ -255,7 +260,7 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
             count(report.busy as usize, "request was", "requests were")
         ));
     }
-    let connections = shared.connections.load(Ordering::Relaxed);
+    let connections = shared.load.connections.load(Ordering::Relaxed);
     let limit = shared.connection_limit();
     if connections as f64 > limit as f64 * NEARLY_FULL {
         problems.push(format!(
@@ -263,7 +268,7 @@ fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<
             shared.connection_limit_source()
         ));
     }
-    problems.extend(usage::all(shared).filter_map(|usage| usage.warning()));
+    problems.extend(usage::warnings(shared));
     let saving = shared.saving.problem(shared.clock.mono_ms());
     problems.extend(saving.map(|problem| format!("{problem}. A restart would lose changes.")));
     problems.extend(shared.refused_reload.load().as_deref().cloned());

@@ -10,16 +10,17 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use super::core::{Core, LimitedLine};
-use super::job_queue::WantedTurn;
-use super::link::{Link, Mail, Reservation};
+use super::link::{Link, Mail};
 use super::tuning::{SOCKET_CHECK_MS, SWEEP_MS};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
+use crate::load::tuning::IDLE_MS;
+use crate::load::{Admission, Class, Order, Pressure, Reservation};
 use crate::route::Now;
-use crate::route::command::Origin;
+use crate::route::command::{Command, Envelope, Origin};
 use crate::rt::{self, Queue, Stream};
+use crate::server::health::memory;
 use crate::server::log::events;
 use crate::server::remote::upstream;
-use crate::server::shared::buffers::Pressure;
 use crate::session::Env;
 use crate::session::access::needed_role;
 use crate::settings::accounts::Role;
@@ -27,7 +28,6 @@ use crate::transport::{Failure, Opening, Transport};
 use crate::wire::codes::{request, response};
 
 mod buffers;
-mod lateness;
 mod sending;
 mod transport;
 
@@ -48,14 +48,15 @@ pub(crate) fn serve(
         client: None,
         stream,
         is_broken: false,
-        is_slow_reader: false,
         now: Now::default(),
         pressure: Pressure::None,
-        memory: buffers::Memory::default(),
-        lateness: lateness::Lateness::default(),
+        record_bytes: 0,
+        reservations: Vec::new(),
         waiting_since_us: VecDeque::new(),
     };
-    task.link.address.set(task.peer().map(|peer| peer.ip()));
+    task.link
+        .meter
+        .set_address(task.peer().map(|peer| peer.ip()));
     async move {
         task.stream.bind_to_running_task();
         let reason = loop {
@@ -84,14 +85,14 @@ struct Task {
     stream: Stream,
     /// The socket has failed.
     is_broken: bool,
-    /// The unsent bytes wait for the peer to read, so they say nothing about the network.
-    is_slow_reader: bool,
     /// The time at which the current turn began.
     now: Now,
-    /// How full the buffers of the process were when the current turn began.
+    /// How full the memory was when the current turn began.
     pressure: Pressure,
-    memory: buffers::Memory,
-    lateness: lateness::Lateness,
+    /// Memory of large frames that was granted for TLS records, before their content is known.
+    record_bytes: usize,
+    /// Memory reserved for the responses and commands of the current turn.
+    reservations: Vec<Reservation>,
     /// Arrival times of the requests that wait for the writer, a job or another server.
     waiting_since_us: VecDeque<u64>,
 }
@@ -109,9 +110,17 @@ impl Task {
     fn close(self, reason: EndReason) {
         let core = Rc::clone(&self.core);
         let is_finished = reason == EndReason::Closed && self.connection.unhandled_bytes() == 0;
-        let open = core.shared.connections.load(Ordering::Relaxed);
+        let open = core.shared.load.connections.load(Ordering::Relaxed);
         let spare = core.shared.connection_limit().saturating_sub(open) / core.shared.cores.len();
-        self.release(self.is_close_excused(reason));
+        let (load, late_ms) = (&core.shared.load, core.late_ms.get());
+        let meter = &self.link.meter;
+        self.release(meter.is_close_excused(
+            load,
+            &self.socket(),
+            reason,
+            late_ms,
+            self.now.mono_ms,
+        ));
         if is_finished && core.closing.has_room(spare) {
             core.closing.push(Box::new(self));
         }
@@ -126,12 +135,14 @@ impl Task {
         core.jobs.forget(&self.link);
         core.end_handshake(self.link.id);
         if self.transport.is_tls() {
-            core.shared.budgets.release_tls_connection();
+            core.shared.load.budgets.release_tls_connection();
         }
-        self.release_memory();
-        core.shared
-            .backlog
-            .update(self.link.bytes_under_way.get(), 0, 0);
+        if self.link.meter.must_discard_on_close(self.pressure) {
+            self.stream.discard_on_close();
+        }
+        if core.admission.close(&self.link.meter, self.now.mono_ms) {
+            core.shared.wake_cores();
+        }
         let mut end_command = self.connection.end_command();
         if let Some(envelope) = end_command.as_mut().filter(|_| is_excused) {
             envelope.origin.code = Origin::EXCUSED_CLOSE;
@@ -146,8 +157,9 @@ impl Task {
         ready!(self.stream.poll_sent(cx));
         let began_us = self.core.shared.clock.mono_us();
         self.now = self.core.now_at(began_us);
-        self.pressure = self.core.shared.buffers.pressure();
-        self.note_lateness();
+        self.pressure = self.core.shared.load.pressure();
+        let oldest_ms = self.waiting_since_us.front().map(|us| us / 1000);
+        self.link.meter.begin_turn(self.now.mono_ms, oldest_ms);
         self.connection.lend(self.core.spare.take());
         let queue = self.queue();
         let turn = match self.work(cx) {
@@ -173,7 +185,6 @@ impl Task {
         }
         let has_responded = self.count_responses(began_us);
         self.account(has_responded);
-        self.count_memory(has_responded);
         turn
     }
 
@@ -246,9 +257,7 @@ impl Task {
     }
 
     fn work(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<EndReason>>> {
-        for mail in self.link.take_mail() {
-            self.handle_mail(mail);
-        }
+        self.handle_all_mail();
         if self.is_broken {
             // The task goes on until the outcomes of its requests have come, so that the log can
             // report them.
@@ -265,7 +274,7 @@ impl Task {
             let reason = EndReason::Transport(Failure::TooSlow);
             return Poll::Ready(Ok(Some(reason)));
         }
-        let limits = self.core.shared.buffers.limits(self.pressure);
+        let limits = self.core.shared.load.limits(self.pressure);
         match self.connection.next_step(self.now.mono_ms, limits) {
             Step::Proceed if self.must_await_acknowledgement() => Poll::Pending,
             Step::Proceed => {
@@ -276,7 +285,6 @@ impl Task {
             Step::End(EndReason::Transport(_)) if self.connection.has_outstanding() => {
                 Poll::Pending
             }
-            Step::End(EndReason::Closed | EndReason::Stopping) if self.lingers() => Poll::Pending,
             Step::End(reason) => {
                 if reason == EndReason::Closed {
                     // The peer may be gone already.
@@ -308,7 +316,9 @@ impl Task {
         }
         let of_record = || self.wanted_record_bytes().filter(|_| events.bytes);
         if let Some(bytes) = events.memory.or_else(of_record) {
-            return match self.ask_frame_memory(bytes) {
+            self.ask_frame_memory(bytes);
+            // A grant must reach the connection before the end of this turn counts its memory.
+            return match self.handle_all_mail() {
                 true => Poll::Ready(Ok(None)),
                 false => Poll::Pending,
             };
@@ -376,10 +386,24 @@ impl Task {
         {
             self.perform(Some(action));
         }
-        let is_new = self.connection.wants_turn() && self.link.turn_ticket.get().is_none();
-        if is_new && self.core.refuses_early(self.now.mono_ms) {
+        let (core, now_ms) = (&self.core, self.now.mono_ms);
+        let wanted = Admission::wanted_turn(&self.connection, now_ms);
+        if wanted.is_some_and(|wanted| wanted.class == Class::BrokerList)
+            && self.link.turn_ticket.get().is_none()
+            && (core.admission).refuses_early(core.jobs.broker_lists.len(), now_ms)
+        {
             self.take_turn(None);
         }
+    }
+
+    /// Returns whether there was any.
+    #[inline]
+    fn handle_all_mail(&mut self) -> bool {
+        let has_mail = self.link.has_mail();
+        for mail in self.link.take_mail() {
+            self.handle_mail(mail);
+        }
+        has_mail
     }
 
     fn handle_mail(&mut self, mail: Mail) {
@@ -392,24 +416,29 @@ impl Task {
             }
             Mail::JobRefused(job) => self.call(|connection, env| connection.job_refused(&job, env)),
             Mail::JobDone(done, memory) => {
-                self.memory.reservations.extend(memory);
+                self.reservations.extend(memory);
                 let action = self.call(|connection, env| connection.job_done(done, env));
                 self.perform(action);
             }
             Mail::SendFellShort(short) => self.take_back(*short),
             Mail::Turn(memory) => self.take_turn(memory),
             Mail::HandshakeStepDone(step) => self.finish_handshake_step(*step),
-            Mail::Granted(bytes) => self.grant(bytes),
             Mail::BrokerExpired => self.connection.broker_expired(),
             Mail::Stop => self.connection.stop(),
-            Mail::Close(reason) => self.connection.close(reason),
+            Mail::Order(Order::Grant(bytes)) => self.grant(bytes),
+            Mail::Order(Order::RefuseFrame) => {
+                self.core.shared.counters.refused.add("memory");
+                let remark = self.core.shared.load.refusal();
+                self.call(|connection, env| connection.refuse_frame(&remark, env));
+            }
+            Mail::Order(Order::Close(reason)) => self.connection.close(reason),
         }
     }
 
     fn take_turn(&mut self, memory: Option<Reservation>) {
         self.link.turn_ticket.set(None);
         let refuses_polls = memory.is_none();
-        self.memory.reservations.extend(memory);
+        self.reservations.extend(memory);
         // Refuse all deferred reads together. Otherwise each would wait for a refusal of its own.
         while self.connection.wants_turn() {
             let action = self.call(|connection, env| {
@@ -444,14 +473,29 @@ impl Task {
         }
     }
 
+    /// Responds with code 2 to a change. A registration still counts as a heartbeat.
+    fn refuse_command(&mut self, envelope: &Envelope) {
+        self.core.shared.counters.refused.add("change");
+        self.call(|connection, env| {
+            if let Command::Register(registration) = &envelope.command
+                && let broker = &registration.identity
+                && let Some(entry) = env.snapshot.live(&broker.cluster, &broker.broker_addr)
+            {
+                entry.live.touch(env.now.mono_ms);
+            }
+            connection.command_refused(envelope.origin, env);
+        });
+    }
+
     /// Calls `call` with the newest snapshot.
     fn call<T>(&mut self, call: impl FnOnce(&mut Connection, &Env<'_>) -> T) -> T {
         let shared = &self.core.shared;
-        self.core.tally.room_bytes.set(self.room_bytes());
+        let response_bytes = shared.load.response_bytes(self.pressure);
+        self.core.tally.limit_responses(response_bytes);
         self.core.with_snapshot(|snapshot| {
             let env = Env {
                 snapshot,
-                limits: shared.buffers.limits(self.pressure),
+                limits: shared.load.limits(self.pressure),
                 keys: &shared.keys,
                 now: self.now,
                 leaving: shared.lifecycle.has_announced_stop(),
@@ -464,26 +508,28 @@ impl Task {
         })
     }
 
-    /// Records what the connection waits for until its next turn.
+    /// Records what the connection keeps and waits for until its next turn.
     fn account(&mut self, has_responded: bool) {
-        let is_paused = self.note_delays(has_responded);
+        let turn = self.measure_turn(has_responded);
         let (core, link, connection) = (&self.core, &self.link, &self.connection);
-        let now_ms = self.now.mono_ms;
-        let mut deadline_ms = connection
-            .deadline_ms(now_ms)
-            .min(self.opening_deadline_ms());
-        if link.bytes_under_way.get() > 0 || self.has_unacknowledged() {
-            // The kernel has no event for a closed window or for acknowledged bytes, so check by timer.
-            deadline_ms = deadline_ms.min(now_ms + SOCKET_CHECK_MS);
-        } else if is_paused {
-            deadline_ms = deadline_ms.min(now_ms + SWEEP_MS);
+        let verdict = (core.admission).end_turn(&link.meter, &turn, connection, &self.socket());
+        let mut deadline_ms = connection.deadline_ms(turn.now_ms);
+        if verdict.must_check_socket {
+            deadline_ms = deadline_ms.min(turn.now_ms + SOCKET_CHECK_MS);
+        } else if verdict.is_paused {
+            deadline_ms = deadline_ms.min(turn.now_ms + SWEEP_MS);
         }
-        core.deadlines.set(link, deadline_ms);
-        if connection.wants_turn() {
-            let (since_ms, bytes) = (now_ms, connection.turn_bytes());
-            core.jobs.push_turn(link, WantedTurn { since_ms, bytes });
+        (core.deadlines).set(link, deadline_ms.min(self.opening_deadline_ms()));
+        if let Some(wanted) = verdict.wanted_turn {
+            core.jobs.push_turn(link, wanted);
         }
-        link.evictable_since_ms.set(connection.evictable_since_ms());
+        if verdict.must_measure {
+            memory::measure(&core.shared);
+        }
+        if verdict.has_freed_frame {
+            core.shared.wake_cores();
+        }
+        self.reservations.clear();
     }
 
     fn report(&self, reason: EndReason) {
@@ -499,6 +545,11 @@ impl Task {
             EndReason::Stuck => "stuck",
             EndReason::Stopping => "stopping",
         };
+        let is_busy = |since_ms: u64| self.now.mono_ms < since_ms + IDLE_MS;
+        if reason == EndReason::Idle && self.connection.evictable_since_ms().is_some_and(is_busy) {
+            // It has given way to a newcomer.
+            return self.core.report_refusal(self.peer());
+        }
         self.core.shared.counters.closed.add(word);
         // Peers must not push all other lines out of the log.
         let is_limited = matches!(

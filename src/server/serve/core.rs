@@ -9,19 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
 
-use ahash::RandomState;
 use arc_swap::Cache;
 
 use super::closing::Closing;
 use super::deadlines::Deadlines;
-use super::evict::Evictions;
 use super::job_queue::Jobs;
 use super::link::{Link, Mail};
 use super::parcels::Parcels;
 use super::tuning::{RECEIVE_BYTES, SPARE_BYTES};
-use super::unsent::UnsentBodies;
 use crate::connection::EndReason;
-use crate::connection::memory::FrameMemory;
+use crate::load::budgets::CommandCost;
+use crate::load::{Admission, Meters};
 use crate::route::Now;
 use crate::route::command::{Command, Envelope};
 use crate::route::snapshot::Snapshot;
@@ -29,7 +27,6 @@ use crate::route::table::stall::CLOSING_STALL_MS;
 use crate::rt;
 use crate::server::log::line_limit::LineLimit;
 use crate::server::remote::upstream::QuerySender;
-use crate::server::shared::budgets::CommandCost;
 use crate::server::shared::{CoreShared, SharedRef};
 use crate::session::census::{Capacity, Counter};
 use crate::session::tally::Tally;
@@ -54,8 +51,8 @@ pub(super) enum Wait {
     DefaultQueue,
     /// An empty task waits in the background queue.
     BackgroundQueue,
-    /// At least one large frame waits for memory.
-    FrameMemory,
+    /// A registration waits for memory, or for room in the writer's queue.
+    Parser,
 }
 
 pub(crate) struct Core {
@@ -71,17 +68,15 @@ pub(crate) struct Core {
     pub(super) spare_limit_bytes: usize,
     pub(super) parcels: Rc<Parcels>,
     pub(crate) jobs: Jobs,
-    pub(crate) frame_memory: RefCell<FrameMemory>,
-    pub(crate) bodies: UnsentBodies,
+    pub(super) admission: Admission,
     pub(crate) tally: Tally,
     /// Queue to the thread that queries the production environment; `None` without `clusterTest`.
     pub(crate) upstream: Option<QuerySender>,
     /// Commands of this core without an outcome yet (limit: `defaultThreadPoolQueueCapacity`).
     pub(crate) commands_in_flight: Cell<usize>,
     snapshot: RefCell<Handle>,
-    pub(crate) links: RefCell<HashMap<u64, Rc<Link>, RandomState>>,
+    pub(crate) links: RefCell<Meters<Link>>,
     pub(crate) deadlines: Deadlines,
-    pub(super) evictions: RefCell<Evictions>,
     pub(super) closing: Closing,
     /// For each [`Wait`], when it began, unless it is over.
     waits: [Cell<Option<u64>>; 3],
@@ -111,13 +106,12 @@ impl Core {
         // Below 256 MiB, the tables of clients shrink with the memory limit.
         let census_parts = 32 / shared.fit_to_memory(32, 8 << 20).max(1);
         let spare_limit_bytes = shared.fit_to_memory(SPARE_BYTES, 128 * cores);
-        rt::limit_read_ahead(shared.limits.kept_total_bytes / 8 / cores);
+        rt::limit_read_ahead(shared.fit_to_memory(shared.limits.kept_total_bytes / 8, 128) / cores);
         let counter = Counter::new(Capacity::of_one_in(cores * census_parts)).among(all.collect());
         let census = &shared.cores[index].census;
         census.get_or_init(|| Arc::clone(counter.census()));
         Self {
             index,
-            evictions: RefCell::default(),
             closing: Closing::default(),
             waits: Default::default(),
             late_ms: Cell::new(0),
@@ -132,8 +126,7 @@ impl Core {
             spare: Cell::default(),
             parcels: Parcels::new(Arc::clone(&shared), index, spare_limit_bytes),
             jobs: Jobs::default(),
-            frame_memory: RefCell::default(),
-            bodies: UnsentBodies::new(shared.hasher.clone()),
+            admission: Admission::new(Arc::clone(&shared.load), shared.hasher.clone()),
             tally: Tally::with_counter(counter),
             upstream,
             commands_in_flight: Cell::default(),
@@ -161,12 +154,11 @@ impl Core {
     /// everyone out.
     pub(crate) fn begin_handshake(&self, conn: u64) -> Result<(), Failure> {
         let mut handshakes = self.handshakes.borrow_mut();
-        if !self.shared.budgets.try_reserve_handshake() {
+        if !self.shared.load.budgets.try_reserve_handshake() {
             self.shared.counters.refused.add("handshake");
             let oldest = handshakes.pop_first().ok_or(Failure::TooManyHandshakes)?;
             if let Some(link) = self.links.borrow().get(&oldest) {
-                let reason = EndReason::Transport(Failure::TooManyHandshakes);
-                link.send(Mail::Close(reason));
+                link.close(EndReason::Transport(Failure::TooManyHandshakes));
             }
         }
         handshakes.insert(conn);
@@ -176,7 +168,7 @@ impl Core {
     /// Frees the handshake slot of a connection, if it has one.
     pub(crate) fn end_handshake(&self, conn: u64) {
         if self.handshakes.borrow_mut().remove(&conn) {
-            self.shared.budgets.release_handshake();
+            self.shared.load.budgets.release_handshake();
         }
     }
 
@@ -204,7 +196,7 @@ impl Core {
     pub(crate) fn submit(&self, envelope: Envelope) -> Result<(), Envelope> {
         let has_room = self.commands_in_flight.get() < self.shared.writer_inbox.command_capacity();
         let cost = CommandCost::of(&envelope.command);
-        if !self.flush_gone() || !has_room || !self.shared.budgets.try_reserve(cost) {
+        if !self.flush_gone() || !has_room || !self.shared.load.try_reserve(cost) {
             return Err(envelope);
         }
         if matches!(envelope.command, Command::Persist(_)) {
@@ -212,7 +204,7 @@ impl Core {
             self.report_stall();
         }
         self.send_to_writer(envelope)
-            .inspect_err(|_| self.shared.budgets.release(cost))?;
+            .inspect_err(|_| self.shared.load.budgets.release(cost))?;
         self.commands_in_flight.update(|commands| commands + 1);
         Ok(())
     }
@@ -237,7 +229,7 @@ impl Core {
         self.own_shared()
             .connections
             .fetch_sub(1, Ordering::Relaxed);
-        self.shared.connections.fetch_sub(1, Ordering::SeqCst);
+        self.shared.load.connections.fetch_sub(1, Ordering::SeqCst);
     }
 
     /// Tells the writer if this core is so late that brokers may have given up their connections.
@@ -265,6 +257,12 @@ impl Core {
         if let Some(link) = self.links.borrow().get(&conn) {
             link.send(mail);
         }
+    }
+
+    /// Grants free memory to the large frames that wait.
+    pub(super) fn grant_frames(&self) {
+        let mut send = |conn, order| self.send(conn, Mail::Order(order));
+        (self.admission).grant_frames(self.shared.clock.mono_ms(), &mut send);
     }
 
     pub(crate) fn each_link(&self, act: impl FnMut(&Rc<Link>)) {

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     fn one_link() -> (Rc<Link>, HashMap<u64, Rc<Link>, RandomState>) {
-        let link = Rc::new(Link::new(1));
+        let link = Rc::new(Link::new(1, Default::default()));
         let mut links = HashMap::with_hasher(RandomState::with_seeds(1, 2, 3, 4));
         links.insert(1, Rc::clone(&link));
         (link, links)

@@ -1,7 +1,5 @@
 //! The waiting jobs of a core's connections.
 
-mod patience;
-
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -11,27 +9,19 @@ use std::task::{Poll, Waker};
 
 use super::handshake_step::HandshakeStep;
 use super::link::{Link, Ticket};
+use crate::load::{Class, WantedTurn};
 use crate::route::snapshot::Snapshot;
 use crate::session::jobs::{BodyJob, Job};
-
-pub(super) use patience::Patience;
 
 /// Each connection has at most one job and one turn. They are removed when their connection ends.
 #[derive(Default)]
 pub(crate) struct Jobs {
     pub(crate) registrations: Waiting<Job>,
     pub(crate) bodies: Waiting<BodyJob>,
-    pub(crate) turns: Waiting<WantedTurn>,
-    /// Decides which of the waiting turns are refused.
-    pub(crate) patience: Patience,
+    pub(crate) routes: Waiting<WantedTurn>,
+    pub(crate) broker_lists: Waiting<WantedTurn>,
     pub(crate) handshakes: Waiting<Box<HandshakeStep>>,
     next_ticket: Cell<Ticket>,
-}
-
-pub(crate) struct WantedTurn {
-    pub(super) since_ms: u64,
-    /// The memory of the response, without its shared parts.
-    pub(super) bytes: usize,
 }
 
 pub(crate) struct Waiting<J> {
@@ -63,7 +53,11 @@ impl Jobs {
         if connection.turn_ticket.get().is_none() {
             let ticket = self.take_ticket();
             connection.turn_ticket.set(Some(ticket));
-            self.turns.push(ticket, Rc::clone(connection), wanted);
+            let queue = match wanted.class {
+                Class::Route => &self.routes,
+                _ => &self.broker_lists,
+            };
+            queue.push(ticket, Rc::clone(connection), wanted);
         }
     }
 
@@ -98,7 +92,8 @@ impl Jobs {
             self.handshakes.jobs.borrow_mut().remove(&ticket);
         }
         if let Some(ticket) = connection.turn_ticket.take() {
-            self.turns.jobs.borrow_mut().remove(&ticket);
+            self.routes.jobs.borrow_mut().remove(&ticket);
+            self.broker_lists.jobs.borrow_mut().remove(&ticket);
         }
     }
 }
@@ -112,13 +107,14 @@ impl<J> Waiting<J> {
     }
 
     pub(crate) async fn next(&self) -> (Rc<Link>, J) {
-        self.wait_for(|| self.pop()).await
-    }
-
-    /// Waits for a job, and returns what `inspect` finds. The job stays in the queue.
-    pub(crate) async fn peek<T>(&self, inspect: impl Fn(&J) -> T) -> T {
-        self.wait_for(|| Some(inspect(&self.jobs.borrow().first_key_value()?.1.1)))
-            .await
+        poll_fn(|cx| match self.pop() {
+            Some(next) => Poll::Ready(next),
+            None => {
+                self.waker.set(Some(cx.waker().clone()));
+                Poll::Pending
+            }
+        })
+        .await
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -138,17 +134,6 @@ impl<J> Waiting<J> {
             .ticket
             .update(|own| own.filter(|own| *own != ticket));
         Some((connection, job))
-    }
-
-    async fn wait_for<T>(&self, find: impl Fn() -> Option<T>) -> T {
-        poll_fn(|cx| match find() {
-            Some(found) => Poll::Ready(found),
-            None => {
-                self.waker.set(Some(cx.waker().clone()));
-                Poll::Pending
-            }
-        })
-        .await
     }
 }
 
@@ -190,7 +175,7 @@ mod tests {
     }
 
     fn queue(jobs: &Jobs, conn: u64, kind: BodyKind) -> Rc<Link> {
-        let connection = Rc::new(Link::new(conn));
+        let connection = Rc::new(Link::new(conn, Default::default()));
         jobs.push(Rc::clone(&connection), Job::Body(job(kind)));
         connection
     }

@@ -6,11 +6,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use super::core::Core;
-use super::job_queue::Patience;
-use super::link::{Mail, Reservation};
-use super::tuning::ROOM_CHECK;
-use super::turns::Gate;
+use super::core::{Core, Wait};
+use super::link::Mail;
+use super::tuning::RETRY;
+use crate::load::{Class, ParserPermit, WantedTurn};
 use crate::rt;
 use crate::server::process::slices::in_slices;
 use crate::wire::pace::Pace;
@@ -18,25 +17,37 @@ use crate::wire::pace::Pace;
 impl Core {
     /// Digests and parses registrations, one after the other, and no faster than the writer takes them.
     pub(crate) async fn parse_jobs(self: Rc<Self>) {
-        let (pace, shared, queue) = (Pace::default(), &self.shared, &self.jobs.registrations);
+        let (pace, keys) = (Pace::default(), &self.shared.keys);
         loop {
-            let parsed_bytes = queue.peek(|job| job.parsed_bytes(&shared.limits)).await;
-            let memory = parsed_bytes.and_then(|bytes| self.reserve_for_parser(bytes));
-            if parsed_bytes.is_some() && memory.is_none() {
-                rt::sleep(ROOM_CHECK).await;
-            } else if let Some((connection, job)) = queue.pop() {
-                let wall_ms = self.now().wall_ms;
-                let done = in_slices(job.run(&shared.keys, &shared.limits, wall_ms, &pace)).await;
-                connection.send(Mail::JobDone(done, memory));
-            }
+            let (connection, job) = self.jobs.registrations.next().await;
+            let wall_ms = self.now().wall_ms;
+            let Some(bytes) = in_slices(self.shared.load.parsed_bytes(&job, &pace)).await else {
+                let done = in_slices(job.run(keys, &self.shared.limits, wall_ms, &pace)).await;
+                connection.send(Mail::JobDone(done, None));
+                continue;
+            };
+            let permit = self.wait_for_permit(bytes).await;
+            let (done, memory) = in_slices(permit.run(job, keys, wall_ms, &pace)).await;
+            connection.send(Mail::JobDone(done, Some(memory)));
         }
     }
 
-    fn reserve_for_parser(&self, bytes: usize) -> Option<Reservation> {
-        let inbox = &self.shared.writer_inbox;
-        // The other half of the queue remains for other changes, and for the ends of connections.
-        let has_room = 2 * inbox.waiting_commands() < inbox.command_capacity();
-        has_room.then(|| Reservation::for_registration(&self.shared, bytes))?
+    async fn wait_for_permit(&self, bytes: usize) -> ParserPermit {
+        let (inbox, waiting) = (
+            &self.shared.writer_inbox,
+            self.waiting_since_ms(Wait::Parser),
+        );
+        waiting.set(Some(self.shared.clock.mono_ms()));
+        loop {
+            // The other half of the queue remains for other changes, and for the ends of connections.
+            if 2 * inbox.waiting_commands() < inbox.command_capacity()
+                && let Some(permit) = self.shared.load.permit_parser(bytes)
+            {
+                waiting.set(None);
+                return permit;
+            }
+            rt::sleep(RETRY).await;
+        }
     }
 
     /// Builds the bodies of wide routes. No request waits for that, and each takes as long as one read
@@ -62,13 +73,16 @@ impl Core {
     /// before it was begun. So a request waits for at most two responses of its kind, however many
     /// connections ask while the tables change.
     pub(crate) async fn body_jobs(self: Rc<Self>) {
-        let (pace, patience) = (Pace::default(), Patience::default());
-        let mut gate = Gate::new(&patience);
+        let pace = Pace::default();
+        let admit = async |since_ms, own_bytes| {
+            self.admit(WantedTurn::new(Class::Job, since_ms, own_bytes))
+                .await
+        };
         loop {
             let (connection, mut job) = self.jobs.bodies.next().await;
             job.renew(self.with_snapshot(Arc::clone));
             let bytes = job.body_bytes();
-            let Some(memory) = gate.admit(&self, connection.queued_ms.get(), bytes).await else {
+            let Some(memory) = admit(connection.queued_ms.get(), bytes).await else {
                 connection.send(Mail::JobRefused(job));
                 rt::yield_if_needed().await;
                 continue;
@@ -80,7 +94,7 @@ impl Core {
             connection.send(Mail::JobDone(job.done(body.clone()), Some(memory)));
             let made_ms = self.now().mono_ms;
             for (other, same) in others {
-                other.send(match gate.admit(&self, made_ms, 0).await {
+                other.send(match admit(made_ms, 0).await {
                     None => Mail::JobRefused(same),
                     memory => Mail::JobDone(same.done(body.clone()), memory),
                 });

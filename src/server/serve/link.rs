@@ -2,14 +2,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::net::IpAddr;
-use std::sync::Arc;
 use std::task::Waker;
 
 use super::handshake_step::HandshakeStep;
-use super::unsent::HeldBodies;
 use crate::connection::{Batch, EndReason};
-use crate::server::shared::{AddressedOutcome, Shared, SharedRef};
+use crate::load::{Meter, Order, Reservation};
+use crate::server::shared::AddressedOutcome;
 use crate::session::jobs::{BodyJob, Done};
 use crate::session::upstream::UpstreamReply;
 
@@ -29,45 +27,9 @@ pub(crate) enum Mail {
     /// The oldest deferred read may get its response. Without memory, it is refused.
     Turn(Option<Reservation>),
     HandshakeStepDone(Box<HandshakeStep>),
-    /// The connection's large frame may use this many more bytes of memory.
-    Granted(usize),
     BrokerExpired,
     Stop,
-    Close(EndReason),
-}
-
-/// Memory of a budget, which returns when this is dropped.
-pub(crate) struct Reservation {
-    shared: SharedRef,
-    bytes: usize,
-    release: fn(&Shared, usize),
-}
-
-impl Reservation {
-    pub(super) fn for_response(shared: &SharedRef, own_bytes: usize, now_ms: u64) -> Option<Self> {
-        Some(Self {
-            bytes: shared.buffers.try_reserve(own_bytes, now_ms)?,
-            shared: Arc::clone(shared),
-            release: |shared, bytes| shared.buffers.update(bytes, 0),
-        })
-    }
-
-    pub(super) fn for_registration(shared: &SharedRef, bytes: usize) -> Option<Self> {
-        shared
-            .budgets
-            .try_reserve_registration(bytes)
-            .then(|| Self {
-                shared: Arc::clone(shared),
-                bytes,
-                release: |shared, bytes| shared.budgets.release_registration(bytes),
-            })
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        (self.release)(&self.shared, self.bytes);
-    }
+    Order(Order),
 }
 
 /// A batch of which the ring has sent only a part.
@@ -94,22 +56,17 @@ pub(crate) struct Link {
     pub(crate) deadline_ms: Cell<u64>,
     /// Time of the next check whether the deadline has passed.
     pub(crate) next_check_ms: Cell<u64>,
-    /// Unsent bytes of this connection, as counted in the backlog.
-    pub(crate) bytes_under_way: Cell<usize>,
-    /// Its bytes in the budget of buffers, without shared bodies.
-    pub(crate) buffered_bytes: Cell<usize>,
-    /// Since when it has buffered bytes that wait for the peer to read or to send.
-    pub(crate) hoarding_since_ms: Cell<Option<u64>>,
-    /// The peer's address, if it is known.
-    pub(crate) address: Cell<Option<IpAddr>>,
-    /// See [`Connection::evictable_since_ms`](crate::connection::Connection::evictable_since_ms).
-    pub(crate) evictable_since_ms: Cell<Option<u64>>,
-    /// Shared response bodies that are not completely sent.
-    pub(crate) bodies: HeldBodies,
+    pub(crate) meter: Meter,
+}
+
+impl AsRef<Meter> for Link {
+    fn as_ref(&self) -> &Meter {
+        &self.meter
+    }
 }
 
 impl Link {
-    pub(crate) fn new(id: u64) -> Self {
+    pub(crate) fn new(id: u64, meter: Meter) -> Self {
         Self {
             id,
             waker: RefCell::default(),
@@ -119,18 +76,17 @@ impl Link {
             turn_ticket: Cell::default(),
             deadline_ms: Cell::new(u64::MAX),
             next_check_ms: Cell::new(u64::MAX),
-            bytes_under_way: Cell::default(),
-            buffered_bytes: Cell::default(),
-            hoarding_since_ms: Cell::default(),
-            address: Cell::default(),
-            evictable_since_ms: Cell::default(),
-            bodies: HeldBodies::default(),
+            meter,
         }
     }
 
     pub(crate) fn send(&self, mail: Mail) {
         self.mail.borrow_mut().push(mail);
         self.wake();
+    }
+
+    pub(crate) fn close(&self, reason: EndReason) {
+        self.send(Mail::Order(Order::Close(reason)));
     }
 
     pub(crate) fn has_mail(&self) -> bool {

@@ -6,19 +6,22 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use rustix::io::ioctl_fionread;
 use socket2::SockRef;
 
 use super::core::{Core, LimitedLine};
 use super::tuning::{
-    ACCEPT_PAUSE, BALANCE_RATIO, BALANCE_SLACK, HEAVY_BYTES, HEAVY_WEIGHT, TURN_WEIGHT,
+    BALANCE_RATIO, BALANCE_SLACK, HEAVY_BYTES, HEAVY_WEIGHT, SOCKET_CHECK_MS, TURN_WEIGHT,
 };
+use crate::connection::EndReason;
+use crate::load::Pressure;
+use crate::load::overload::Resource;
 use crate::route::table::stall::STALL_MS;
 use crate::rt::{self, ACCEPTED_AHEAD, Acceptor, Queue};
 use crate::server::log::events;
 use crate::server::process::threads;
-use crate::server::shared::overload::Resource;
 use crate::server::shared::{CoreShared, count};
 
 /// How much of a listener's turn a new connection takes. Registrations take more, so that a burst of
@@ -49,16 +52,18 @@ impl Core {
         self.acceptors.take().into_values().for_each(Waker::wake);
     }
 
-    /// Whether io_uring may accept connections before they are asked for. Near the descriptor limit, a
-    /// burst of these would take the descriptors that are reserved for files.
-    pub(super) fn has_descriptors_to_spare(&self) -> bool {
+    /// Whether io_uring may accept connections before they are asked for. Near a limit, a burst of these
+    /// would take the descriptors that are reserved for files, or the memory of the open ones.
+    pub(super) fn may_accept_ahead(&self) -> bool {
         let shared = &self.shared;
         let ahead = shared.lifecycle.acceptors() * ACCEPTED_AHEAD;
-        shared.connections.load(Ordering::Relaxed) + ahead <= shared.connection_limit()
+        shared.load.connections.load(Ordering::Relaxed) + ahead <= shared.connection_limit()
+            && shared.load.pressure() == Pressure::None
     }
 
     async fn accept(self: Rc<Self>, index: usize, acceptor: Acceptor) {
         let (mut turn, mut busy_since_ms) = (0, None);
+        let (load, pause) = (&self.shared.load, Duration::from_millis(SOCKET_CHECK_MS));
         loop {
             let accepted = poll_fn(|cx| {
                 if !self.shared.lifecycle.is_accepting() {
@@ -66,7 +71,7 @@ impl Core {
                 }
                 let waker = cx.waker().clone();
                 self.acceptors.borrow_mut().insert(index, waker);
-                let may_run_ahead = self.has_descriptors_to_spare();
+                let may_run_ahead = self.may_accept_ahead();
                 let accepted = acceptor.poll_accept(cx, may_run_ahead);
                 if accepted.is_pending() {
                     (turn, busy_since_ms) = (0, None);
@@ -77,15 +82,20 @@ impl Core {
             match accepted {
                 None => break,
                 Some(Ok(fd)) => {
-                    turn += weight(&fd);
+                    let weight = weight(&fd);
+                    turn += weight;
                     self.welcome(fd);
+                    if weight == HEAVY_WEIGHT && load.is_full_of_frames() {
+                        rt::sleep(pause).await;
+                    }
                 }
                 Some(Err(error)) => {
                     events::accept_failed(&error);
-                    rt::sleep(ACCEPT_PAUSE).await;
+                    rt::sleep(pause).await;
                 }
             }
-            if self.shared.connections.load(Ordering::Relaxed) > self.shared.connection_limit() {
+            if self.shared.load.connections.load(Ordering::Relaxed) > self.shared.connection_limit()
+            {
                 // An evicted connection must close first.
                 rt::yield_to_io().await;
             }
@@ -94,7 +104,7 @@ impl Core {
                 let now_ms = self.shared.clock.mono_ms();
                 if now_ms > *busy_since_ms.get_or_insert(now_ms) + STALL_MS {
                     // The heartbeats of brokers that have reconnected wait in the listener's queue.
-                    self.shared.overload.note_behind(Resource::Cpu, now_ms);
+                    self.shared.load.overload.note_behind(Resource::Cpu, now_ms);
                 }
                 rt::yield_now().await;
             }
@@ -109,7 +119,7 @@ impl Core {
     /// Keeps a new connection, or passes it to the core with the fewest connections.
     fn welcome(self: &Rc<Self>, fd: OwnedFd) {
         count(&self.shared.counters.accepted);
-        let total = self.shared.connections.fetch_add(1, Ordering::SeqCst);
+        let total = self.shared.load.connections.fetch_add(1, Ordering::SeqCst);
         if total >= self.shared.connection_limit() {
             let peer = SockRef::from(&fd)
                 .peer_addr()
@@ -117,7 +127,8 @@ impl Core {
                 .and_then(|peer| peer.as_socket());
             let peer = peer.map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()));
             if !self.evict_for(peer) {
-                return self.refuse(peer);
+                self.shared.load.connections.fetch_sub(1, Ordering::SeqCst);
+                return self.report_refusal(peer);
             }
         }
         let cores = &self.shared.cores;
@@ -141,9 +152,8 @@ impl Core {
         self.adopt(fd);
     }
 
-    fn refuse(&self, peer: Option<SocketAddr>) {
+    pub(super) fn report_refusal(&self, peer: Option<SocketAddr>) {
         let shared = &self.shared;
-        shared.connections.fetch_sub(1, Ordering::SeqCst);
         shared.counters.refused.add("connection");
         if self.may_log(LimitedLine::Connection, shared.clock.mono_ms()) {
             events::connection_refused(
@@ -154,18 +164,18 @@ impl Core {
         }
     }
 
-    /// Closes an idle connection to make room for a new one. Returns false if there is none.
+    /// Closes a client to make room for a new connection. Returns false if none gives way.
     pub(super) fn evict_for(&self, newcomer: Option<SocketAddr>) -> bool {
+        let (links, now_ms) = (self.links.borrow(), self.shared.clock.mono_ms());
         let address = newcomer.map(|peer| peer.ip());
-        let (now_ms, mut evictions) = (self.shared.clock.mono_ms(), self.evictions.borrow_mut());
-        self.shared
-            .overload
-            .note_shed(Resource::Connections, now_ms);
-        let is_evicted = evictions.evict(&self.links.borrow(), address, now_ms);
-        if is_evicted {
+        let Some((conn, is_idle)) = self.admission.make_room(&links, address, now_ms) else {
+            return false;
+        };
+        if is_idle {
             self.shared.counters.refused.add("idle_connection");
         }
-        is_evicted
+        links[&conn].close(EndReason::Idle);
+        true
     }
 
     fn adopt(self: &Rc<Self>, fd: OwnedFd) {

@@ -17,8 +17,9 @@ use std::time::Duration;
 use super::connection_task;
 use super::core::Core;
 use super::link::{Link, Mail};
-use super::tuning::{IDLE_SWEEP_MS, RETRY_MS, RETURN_MEMORY_MS, SWEEP_MS};
+use super::tuning::{IDLE_SWEEP_MS, RETRY, SWEEP_MS};
 use crate::connection::Connection;
+use crate::load::Pressure;
 use crate::route::liveness::connections::{Arrival, Ticket};
 use crate::rt::{self, Queue, Stream};
 use crate::server::process::threads;
@@ -35,7 +36,8 @@ impl Core {
             Self::events,
         );
         self.spawn(Urgent, "the task that the watchdog checks", beat);
-        self.spawn(Urgent, "the task that gives turns", Self::give_turns);
+        self.spawn(Urgent, "the turns of broker lists", Self::give_list_turns);
+        self.spawn(Urgent, "the turns of routes", Self::give_route_turns);
         self.spawn(Background, "the parser of registrations", Self::parse_jobs);
         self.spawn(Background, "the task that makes lists", Self::body_jobs);
         self.spawn(Background, "the builder of wide routes", Self::share_routes);
@@ -57,7 +59,7 @@ impl Core {
                 .sweep_due_ms
                 .store(due_ms, Ordering::Relaxed);
             if !self.gone.borrow().is_empty() {
-                rt::sleep(Duration::from_millis(RETRY_MS)).await;
+                rt::sleep(RETRY).await;
             } else if self.is_idle() {
                 self.sleep_while_idle().await;
             } else {
@@ -70,17 +72,17 @@ impl Core {
                 continue;
             }
             next_sweep = now_ms + SWEEP_MS;
-            self.sweep().await;
-            if now_ms >= next_memory_return {
-                next_memory_return = now_ms + RETURN_MEMORY_MS;
+            if now_ms >= next_memory_return || self.shared.load.pressure() != Pressure::None {
+                next_memory_return = now_ms + IDLE_SWEEP_MS;
                 rt::return_free_memory();
             }
+            self.sweep().await;
             // A stall may also begin while this task runs.
             self.report_stall();
             let lifecycle = &self.shared.lifecycle;
             while lifecycle.is_stopping() && lifecycle.acceptors() > 0 {
                 // The listeners' tasks end almost at once, so do not wait until the next sweep.
-                rt::sleep(Duration::from_millis(1)).await;
+                rt::sleep(RETRY).await;
             }
             // All cores end together: a connection of another core may still wait for the writer,
             // which may run on this one.
@@ -89,7 +91,7 @@ impl Core {
             }
         }
         // Lets the event loop run once more, so that the last FINs are sent.
-        rt::sleep(Duration::from_millis(1)).await;
+        rt::sleep(RETRY).await;
     }
 
     /// Starts a task whose panic ends the process.
@@ -105,7 +107,7 @@ impl Core {
     fn is_idle(&self) -> bool {
         // The first core also sweeps for the others: see `Backlog::fade`.
         let others = match self.index {
-            0 => self.shared.connections.load(Ordering::Relaxed),
+            0 => self.shared.load.connections.load(Ordering::Relaxed),
             _ => 0,
         };
         self.links.borrow().is_empty() && others == 0 && !self.shared.lifecycle.is_stopping()
@@ -149,7 +151,7 @@ impl Core {
             // it here.
             connection.stop();
         }
-        let link = Rc::new(Link::new(conn));
+        let link = Rc::new(Link::new(conn, self.admission.open(conn)));
         self.deadlines.set(&link, connection.deadline_ms(now_ms));
         self.links.borrow_mut().insert(conn, Rc::clone(&link));
         self.sweeper.take().into_iter().for_each(Waker::wake);
@@ -182,7 +184,7 @@ impl Core {
         while let Some(fd) = self.own_shared().incoming.pop() {
             self.start(fd);
         }
-        self.grant_frame_memory(None);
+        self.grant_frames();
         if self.shared.lifecycle.is_stopping() {
             self.each_link(|link| link.send(Mail::Stop));
             self.sweeper.take().into_iter().for_each(Waker::wake);

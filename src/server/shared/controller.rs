@@ -14,7 +14,7 @@ use crate::route::command::Outcome;
 use crate::settings::Settings;
 use crate::settings::controller::Members;
 use crate::settings::keys::{self, Effect, Key};
-use crate::settings::limits::memory::MemoryPlan;
+use crate::settings::limits::memory::controller_connections;
 
 /// `Origin::core` of a command from the controller.
 pub(crate) const CONTROLLER_CORE: usize = usize::MAX;
@@ -114,15 +114,15 @@ impl Descriptors {
     pub(crate) fn share_of(
         available: usize,
         settings: &Settings,
-        memory: Option<MemoryPlan>,
+        limit_bytes: Option<usize>,
     ) -> Self {
         let share = match (settings.has_controller(), settings.is_controller_alone()) {
             (false, _) => 0,
             (true, false) => available / 2,
             (true, true) => available,
         };
-        let in_memory = memory.map_or(usize::MAX, |memory| {
-            memory.controller_connections(settings.is_controller_alone())
+        let in_memory = limit_bytes.map_or(usize::MAX, |bytes| {
+            controller_connections(bytes, settings.is_controller_alone())
         });
         let notices = (share.min(in_memory) / 8).min(MAX_NOTICE_CONNECTIONS);
         Self {

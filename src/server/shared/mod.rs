@@ -1,9 +1,6 @@
 //! State that the cores, the writer and the other threads share: the published snapshot, queues,
 //! memory budgets, counters.
 
-pub(super) mod backlog;
-pub(super) mod budgets;
-pub(super) mod buffers;
 #[cfg_attr(
     not(feature = "controller"),
     allow(dead_code, reason = "only the controller reads all of it")
@@ -12,7 +9,6 @@ pub(super) mod controller;
 pub(super) mod counters;
 pub(super) mod lifecycle;
 pub mod mailbox;
-pub(super) mod overload;
 pub(super) mod probes;
 mod reload_gate;
 pub(super) mod save_status;
@@ -30,23 +26,20 @@ use crossbeam::utils::CachePadded;
 
 use super::process::clock::Clock;
 use super::process::progress::ProgressCounter;
+use crate::load::Load;
 use crate::route::command::{Event, Origin, Outcome};
 use crate::route::snapshot::Snapshot;
+use crate::rt::SocketMemory;
 use crate::session::census::{Census, Report, SharedCensus};
 use crate::session::jobs::DigestKeys;
 use crate::session::upstream::UpstreamReply;
 use crate::settings::Settings;
 use crate::settings::limits::Limits;
-use crate::settings::limits::memory::{CONTROLLER_CONNECTION_WEIGHT, MemoryPlan};
 use crate::transport::ServerConfigs;
-use backlog::Backlog;
-use budgets::Budgets;
-use buffers::Buffers;
 use controller::ControllerRef;
 use counters::{CoreNumbers, Latencies, NamedCounters};
 use lifecycle::Lifecycle;
 use mailbox::Mailbox;
-use overload::Overload;
 use probes::Probes;
 use save_status::Saving;
 use writer_inbox::WriterInbox;
@@ -57,8 +50,9 @@ pub(super) type AddressedOutcome = (Origin, Outcome);
 pub(super) struct Shared {
     pub(super) clock: Clock,
     pub(super) limits: Limits,
-    /// `None` without a memory limit.
-    pub(super) memory: Option<MemoryPlan>,
+    /// The memory limit at the start. [`Load`] follows its changes.
+    pub(super) first_limit_bytes: Option<usize>,
+    pub(super) socket_memory: ArcSwapOption<SocketMemory>,
     pub(super) keys: DigestKeys,
     /// Hashes names from peers with random keys.
     pub(super) hasher: RandomState,
@@ -72,7 +66,6 @@ pub(super) struct Shared {
     pub(super) cores: Vec<CoreShared>,
     /// Plain connections that may exist at once: see [`Shared::connection_limit`].
     pub(super) max_connections: usize,
-    pub(super) connections: AtomicUsize,
     /// The last `Ticket` that a core has taken for a new connection.
     pub(super) started_connections: AtomicU64,
     pub(super) saving: Saving,
@@ -80,10 +73,7 @@ pub(super) struct Shared {
     pub(super) refused_reload: ArcSwapOption<String>,
     /// The configuration of new TLS connections; `None` when TLS is disabled.
     pub(super) tls: Option<ArcSwap<ServerConfigs>>,
-    pub(super) budgets: Budgets,
-    pub(super) buffers: Buffers,
-    pub(super) backlog: Backlog,
-    pub(super) overload: Overload,
+    pub(super) load: Arc<Load>,
     pub(super) probes: Probes,
     pub(super) lifecycle: Lifecycle,
     pub(super) counters: Counters,
@@ -113,8 +103,6 @@ pub(super) struct CoreShared {
     pub(super) sweep_due_ms: AtomicU64,
     /// The CPU on which the core last gave a turn.
     pub(super) last_cpu: AtomicUsize,
-    /// Large frames of the core that wait for memory.
-    pub(super) frames_waiting: AtomicUsize,
     /// Shows the watchdog that the core still runs.
     pub(super) beat: ProgressCounter,
     pub(super) numbers: CachePadded<CoreNumbers>,
@@ -138,7 +126,6 @@ impl Default for CoreShared {
             connections: CachePadded::default(),
             sweep_due_ms: AtomicU64::new(u64::MAX),
             last_cpu: AtomicUsize::new(usize::MAX),
-            frames_waiting: AtomicUsize::new(0),
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
             census: SharedCensus::default(),
@@ -186,7 +173,7 @@ impl Shared {
     pub(super) fn is_over(&self) -> bool {
         self.lifecycle.is_stopping()
             && self.lifecycle.acceptors() == 0
-            && self.connections.load(Ordering::SeqCst) == 0
+            && self.load.connections.load(Ordering::SeqCst) == 0
     }
 
     /// The counters of each core.
@@ -206,59 +193,29 @@ impl Shared {
     }
 
     /// Connections that may exist now. Under a memory limit, this falls as the tables grow,
-    /// and with TLS and grown receive buffers.
+    /// and with TLS.
     pub(super) fn connection_limit(&self) -> usize {
-        let all = self.max_connections.min(self.connections_in_memory());
+        let all = self.max_connections.min(self.load.connections_in_memory());
         all.saturating_sub(self.probes.connections.load(Ordering::Relaxed))
     }
 
     /// The setting of the host that an operator must raise for more connections.
     pub(super) fn connection_limit_source(&self) -> &'static str {
-        match self.connections_in_memory() <= self.max_connections {
+        match self.load.connections_in_memory() <= self.max_connections {
             true => "the memory limit",
             false => "LimitNOFILE (ulimit -n)",
         }
     }
 
-    /// Connections that could exist now if there were enough descriptors.
-    pub(super) fn connections_in_memory(&self) -> usize {
-        let Some(memory) = &self.memory else {
-            return usize::MAX;
-        };
-        let of_controller = self
-            .controller
-            .as_ref()
-            .map_or(0, |c| c.connections.load(Ordering::Relaxed));
-        let tables_bytes = self.published.load().size.bytes;
-        let all = memory.connections(tables_bytes, self.budgets.extra_connection_bytes());
-        all.saturating_sub(of_controller * CONTROLLER_CONNECTION_WEIGHT)
-    }
-
     /// `ample`, but under a memory limit no more than one for each `limit_bytes_each` of it.
     pub(super) fn fit_to_memory(&self, ample: usize, limit_bytes_each: usize) -> usize {
-        self.memory.map_or(ample, |memory| {
-            ample.min(memory.limit_bytes / limit_bytes_each)
-        })
+        let fit = |limit_bytes: usize| ample.min(limit_bytes / limit_bytes_each);
+        self.first_limit_bytes.map_or(ample, fit)
     }
 
     /// The most events that may wait in [`Self::membership`].
     pub(super) fn membership_limit(&self) -> usize {
         self.fit_to_memory(self.limits.brokers, 8 * 1024)
-    }
-
-    /// Wakes the cores where a large frame waits for memory.
-    pub(super) fn frame_memory_freed(&self) {
-        for core in &self.cores {
-            if core.frames_waiting.load(Ordering::Relaxed) > 0 {
-                core.waker.wake();
-            }
-        }
-    }
-
-    /// Whether a large frame waits for memory on any core.
-    pub(super) fn is_frame_memory_short(&self) -> bool {
-        let waits = |core: &CoreShared| core.frames_waiting.load(Ordering::Relaxed) > 0;
-        self.cores.iter().any(waits)
     }
 }
 

@@ -3,29 +3,26 @@
 
 use std::iter;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::AtomicU64;
 
 use ahash::RandomState;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use crossbeam::queue::SegQueue;
 
 use super::checks::Plan;
+use crate::load::Load;
 use crate::route::table::Table;
 use crate::route::writer::Writer;
 use crate::rt::{self, Engine, Queue};
 use crate::server::brokers::thread::Notifier;
 use crate::server::files::config::Files;
-use crate::server::health::watchdog;
+use crate::server::health::{memory, watchdog};
 use crate::server::process::clock::Clock;
 use crate::server::process::progress::ProgressCounter;
 use crate::server::process::threads;
-use crate::server::shared::backlog::Backlog;
-use crate::server::shared::budgets::Budgets;
-use crate::server::shared::buffers::Buffers;
 use crate::server::shared::controller::{ControllerShared, Descriptors};
 use crate::server::shared::lifecycle::Lifecycle;
 use crate::server::shared::mailbox::Mailbox;
-use crate::server::shared::overload::Overload;
 use crate::server::shared::probes::Probes;
 use crate::server::shared::save_status::Saving;
 use crate::server::shared::writer_inbox::WriterInbox;
@@ -55,7 +52,9 @@ pub(super) fn share(
     let (settings, limits) = (&plan.settings, &plan.limits);
     let all_connections = capacity.connections + capacity.controller.connections;
     let command_capacity = settings.default_thread_pool_queue_capacity as usize;
-    Ok(Arc::new(Shared {
+    let load = Arc::new(Load::new(limits, capacity.cores, all_connections));
+    load.note_tables(table.snapshot().size.bytes);
+    let shared = Arc::new(Shared {
         clock,
         published: Arc::new(ArcSwap::from_pointee(table.snapshot())),
         writer_inbox: WriterInbox::new(command_capacity),
@@ -65,17 +64,14 @@ pub(super) fn share(
             .take(capacity.cores)
             .collect(),
         max_connections: capacity.connections,
-        connections: AtomicUsize::new(0),
         started_connections: AtomicU64::new(0),
         saving: Saving::default(),
         refused_reload: ArcSwapOption::empty(),
         tls: tls.server.clone().map(ArcSwap::new),
-        budgets: Budgets::new(limits, all_connections, plan.memory.is_some()),
-        buffers: Buffers::new(limits),
-        overload: Overload::default(),
+        load,
         probes: Probes::default(),
-        memory: plan.memory,
-        backlog: Backlog::default(),
+        socket_memory: ArcSwapOption::empty(),
+        first_limit_bytes: plan.limit_bytes,
         lifecycle: Lifecycle::default(),
         counters: Counters::default(),
         membership: SegQueue::new(),
@@ -83,7 +79,9 @@ pub(super) fn share(
         hasher,
         limits: limits.clone(),
         controller: ControllerShared::new(settings, capacity.controller, clock.mono_ms()),
-    }))
+    });
+    memory::sample(&shared);
+    Ok(shared)
 }
 
 /// Starts the threads that the writer uses, and returns its task.
@@ -116,6 +114,8 @@ pub(super) fn writer_task(
 pub(super) fn start_watchers(plan: &Plan, tls: &Tls, shared: &SharedRef) -> Result<(), String> {
     watchdog::start(shared)
         .map_err(|error| format!("cannot start the watchdog thread: {error}"))?;
+    memory::watch(shared)
+        .map_err(|error| format!("cannot start the thread that measures the memory: {error}"))?;
     let watched = tls.watch(&plan.settings, shared);
     watched
         .map_err(|error| format!("cannot start the thread that checks the certificates: {error}"))

@@ -17,6 +17,7 @@ use super::run::{self, FAILED};
 use crate::rt;
 use crate::server::commands::diff;
 use crate::server::files::config::load_kv;
+use crate::server::health::memory;
 use crate::server::health::readiness;
 use crate::server::log::events;
 use crate::server::remote::client::Identity;
@@ -24,8 +25,7 @@ use crate::server::tls::client_tls;
 use crate::server::{complain, say};
 use crate::settings::controller::{NO_PEERS, Program};
 use crate::settings::launch::Launch;
-use crate::settings::limits::Limits;
-use crate::settings::limits::memory::MemoryPlan;
+use crate::settings::limits::{Limits, TableMemory};
 use crate::settings::print;
 use crate::settings::values::LogTarget;
 
@@ -110,12 +110,12 @@ fn check(options: &Cli) -> i32 {
             if problems.is_empty() {
                 say(print::all(&plan.settings).trim_end());
                 plan.warnings.extend(events::check(&plan.settings.log));
-                plan.warnings.extend(plan.memory.map(|memory| {
+                plan.warnings.extend(plan.limit_bytes.map(|bytes| {
                     format!(
-                        "the memory limit allows {} MiB of tables, and at most {} connections, or {} with TLS",
-                        memory.tables.serving_bytes >> 20,
-                        plan.limits.connections,
-                        plan.limits.tls_connections
+                        "the memory limit of {} MiB allows {} MiB of tables; other requests give way only \
+                         when more than half of it is in use",
+                        bytes >> 20,
+                        TableMemory::within(bytes).serving_bytes >> 20,
                     )
                 }));
                 let controller_port = checks::controller_port_problem(&plan.settings);
@@ -203,15 +203,10 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
     warnings.extend(options.warnings());
     problems.extend(jraft_problem(&settings));
     let mut limits = Limits::with_settings(&settings).grow_into(rt::usable_memory_bytes());
-    let cores = checks::serving_cores(&settings);
-    let memory = MemoryPlan::divide(rt::memory_limit_bytes(), cores, &mut limits);
-    if limits.frame.frame_bytes < settings.frame_max_length as usize {
-        warnings.push(format!(
-            "a request may have only {} KiB, a sixteenth of the memory limit; raise that limit if a \
-             broker sends larger registrations",
-            limits.frame.frame_bytes >> 10
-        ));
-    }
+    let limit_bytes = memory::limit_bytes();
+    // The writer takes these out of the budget for commands before their file is written.
+    let for_changes = limit_bytes.unwrap_or(usize::MAX) / 16;
+    limits.changes_waiting_bytes = limits.changes_waiting_bytes.min(for_changes);
     match (!settings.is_controller_alone()).then(|| load_kv(&settings, &limits)) {
         Some(Ok((_, warning))) => warnings.extend(warning),
         Some(Err(problem)) => problems.push(problem),
@@ -229,7 +224,7 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
     let vet = Arc::new(move |old: &[u8], new: &[u8]| for_requests.vet(old, new));
     let plan = Plan {
         settings,
-        memory,
+        limit_bytes,
         limits,
         launch,
         vet,

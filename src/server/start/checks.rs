@@ -12,12 +12,13 @@ use socket2::{Domain, Socket, Type};
 
 use super::port::{Inherited, Port, SocketBuffers};
 use crate::rt;
+use crate::server::health::memory;
 use crate::server::shared::controller::Descriptors;
 use crate::server::tls::Tls;
 use crate::settings::Settings;
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
-use crate::settings::limits::memory::{MemoryPlan, affordable_cores};
+use crate::settings::limits::memory::affordable_cores;
 use crate::settings::values::{Cores, WriterCore};
 
 /// Largest number of cores with `namesrv.cores=auto`. One core is enough for 5,000 brokers and
@@ -43,7 +44,7 @@ pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
     pub(crate) limits: Limits,
-    pub(crate) memory: Option<MemoryPlan>,
+    pub(crate) limit_bytes: Option<usize>,
     pub(crate) launch: Launch,
     pub(crate) vet: Vet,
     /// For the log, once it is open.
@@ -51,15 +52,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Under a memory limit, connections begin with the receive buffer that it allows.
     pub(super) fn socket_buffers(&self) -> SocketBuffers {
         let size = |bytes: u32| (bytes > 0).then_some(bytes as usize);
-        let wanted = size(self.settings.server_socket_rcv_buf_size);
-        // The kernel doubles this number.
-        let allowed = self.memory.map(|memory| memory.receive_bytes / 2);
         SocketBuffers {
             send_bytes: size(self.settings.server_socket_snd_buf_size),
-            receive_bytes: wanted.into_iter().chain(allowed).min(),
+            receive_bytes: size(self.settings.server_socket_rcv_buf_size),
         }
     }
 }
@@ -146,7 +143,7 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     let spare = |(_, kept): &(_, Inherited)| kept.len().saturating_sub(cpus.serving.len());
     let max_connections = max_connections.saturating_sub(wanted.iter().map(spare).sum());
     let controller_descriptors =
-        Descriptors::share_of(max_connections, &plan.settings, plan.memory);
+        Descriptors::share_of(max_connections, &plan.settings, plan.limit_bytes);
     let mut ports = wanted.into_iter().map(|(addr, mut inherited)| {
         let reserved = reserve_port(addr, &mut inherited).map_err(|error| {
             let problem = cannot_listen(addr, &plan.settings, &error);
@@ -258,13 +255,6 @@ fn reserve_port(addr: SocketAddr, inherited: &mut Inherited) -> io::Result<Port>
     }
 }
 
-pub(super) fn serving_cores(settings: &Settings) -> usize {
-    match settings.is_controller_alone() {
-        true => 0,
-        false => assign_cpus(settings, &mut Vec::new()).serving.len(),
-    }
-}
-
 fn assign_cpus(settings: &Settings, problems: &mut Vec<String>) -> Cpus {
     let usable = rt::usable_cpus().unwrap_or_else(|error| {
         problems.push(format!("cannot find out which CPUs are usable: {error}"));
@@ -276,7 +266,7 @@ fn assign_cpus(settings: &Settings, problems: &mut Vec<String>) -> Cpus {
         Cores::Auto => {
             let count = granted
                 .min(ENOUGH_CORES)
-                .min(affordable_cores(rt::memory_limit_bytes()));
+                .min(affordable_cores(memory::limit_bytes()));
             usable.iter().copied().take(count).collect()
         }
         Cores::All => usable.clone(),

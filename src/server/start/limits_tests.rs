@@ -41,7 +41,7 @@ impl Running {
         let plan = Plan {
             settings,
             limits,
-            memory: None,
+            limit_bytes: None,
             launch: Default::default(),
             vet: std::sync::Arc::new(|_, _| Ok(())),
             warnings: Vec::new(),
@@ -94,11 +94,11 @@ impl Running {
     fn holds_nothing(&self) {
         let shared = &self.shared;
         wait_until("the connections have ended", || {
-            shared.connections.load(Ordering::Relaxed) == 0
+            shared.load.connections.load(Ordering::Relaxed) == 0
         });
-        assert_eq!(shared.buffers.used(), 0);
-        assert_eq!(shared.budgets.command_bytes().used, 0);
-        assert_eq!(shared.budgets.large_frame_bytes().used, 0);
+        assert_eq!(shared.load.buffered_bytes(), 0);
+        assert_eq!(shared.load.budgets.command_bytes().used, 0);
+        assert_eq!(shared.load.budgets.large_frame_bytes().used, 0);
     }
 }
 
@@ -241,7 +241,7 @@ fn connections_beyond_their_number_are_refused_until_one_ends() {
     let [first, mut second] = peers;
     drop(first);
     wait_until("a place is free", || {
-        server.shared.connections.load(Ordering::Relaxed) == 1
+        server.shared.load.connections.load(Ordering::Relaxed) == 1
     });
     let mut third = server.connect();
     third.is_served();
@@ -269,8 +269,8 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     }
     // Now other commands have used up the budget.
     let others = 64 * KIB - 10;
-    assert!(server.shared.budgets.try_reserve_command(others));
-    let used = server.shared.budgets.command_bytes().used;
+    assert!(server.shared.load.budgets.try_reserve_command(others));
+    let used = server.shared.load.budgets.command_bytes().used;
     let queues = format!(
         "{{\"queueDatas\":[{{\"brokerName\":\"{}\"}}]}}",
         "x".repeat(100)
@@ -304,8 +304,8 @@ fn commands_beyond_what_may_wait_are_busy_at_once() {
     wait_until("the one-way is dropped and counted", || {
         server.refused("change") == refused + 1
     });
-    assert_eq!(server.shared.budgets.command_bytes().used, used);
-    server.shared.budgets.release_command(others);
+    assert_eq!(server.shared.load.budgets.command_bytes().used, used);
+    server.shared.load.budgets.release_command(others);
     peer.send(&commands[0]);
     assert_eq!(peer.response().0, response::SUCCESS);
     drop(peer);
@@ -319,14 +319,20 @@ fn parsers_wait_for_the_writer() {
         ..Limits::default()
     };
     let server = Running::start(7, limits);
-    assert!(server.shared.budgets.try_reserve_registration(16 * KIB));
+    assert!(
+        server
+            .shared
+            .load
+            .budgets
+            .try_reserve_registration(16 * KIB)
+    );
     let mut peers: Vec<Peer> = (0..50).map(|_| server.connect()).collect();
     for (number, peer) in peers.iter_mut().enumerate() {
         peer.send(&registration(&number.to_string(), &body(200, 0)));
         peer.is_served();
     }
     assert_eq!(server.shared.published.load().counts().2, 0);
-    server.shared.budgets.release_registration(16 * KIB);
+    server.shared.load.budgets.release_registration(16 * KIB);
     for mut peer in peers {
         assert_eq!(peer.response().0, response::SUCCESS);
     }
@@ -347,7 +353,7 @@ fn half_frames_beyond_the_buffers_get_the_memory_of_large_frames() {
             server.received_bytes() == count * 30 * KIB as u64
         });
     }
-    assert!(server.shared.buffers.used() <= 30 * KIB);
+    assert!(server.shared.load.buffered_bytes() <= 30 * KIB);
     for mut peer in peers {
         let whole = registration("half", &vec![b' '; 60 * KIB]);
         peer.send(&whole[30 * KIB..]);
@@ -366,15 +372,15 @@ fn cores_together_close_no_more_than_is_too_much() {
         ..Limits::default()
     };
     let server = Running::start(4, limits);
-    let buffers = &server.shared.buffers;
+    let load = &server.shared.load;
     let mut peers: Vec<Peer> = (0..PEERS).map(|_| server.connect()).collect();
     peers
         .iter_mut()
         .for_each(|peer| peer.send(&half_frame(10 * KIB)));
-    wait_until("all are kept", || buffers.used() == PEERS * 10 * KIB);
+    wait_until("all are kept", || load.buffered_bytes() == PEERS * 10 * KIB);
     // Other holders leave room for 30 of them below three quarters of the budget.
-    (0..2).for_each(|_| buffers.update(0, 1350 * KIB));
-    wait_until("some are closed", || buffers.used() <= 3000 * KIB);
+    (0..2).for_each(|_| load.update_buffered(0, 1350 * KIB));
+    wait_until("some are closed", || load.buffered_bytes() <= 3000 * KIB);
     // Time for every core to check its connections several times.
     std::thread::sleep(Duration::from_secs(1));
     let closed = server.closed_for_memory();
@@ -385,7 +391,7 @@ fn cores_together_close_no_more_than_is_too_much() {
         .map(Peer::is_closed_now)
         .filter(|gone| *gone);
     assert_eq!(gone.count() as u64, closed);
-    (0..2).for_each(|_| buffers.update(1350 * KIB, 0));
+    (0..2).for_each(|_| load.update_buffered(1350 * KIB, 0));
     drop(peers);
     server.holds_nothing();
 }
@@ -405,7 +411,7 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
         peer.send(&registration("small", body));
     }
     let kept: usize = bodies.iter().map(Vec::len).sum();
-    wait_until("all wait", || server.shared.buffers.used() == kept);
+    wait_until("all wait", || server.shared.load.buffered_bytes() == kept);
     // One client leaves while its job is waiting.
     drop(peers.remove(0));
     assert_eq!(peers[0].response().0, response::SUCCESS);
@@ -413,7 +419,9 @@ fn registrations_that_wait_for_the_parser_are_kept_bytes() {
     for long in &mut long {
         assert_eq!(long.response().0, response::SUCCESS);
     }
-    wait_until("nothing is kept", || server.shared.buffers.used() == 0);
+    wait_until("nothing is kept", || {
+        server.shared.load.buffered_bytes() == 0
+    });
     drop((long, peers));
     server.holds_nothing();
 }
@@ -427,17 +435,17 @@ fn registrations_that_wait_for_the_parser_stay_within_the_budgets_and_connected(
         ..Limits::default()
     };
     let server = Running::start(1, limits);
-    let (budgets, buffers) = (&server.shared.budgets, &server.shared.buffers);
+    let (budgets, load) = (&server.shared.load.budgets, &server.shared.load);
     assert!(budgets.try_reserve_registration(1 << 30));
     let mut peers: Vec<Peer> = (0..50).map(|_| server.connect()).collect();
     for peer in &mut peers {
         peer.send(&registration("small", &body(2, 40 * KIB)));
     }
-    wait_until("frames wait", || server.shared.is_frame_memory_short());
-    assert!(buffers.used() + budgets.large_frame_bytes().used < 1000 * KIB);
-    (0..2).for_each(|_| buffers.update(0, 250 * KIB));
+    wait_until("frames wait", || load.has_waiting_frames());
+    assert!(load.buffered_bytes() + budgets.large_frame_bytes().used < 1000 * KIB);
+    (0..2).for_each(|_| load.update_buffered(0, 250 * KIB));
     std::thread::sleep(Duration::from_secs(4));
-    (0..2).for_each(|_| buffers.update(250 * KIB, 0));
+    (0..2).for_each(|_| load.update_buffered(250 * KIB, 0));
     budgets.release_registration(1 << 30);
     for mut peer in peers {
         assert_eq!(peer.response().0, response::SUCCESS);
@@ -455,7 +463,7 @@ fn a_stop_waits_for_what_other_cores_have_read() {
     let body = body(2, 10 * KIB);
     peer.send(&registration("small", &body));
     wait_until("it waits for the parser", || {
-        server.shared.buffers.used() == body.len()
+        server.shared.load.buffered_bytes() == body.len()
     });
     server.shared.stop();
     assert_eq!(peer.response().0, response::SUCCESS);
@@ -513,7 +521,7 @@ fn connections_are_spread_over_cores() {
     let mut peers = std::mem::take(&mut by_core[0]);
     drop(by_core);
     wait_until("the others have gone", || {
-        server.shared.connections.load(Ordering::Relaxed) == peers.len()
+        server.shared.load.connections.load(Ordering::Relaxed) == peers.len()
     });
     while peers.len() < PEERS {
         let mut peer = server.connect();

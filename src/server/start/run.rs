@@ -38,6 +38,7 @@ use crate::server::serve::core::Core;
 use crate::server::shared::{Shared, SharedRef};
 use crate::server::{complain, say};
 use crate::settings::Settings;
+use crate::settings::limits::TableMemory;
 
 /// Exit status after a failed start, as in Java.
 pub(crate) const FAILED: i32 = 255;
@@ -217,7 +218,8 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         cpus = %cpu_list(&checked.cpus.serving),
         writer_cpu = checked.cpus.writer,
         pinned = checked.cpus.are_fixed,
-        connections = checked.max_connections,
+        connections = shared.connection_limit(),
+        memory_limit_mib = plan.limit_bytes.map(|bytes| bytes >> 20),
         "{line}"
     );
     systemd::notify(systemd::READY);
@@ -280,7 +282,7 @@ fn hand_over(shared: &Shared, signals: &mut Signals) {
         thread::sleep(Duration::from_millis(1));
     }
     tracing::info!("new connections wait for the next server");
-    let has_clients = || shared.connections.load(Ordering::SeqCst) > 0;
+    let has_clients = || shared.load.connections.load(Ordering::SeqCst) > 0;
     while Instant::now() < end && has_clients() && !has_stop_signal(signals) {
         thread::sleep(Duration::from_millis(5));
     }
@@ -382,9 +384,7 @@ fn empty_table(plan: &Plan, checked: &Checked, hasher: &RandomState) -> Result<T
     // Read now that the port is reserved: until then the server before this one may have changed it.
     let kv = Arc::new(load_kv(&plan.settings, &plan.limits)?.0);
     let mut table = Table::new(hasher.clone(), settings, kv, &plan.limits);
-    if let Some(memory) = plan.memory {
-        table.limit_memory(memory.tables);
-    }
+    table.limit_memory(plan.limit_bytes.map(TableMemory::within));
     Ok(table)
 }
 

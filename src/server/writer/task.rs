@@ -9,6 +9,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::retired::RetiredSnapshots;
+use crate::load::budgets::CommandCost;
+use crate::load::overload::Resource;
 use crate::route::Now;
 use crate::route::command::{Command, Effects, Outcome};
 use crate::route::liveness::connections::core_of;
@@ -20,11 +22,10 @@ use crate::server::files::config::{Files, Written};
 use crate::server::log::{events, journal_queue, table_changed};
 use crate::server::process::progress::BEAT;
 use crate::server::process::slices::in_slices;
-use crate::server::shared::budgets::CommandCost;
 use crate::server::shared::controller::CONTROLLER_CORE;
-use crate::server::shared::overload::Resource;
 use crate::server::shared::writer_inbox::{Message, Submitted};
 use crate::server::shared::{AddressedOutcome, CoreShared, SharedRef};
+use crate::settings::limits::TableMemory;
 use crate::wire::codes::response;
 use crate::wire::pace::Pace;
 
@@ -55,15 +56,19 @@ impl WriterTask {
     async fn work(mut self) {
         // At once, as in Java: restored brokers may have expired.
         let mut next_tick = self.shared.clock.mono_ms();
-        let mut followed_report_ms = 0;
+        let (mut followed_report_ms, mut followed_limit) = (0, self.shared.first_limit_bytes);
         loop {
             let idle_ms = self.idle_ms(next_tick);
             let woken = self.wait(idle_ms).await;
             let (now, has_stalled) = self.read_clock(idle_ms);
+            self.follow_memory_limit(&mut followed_limit).await;
             if let Woken::Message(Message::Command((at_us, _))) = &woken
                 && now.mono_ms > at_us / 1000 + STALL_MS
             {
-                self.shared.overload.note_behind(Resource::Cpu, now.mono_ms);
+                self.shared
+                    .load
+                    .overload
+                    .note_behind(Resource::Cpu, now.mono_ms);
             }
             if now.mono_ms >= next_tick {
                 self.tick(now).await;
@@ -111,6 +116,15 @@ impl WriterTask {
         events::settings_changed(changes);
         if !changes.is_empty() {
             self.shared.probes.settings_changed.notify_one();
+        }
+    }
+
+    async fn follow_memory_limit(&mut self, followed_bytes: &mut Option<usize>) {
+        let limit_bytes = self.shared.load.limit_bytes();
+        if replace(followed_bytes, limit_bytes) != limit_bytes {
+            self.writer
+                .limit_memory(limit_bytes.map(TableMemory::within));
+            self.act().await;
         }
     }
 
@@ -177,7 +191,7 @@ impl WriterTask {
             let work = self.writer.apply(envelope, now, self.phase(), &pace);
             self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;
             if let Some(cost) = cost {
-                self.shared.budgets.release(cost);
+                self.shared.load.budgets.release(cost);
             }
             if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
                 next = self.shared.writer_inbox.pop_command();
@@ -192,7 +206,7 @@ impl WriterTask {
         self.writer
             .note_behind(match self.shared.cores.iter().any(is_stalled) {
                 true => now.mono_ms,
-                false => self.shared.overload.last_behind_ms(),
+                false => self.shared.load.overload.last_behind_ms(),
             });
         let (clock, pace) = (self.shared.clock, Pace::default());
         let work = self.writer.tick(now, 0, self.phase(), &pace);
@@ -232,6 +246,7 @@ impl WriterTask {
             }
             match action {
                 Action::Publish(new) => {
+                    self.shared.load.note_tables(new.size.bytes);
                     self.retired.add(self.shared.published.swap(new));
                     self.shared.saving.wake();
                 }

@@ -1,5 +1,8 @@
 //! Reads with a long response wait until the caller gives them a turn. Later requests overtake them.
 
+use bytes::Bytes;
+
+use super::route_key;
 use crate::route::read::route::{RouteQuery, estimate_bytes, write_entries_for};
 use crate::session::audience::wants_raw_tables;
 use crate::session::in_flight::{Deferred, WideRoute};
@@ -42,12 +45,11 @@ impl Session {
         self.in_flight.deferred.len()
     }
 
-    /// The memory that the oldest one needs for its response. Broker lists are shared, and need none.
-    #[cfg(feature = "server")]
-    pub(crate) fn deferred_response_bytes(&self) -> usize {
-        match self.in_flight.deferred.front() {
-            Some(Deferred::Route(route)) => route.bytes,
-            Some(Deferred::Poll(_)) | None => 0,
+    /// If the oldest one is a route: when it came, and the memory that it needs beside a shared body.
+    pub(crate) fn deferred_route(&self) -> Option<(u64, usize)> {
+        match self.in_flight.deferred.front()? {
+            Deferred::Route(route) => Some((route.received_ms, route.own_bytes)),
+            Deferred::Poll(_) => None,
         }
     }
 
@@ -58,10 +60,12 @@ impl Session {
         header: &Header<'_>,
         (topic, id): (&str, u32),
         query: RouteQuery<'_>,
+        shared: Option<&Bytes>,
         room_bytes: usize,
         env: &Env<'_>,
     ) -> bool {
-        let bytes = estimate_bytes(env.snapshot, topic, id, query);
+        let estimate = || estimate_bytes(env.snapshot, topic, id, query);
+        let bytes = shared.map_or_else(estimate, Bytes::len);
         if bytes <= room_bytes || header.is_oneway() {
             return false;
         }
@@ -75,6 +79,7 @@ impl Session {
             has_order_conf: query.order_conf,
             is_raw: wants_raw_tables(header),
             bytes,
+            own_bytes: if shared.is_some() { 0 } else { bytes },
             received_ms: env.now.mono_ms,
         };
         self.in_flight
@@ -98,17 +103,28 @@ impl Session {
             order_conf: route.has_order_conf,
         };
         let audience = self.audience(snapshot, route.is_raw);
+        let key = route_key(id, audience.id, query);
+        if let Some(body) = key.and_then(|key| snapshot.shared_routes.read(key, env.now.mono_ms)) {
+            return reply.shared(out, ReplyExt::None, [body]);
+        }
         reply.write(out, response::SUCCESS, None, ReplyExt::None, |body| {
             // With a margin, because a buffer that is a little too small would double.
             body.reserve(route.bytes + route.bytes / 8);
-            write_entries_for(
-                snapshot,
-                &audience,
-                topic,
-                snapshot.entries(id),
-                query,
-                body,
-            );
+            let join = |body: &mut Vec<u8>| {
+                write_entries_for(
+                    snapshot,
+                    &audience,
+                    topic,
+                    snapshot.entries(id),
+                    query,
+                    body,
+                );
+            };
+            // The tally has the body built for sharing if others read this route too.
+            match env.tally.zip(key) {
+                Some((tally, key)) => tally.write_route(snapshot, key, body, join),
+                None => join(body),
+            }
         });
     }
 }

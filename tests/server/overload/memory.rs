@@ -46,7 +46,7 @@ fn slow_readers_of_a_wide_route_harm_only_each_other() {
 }
 
 /// Connected brokers send a heartbeat, and then all register 600 KB at once, `rounds` times.
-fn register_at_once(server: &mut Limited, brokers: usize, rounds: i64) {
+pub(super) fn register_at_once(server: &mut Limited, brokers: usize, rounds: i64) {
     let connect = |_| {
         let mut peer = server.site.server.connect();
         assert_eq!(peer.ask(&BROKER.heartbeat()).code, 0);
@@ -67,7 +67,8 @@ fn register_at_once(server: &mut Limited, brokers: usize, rounds: i64) {
         run(&mut members);
     }
     let is_served = |member: &&Member| member.codes == vec![0; rounds as usize];
-    assert_eq!(members.iter().filter(is_served).count(), brokers);
+    let failed = members.iter().find(|member| !is_served(member));
+    assert_eq!(failed.map(|it| (&it.codes, it.is_closed)), None);
     server.still_serves();
     server.print_peaks();
 }
@@ -80,10 +81,8 @@ fn brokers_that_register_at_once_wait_and_are_all_served() {
 
 #[test]
 #[ignore = "root: makes control groups"]
-fn waiting_registrations_take_little_memory_in_sockets() {
-    let mut server = Limited::start(64, 1, "auto");
-    register_at_once(&mut server, 200, 2);
-    assert!(server.uncharged_socket_mib() < 16);
+fn waiting_registrations_fit_beside_their_sockets() {
+    register_at_once(&mut Limited::start(64, 1, "auto"), 200, 2);
 }
 
 #[test]
@@ -94,27 +93,70 @@ fn leaked_connections_meet_their_limit_before_that_of_the_memory() {
     let _leaked: Vec<Peer> = (0..10_000).map(|_| server.site.connect_from(2)).collect();
     server.still_serves();
     let process = &server.site.server;
-    process.wait_for_log(&["connection refused", "raise the memory limit"]);
+    process.wait_for_log(&["no room for more connections", "Raise the memory limit"]);
     let lines = process.log().matches("connection refused").count() as u64;
     assert!(lines <= 7 * 10 * (began.elapsed().as_secs() + 2), "{lines}");
 }
 
 #[test]
 #[ignore = "root: makes control groups"]
-fn growing_tables_take_their_memory_back_from_idle_connections() {
-    let mut server = Limited::start(128, 1, "auto");
-    let [open, limit] = ["", "_limit"].map(|end| format!("rocketmq_nameserver_connections{end}"));
-    let most = server.site.metric(&limit, &[]);
-    let _idle: Vec<Peer> = (1..most as usize)
-        .map(|_| server.site.connect_from(2))
-        .collect();
-    server.site.reaches(&open, &[], most);
-    register(&mut server.broker, 0..1000);
-    let lower = server.site.metric(&limit, &[]);
-    assert!(lower < most - 100.0, "{lower} {most}");
+fn a_changed_limit_is_followed_without_a_restart() {
+    let server = Limited::start(256, 1, "auto");
+    let (site, process) = (&server.site, [("budget", "process")]);
+    let _idle: Vec<Peer> = (0..4000).map(|_| site.connect_from(2)).collect();
+    let [open, used, limit] = ["connections", "memory_used_bytes", "memory_limit_bytes"]
+        .map(|name| format!("rocketmq_nameserver_{name}"));
+    site.reaches(&open, &[], 4001.0);
+    let status = site.json_when("/status", |it| it["memoryBytes"].as_u64() > Some(24 << 20));
+    assert_eq!(status["memoryLimitBytes"], 256 << 20);
+    assert!(!status["problems"].to_string().contains("memory"));
+
+    // The warning comes while nothing gives way yet.
+    let resize = |share: f64| {
+        let bytes = (site.metric(&used, &process) / share) as u64 & !0xFFFF;
+        server.groups.resize(bytes);
+        site.json_when("/status", |it| it["memoryLimitBytes"] == bytes);
+        assert_eq!(site.metric(&limit, &process), bytes as f64);
+    };
+    resize(0.48);
+    let problems = site.json("/status")["problems"].to_string();
+    assert!(problems.contains("of its memory limit"), "{problems}");
+    assert_eq!(site.metric(&open, &[]), 4001.0);
+    resize(0.7);
     wait_until("idle ones are closed", PATIENCE, || {
-        server.site.metric(&open, &[]) <= lower
+        site.metric(&open, &[]) < 3600.0
     });
+    assert_eq!(site.json("/status")["brokers"], 1);
+
+    server.groups.resize(512 << 20);
+    site.reaches(&limit, &[("budget", "tables")], f64::from(248 << 20));
+    (site.server).wait_for_log(&["the memory limit has changed", "512 MiB"]);
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn fifty_thousand_topics_fit_into_128_mib() {
+    let server = Limited::start(128, 1, "auto");
+    let mut peer = server.site.server.connect();
+    let parts = registration(1, &topics_body(50_000, 1));
+    assert!(parts[1].len() > 8 << 20);
+    parts.iter().for_each(|part| peer.send(part));
+    assert_eq!(peer.answer().1, accepted());
+    server.print_peaks();
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn a_request_that_cannot_fit_gets_a_response_and_a_line_in_the_log() {
+    let mut server = Limited::start(32, 1, "auto");
+    let parts = registration(7, &vec![b' '; 15 << 20].into());
+    parts.iter().for_each(|part| server.broker.send(part));
+    let answer = server.broker.answer().1;
+    assert_eq!(answer.code, 2);
+    assert!(answer.to_string().contains("memory limit of 32 MiB"));
+    let line = ["request refused", "brokerName=broker-7", "limit of 32 MiB"];
+    server.site.server.wait_for_log(&line);
+    server.still_serves();
 }
 
 #[test]

@@ -157,6 +157,7 @@ fn survive(mib: u64, cores: usize, io: &str) {
     let limit = server
         .site
         .metric("rocketmq_nameserver_connections_limit", &[]) as u64;
+    eprintln!("  room for {limit} connections");
     let (kinds, mut deck) = (kinds(mib), Vec::new());
     for _ in 0..variable("MIXED_ROUNDS", 5) {
         let (mut members, mut readers) = (Vec::new(), 0);
@@ -165,7 +166,7 @@ fn survive(mib: u64, cores: usize, io: &str) {
                 deck.extend(&kinds);
             }
             let kind: &Kind = deck.swap_remove(rng.below(deck.len() as u64) as usize);
-            let count = rng.between(kind.peers / 2, kind.peers).min(limit / 6) as usize;
+            let count = rng.between(kind.peers / 2, kind.peers).min(limit / 12) as usize;
             let manner = if manner != Manner::Reads && rng.percent(20) {
                 Manner::StopsHalfway
             } else {

@@ -21,10 +21,10 @@ const QUEUES: QueueShape = QueueShape {
 fn table(serving_bytes: usize, restoring_bytes: usize) -> Table {
     let hasher = RandomState::with_seeds(1, 2, 3, 4);
     let mut table = Table::new(hasher, Arc::default(), Arc::default(), &Limits::default());
-    table.limit_memory(TableMemory {
+    table.limit_memory(Some(TableMemory {
         serving_bytes,
         restoring_bytes,
-    });
+    }));
     table
 }
 

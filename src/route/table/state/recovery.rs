@@ -26,8 +26,8 @@ struct Following {
 }
 
 impl Recovery {
-    pub(crate) fn limit_memory(&mut self, bytes: usize) {
-        self.limit_bytes = Some(bytes);
+    pub(crate) fn limit_memory(&mut self, bytes: Option<usize>) {
+        self.limit_bytes = bytes;
     }
 
     pub(crate) fn limit_bytes(&self) -> usize {

@@ -9,12 +9,14 @@ const KEPT_EVENTS = 200;
 const SAMPLE_MS = 5000;
 
 const latency = us => us == null ? "–" : us < 1000 ? `${number(us)} µs` : `${(us / 1000).toFixed(us < 1e4 ? 1 : 0)} ms`;
+const mib = bytes => number(Math.round(bytes / 2 ** 20));
+const memory = ({ memoryBytes, memoryLimitBytes }) => `${mib(memoryBytes)}${memoryLimitBytes ? ` of ${mib(memoryLimitBytes)}` : ""} MiB of memory`;
 
 export function showStatus(status) {
   showVerdict(status);
   document.title = `${status.problems.length ? "⚠ " : ""}${status.address} – namesrv`;
   $("address").textContent = status.address;
-  $("uptime").textContent = `version ${status.version}${status.io.length ? " on " : ""}${status.io.join(" and ")}, up ${duration(status.uptimeSeconds)}`;
+  $("uptime").textContent = `version ${status.version}${status.io.length ? " on " : ""}${status.io.join(" and ")}, up ${duration(status.uptimeSeconds)}, ${memory(status)}`;
   showNumbers(status);
   const isCut = status.events.length >= KEPT_EVENTS;
   $("events").replaceChildren(...grouped(status.events).slice(0, GROUPS).map(group =>

@@ -113,9 +113,10 @@ families! {
     MEMORY_USED_BYTES: GAUGE, "rocketmq_nameserver_memory_used_bytes", &["budget"],
         "Memory in use, by budget. large_frames: large requests that are arriving or being \
          parsed. changes: commands that wait for the writer. kept: data that connections keep \
-         between requests. tables: an upper estimate, if the memory has a limit.";
+         between requests. tables: an upper estimate, if the memory has a limit. process: all that \
+         counts against that limit.";
     MEMORY_LIMIT_BYTES: GAUGE, "rocketmq_nameserver_memory_limit_bytes", &["budget"],
-        "Size of each budget.";
+        "Size of each budget. process: the memory limit.";
     SHARED_ROUTES_BYTES: GAUGE, "rocketmq_nameserver_shared_routes_bytes", &[],
         "Memory of the bodies of wide routes that connections share.";
     WRITER_QUEUE_LENGTH: GAUGE, "rocketmq_nameserver_writer_queue_length", &[],

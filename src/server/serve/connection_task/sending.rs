@@ -22,7 +22,7 @@ impl Task {
     /// the turn must end.
     pub(super) fn queue_batch(&mut self) -> bool {
         let is_behind = self.connection.is_behind()
-            || self.link.bytes_under_way.get() > 0
+            || self.link.meter.has_bytes_under_way()
             || self.transport.has_unsent();
         if is_behind || !self.stream.has_company_to_send() {
             return false;
@@ -31,7 +31,10 @@ impl Task {
             return false;
         };
         let bytes = batch.unsent_bytes();
-        let may_assume = self.may_assume_sent(bytes);
+        // The rest of a short send would not be counted until the next turn.
+        let (load, meter) = (&self.core.shared.load, &self.link.meter);
+        let may_assume = bytes <= self.core.spare_limit_bytes
+            && meter.may_send_unwatched(load, self.pressure, bytes);
         let records = match &mut self.transport {
             _ if !may_assume => None,
             Transport::Tls(tls) => tls.encrypt_whole(&batch.slices(), &self.core.shared.limits),
@@ -45,7 +48,7 @@ impl Task {
         let (parcel, spare) = self.core.parcels.pack(&self.link, batch, records);
         self.connection.assume_sent(spare, self.now.mono_ms);
         self.stream.queue_send(parcel);
-        self.count_sent(bytes);
+        meter.count_unwatched(load, bytes);
         true
     }
 
@@ -80,21 +83,17 @@ impl Task {
                 break;
             }
         }
-        self.count_sent(total);
-        self.count_backlog(total);
+        let (load, now_ms) = (&self.core.shared.load, self.now.mono_ms);
+        let (meter, socket) = (&self.link.meter, self.socket());
+        meter.count_sent(
+            load,
+            self.pressure,
+            &self.connection,
+            &socket,
+            total,
+            now_ms,
+        );
         Ok(())
-    }
-
-    /// Counts the bytes that wait for the network, after `sent` more have left.
-    fn count_backlog(&mut self, sent: usize) {
-        let unsent = self.connection.bytes_under_way(self.now.mono_ms);
-        // A slow reader opens its window now and then. It still counts as slow until it has caught up.
-        self.is_slow_reader = unsent > 0 && (self.is_slow_reader || self.stream.waits_for_reader());
-        let after = if self.is_slow_reader { 0 } else { unsent };
-        let before = self.link.bytes_under_way.replace(after);
-        if before > 0 || after > 0 {
-            self.core.shared.backlog.update(before, sent, after);
-        }
     }
 }
 

@@ -76,7 +76,7 @@ impl Task {
         // A peer without an address is refused where a list limits addresses.
         if let Some(peer) = self.peer() {
             self.connection.set_peer(peer.ip());
-            self.link.address.set(Some(peer.ip()));
+            self.link.meter.set_address(Some(peer.ip()));
         }
         if let Ok(local) = self.stream.local_addr() {
             self.connection.set_local_port(local.port());
@@ -92,7 +92,7 @@ impl Task {
             (Protocol::Tls, None) => Err(Failure::TlsDisabled),
             (Protocol::Tls, Some(config)) => {
                 let tls = Tls::with_fallback(&config.load()).map_err(|_| Failure::Tls)?;
-                if !shared.budgets.try_reserve_tls_connection() {
+                if !shared.load.budgets.try_reserve_tls_connection() {
                     shared.counters.refused.add("tls_connection");
                     return Err(Failure::TooManyTls);
                 }

@@ -2,13 +2,16 @@
 //! and wakes those whose deadline has passed.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
+use crate::connection::EndReason;
+use crate::load::Order;
+use crate::load::overload::Resource;
+use crate::load::tuning::HOARDING_MS;
 use crate::route::table::stall::STALL_MS;
 use crate::rt::Queue;
 use crate::server::serve::core::{Core, Wait};
-use crate::server::serve::tuning::{HOARDING_MS, SWEEP_MS};
-use crate::server::shared::overload::Resource;
+use crate::server::serve::link::Mail;
+use crate::server::serve::tuning::SWEEP_MS;
 
 impl Core {
     pub(super) async fn sweep(self: &Rc<Self>) {
@@ -17,25 +20,20 @@ impl Core {
         let now = self.shared.clock.now();
         self.wall_offset_ms.set(now.wall_offset_ms());
         if self.index == 0 {
-            self.shared.backlog.fade(SWEEP_MS);
+            self.shared.load.backlog.fade(SWEEP_MS);
         }
-        if !self.has_descriptors_to_spare() {
+        if !self.may_accept_ahead() {
             // Idle listeners do not check the limit by themselves.
             self.wake_acceptors();
         }
-        // Tables that grow take back the memory that connections have borrowed.
-        let open = self.shared.connections.load(Ordering::Relaxed);
-        let excess = open.saturating_sub(self.shared.connections_in_memory());
-        for _ in 0..excess.div_ceil(self.shared.cores.len()) {
-            if !self.evict_for(None) {
-                break;
+        let is_on_time = self.measure_waits(now.mono_ms);
+        let mut send = |conn, order| {
+            if order == Order::Close(EndReason::Idle) {
+                self.shared.counters.refused.add("idle_connection");
             }
-        }
-        // While tasks wait for the CPU, a peer that seems slow may be waiting for them.
-        if self.measure_waits(now.mono_ms) {
-            self.close_stalled_frames();
-            self.evict_hoarders(now.mono_ms);
-        }
+            self.send(conn, Mail::Order(order));
+        };
+        (self.admission).sweep(&self.links.borrow(), is_on_time, now.mono_ms, &mut send);
         self.wake_overdue(now.mono_ms).await;
     }
 
@@ -47,14 +45,13 @@ impl Core {
         let jobs = [
             self.jobs.registrations.oldest_ms(),
             self.jobs.handshakes.oldest_ms(),
+            self.waiting_since_ms(Wait::Parser).get(),
         ];
         if reads_wait {
             self.late_ms.set(now_ms);
         }
         if reads_wait || frames_wait || jobs.into_iter().any(is_old) {
-            self.shared.overload.note_behind(Resource::Cpu, now_ms);
-        } else if is_old(self.waiting_since_ms(Wait::FrameMemory).get()) {
-            self.shared.overload.note_behind(Resource::Memory, now_ms);
+            self.shared.load.overload.note_behind(Resource::Cpu, now_ms);
         }
         let has_stalled = self.own_shared().stalled_ms(now_ms) > STALL_MS;
         !has_stalled && !frames_wait && now_ms > self.late_ms.get() + HOARDING_MS

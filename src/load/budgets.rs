@@ -3,10 +3,12 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use super::Load;
+use super::memory::Need;
+use super::tuning::UNCOUNTED_BYTES;
 use crate::connection::memory::Budget;
 use crate::route::command::Command;
 use crate::settings::limits::Limits;
-use crate::settings::limits::memory::TLS_BYTES;
 
 /// The memory of a waiting command beside its content: its names, its log record and its outcome.
 const COMMAND_BYTES: usize = 512;
@@ -15,14 +17,13 @@ const COMMAND_BYTES: usize = 512;
 pub(crate) struct Budgets {
     tls_connections: Budget,
     handshakes: Budget,
-    large_frames: Budget,
+    /// Each core's [`FrameMemory`](crate::connection::memory::FrameMemory) divides this among its connections.
+    pub(super) frames: Budget,
     /// Memory of the commands that wait for the writer, except registrations.
     commands: Budget,
     /// Memory of the registrations that are being parsed, or wait for the writer.
     registration_bytes: AtomicUsize,
     registrations_total_bytes: usize,
-    /// Receive buffers beyond the size with which connections begin.
-    grown_socket_bytes: AtomicUsize,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -58,20 +59,15 @@ impl BudgetUse {
 
 /// Each `try_reserve_*` returns false, and reserves nothing, if the limit is reached.
 impl Budgets {
-    pub(crate) fn new(limits: &Limits, max_connections: usize, has_memory_limit: bool) -> Self {
-        let frames_ceiling = match has_memory_limit {
-            true => limits.large_frames_total_bytes + limits.frame.frame_bytes,
-            false => usize::MAX,
-        };
+    pub(super) fn new(limits: &Limits, max_connections: usize) -> Self {
         let tls_connections = limits.tls_connections.min(max_connections);
         Self {
             tls_connections: Budget::new(tls_connections),
             handshakes: Budget::new(limits.handshakes.min(tls_connections / 2)),
-            large_frames: Budget::with_ceiling(limits.large_frames_total_bytes, frames_ceiling),
+            frames: Budget::new(limits.large_frames_total_bytes),
             commands: Budget::new(limits.commands_total_bytes / 4),
             registration_bytes: AtomicUsize::new(0),
             registrations_total_bytes: limits.commands_total_bytes / 4 * 3,
-            grown_socket_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -113,17 +109,6 @@ impl Budgets {
             .fetch_sub(COMMAND_BYTES + size_bytes, Relaxed);
     }
 
-    /// Reserves the memory of a command until the writer has applied it. A registration always gets it,
-    /// because its parser has waited for that.
-    pub(crate) fn try_reserve(&self, cost: CommandCost) -> bool {
-        if !cost.is_registration {
-            return self.try_reserve_command(cost.size_bytes);
-        }
-        self.registration_bytes
-            .fetch_add(COMMAND_BYTES + cost.size_bytes, Relaxed);
-        true
-    }
-
     pub(crate) fn release(&self, cost: CommandCost) {
         match cost.is_registration {
             true => self.release_registration(cost.size_bytes),
@@ -131,29 +116,16 @@ impl Budgets {
         }
     }
 
-    /// A connection's receive buffer has grown by `after` bytes in place of `before`.
-    pub(crate) fn update_socket(&self, before: usize, after: usize) {
-        self.grown_socket_bytes
-            .fetch_add(after.wrapping_sub(before), Relaxed);
+    pub(super) fn has_registrations(&self) -> bool {
+        self.registration_bytes.load(Relaxed) > 0
     }
 
-    pub(crate) fn grown_socket_bytes(&self) -> usize {
-        self.grown_socket_bytes.load(Relaxed)
-    }
-
-    /// The memory that connections use beyond that of plain new ones.
-    pub(crate) fn extra_connection_bytes(&self) -> usize {
-        self.grown_socket_bytes() + TLS_BYTES * self.tls_connections.used()
-    }
-
-    /// The budget that each core's [`FrameMemory`](crate::connection::memory::FrameMemory) divides
-    /// among its connections.
-    pub(crate) fn large_frames(&self) -> &Budget {
-        &self.large_frames
+    pub(super) fn tls_connections(&self) -> usize {
+        self.tls_connections.used()
     }
 
     pub(crate) fn large_frame_bytes(&self) -> BudgetUse {
-        BudgetUse::of(&self.large_frames)
+        BudgetUse::of(&self.frames)
     }
 
     pub(crate) fn command_bytes(&self) -> BudgetUse {
@@ -161,5 +133,20 @@ impl Budgets {
             used: self.commands.used() + self.registration_bytes.load(Relaxed),
             total: self.commands.total() + self.registrations_total_bytes,
         }
+    }
+}
+
+impl Load {
+    /// Reserves the memory of a command until the writer has applied it. A registration always gets it,
+    /// because its parser has waited for that. So does a command that is no larger than a short request.
+    pub(crate) fn try_reserve(&self, cost: CommandCost) -> bool {
+        let (budgets, bytes) = (&self.budgets, cost.size_bytes);
+        if !cost.is_registration {
+            let fits = bytes <= UNCOUNTED_BYTES || bytes <= self.room(Need::Broker);
+            return fits && budgets.try_reserve_command(bytes);
+        }
+        let counted = &budgets.registration_bytes;
+        counted.fetch_add(COMMAND_BYTES + bytes, Relaxed);
+        true
     }
 }

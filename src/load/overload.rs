@@ -48,12 +48,12 @@ impl Overload {
     }
 
     /// No core begins a long response before `until_ms`.
-    pub(crate) fn pause_turns(&self, until_ms: u64) {
+    pub(super) fn pause_turns(&self, until_ms: u64) {
         self.no_turns_until_ms.fetch_max(until_ms, Relaxed);
     }
 
     /// The rest of that pause.
-    pub(crate) fn turns_paused_ms(&self, now_ms: u64) -> u64 {
+    pub(super) fn turns_paused_ms(&self, now_ms: u64) -> u64 {
         self.no_turns_until_ms.load(Relaxed).saturating_sub(now_ms)
     }
 
@@ -62,7 +62,11 @@ impl Overload {
     }
 
     pub(crate) fn is_short_of(&self, resource: Resource, now_ms: u64) -> bool {
-        now_ms < self.short_ms[resource as usize].load(Relaxed) + REPORTED_MS
+        now_ms < self.last_short_ms(resource) + REPORTED_MS
+    }
+
+    pub(super) fn last_short_ms(&self, resource: Resource) -> u64 {
+        self.short_ms[resource as usize].load(Relaxed)
     }
 }
 

@@ -1,0 +1,87 @@
+//! The policy for load: who gets memory and CPU time, who waits, and who is refused or closed.
+//!
+//! The process has one [`Load`], each core an [`Admission`], and each connection a [`Meter`]. They take the
+//! time and what a [`Socket`] reports, and return decisions. The server and the simulation carry these out.
+//!
+//! Deliberately absent: sockets, clocks, tasks and logging.
+
+mod admission;
+mod backlog;
+mod bodies;
+pub(crate) mod budgets;
+mod evict;
+mod frames;
+mod gate;
+mod memory;
+mod meter;
+pub(crate) mod overload;
+mod reservation;
+pub(crate) mod tuning;
+mod window;
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use crate::settings::limits::Limits;
+use backlog::Backlog;
+use bodies::BodySlots;
+use budgets::Budgets;
+use memory::Gauge;
+use overload::Overload;
+
+pub use admission::{Admission, Meters, Order, Verdict};
+pub use gate::{Class, Decision, Rivals, WantedTurn};
+pub use memory::{Pressure, Sample};
+pub use meter::{Meter, Records, Socket, Turn};
+pub use reservation::{ParserPermit, Reservation};
+
+/// What all cores spend together.
+#[derive(Debug)]
+pub struct Load {
+    /// Open connections, with those on their way to another core and those that wait to be closed.
+    pub connections: AtomicUsize,
+    pub(crate) budgets: Budgets,
+    pub(crate) backlog: Backlog,
+    pub(crate) overload: Overload,
+    gauge: Gauge,
+    bodies: BodySlots,
+    /// The sum of all [`Window::Tuned`](window::Window::Tuned).
+    window_bytes: AtomicUsize,
+    /// Large frames that wait for memory.
+    waiting_frames: AtomicUsize,
+    /// When one has last got memory.
+    granted_ms: AtomicU64,
+    /// By [`Pressure`].
+    limits: [Limits; 3],
+    cores: usize,
+}
+
+impl Load {
+    /// The memory has no limit until [`Self::note_sample`] reports one.
+    pub fn new(limits: &Limits, cores: usize, max_connections: usize) -> Self {
+        Self {
+            connections: AtomicUsize::new(0),
+            budgets: Budgets::new(limits, max_connections),
+            backlog: Backlog::default(),
+            overload: Overload::default(),
+            gauge: Gauge::default(),
+            bodies: BodySlots::default(),
+            window_bytes: AtomicUsize::new(0),
+            waiting_frames: AtomicUsize::new(0),
+            granted_ms: AtomicU64::new(0),
+            limits: Pressure::tighten(limits),
+            cores: cores.max(1),
+        }
+    }
+
+    /// The limits with which connections run under this pressure.
+    #[inline]
+    pub fn limits(&self, pressure: Pressure) -> &Limits {
+        &self.limits[pressure as usize]
+    }
+
+    /// Whether a large frame waits on any core. If so, call [`Admission::grant_frames`] on each core
+    /// when memory has become free.
+    pub fn has_waiting_frames(&self) -> bool {
+        self.waiting_frames.load(Relaxed) > 0
+    }
+}
