@@ -10,6 +10,7 @@ mod ledger;
 mod limits;
 mod links;
 mod model;
+mod policy;
 mod released;
 mod repeats;
 mod sim;

@@ -465,6 +465,14 @@ impl Auditor {
                 expect(&refused, answer, handled.floor)
             }
             read => {
+                // A broker list may wait for its turn.
+                let is_list = matches!(read, Ask::ClusterInfo);
+                let ceiling = if is_list {
+                    self.model.seq
+                } else {
+                    handled.ceiling
+                };
+                let handled = Handled { ceiling, ..handled };
                 let moment = self.moment(read, handled, answer)?;
                 self.check_ghosts(read, moment, handled.now_ms)?;
                 Ok(moment)

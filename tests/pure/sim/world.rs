@@ -577,9 +577,9 @@ impl<'a> World<'a> {
         if is_left_over || left.2 != self.auditor.alive() || self.server.waiting() > 0 {
             return Err(format!("topics, groups, brokers left: {left:?}"));
         }
-        let reserved = self.server.frame_memory.used();
+        let reserved = self.server.load.passing_bytes();
         if reserved > 0 {
-            return Err(format!("{reserved} bytes are reserved for no frame"));
+            return Err(format!("{reserved} bytes are reserved for no request"));
         }
         let (kept, most) = (
             self.server.most_kept_bytes,

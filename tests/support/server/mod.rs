@@ -1,6 +1,7 @@
 //! The server without sockets, divided into steps wherever the real one can be interrupted.
 //!
-//! Connections, writer and tables are the real ones. This module replaces the cores, the disk and
+//! Connections, the policy for load, writer and tables are the real ones.
+//! This module replaces the cores, the disk and
 //! the sockets. Each core has a snapshot, which it loads after every receive and every wait. A turn
 //! may stop between receiving and handling. Commands wait in the mailbox, a batch is applied and
 //! later published, and then its outcomes wait in the inboxes of the cores. The caller decides when
@@ -13,6 +14,7 @@
 //! this module show that the auditor finds them.
 
 pub mod disk;
+mod load;
 mod mailbox;
 mod restart;
 pub mod setup;
@@ -20,11 +22,13 @@ pub mod socket;
 mod turn;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use namesrv::connection::memory::{Budget, FrameMemory};
 use namesrv::connection::{Connection, EndReason, Events};
+use namesrv::load::{Admission, Load, Meter, Meters, Pressure, Turn, WantedTurn};
 use namesrv::route::Now;
 use namesrv::route::command::{Envelope, Event, MinBrokerIdNotice, Origin, Outcome};
 use namesrv::route::recovery::file::FileTracker;
@@ -34,11 +38,10 @@ use namesrv::route::writer::{Action, Phase, Writer};
 use namesrv::session::jobs::{DigestKeys, Job};
 use namesrv::session::tally::Tally;
 use namesrv::session::upstream::{UpstreamQuery, UpstreamReply};
-use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::reply::Output;
 
 use disk::{Disk, Files};
-use setup::{Fact, Fault, Setup, Want};
+use setup::{Container, Fact, Fault, Setup, Want};
 use socket::Socket;
 
 pub struct SimServer {
@@ -57,7 +60,9 @@ pub struct SimServer {
     pub most_reserved_bytes: usize,
     /// Bodies of routes that were built for sharing.
     pub built_routes: usize,
-    pub frame_memory: Budget,
+    pub load: Arc<Load>,
+    /// As of the last sample.
+    container: Option<Container>,
     pub disk: Disk,
     /// The file with the tables.
     saved: (FileTracker, Vec<u8>),
@@ -90,7 +95,10 @@ struct Core {
     inbox: VecDeque<(Origin, Outcome)>,
     /// Ends of connections that the writer's queue had no room for.
     gone: VecDeque<Envelope>,
-    frames: FrameMemory,
+    admission: Admission,
+    meters: Meters<Meter>,
+    /// The connections that wait for a turn, oldest first.
+    turns: Vec<(u64, WantedTurn)>,
     tally: Option<Tally>,
 }
 
@@ -100,6 +108,15 @@ struct Conn {
     waits_for: Events,
     received_bytes: u64,
     job: Option<Job>,
+    /// When the job first asked for a turn.
+    job_since_ms: Option<u64>,
+    meter: Rc<Meter>,
+    /// The current turn, or the last one.
+    turn: Turn,
+    /// When its frame last got memory.
+    granted_ms: u64,
+    /// The socket has no event for what the connection waits for.
+    needs_check: bool,
 }
 
 impl SimServer {
@@ -110,13 +127,17 @@ impl SimServer {
 
     fn with_table(setup: Setup, table: Table) -> Self {
         let snapshot = Arc::new(table.snapshot());
+        let load = Arc::new(Load::new(&setup.limits, setup.cores, setup.max_connections));
+        let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
         let core = |core| Core {
             snapshot: (Arc::clone(&snapshot), 0),
             loads: 0,
             half_turn: None,
             inbox: VecDeque::new(),
             gone: VecDeque::new(),
-            frames: FrameMemory::default(),
+            admission: Admission::new(Arc::clone(&load), hasher.clone()),
+            meters: Meters::with_hasher(hasher.clone()),
+            turns: Vec::new(),
             tally: setup.repeated_routes.tally(core),
         };
         Self {
@@ -129,9 +150,10 @@ impl SimServer {
             most_kept_bytes: 0,
             most_reserved_bytes: 0,
             built_routes: 0,
-            frame_memory: Budget::new(setup.limits.large_frames_total_bytes),
             keys: DigestKeys::new([setup.keys; 8]),
             cores: (0..setup.cores).map(core).collect(),
+            load,
+            container: None,
             setup,
             disk: Disk::default(),
             saved: Default::default(),
@@ -158,12 +180,22 @@ impl SimServer {
     pub fn connect_by(&mut self, core: usize, socket: Socket) -> u64 {
         self.last_conn += 1;
         let id = self.last_conn;
+        let mut connection = Connection::new(core, id, self.now_ms, self.setup.idle_ms);
+        connection.queue_polls();
+        let meter = Rc::new(self.cores[core].admission.open(id));
+        self.cores[core].meters.insert(id, Rc::clone(&meter));
+        self.load.connections.fetch_add(1, Relaxed);
         let conn = Conn {
             core,
-            connection: Connection::new(core, id, self.now_ms, self.setup.idle_ms),
+            connection,
             waits_for: Events::default(),
             received_bytes: 0,
             job: None,
+            job_since_ms: None,
+            meter,
+            turn: Turn::default(),
+            granted_ms: 0,
+            needs_check: false,
         };
         self.conns.insert(id, conn);
         self.sockets.insert(id, socket);
@@ -260,7 +292,11 @@ impl SimServer {
         let wants = c.waits_for.bytes;
         let room = match c.connection.room() {
             Some(room) if wants && !socket.completes => room.len(),
-            _ => usize::MAX,
+            _ => match self.load.pressure() {
+                Pressure::None => usize::MAX,
+                _ if c.connection.is_receiving_frame() => usize::MAX,
+                pressure => self.load.limits(pressure).large_frame_bytes,
+            },
         };
         let unwanted = self.setup.receive_bytes;
         if let Some(received) = socket.receive(most.min(room), wants, unwanted) {
@@ -312,23 +348,6 @@ impl SimServer {
         });
     }
 
-    /// The job of the connection runs to its end.
-    pub fn finish_job(&mut self, conn: u64) {
-        if self.core_of(conn).is_none() {
-            return;
-        }
-        let Some(job) = self.conns.get_mut(&conn).and_then(|c| c.job.take()) else {
-            return;
-        };
-        let wall_ms = self.now().wall_ms;
-        let done = run_to_end(job.run(&self.keys, &self.setup.limits, wall_ms, &Pace::default()));
-        self.turn(conn, |server| {
-            server.load(conn, false);
-            let action = server.call(conn, |c, env| c.job_done(done, env));
-            server.perform(conn, action, 0);
-        });
-    }
-
     /// The oldest outcome in the core's inbox reaches its connection.
     pub fn deliver(&mut self, core: usize) {
         self.finish_turn(core);
@@ -370,18 +389,6 @@ impl SimServer {
         }
     }
 
-    /// Gives free memory to large frames that wait on this core.
-    fn grant(&mut self, core: usize) {
-        self.finish_turn(core);
-        let now_ms = self.now_ms;
-        while let Some((conn, bytes)) = self.cores[core]
-            .frames
-            .next_grant(now_ms, &self.frame_memory)
-        {
-            self.turn(conn, |server| server.conn(conn).connection.grant(bytes));
-        }
-    }
-
     /// Notifies the connection that its last broker has expired.
     fn expire(&mut self, conn: u64) {
         let in_use = self.setup.fault == Some(Fault::ClosedInUse);
@@ -416,28 +423,13 @@ impl SimServer {
     /// connections, and wakes connections whose deadline has passed.
     pub fn sweep(&mut self) {
         self.finish_turns();
-        let is_impatient = self.setup.fault == Some(Fault::SlowSenderClosed);
-        let is_short = is_impatient || self.cores.iter().any(|core| core.frames.waiting() > 0);
-        let mut limits = self.setup.limits.clone();
-        if is_impatient {
-            limits.stalled_frame_ms = 1000;
-        }
         for core in 0..self.cores.len() {
             self.cores[core].snapshot = self.published.clone();
             self.flush_gone(core);
-            if is_short {
-                let frames = &mut self.cores[core].frames;
-                let stalled = frames.stalled(self.now_ms, &self.frame_memory, &limits);
-                for conn in stalled {
-                    self.turn(conn, |server| {
-                        server.conn(conn).connection.close(EndReason::StalledFrame);
-                    });
-                }
-                self.wants.push(Want::Grant(core));
-            }
+            self.sweep_load(core);
         }
         let now_ms = self.now_ms;
-        let is_due = |c: &Conn| c.connection.deadline_ms(now_ms) <= now_ms;
+        let is_due = |c: &Conn| c.needs_check || c.connection.deadline_ms(now_ms) <= now_ms;
         let due: Vec<u64> = (self.conns.iter())
             .filter_map(|(conn, c)| is_due(c).then_some(*conn))
             .collect();

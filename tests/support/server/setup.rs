@@ -67,7 +67,17 @@ pub struct Setup {
     /// Otherwise the tables are saved only for a restart.
     pub saves_each_change: bool,
     pub repeated_routes: RepeatedRoutes,
+    /// Beyond this number, a connection must take the place of another.
+    pub max_connections: usize,
     pub fault: Option<Fault>,
+}
+
+/// The memory limit of a container.
+#[derive(Clone, Copy, Debug)]
+pub struct Container {
+    pub limit_bytes: usize,
+    /// As under cgroup v2.
+    pub charges_sockets: bool,
 }
 
 /// How a core responds when a route is read again.
@@ -125,6 +135,7 @@ impl Default for Setup {
             keys: 1,
             saves_each_change: false,
             repeated_routes: RepeatedRoutes::ByCore,
+            max_connections: usize::MAX,
             fault: None,
         }
     }
@@ -188,7 +199,7 @@ pub enum Want {
     Deliver(usize),
     /// The production environment replies.
     Reply,
-    /// Frames that wait on this core get memory.
+    /// Frames and long responses that wait on this core get memory.
     Grant(usize),
     /// The connection must be notified that its last broker has expired.
     Expire(u64),

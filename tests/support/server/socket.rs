@@ -1,6 +1,11 @@
 //! The two streams of a connection, as the kernel keeps them.
 
+use std::cell::Cell;
+
 use namesrv::connection::Batch;
+
+/// The first and the largest size of a receive buffer, as in `net.ipv4.tcp_rmem`.
+const RECEIVE_BYTES: [usize; 2] = [128 << 10, 6 << 20];
 
 /// The server's socket, with everything that is on its way.
 #[derive(Debug)]
@@ -21,6 +26,11 @@ pub struct Socket {
     batch: Option<(Batch, usize)>,
     is_finished: bool,
     is_closed: bool,
+    receive_buffer_bytes: Cell<usize>,
+    is_tuned: Cell<bool>,
+    /// Whether the last flight has filled the receive buffer.
+    was_full: bool,
+    round_trip_ms: u64,
 }
 
 impl Default for Socket {
@@ -35,7 +45,38 @@ impl Default for Socket {
             batch: None,
             is_finished: false,
             is_closed: false,
+            receive_buffer_bytes: Cell::new(RECEIVE_BYTES[0]),
+            is_tuned: Cell::new(true),
+            was_full: false,
+            round_trip_ms: 0,
         }
+    }
+}
+
+impl namesrv::load::Socket for Socket {
+    fn unacknowledged_bytes(&self) -> usize {
+        self.leaving.len()
+    }
+
+    fn has_input(&self) -> bool {
+        self.is_readable()
+    }
+
+    fn waits_for_reader(&self) -> bool {
+        true
+    }
+
+    fn round_trip_us(&self) -> u64 {
+        self.round_trip_ms * 1000
+    }
+
+    fn receive_buffer_bytes(&self) -> usize {
+        self.receive_buffer_bytes.get()
+    }
+
+    fn fix_receive_buffer(&self, bytes: usize) {
+        self.receive_buffer_bytes.set(bytes);
+        self.is_tuned.set(false);
     }
 }
 
@@ -48,6 +89,28 @@ impl Socket {
         } else {
             self.arrived.extend_from_slice(bytes);
         }
+    }
+
+    /// How many of `wanted_bytes` the peer may send in this round trip. The kernel doubles the receive buffer
+    /// when the server has emptied a full one within a round trip.
+    pub fn next_flight(&mut self, wanted_bytes: usize, round_trip_ms: u64) -> usize {
+        self.round_trip_ms = round_trip_ms;
+        if self.was_full && self.arrived.is_empty() && self.is_tuned.get() {
+            (self.receive_buffer_bytes).update(|bytes| (2 * bytes).min(RECEIVE_BYTES[1]));
+        }
+        let window = (self.receive_buffer_bytes.get()).saturating_sub(self.arrived.len());
+        self.was_full = wanted_bytes >= window;
+        wanted_bytes.min(window)
+    }
+
+    /// The memory of both buffers.
+    pub fn kept_bytes(&self) -> usize {
+        self.arrived.len() + self.leaving.len()
+    }
+
+    /// Makes the close a reset.
+    pub fn discard(&mut self) {
+        self.leaving = Vec::new();
     }
 
     /// The peer's FIN reaches the kernel.
@@ -72,7 +135,7 @@ impl Socket {
         if !self.is_readable() || most == 0 || !wants && !self.completes {
             return None;
         }
-        let received: Vec<u8> = self.arrived.drain(..most.min(self.arrived.len())).collect();
+        let received = take_front(&mut self.arrived, most);
         if !wants {
             self.unwanted += received.len();
         }
@@ -105,7 +168,7 @@ impl Socket {
 
     /// The peer reads up to `most` bytes.
     pub fn read(&mut self, most: usize) -> Vec<u8> {
-        let read = self.leaving.drain(..most.min(self.leaving.len())).collect();
+        let read = take_front(&mut self.leaving, most);
         if let Some((batch, 0)) = self.batch.take_if(|(_, taken)| *taken == 0) {
             let taken = self.take(&batch);
             self.batch = Some((batch, taken));
@@ -147,4 +210,10 @@ impl Socket {
         }
         self.leaving.len() - before
     }
+}
+
+/// Copies in one step, which matters in a build without optimization.
+fn take_front(bytes: &mut Vec<u8>, most: usize) -> Vec<u8> {
+    let rest = bytes.split_off(most.min(bytes.len()));
+    std::mem::replace(bytes, rest)
 }

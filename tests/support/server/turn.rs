@@ -1,7 +1,10 @@
 //! The turns of connections. Each handles one event, and then everything that is possible without
 //! another event.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use namesrv::connection::{Action, Connection, EndReason, Step};
+use namesrv::load::{Admission, Turn};
 use namesrv::route::command::Envelope;
 use namesrv::session::Env;
 use namesrv::session::jobs::Job;
@@ -20,7 +23,12 @@ impl SimServer {
             return;
         }
         let spare = std::mem::take(&mut self.spare);
-        self.conn(conn).connection.lend(spare);
+        let mut turn = Turn::default();
+        (turn.now_ms, turn.pressure) = (self.now_ms, self.load.pressure());
+        let c = self.conn(conn);
+        c.turn = turn;
+        c.meter.begin_turn(turn.now_ms, None);
+        c.connection.lend(spare);
         event(self);
         let mut steps = 0;
         while self.step(conn) {
@@ -38,7 +46,21 @@ impl SimServer {
             let reserved = bytes.saturating_sub(c.connection.unhandled_bytes());
             self.most_reserved_bytes = self.most_reserved_bytes.max(reserved);
         }
-        self.keep_frame_memory(core, conn, bytes, is_receiving);
+        let own = &mut self.cores[core];
+        let verdict =
+            (own.admission).end_turn(&c.meter, &c.turn, &c.connection, &self.sockets[&conn]);
+        c.needs_check = verdict.must_check_socket || verdict.is_paused;
+        if let Some(wanted) = verdict.wanted_turn
+            && own.turns.iter().all(|(waiting, _)| *waiting != conn)
+        {
+            own.turns.push((conn, wanted));
+        }
+        self.note_freed_frame(verdict.has_freed_frame);
+        if verdict.must_measure {
+            let (process_bytes, socket_bytes) = self.memory_bytes();
+            let is_charged = self.container.is_some_and(|it| it.charges_sockets);
+            (self.load).note_measurement(process_bytes, if is_charged { socket_bytes } else { 0 });
+        }
     }
 
     /// Executes the next step of a connection. Returns false if it waits or has ended.
@@ -46,7 +68,9 @@ impl SimServer {
         let now_ms = self.now_ms;
         let c = self.conns.get_mut(&conn).expect("the connection is open");
         let socket = self.sockets.get_mut(&conn).expect("it has a socket");
+        let (pressure, unread_bytes) = (c.turn.pressure, socket.unread_bytes());
         while let Some(batch) = c.connection.next_batch() {
+            c.turn.has_responded = true;
             let was_empty = socket.unread_bytes() == 0;
             let reported = socket.send(batch);
             if was_empty && socket.unread_bytes() > 0 {
@@ -61,7 +85,25 @@ impl SimServer {
                 break;
             }
         }
-        match c.connection.next_step(now_ms, &self.setup.limits) {
+        let sent = socket.unread_bytes() - unread_bytes;
+        (c.meter).count_sent(&self.load, pressure, &c.connection, socket, sent, now_ms);
+        // With an empty queue, the core would decide before any other event.
+        if let Some(wanted) = Admission::wanted_turn(&c.connection, now_ms)
+            && let core = c.core
+            && self.cores[core].turns.is_empty()
+            && let Some(memory) = self.decide(core, wanted)
+        {
+            self.take_turn(conn, memory.is_some());
+            return true;
+        }
+        let c = self.conns.get_mut(&conn).expect("the connection is open");
+        let socket = self.sockets.get_mut(&conn).expect("it has a socket");
+        let must_await = c.meter.must_await_acknowledgement(pressure);
+        match c.connection.next_step(now_ms, self.load.limits(pressure)) {
+            Step::Proceed if must_await => {
+                c.waits_for.bytes = false;
+                return false;
+            }
             Step::Proceed => {
                 self.load(conn, false);
                 self.handle(conn, &[]);
@@ -75,14 +117,15 @@ impl SimServer {
                 self.forget(conn, Some(EndReason::Stuck));
                 return false;
             }
-            Step::Wait(events) => {
+            Step::Wait(mut events) => {
+                events.bytes &= !must_await;
                 c.waits_for = events;
                 if events.bytes && socket.is_readable() {
                     self.wants.push(Want::Receive(conn));
                 }
                 if let Some(bytes) = events.memory {
-                    let frames = &mut self.cores[c.core].frames;
-                    frames.ask(conn, bytes, &self.frame_memory);
+                    let admission = &self.cores[c.core].admission;
+                    admission.ask_for_frame(&c.meter, &c.connection, socket, bytes, now_ms);
                     self.wants.push(Want::Grant(c.core));
                 }
                 return false;
@@ -144,12 +187,9 @@ impl SimServer {
         self.facts.push(Fact::Submitted { origin, is_refused });
     }
 
-    fn keep_frame_memory(&mut self, core: usize, conn: u64, bytes: usize, is_receiving: bool) {
-        let frames = &mut self.cores[core].frames;
-        if frames.keep(conn, bytes, is_receiving, &self.frame_memory) {
-            let waits = |core: &usize| self.cores[*core].frames.waiting() > 0;
-            let waiting = (0..self.cores.len()).filter(waits);
-            self.wants.extend(waiting.map(Want::Grant));
+    fn note_freed_frame(&mut self, has_freed: bool) {
+        if has_freed {
+            self.wants.extend((0..self.cores.len()).map(Want::Grant));
         }
     }
 
@@ -157,11 +197,17 @@ impl SimServer {
         let Some(c) = self.conns.remove(&conn) else {
             return;
         };
-        self.keep_frame_memory(c.core, conn, 0, false);
+        self.load.connections.fetch_sub(1, Relaxed);
+        self.note_freed_frame(self.cores[c.core].admission.close(&c.meter, self.now_ms));
         if let Some(socket) = self.sockets.get_mut(&conn) {
+            if c.meter.must_discard_on_close(c.turn.pressure) {
+                socket.discard();
+            }
             socket.close();
         }
         let core = &mut self.cores[c.core];
+        core.meters.remove(&conn);
+        core.turns.retain(|(waiting, _)| *waiting != conn);
         core.half_turn.take_if(|(of, _)| *of == conn);
         self.facts.push(Fact::Ended { conn, reason });
         if let Some(end_command) = c.connection.end_command() {
@@ -196,9 +242,12 @@ impl SimServer {
         let now = self.now();
         let c = self.conns.get_mut(&conn).expect("the connection is open");
         let core = &self.cores[c.core];
+        if let Some(tally) = &core.tally {
+            tally.limit_responses(self.load.response_bytes(c.turn.pressure));
+        }
         let env = Env {
             snapshot: &core.snapshot.0,
-            limits: &self.setup.limits,
+            limits: self.load.limits(c.turn.pressure),
             keys: &self.keys,
             now,
             leaving: false,
