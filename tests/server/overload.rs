@@ -1,10 +1,12 @@
 //! Overload: the server refuses some requests with code 2, and serves everything else.
 
 mod crowd;
+mod largest;
 mod late;
 mod memory;
 mod mixed;
 mod order;
+mod ordinary;
 
 use std::fs::File;
 use std::sync::Barrier;

@@ -19,7 +19,7 @@ use tun::{Configuration, Device};
 
 use testkit::harness::Server;
 
-const SERVER_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+pub(crate) const SERVER_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
 /// How often a thread that waits for packets looks whether the test has ended.
 const LOOK: Duration = Duration::from_millis(50);
@@ -76,6 +76,16 @@ impl Link {
 
     /// Starts a server at one end and runs `test` at the other.
     pub(crate) fn run(self, settings: &[(&str, &str)], test: impl FnOnce(Server, &Cut) + Send) {
+        self.between(|near, far, cut| {
+            let address = SERVER_IP.to_string();
+            let settings = [&[("bindAddress", &*address)], settings].concat();
+            let server = near.run(|| Server::small(&settings));
+            far.run(|| test(server, cut));
+        });
+    }
+
+    /// Calls `test` with the network that has [`SERVER_IP`], and with the one at the other end.
+    pub(crate) fn between(self, test: impl FnOnce(&Namespace, &Namespace, &Cut)) {
         let ends = End::new(SERVER_IP, CLIENT_IP)
             .and_then(|server| Ok((server, End::new(CLIENT_IP, SERVER_IP)?)));
         let (server_end, client_end) = ends.expect("no network namespace with a TUN device");
@@ -94,10 +104,7 @@ impl Link {
                 scope.spawn(move || self.receive(&from.device, &sender, cut, done));
                 scope.spawn(move || send(&to.device, &receiver));
             }
-            let address = SERVER_IP.to_string();
-            let settings = [&[("bindAddress", &*address)], settings].concat();
-            let server = server_end.network.run(|| Server::small(&settings));
-            client_end.network.run(|| test(server, &cut));
+            test(&server_end.network, &client_end.network, &cut);
         });
     }
 
@@ -174,6 +181,17 @@ impl Namespace {
         })
     }
 
+    /// Runs `ip link set` with these arguments.
+    pub(crate) fn set_link(&self, arguments: &[&str]) {
+        let ip = || {
+            Command::new("ip")
+                .args(["link", "set"])
+                .args(arguments)
+                .status()
+        };
+        assert!(self.run(ip).expect("needs iproute2").success());
+    }
+
     /// Runs `work` on a thread in this network. Threads and processes that it starts are in it too.
     pub(crate) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         on_thread(|| {
@@ -205,8 +223,6 @@ impl End {
 
     /// Makes room in the device for bursts that the test has not received yet.
     fn lengthen_queue(&self) {
-        let arguments = ["link", "set", "tun0", "txqueuelen", "32000"];
-        let ip = || Command::new("ip").args(arguments).status();
-        assert!(self.network.run(ip).expect("needs iproute2").success());
+        self.network.set_link(&["tun0", "txqueuelen", "32000"]);
     }
 }
