@@ -117,12 +117,20 @@ groups:
           description: "The server usually needs less than 1 ms: look for other programs on its CPUs."
 
       - alert: NameServerNearItsLimits
-        expr: rocketmq_nameserver_connections / rocketmq_nameserver_connections_limit > 0.9 or on (instance, budget) rocketmq_nameserver_memory_used_bytes{budget!="tables"} / rocketmq_nameserver_memory_limit_bytes > 0.9
+        expr: rocketmq_nameserver_connections / rocketmq_nameserver_connections_limit > 0.9 or on (instance, budget) rocketmq_nameserver_memory_used_bytes{budget!~"tables|process"} / rocketmq_nameserver_memory_limit_bytes > 0.9
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of a limit"
           description: "For connections raise LimitNOFILE (ulimit -n) or the memory limit. Beyond a limit new connections or large requests are refused."
+
+      - alert: NameServerMemoryHalfFull
+        expr: rocketmq_nameserver_memory_used_bytes{budget="process"} / rocketmq_nameserver_memory_limit_bytes >= 0.45
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
+          description: "Above half of the limit, requests begin to wait, and peers that do not read and idle clients are closed. Raise the limit; the server needs no restart."
 
       - alert: NameServerTablesNearlyFull
         expr: rocketmq_nameserver_tables_usage_ratio >= 0.8
@@ -130,7 +138,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The tables of {{ $labels.instance }} use {{ $value | humanizePercentage }} of their limit of {{ $labels.limit }}"
-          description: "At 100 % new topics and brokers are refused. Raise the memory limit and restart the server, or delete topics."
+          description: "At 100 % new topics and brokers are refused. Raise the memory limit, or delete topics."
 
       - alert: NameServerCannotSaveTables
         expr: rocketmq_nameserver_tables_saved == 0

@@ -139,6 +139,23 @@ tests:
         exp_samples:
           - { labels: '{alertname="NameServerShedsLoad", resource="cpu"}', value: 1 }
 
+  - name: the memory fires before half of its limit is used
+    interval: 15s
+    input_series:
+      - series: rocketmq_nameserver_memory_used_bytes{instance="a", budget="process"}
+        values: 45x20
+      - series: rocketmq_nameserver_memory_limit_bytes{instance="a", budget="process"}
+        values: 100x20
+      - series: rocketmq_nameserver_memory_used_bytes{instance="b", budget="process"}
+        values: 44x20
+      - series: rocketmq_nameserver_memory_limit_bytes{instance="b", budget="process"}
+        values: 100x20
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="NameServerMemoryHalfFull", instance="a"}', value: 1 }
+
   - name: tables fire from 80 %
     interval: 15s
     input_series:
