@@ -15,6 +15,8 @@ use crate::wire::pace::Pace;
 #[deprecated = "the server does not use this"]
 pub fn write_route(snapshot: &Snapshot, topic: &Topic, query: RouteQuery<'_>, out: &mut Vec<u8>) {
     let entries = topic.pairs.iter().copied();
+    // The topic may come from another snapshot.
+    let entries = entries.filter(|entry| snapshot.group(entry.group).is_some());
     let audience = Audience::raw(snapshot);
     write_entries_for(snapshot, &audience, &topic.name, entries, query, out);
 }

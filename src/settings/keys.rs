@@ -7,6 +7,7 @@
 //! have an effect, which are only in [`Settings::default_with`].
 
 mod controller;
+pub(crate) mod queue_order;
 pub(super) mod silence;
 mod table;
 

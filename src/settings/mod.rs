@@ -165,8 +165,8 @@ pub struct Settings {
     pub warm_from: Servers,
 
     /// Keys without a field that were set, with their values in Java's format: those without effect
-    /// here, the controller's, `tls.protocols`, `tls.ciphers`, `namesrv.pinThreads`, those of broker
-    /// lists and silent brokers, and `namesrv.views` with the content of its file.
+    /// here, the controller's, `tls.protocols`, `tls.ciphers`, `namesrv.pinThreads`, `namesrv.queueOrder`,
+    /// those of broker lists and silent brokers, and `namesrv.views` with the content of its file.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that the settings listing (319) shows: unknown
     /// ones, and known ones that are not fields of Java's classes. Values are not trimmed, as in

@@ -60,6 +60,7 @@ pub(super) fn good(key: &keys::Key) -> (String, String) {
         (_, "tls.server.need.client.auth") => ("Require".to_owned(), "require".to_owned()),
         (_, "namesrv.cores") => ("3,0-1".to_owned(), "3-3,0-1".to_owned()),
         (_, "tls.protocols" | "tls.ciphers") => ("a.1; B_2:c".to_owned(), "a.1,B_2,c".to_owned()),
+        (_, "namesrv.queueOrder") => same("name"),
         (_, "namesrv.silentBrokerMillis") => same("10000"),
         (_, "namesrv.silentBrokerExemptTopics") => ("a; b%c".to_owned(), "a,b%c".to_owned()),
         (_, "namesrv.writerCore") => same("3"),

@@ -1,7 +1,7 @@
 //! Shared and copied bodies of routes are never stale, and shared ones are kept across changes of other
 //! things. The model test and the simulation use both too, but have no views and drains.
 
-use namesrv::settings::Settings;
+use namesrv::settings::{Settings, keys};
 
 use testkit::answer::read_answers;
 use testkit::node::Node;
@@ -183,6 +183,20 @@ fn each_change_replaces_the_bodies_that_show_it() {
     twins.reload("10.0.0.3=b", false);
     assert_eq!(twins.read(), 2);
     twins.reload("10.0.0.3=b", true);
+    assert_eq!(twins.read(), 8);
+}
+
+#[test]
+fn another_order_replaces_all_bodies() {
+    let mut twins = Twins::new();
+    twins.read();
+    for node in &mut twins.0 {
+        let mut settings = Settings::clone(&node.snapshot().settings);
+        let key = keys::find("namesrv.queueOrder").unwrap();
+        key.set(&mut settings, "name").unwrap();
+        node.server.reload_with(settings);
+        node.server.settle(usize::MAX, None);
+    }
     assert_eq!(twins.read(), 8);
 }
 

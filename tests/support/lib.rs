@@ -14,6 +14,7 @@ pub mod answer;
 pub mod fastjson;
 pub mod fuzz;
 pub mod harness;
+pub mod hash_order;
 pub mod java;
 pub mod model;
 pub mod no_io_uring;

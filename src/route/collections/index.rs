@@ -248,6 +248,13 @@ impl<T> Slots<T> {
         self.chunks.get(id as usize / FAN)?.get(place_of(id))
     }
 
+    /// Returns [`Self::get`] for a loop. It follows the pointers to the chunks only once.
+    #[inline]
+    pub(in crate::route) fn by_id<'a>(&'a self) -> impl Fn(u32) -> Option<&'a Arc<T>> + Copy {
+        let chunks = self.chunks.as_slice();
+        move |id| chunks.get(id as usize / FAN)?.get(place_of(id))
+    }
+
     /// All values with their ids, which ascend.
     pub fn iter(&self) -> impl Iterator<Item = (u32, &Arc<T>)> {
         let places = self.chunks.iter().zip((0..).step_by(FAN));

@@ -3,8 +3,10 @@
 pub(crate) mod audience;
 pub(crate) mod demand;
 pub mod lists;
+mod order;
 pub mod overview;
 pub(crate) mod purpose;
+mod queue_text;
 pub(crate) mod recent;
 pub mod route;
 mod sharing;

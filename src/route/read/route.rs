@@ -1,14 +1,18 @@
 //! Writes the body of a route response (`TopicRouteData`) from prepared fragments.
 //!
 //! Order topics, acting masters and zones are handled here (`RouteInfoManager.pickupTopicRouteData`,
-//! `ClientRequestProcessor`, `ZoneRouteRPCHook`). Arrays and maps are sorted by name.
+//! `ClientRequestProcessor`, `ZoneRouteRPCHook`). [`Buckets`] orders the arrays. Maps are sorted by key.
 //!
 //! The body of a wide route outlives its snapshot. So `sharing::is_same_route` must compare all that
 //! this module reads from one.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::audience::{Audience, SYNC_BROKER_MEMBER_GROUP_PREFIX};
+use super::order::Buckets;
+use super::queue_text::Block;
+use crate::route::collections::index::Slots;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -16,6 +20,11 @@ use crate::route::topics::entry::QueueEntry;
 use crate::route::{JsonFormat, Name};
 use crate::wire::fastjson;
 use crate::wire::model::PERM_WRITE;
+
+thread_local! {
+    /// Memory for joining a route, so that a read need not allocate.
+    static SCRATCH: RefCell<(Buckets, Block)> = RefCell::new((Buckets::new(), Block::new()));
+}
 
 /// How to write a route.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +40,7 @@ pub struct RouteQuery<'a> {
 pub(crate) fn write_entries(
     snapshot: &Snapshot,
     topic: &str,
-    entries: impl Iterator<Item = QueueEntry> + Clone,
+    entries: impl Iterator<Item = QueueEntry>,
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -44,7 +53,7 @@ pub(crate) fn write_entries_for(
     snapshot: &Snapshot,
     audience: &Audience<'_>,
     topic: &str,
-    entries: impl Iterator<Item = QueueEntry> + Clone,
+    entries: impl Iterator<Item = QueueEntry>,
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -60,15 +69,23 @@ pub(crate) fn write_entries_for(
         query,
         acting,
     };
-    writer.write_broker_datas(entries.clone(), out);
-    writer.write_filter_servers(entries.clone(), out);
-    if query.order_conf
-        && let Some(conf) = snapshot.kv.get(ORDER_TOPIC_CONFIG, topic)
-    {
-        out.extend_from_slice(b",\"orderTopicConf\":");
-        query.format.write_string(out, conf);
-    }
-    writer.write_queue_datas(entries, out);
+    SCRATCH.with_borrow_mut(|(buckets, block)| {
+        buckets.fill(snapshot, entries);
+        let entries = buckets.in_order_of_brokers();
+        writer.write_broker_datas(entries, out);
+        out.extend_from_slice(b",\"filterServerTable\":{");
+        if snapshot.groups_with_filter_servers > 0 {
+            writer.write_filter_servers(entries, out);
+        }
+        out.push(b'}');
+        if query.order_conf
+            && let Some(conf) = snapshot.kv.get(ORDER_TOPIC_CONFIG, topic)
+        {
+            out.extend_from_slice(b",\"orderTopicConf\":");
+            query.format.write_string(out, conf);
+        }
+        writer.write_queue_datas(buckets.in_order_of_queues(), block, out);
+    });
     write_static_mappings(snapshot, topic, query.format, out);
     out.push(b'}');
 }
@@ -132,65 +149,65 @@ impl<'a> RouteWriter<'a> {
         (!is_writable).then(|| &**acting.get(self.query.format))
     }
 
-    fn write_broker_datas(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
+    #[inline]
+    fn write_broker_datas(&self, entries: &[QueueEntry], out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"brokerDatas\":");
-        let start = out.len();
-        let (groups, format) = (self.audience.groups, self.query.format);
-        if self.is_plain() {
-            let groups = entries.filter_map(|entry| groups.get(entry.group));
-            groups.for_each(|group| out.extend_from_slice(group.fragments.broker.get(format)));
-        } else {
-            let shown = entries.filter_map(|entry| self.shown(entry));
-            shown.for_each(|(_, fragment)| out.extend_from_slice(fragment));
+        let (start, groups) = (out.len(), self.audience.groups);
+        match self.query.format {
+            _ if !self.is_plain() => self.write_shown_brokers(entries, out),
+            JsonFormat::Legacy => write_brokers(groups, entries, || JsonFormat::Legacy, out),
+            JsonFormat::Standard => write_brokers(groups, entries, || JsonFormat::Standard, out),
         }
         end_list(out, start);
     }
 
-    fn write_queue_datas(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
+    #[inline(never)]
+    fn write_shown_brokers(&self, entries: &[QueueEntry], out: &mut Vec<u8>) {
+        let shown = entries.iter().filter_map(|entry| self.shown(*entry));
+        shown.for_each(|(_, fragment)| out.extend_from_slice(fragment));
+    }
+
+    #[inline]
+    fn write_queue_datas(&self, entries: &[QueueEntry], block: &mut Block, out: &mut Vec<u8>) {
         out.extend_from_slice(b",\"queueDatas\":");
         let start = out.len();
-        match self.query.zone {
-            None if self.audience.drains.is_empty() => self.write_queues::<false>(entries, out),
-            None => self.write_queues::<true>(entries, out),
-            Some(_) => {
-                self.write_queues::<true>(
-                    entries.filter(|entry| self.shown(*entry).is_some()),
-                    out,
-                );
-            }
+        let (names, audience) = (&self.snapshot.route_names, self.audience);
+        let is_undrained = move |entry: QueueEntry| audience.drain(entry.group).is_none();
+        let is_shown = |entry| self.shown(entry).is_some();
+        let mut rest = entries;
+        // Nearly all entries of a topic have the same shape, so they form long runs.
+        while let [first, others @ ..] = rest {
+            let shape = self.snapshot.shapes.get(first.shape);
+            let tail = shape.map_or(&[][..], |shape| &shape.tail);
+            let unwritten = match self.query.zone {
+                None if audience.drains.is_empty() => {
+                    block.write_run(rest, tail, names, |_| true, |_| true, out)
+                }
+                _ if !is_undrained(*first) => rest,
+                None => block.write_run(rest, tail, names, is_undrained, |_| true, out),
+                Some(_) => block.write_run(rest, tail, names, is_undrained, is_shown, out),
+            };
+            rest = if unwritten.len() < rest.len() {
+                unwritten
+            } else {
+                self.write_any_queue(*first, out);
+                others
+            };
         }
         end_list(out, start);
     }
 
-    fn write_queues<const MAY_BE_DRAINED: bool>(
-        &self,
-        entries: impl Iterator<Item = QueueEntry>,
-        out: &mut Vec<u8>,
-    ) {
-        let (snapshot, format) = (self.snapshot, self.query.format);
-        // Nearly all entries of a topic have the same shape, so its JSON is looked up once.
-        entries.fold((u32::MAX, &[][..]), |(last_shape, mut tail), entry| {
-            if entry.shape != last_shape {
-                tail = snapshot.shapes.get(entry.shape).map_or(&[], |s| &s.tail);
-            }
-            if MAY_BE_DRAINED && self.audience.drain(entry.group).is_some() {
-                self.write_drained_queue(entry, out);
-            } else if let Some(group) = snapshot.group(entry.group) {
-                out.extend_from_slice(group.fragments.queue_head.get(format));
-                out.extend_from_slice(tail);
-            }
-            (entry.shape, tail)
-        });
-    }
-
-    /// Writes a `QueueData` without the permission to write, unless its group is hidden.
-    #[cold]
-    fn write_drained_queue(&self, entry: QueueEntry, out: &mut Vec<u8>) {
+    /// Writes a `QueueData` if the route shows it. A drained one lacks the permission to write.
+    #[inline(never)]
+    fn write_any_queue(&self, entry: QueueEntry, out: &mut Vec<u8>) {
         let shape = self.snapshot.shapes.get(entry.shape);
         let Some(((group, _), shape)) = self.shown(entry).zip(shape) else {
             return;
         };
         out.extend_from_slice(group.fragments.queue_head.get(self.query.format));
+        if self.audience.drain(entry.group).is_none() {
+            return out.extend_from_slice(&shape.tail);
+        }
         out.extend_from_slice(b",\"perm\":");
         fastjson::write_i32(out, shape.queues.perm & !PERM_WRITE);
         // The permission is the first field of the tail.
@@ -199,23 +216,38 @@ impl<'a> RouteWriter<'a> {
     }
 
     /// Only brokers before 5.0 have filter servers, so this is nearly always empty.
-    fn write_filter_servers(&self, entries: impl Iterator<Item = QueueEntry>, out: &mut Vec<u8>) {
-        out.extend_from_slice(b",\"filterServerTable\":{");
-        if self.snapshot.groups_with_filter_servers > 0 {
-            let groups = entries.filter_map(|entry| Some(self.shown(entry)?.0));
-            let groups = groups.filter(|group| group.fragments.has_filter_servers);
-            let lists = groups.flat_map(Group::filter_servers);
-            let by_addr: BTreeMap<&Name, _> = lists.collect();
-            fastjson::write_joined(out, by_addr, |out, (addr, list)| {
-                self.query.format.write_string(out, addr);
-                out.extend_from_slice(b":[");
-                fastjson::write_joined(out, list.iter(), |out, server| {
-                    self.query.format.write_string(out, server);
-                });
-                out.push(b']');
+    #[cold]
+    fn write_filter_servers(&self, entries: &[QueueEntry], out: &mut Vec<u8>) {
+        let groups = entries
+            .iter()
+            .filter_map(|entry| Some(self.shown(*entry)?.0));
+        let groups = groups.filter(|group| group.fragments.has_filter_servers);
+        let lists = groups.flat_map(Group::filter_servers);
+        let by_addr: BTreeMap<&Name, _> = lists.collect();
+        fastjson::write_joined(out, by_addr, |out, (addr, list)| {
+            self.query.format.write_string(out, addr);
+            out.extend_from_slice(b":[");
+            fastjson::write_joined(out, list.iter(), |out, server| {
+                self.query.format.write_string(out, server);
             });
+            out.push(b']');
+        });
+    }
+}
+
+/// The format is a function, so that the loop is compiled for each, and needs one register less.
+#[inline(never)]
+fn write_brokers(
+    groups: &Slots<Group>,
+    entries: &[QueueEntry],
+    format: impl Fn() -> JsonFormat,
+    out: &mut Vec<u8>,
+) {
+    let group_of = groups.by_id();
+    for entry in entries {
+        if let Some(group) = group_of(entry.group) {
+            out.extend_from_slice(group.fragments.broker.get(format()));
         }
-        out.push(b'}');
     }
 }
 

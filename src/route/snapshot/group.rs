@@ -158,11 +158,7 @@ impl Group {
                 addrs.sort_unstable();
                 PerFormat::new(|format| self.broker_data(format, &addrs))
             });
-        let queue_head = PerFormat::new(|format| {
-            let mut out = b",{\"brokerName\":".to_vec();
-            format.write_string(&mut out, &self.name);
-            out.into()
-        });
+        let queue_head = PerFormat::new(|format| queue_head(&self.name, format).into());
         let has_filter_servers = self.filter_servers().next().is_some();
         self.fragments = Fragments {
             broker,
@@ -195,6 +191,13 @@ impl Group {
         out.push(b'}');
         out.into()
     }
+}
+
+/// See [`Fragments::queue_head`].
+pub(super) fn queue_head(name: &str, format: JsonFormat) -> Vec<u8> {
+    let mut out = b",{\"brokerName\":".to_vec();
+    format.write_string(&mut out, name);
+    out
 }
 
 /// Memory that a [`Name`] takes beside its text: two reference counts, a pointer and a length.

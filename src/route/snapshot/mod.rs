@@ -5,6 +5,7 @@ pub(crate) mod change_log;
 pub mod group;
 pub(super) mod memory;
 pub(super) mod overlay;
+pub(super) mod route_names;
 pub(crate) mod shared_routes;
 pub(super) mod unconfirmed;
 
@@ -26,6 +27,7 @@ use super::topics::set::TopicSet;
 use super::topics::{Entries, Topics};
 use super::{Name, PerFormat};
 use crate::settings::Settings;
+use crate::settings::keys::queue_order::QueueOrder;
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;
 use broker_list::BrokerList;
@@ -33,6 +35,7 @@ use change_log::ChangeLog;
 use group::{Group, PermMark};
 use memory::Size;
 use overlay::Overlay;
+use route_names::RouteNames;
 use shared_routes::SharedRoutes;
 use unconfirmed::UnconfirmedTopics;
 
@@ -51,6 +54,8 @@ pub struct Snapshot {
     pub settings: Arc<Settings>,
     /// Changes with the settings. No value is used twice.
     pub settings_epoch: u64,
+    /// A copy of the setting, which is slow to look up.
+    pub(super) queue_order: QueueOrder,
     pub kv: Arc<Kv>,
     /// The broker list (106) in one piece; until it is made, responses use the parts of
     /// `broker_list`. Replaced when members, clusters, acting-master flags or zones change.
@@ -82,6 +87,7 @@ pub struct Snapshot {
     topic_copies: TopicCopies,
     pub(super) groups: Slots<Group>,
     pub(super) group_names: Index<GroupName>,
+    pub(super) route_names: RouteNames,
     pub(super) clusters: Index<Arc<Cluster>>,
     pub(super) live: Index<Arc<LiveEntry>>,
     pub(super) shapes: Slots<Shape>,
@@ -138,6 +144,7 @@ impl LiveEntry {
 impl Snapshot {
     pub(super) fn new(hasher: RandomState, settings: Arc<Settings>, kv: Arc<Kv>) -> Self {
         Self {
+            queue_order: settings.queue_order(),
             settings,
             settings_epoch: 0,
             kv,
@@ -161,6 +168,7 @@ impl Snapshot {
             topic_copies: TopicCopies::default(),
             groups: Slots::default(),
             group_names: Index::default(),
+            route_names: RouteNames::default(),
             clusters: Index::default(),
             live: Index::default(),
             shapes: Slots::default(),

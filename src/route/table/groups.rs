@@ -45,6 +45,7 @@ impl Table {
             .group_names
             .insert(hash, |g| *g.name == *name, entry);
         self.queues.add_group(&group.name, id);
+        self.next.route_names.set(id, name);
         self.next.groups.set(id, Arc::new(group));
         let pages = HashSet::with_hasher(self.next.hasher.clone());
         self.memberships.insert(

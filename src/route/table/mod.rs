@@ -196,6 +196,7 @@ impl Table {
         self.overlay
             .update_views(&self.next.settings, &settings, &self.next.groups);
         self.overlay.outdate_silence();
+        self.next.queue_order = settings.queue_order();
         self.next.settings = settings;
         self.next.settings_epoch = self.new_epoch();
         self.settle();

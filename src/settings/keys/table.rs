@@ -1,8 +1,8 @@
 //! The table of keys. Each group is in the order in which Java declares the fields, which is the
 //! order of `-p`.
 
-use super::silence;
 use super::{Effect, Group, JavaType, Key, Kind, Place};
+use super::{queue_order, silence};
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::settings::values::{AdminAddress, name_list};
 use crate::settings::views;
@@ -392,6 +392,14 @@ pub static KEYS: &[Key] = &[
             set: Settings::set_vouched_releases,
         },
         AtOnce, "further releases of RocketMQ whose brokers may get changes instead of full lists"),
+    key(queue_order::KEY, Own,
+        Kind::Formatted {
+            form: "java or name",
+            get: |s| s.queue_order().to_string(),
+            set: Settings::set_queue_order,
+        },
+        AtOnce, "the order of the brokers in a route; set all servers alike, because some Go and Erlang \
+                 producers hash their keys over it"),
     key(silence::KEY, Own,
         Kind::Formatted {
             form: "0, or milliseconds from 1000 to 3600000",

@@ -1,10 +1,16 @@
 //! Bodies in a canonical order.
 //!
-//! Java writes the entries of its hash tables in arbitrary order, so these arrays and objects are
-//! sorted here. Everything else stays byte for byte as it was: the order of all other parts, and
-//! how keys and values are written.
+//! No client depends on the order of most of Java's hash tables (`COMPAT.md`), so these arrays and objects
+//! are sorted here. The two lists of a route are sorted only within a bucket, where Java's order depends
+//! on history. Everything else stays byte for byte as it was: the order of all other parts, and how keys
+//! and values are written.
 
 use std::borrow::Cow;
+
+use testkit::hash_order::bucket;
+
+/// The size of Java's tables for up to 11 broker names.
+const BUCKETS: u32 = 16;
 
 /// A JSON text cut at its structure; keys and scalars are as they were written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,9 +24,7 @@ enum Node<'a> {
 pub(crate) fn canonical(code: i32, body: &[u8]) -> Cow<'_, [u8]> {
     let hashed: &[&[&str]] = match code {
         105 => &[
-            &["brokerDatas"],
             &["brokerDatas", "*", "brokerAddrs"],
-            &["queueDatas"],
             &["filterServerTable"],
             &["topicQueueMappingByBroker"],
             &["topicQueueMappingByBroker", "*", "currIdMap"],
@@ -43,6 +47,9 @@ pub(crate) fn canonical(code: i32, body: &[u8]) -> Cow<'_, [u8]> {
     // inner parts first, because their text decides the order of the outer ones
     for path in hashed.iter().rev() {
         sort(&mut node, path);
+    }
+    if code == 105 {
+        sort_within_buckets(&mut node);
     }
     let mut out = Vec::with_capacity(body.len());
     write(&node, &mut out);
@@ -108,6 +115,31 @@ fn sort(node: &mut Node<'_>, path: &[&str]) {
                 }
             }
         }
+    }
+}
+
+fn sort_within_buckets(route: &mut Node<'_>) {
+    let Node::Object(fields) = route else {
+        return;
+    };
+    for (key, list) in fields {
+        if let (b"\"brokerDatas\"" | b"\"queueDatas\"", Node::Array(items)) = (*key, list) {
+            let buckets = items.chunk_by_mut(|a, b| bucket_of(a) == bucket_of(b));
+            buckets.for_each(<[_]>::sort);
+        }
+    }
+}
+
+fn bucket_of(item: &Node<'_>) -> Option<u32> {
+    let Node::Object(fields) = item else {
+        return None;
+    };
+    match fields.iter().find(|(key, _)| *key == b"\"brokerName\"")? {
+        (_, Node::Scalar(name)) => {
+            let name: String = serde_json::from_slice(name).ok()?;
+            Some(bucket(&name, BUCKETS))
+        }
+        _ => None,
     }
 }
 

@@ -115,11 +115,30 @@ fn hash_order_passes_at_java_only() {
         assert_eq!(verdict("Java", HEADER, &body), Ok(()), "{to}");
         assert!(verdict("namesrv", HEADER, &body).is_err(), "{to}");
     }
-    let (start, rest) = ROUTE.split_at(ROUTE.find("\"queueDatas\":[").unwrap() + 14);
-    let (first, second) = rest.strip_suffix("]}").unwrap().split_once("},").unwrap();
-    let body = format!("{start}{second},{first}}}]}}");
-    assert_eq!(verdict("Java", HEADER, &body), Ok(()));
-    assert!(verdict("namesrv", HEADER, &body).is_err());
+}
+
+#[test]
+fn order_of_a_route_may_differ_only_within_a_bucket() {
+    for list in ["brokerDatas", "queueDatas"] {
+        let body = |[first, second]: [&str; 2]| {
+            format!(r#"{{"{list}":[{{"brokerName":"{first}"}},{{"brokerName":"{second}"}}]}}"#)
+        };
+        let passes_swapped = |name, [first, second]: [&str; 2]| {
+            let answer = |names| Answer::success().body(body(names));
+            let (expected, swapped) = (answer([first, second]), answer([second, first]));
+            check(
+                name,
+                &Request::new(105),
+                &expected,
+                &swapped,
+                Dialect::V5_3_3,
+            )
+            .is_ok()
+        };
+        assert!(!passes_swapped("Java", ["a", "b"]));
+        assert!(passes_swapped("Java", ["a", "q"]));
+        assert!(!passes_swapped("namesrv", ["a", "q"]));
+    }
 }
 
 #[test]

@@ -304,8 +304,8 @@ type Question<'a> = (i64, i64, Vec<(&'a str, &'a str)>);
 
 type Meaning = (i64, Option<String>, Vec<(String, String)>, bool, Value);
 
-/// An answer without the order of its lists. In a list of system topics, the address of a broker
-/// depends on that order, so it is left out, too.
+/// An answer without the order of its lists, unless it is a route. In a list of system topics, the
+/// address of a broker depends on that order, so it is left out, too.
 fn meaning(code: i64, answer: &Answer) -> Meaning {
     let ext = answer
         .ext
@@ -319,7 +319,9 @@ fn meaning(code: i64, answer: &Answer) -> Meaning {
     if code == GET_SYSTEM_TOPICS {
         body["brokerAddr"] = Value::Null;
     }
-    sort_lists(&mut body);
+    if code != GET_ROUTE {
+        sort_lists(&mut body);
+    }
     let form = is_standard_json(&answer.body);
     (answer.code, answer.remark.clone(), ext, form, body)
 }

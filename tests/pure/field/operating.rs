@@ -47,7 +47,7 @@ fn f77_a_zone_sees_its_brokers_and_groups_without_a_master() {
             servers.keys().cloned().collect(),
         )
     };
-    let all = ["b-1", "b-2", "b-3"].map(str::to_owned).to_vec();
+    let all = ["b-2", "b-1", "b-3"].map(str::to_owned).to_vec();
     assert_eq!(groups(&route("t1")).0, all);
     let zone = |mode, name| {
         route("t1")

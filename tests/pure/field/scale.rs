@@ -23,6 +23,7 @@ use super::world::{
     World, addr, change, one, put, query, register, route, route_of, set, topic, version, versioned,
 };
 use testkit::answer::{Answer, read_answers};
+use testkit::hash_order::of_queues;
 use testkit::request::{RegisterForm, Request};
 use testkit::stepped_connection::SteppedConnection;
 
@@ -370,8 +371,8 @@ fn f16_twenty_thousand_pipelined_routes() {
 fn f17_a_route_of_177_groups_has_exactly_the_expected_text() {
     let mut world = World::new(&[]);
     let (mut groups, mut queues) = (Vec::new(), Vec::new());
-    for n in 0..177 {
-        let name = format!("b-{n:03}");
+    for name in of_queues((0..177).map(|n| format!("b-{n:03}"))) {
+        let n: usize = name[2..].parse().unwrap();
         for (id, at) in [(0, n), (1, 200 + n)] {
             world.join(&register(&name, id, at, &["t1", "t2"]));
         }

@@ -97,12 +97,14 @@ impl World {
         groups.into_iter().flatten().flat_map(members).collect()
     }
 
-    /// The queues in a topic's route: name, perm. Empty for a topic without a route.
+    /// The queues in a topic's route: name, perm. They are sorted, and empty for a topic without a route.
     pub(crate) fn queues(&mut self, topic: &str) -> Vec<String> {
         let route = self.route(topic);
         let queues = route["queueDatas"].as_array();
         let show = |q: &Value| format!("{} {}", q["brokerName"].as_str().unwrap(), q["perm"]);
-        queues.into_iter().flatten().map(show).collect()
+        let mut queues: Vec<_> = queues.into_iter().flatten().map(show).collect();
+        queues.sort();
+        queues
     }
 
     fn route(&mut self, topic: &str) -> Value {

@@ -233,9 +233,11 @@ impl Model {
     pub(crate) fn route_at(&self, topic: &str, legacy: bool, moment: u64) -> Option<String> {
         let queues = self.queues_at(topic, moment)?;
         let (mut brokers, mut datas) = (Vec::new(), Vec::new());
-        for (name, queue) in queues {
-            let group = self.group_at(name, moment)?;
-            brokers.push(group.broker_data(name, legacy));
+        for name in testkit::hash_order::of_brokers(queues.keys()) {
+            brokers.push(self.group_at(name, moment)?.broker_data(name, legacy));
+        }
+        for name in testkit::hash_order::of_queues(queues.keys()) {
+            let queue = &queues[name];
             datas.push(format!(
                 "{{\"brokerName\":\"{name}\",\"perm\":{},\"readQueueNums\":{},\
                  \"topicSysFlag\":0,\"writeQueueNums\":{}}}",

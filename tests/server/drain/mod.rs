@@ -34,13 +34,14 @@ fn assert_ended(ended: &Ended, code: i32, parts: &[&str]) {
     assert!(ended.code == Some(code) && has_parts, "{ended:?}");
 }
 
-/// The permissions in a route, such as `ba=4 bb=6`.
+/// The permissions in a route by broker name, such as `ba=4 bb=6`.
 fn perms(peer: &mut Peer, topic: &str) -> String {
     let route: Value = serde_json::from_str(&body(peer, &route(topic))).unwrap();
     let list = |name: &str| route[name].as_array().unwrap();
     assert_eq!(list("queueDatas").len(), list("brokerDatas").len());
     let perm = |q: &Value| format!("{}={}", q["brokerName"].as_str().unwrap(), q["perm"]);
-    let perms: Vec<_> = list("queueDatas").iter().map(perm).collect();
+    let mut perms: Vec<_> = list("queueDatas").iter().map(perm).collect();
+    perms.sort();
     perms.join(" ")
 }
 
@@ -59,7 +60,8 @@ fn drain_outlasts_registrations_and_restarts_until_undrain() {
     let mut client = server.connect();
     let before = body(&mut client, &route("t"));
     assert_ended(&run("drain ba", &[&server]), 0, &["ba is drained"]);
-    let drained = before.replacen("\"perm\":6", "\"perm\":4", 1);
+    let drained = before.replace(r#""ba","perm":6"#, r#""ba","perm":4"#);
+    assert_ne!(drained, before);
     assert_eq!(body(&mut client, &route("t")), drained);
     let raw = route("t").with("rawTables", "true");
     assert_eq!(body(&mut client, &raw), before);

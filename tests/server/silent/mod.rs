@@ -75,8 +75,8 @@ impl Pair {
         let mut client = self.site.server.connect();
         let [.., text] = [(); 6].map(|()| body(&mut client, read));
         let route: Value = serde_json::from_str(&text).unwrap();
-        assert_eq!(route["queueDatas"][0]["brokerName"], "ba");
-        route["queueDatas"][0]["perm"] == 6
+        let mut queues = route["queueDatas"].as_array().unwrap().iter();
+        queues.find(|queue| queue["brokerName"] == "ba").unwrap()["perm"] == 6
     }
 
     fn wait_for_marks(&self, count: usize) {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::query::Route;
 use super::{Conn, Group, Member, Oracle, Queue, Rule, key};
+use crate::hash_order::bucket;
 use crate::request::Request;
 
 /// Stands for an address that is missing in a request.
@@ -228,11 +229,4 @@ pub(super) fn first_queue(queues: &BTreeMap<String, Queue>) -> Option<&Queue> {
         .iter()
         .min_by_key(|(name, _)| bucket(name, SMALL_BUCKETS));
     first.map(|(_, queue)| queue)
-}
-
-/// The bucket of a string in a hash table with `buckets` buckets.
-fn bucket(text: &str, buckets: u32) -> u32 {
-    let step = |hash: u32, unit: u16| hash.wrapping_mul(31).wrapping_add(u32::from(unit));
-    let hash = text.encode_utf16().fold(0, step);
-    (hash ^ hash >> 16) & (buckets - 1)
 }

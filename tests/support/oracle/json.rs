@@ -2,7 +2,7 @@
 
 use super::query::Route;
 use super::{DataVersion, Group, Mapping, Member, Queue};
-use crate::fastjson;
+use crate::{fastjson, hash_order};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn data_version(v: &DataVersion) -> String {
@@ -70,10 +70,9 @@ pub(super) fn member_group(
 /// `TopicRouteData` in the standard or the legacy form.
 pub(super) fn route(route: &Route, standard: bool) -> String {
     let json = Writer { standard };
-    let groups = route
-        .groups
-        .iter()
-        .map(|(name, group)| json.group(name, group));
+    let groups = hash_order::of_brokers(&route.names)
+        .into_iter()
+        .filter_map(|name| Some(json.group(name, route.groups.get(name)?)));
     let filters = route
         .filters
         .iter()
@@ -82,10 +81,9 @@ pub(super) fn route(route: &Route, standard: bool) -> String {
         .order_conf
         .iter()
         .map(|o| format!("\"orderTopicConf\":{},", json.text(o)));
-    let queues = route
-        .queues
-        .iter()
-        .map(|(name, queue)| json.queue(name, queue));
+    let queues = hash_order::of_queues(&route.names)
+        .into_iter()
+        .filter_map(|name| Some(json.queue(name, route.queues.get(name)?)));
     let mappings = route.mappings.iter().map(|mappings| {
         let entries = mappings
             .iter()

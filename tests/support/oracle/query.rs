@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// `TopicRouteData`, a copy that the later steps may change.
 #[derive(Debug, Default)]
 pub(super) struct Route {
+    /// All broker names of the topic. Those that a zone leaves out still count for the order.
+    pub(super) names: Vec<String>,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) filters: BTreeMap<String, Vec<String>>,
     pub(super) order_conf: Option<String>,
@@ -53,6 +55,7 @@ impl Oracle {
     /// `RouteInfoManager.pickupTopicRouteData`.
     fn pick_up(&self, topic: &str) -> Option<Route> {
         let mut route = Route {
+            names: self.topics.get(topic)?.keys().cloned().collect(),
             queues: self.topics.get(topic)?.clone(),
             ..Route::default()
         };

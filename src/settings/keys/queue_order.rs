@@ -1,0 +1,28 @@
+//! The setting for the order of the broker names in a route.
+
+use strum::{Display, EnumString};
+
+use crate::settings::Settings;
+
+pub(super) const KEY: &str = "namesrv.queueOrder";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum QueueOrder {
+    /// As in the hash tables of Java's NameServer.
+    #[default]
+    Java,
+    Name,
+}
+
+impl Settings {
+    pub(crate) fn queue_order(&self) -> QueueOrder {
+        self.stored(KEY).unwrap_or_default()
+    }
+
+    pub(super) fn set_queue_order(&mut self, text: &str) -> Option<()> {
+        let order: QueueOrder = text.parse().ok()?;
+        self.inert.insert(KEY, order.to_string());
+        Some(())
+    }
+}
