@@ -111,6 +111,19 @@ pub fn queue_datas(route: &Value<'_>) -> Result<Vec<(String, QueueShape)>, JsonE
     })
 }
 
+/// The broker names in `brokerDatas` and then those in `queueDatas`, in the order of a route's body.
+#[cfg(feature = "server")]
+pub(crate) fn broker_order(text: &str) -> Result<Vec<String>, JsonError> {
+    let mut names = Vec::new();
+    if let Some(route) = object(text)? {
+        for list in ["brokerDatas", "queueDatas"] {
+            let items = named(&route, list, |_| Ok(()))?;
+            names.extend(items.into_iter().map(|(name, ())| name));
+        }
+    }
+    Ok(names)
+}
+
 fn broker_data(value: &Value<'_>) -> Result<BrokerData, JsonError> {
     let acting = value.field("enableActingMaster").map(json::boolean);
     let addrs = map(value.field("brokerAddrs"), string)?;

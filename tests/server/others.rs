@@ -51,6 +51,27 @@ fn new_server_is_filled_from_another() {
 }
 
 #[test]
+fn another_order_of_brokers_is_only_a_warning() {
+    let servers =
+        ["java", "java", "name"].map(|order| Server::with(&[("namesrv.queueOrder", order)]));
+    let _brokers = servers.each_ref().map(|server| {
+        let mut peer = server.connect();
+        peer.ask(&BROKER.register(1, &["t", "u", "%RETRY%g", "c", "narrow"]));
+        peer.ask(&SECOND_BROKER.register(1, &["t", "u", "%RETRY%g", "c"]));
+        peer
+    });
+    let [first, same, other] = servers.each_ref().map(|server| server.address.to_string());
+    let diff = Home::new().run(&["diff", &first, &same]);
+    assert_eq!((diff.code, diff.stdout.lines().count()), (Some(0), 1));
+    let diff = Home::new().run(&["diff", &first, &same, &other]);
+    assert_eq!(diff.code, Some(0), "{diff:?}");
+    assert!(diff.stdout.starts_with("no differences"), "{diff:?}");
+    for part in ["\nwarning: ", "orders: t, u. ", "Go client", "EMQX"] {
+        assert!(diff.stdout.contains(part), "{diff:?}");
+    }
+}
+
+#[test]
 #[ignore = "heavy: large tables"]
 fn large_tables_are_copied_and_compared() {
     let old = Server::start();

@@ -2,15 +2,18 @@
 //! broker that is missing on one of them is noticed only when another one fails.
 //!
 //! "No differences" means that clients can switch to any of the servers. So an error is a difference
-//! even if all servers agree on it, and so is a broker that was only restored or copied.
+//! even if all servers agree on it, and so is a broker that was only restored or copied. Another order
+//! of a route's brokers is only a warning, because two Java servers can differ in that too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::read::purpose::Purpose;
 use crate::server::complain;
 use crate::server::log::phrases;
 use crate::server::process::escape::printable;
@@ -35,6 +38,8 @@ const SHOWN: usize = 20;
 struct View {
     /// Two texts are equal if the responses mean the same.
     texts: BTreeMap<Item, String>,
+    /// By topic of an application: a digest of the order of its brokers.
+    broker_orders: BTreeMap<String, u64>,
     /// Items that count as differences whatever the other servers say.
     faults: BTreeSet<Item>,
     /// The items that the server does not list.
@@ -79,13 +84,15 @@ pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
              items,
              views,
              differences,
+             reordered,
          }| {
+            let most = if all { usize::MAX } else { SHOWN };
             let mut text = if differences.is_empty() {
                 format!("no differences in {items} broker names, topics and key-value entries\n")
             } else {
-                let most = if all { usize::MAX } else { SHOWN };
                 report(servers, &views, &differences, most)
             };
+            text.extend(order_warning(&reordered, most));
             text += &report_unseen(servers, &views);
             match io::stdout().write_all(text.as_bytes()) {
                 // A reader that has seen enough (`| head`) does not change the result.
@@ -114,6 +121,8 @@ struct Comparison {
     views: Vec<View>,
     /// Items that differed in every comparison.
     differences: BTreeSet<Item>,
+    /// Topics whose routes differ only in the order of their brokers.
+    reordered: BTreeSet<String>,
 }
 
 fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String> {
@@ -121,12 +130,14 @@ fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String
     let items = views.iter().flat_map(|view| view.texts.keys());
     let items = items.collect::<BTreeSet<_>>().len();
     let mut differences = different(&views);
+    let mut reordered: BTreeSet<_> = with_another_order(&views).collect();
     for _ in 1..COMPARISONS {
         if differences.is_empty() {
             break;
         }
         thread::sleep(PAUSE);
         views = ask_all(servers, identity, Some(&differences))?;
+        reordered.extend(with_another_order(&views));
         differences = differences
             .intersection(&different(&views))
             .cloned()
@@ -136,7 +147,19 @@ fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String
         items,
         views,
         differences,
+        reordered,
     })
+}
+
+fn with_another_order(views: &[View]) -> impl Iterator<Item = String> {
+    let is_reordered = |(topic, order): &(&String, &u64)| {
+        let item = Item::Topic((*topic).clone());
+        let has_same_route = |view: &View| view.texts.get(&item) == views[0].texts.get(&item);
+        let has_other_order = |view: &View| view.broker_orders.get(*topic) != Some(order);
+        views.iter().any(has_other_order) && views.iter().all(has_same_route)
+    };
+    let topics = views[0].broker_orders.iter().filter(is_reordered);
+    topics.map(|(topic, _)| topic.clone())
 }
 
 fn different(views: &[View]) -> BTreeSet<Item> {
@@ -163,18 +186,20 @@ fn ask_all(
         return Err("no server lists its topics; set enableAllTopicList=true on one".to_owned());
     }
     let (mut views, mut topics, mut namespaces) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut infos = Vec::new();
     for lists in lists {
         views.push(lists.view);
+        infos.push(lists.info);
         topics.extend(lists.topics.into_iter().flatten());
         namespaces.extend(lists.namespaces);
     }
     if let Some(items) = items {
         topics.retain(|topic| items.contains(&Item::Topic(topic.clone())));
     }
-    let inputs = clients.iter_mut().zip(&mut views).collect();
-    at_once(servers, inputs, |(client, view)| {
+    let inputs = clients.iter_mut().zip(&mut views).zip(&infos).collect();
+    at_once(servers, inputs, |((client, view), info)| {
         read_keys(client, &namespaces, view)?;
-        read_routes(client, &topics, view)
+        read_routes(client, &topics, info, view)
     })?;
     Ok(views)
 }
@@ -195,6 +220,7 @@ fn at_once<T: Send, R: Send>(
 /// A server's brokers, and the names that it lists. Each server is then asked for the names of all.
 struct Lists {
     view: View,
+    info: ClusterInfo,
     /// `None` if `enableAllTopicList=false` hides them.
     topics: Option<BTreeSet<String>>,
     namespaces: BTreeSet<String>,
@@ -227,6 +253,7 @@ fn read_lists(client: &mut Client) -> io::Result<Lists> {
     }
     Ok(Lists {
         view,
+        info,
         topics,
         namespaces: listing.namespaces,
     })
@@ -270,7 +297,14 @@ fn read_keys(
     Ok(())
 }
 
-fn read_routes(client: &mut Client, topics: &BTreeSet<String>, view: &mut View) -> io::Result<()> {
+fn read_routes(
+    client: &mut Client,
+    topics: &BTreeSet<String>,
+    info: &ClusterInfo,
+    view: &mut View,
+) -> io::Result<()> {
+    let is_broker_name = |name: &str| info.brokers.contains_key(name);
+    let is_cluster = |name: &str| info.clusters.contains_key(name);
     client.ask_routes(topics, |topic, response| {
         let item = Item::Topic(topic.to_owned());
         match response.code {
@@ -278,6 +312,11 @@ fn read_routes(client: &mut Client, topics: &BTreeSet<String>, view: &mut View) 
             response::SUCCESS => {
                 let text = route_text(response.body).map_err(io::Error::other)?;
                 view.texts.insert(item, text);
+                if Purpose::of(topic, is_broker_name, is_cluster) == Purpose::Application {
+                    let names = answers::broker_order(response.body).map_err(io::Error::other)?;
+                    let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(names);
+                    view.broker_orders.insert(topic.to_owned(), digest);
+                }
             }
             code => view.add_fault(
                 item,
@@ -363,6 +402,20 @@ fn report(servers: &[String], views: &[View], differences: &BTreeSet<Item>, most
         let _ = writeln!(text, "{count}: {kind}");
     }
     text
+}
+
+fn order_warning(topics: &BTreeSet<String>, most: usize) -> Option<String> {
+    let names = topics.iter().take(most).map(|topic| unambiguous(topic));
+    (!topics.is_empty()).then(|| {
+        format!(
+            "warning: the servers list the brokers of these topics in different orders: {}. Producers \
+             that send by key with the Go client up to 2.1.2, with EMQX, or through proxies in local \
+             mode choose other brokers with each order, and NewLife's .NET consumers other queues. Let \
+             all such clients of a topic use one server, and move them together \
+             (docs/replace-java.md).\n",
+            phrases::list(names, topics.len())
+        )
+    })
 }
 
 fn report_unseen(servers: &[String], views: &[View]) -> String {
