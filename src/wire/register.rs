@@ -63,7 +63,7 @@ pub struct TopicConfig {
 }
 
 /// The fields of [`TopicConfig`] are released, and none is for the order. So within the server, a key that
-/// repeats the name stands for `order=true` or `message.type=FIFO`. [`parse`] never returns such a key.
+/// repeats the name stands for `order=true` or one of the [`ORDERED_TYPES`]. [`parse`] never returns such a key.
 impl TopicConfig {
     #[inline]
     pub(crate) fn is_ordered(&self) -> bool {
@@ -76,9 +76,10 @@ impl TopicConfig {
     }
 }
 
-/// The attribute of an ordered topic, and its value (`TopicAttributes`).
-const MESSAGE_TYPE: &str = "message.type";
-const FIFO: &str = "FIFO";
+/// The attribute of an ordered topic, and its values (`TopicAttributes`). The proxy hashes the messages
+/// of such a topic over its writable queues.
+pub(crate) const MESSAGE_TYPE: &str = "message.type";
+pub(crate) const ORDERED_TYPES: [&str; 2] = ["FIFO", "LITE"];
 
 /// The queues of a static topic at one broker (`TopicQueueMappingInfo`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -71,7 +71,7 @@ pub struct Snapshot {
     pub(crate) unconfirmed_brokers: usize,
     /// By group id. Nearly always empty.
     pub(super) unconfirmed_topics: Slots<UnconfirmedTopics>,
-    /// By group id: the topics that it has registered with `order=true` or `message.type=FIFO`.
+    /// By group id: the topics that it has registered with `order=true`, or the type FIFO or LITE.
     pub(super) ordered_topics: Slots<TopicSet>,
     /// By group id.
     pub(super) perm_marks: Slots<PermMark>,

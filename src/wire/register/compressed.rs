@@ -15,15 +15,15 @@ use std::str::FromStr;
 
 use super::json_body::Source;
 use super::{
-    BodyError, FilterServers, InflateError, Malformed, QueueShape, RegisterBody, TopicConfig,
-    TopicQueueMappingInfo,
+    BodyError, FilterServers, InflateError, Malformed, ORDERED_TYPES, QueueShape, RegisterBody,
+    TopicConfig, TopicQueueMappingInfo,
 };
 use crate::wire::inflate::Inflater;
 
 /// Largest block. The attributes of a topic, or the largest mapping, fit into it.
 const BLOCK_BYTES: usize = 1 << 20;
-/// The attribute of an ordered topic, as brokers write it.
-const FIFO_MEMBER: &[u8] = br#""message.type":"FIFO""#;
+/// The attribute of an ordered topic, as brokers write it, up to its value.
+const TYPE_MEMBER: &[u8] = br#""message.type":""#;
 
 /// Parses a compressed body. Bytes after the last block are ignored.
 pub(super) async fn parse(
@@ -152,8 +152,14 @@ fn topic(text: &[u8]) -> Option<TopicConfig> {
         topic_sys_flag: 0,
     };
     let is_ordered = parts.next().is_some_and(|attributes| {
-        attributes.len() > FIFO_MEMBER.len()
-            && memchr::memmem::find(attributes, FIFO_MEMBER).is_some()
+        attributes.len() > TYPE_MEMBER.len()
+            && memchr::memmem::find(attributes, TYPE_MEMBER).is_some_and(|at| {
+                let rest = &attributes[at + TYPE_MEMBER.len()..];
+                let value = rest.split(|byte| *byte == b'"').next();
+                ORDERED_TYPES
+                    .iter()
+                    .any(|kind| value == Some(kind.as_bytes()))
+            })
     });
     Some(TopicConfig {
         key: is_ordered.then(|| name.clone()),

@@ -10,8 +10,8 @@ mod usual;
 use std::collections::BTreeMap;
 
 use super::{
-    BodyError, BodyLimits, FIFO, FilterServers, MESSAGE_TYPE, Malformed, RegisterBody, TopicConfig,
-    TopicQueueMappingInfo,
+    BodyError, BodyLimits, FilterServers, MESSAGE_TYPE, Malformed, ORDERED_TYPES, RegisterBody,
+    TopicConfig, TopicQueueMappingInfo,
 };
 use crate::wire::json::{self, JsonError, Kind, Value};
 use crate::wire::model::{DataVersion, QueueShape};
@@ -280,20 +280,22 @@ impl Reader<'_, '_> {
         })
     }
 
-    /// Returns whether the topic has the type FIFO.
+    /// Returns whether the topic has an ordered type.
     async fn attributes(&mut self) -> Result<bool, BodyError> {
-        let mut is_fifo = false;
+        let mut has_ordered_type = false;
         if self.begin_object("object").await? {
             let depth = self.lexer.depth();
             while let Some(key) = self.key().await? {
                 let is_string = self.token().await? == Kind::String;
-                is_fifo |= is_string && key.is(MESSAGE_TYPE) && self.lexer.text().is(FIFO);
+                has_ordered_type |= is_string
+                    && key.is(MESSAGE_TYPE)
+                    && ORDERED_TYPES.iter().any(|kind| self.lexer.text().is(kind));
                 while self.lexer.depth() > depth {
                     self.token().await?;
                 }
             }
         }
-        Ok(is_fifo)
+        Ok(has_ordered_type)
     }
 
     /// Checks a `TopicFilterType`. As in Java, an unknown name is accepted, because it becomes

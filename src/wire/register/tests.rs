@@ -278,17 +278,22 @@ fn size_grows_with_what_is_held() {
 
 #[test]
 fn every_form_notes_ordered_topics_but_only_for_the_server() {
-    let fifo = r#"{"message.type":"FIFO"}"#;
+    ["FIFO", "LITE"].into_iter().for_each(check_ordered_type);
+}
+
+fn check_ordered_type(kind: &str) {
+    let usual = &*format!(r#"{{"message.type":"{kind}"}}"#);
+    let unusual = &*format!(r#"{{"x":[{{}}],"message.type":"{kind}"}}"#);
     let with_attributes = |text| RECORDED_JSON.replacen("{}", text, 1).into_bytes();
     let texts = [
-        &format!("T 4 4 6 SINGLE_TAG {fifo}"),
+        &format!("T 4 4 6 SINGLE_TAG {usual}"),
         r#"U 4 4 6 SINGLE_TAG {"message.type":"NORMAL"}"#,
     ];
     for body in &[
         RECORDED_JSON.replacen("false", "true", 1).into_bytes(),
         RECORDED_JSON.replacen("false", " true", 1).into_bytes(),
-        with_attributes(fifo),
-        with_attributes(r#"{"x":[{}],"message.type":"FIFO"}"#),
+        with_attributes(usual),
+        with_attributes(unusual),
         zlib(&plaintext("{}", &texts, "[]", Some(&[]))),
     ] {
         let input = RegisterInput {

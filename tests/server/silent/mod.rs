@@ -185,6 +185,7 @@ fn mark_spares_ordered_topics_and_last_queues() {
     let exempt = [
         "order",
         "fifo",
+        "lite",
         "conf",
         "listed",
         "static",
@@ -208,7 +209,11 @@ fn mark_spares_ordered_topics_and_last_queues() {
             .register_body(Body::Register(of_a))
             .with("__ZONE_NAME", "east"),
         b.register(2, &exempt),
-        b.register_body(typed(&[("order", true, "NORMAL"), ("fifo", false, "FIFO")])),
+        b.register_body(typed(&[
+            ("order", true, "NORMAL"),
+            ("fifo", false, "FIFO"),
+            ("lite", false, "LITE"),
+        ])),
         put_kv("ORDER_TOPIC_CONFIG", "conf", "ba:4;bb:4"),
     ]);
     pair.a.freeze();

@@ -5,7 +5,7 @@
 
 use crate::wire::json::{leading_integer, plain_string};
 use crate::wire::model::QueueShape;
-use crate::wire::register::{FIFO, MESSAGE_TYPE};
+use crate::wire::register::{MESSAGE_TYPE, ORDERED_TYPES};
 
 /// An entry whose key equals the name of its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,16 +79,17 @@ impl<'a> Rest<'a> {
     }
 
     /// The attributes, whose values must be strings, and the comma after them. Returns whether the topic
-    /// has the type FIFO.
+    /// has an ordered type.
     fn attributes(&mut self) -> Option<bool> {
-        let mut is_fifo = false;
+        let mut has_ordered_type = false;
         while self.literal("},").is_none() {
-            is_fifo |= (self.key()?, self.string()?) == (MESSAGE_TYPE, FIFO);
+            let (key, value) = (self.key()?, self.string()?);
+            has_ordered_type |= key == MESSAGE_TYPE && ORDERED_TYPES.contains(&value);
             if !self.0.starts_with(b"}") {
                 self.literal(",")?;
             }
         }
-        Some(is_fifo)
+        Some(has_ordered_type)
     }
 
     #[inline]
@@ -127,8 +128,8 @@ mod tests {
         let name = member.value.field("topicName").cloned();
         assert_eq!(name, Some(Value::String(member.key.clone())));
         assert!(matches!(member.value.field("order"), Some(Value::Bool(_))));
-        let is_fifo = matches!(member.value.field("attributes"), Some(Value::Object(all))
-            if all.iter().any(|one| one.key == MESSAGE_TYPE && one.value == Value::String(FIFO.into())));
+        let has_ordered_type = matches!(member.value.field("attributes"), Some(Value::Object(all))
+            if all.iter().any(|one| one.key == MESSAGE_TYPE && matches!(&one.value, Value::String(kind) if ORDERED_TYPES.contains(&&**kind))));
         let start = entry.find(&*member.key).expect("it is written as it is");
         StandardEntry {
             name: &entry[start..start + member.key.len()],
@@ -138,7 +139,7 @@ mod tests {
                 perm: number("perm"),
                 topic_sys_flag: number("topicSysFlag"),
             },
-            is_ordered: is_fifo || member.value.field("order") == Some(&Value::Bool(true)),
+            is_ordered: has_ordered_type || member.value.field("order") == Some(&Value::Bool(true)),
             bytes,
         }
     }

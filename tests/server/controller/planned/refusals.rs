@@ -71,10 +71,11 @@ fn ordered_and_static_topics_need_force() {
         broker.state().topics = json!({
             "fifo": {"attributes": {"message.type": "FIFO"}},
             "flag": {"order": true},
+            "lite": {"attributes": {"message.type": "LITE"}},
             "plain": {"order": false, "attributes": {"message.type": "NORMAL"}},
         });
     }
-    scene.assert_refuses("ba", "order: fifo, flag, static, t. Add --force");
+    scene.assert_refuses("ba", "order: fifo, flag, lite, static, t. Add --force");
     scene.assert_switches("ba --force", &["warning: these topics are ordered"]);
 }
 

@@ -8,6 +8,7 @@ use crate::server::commands::drain::broker::{
 };
 use crate::server::remote::client::Client;
 use crate::wire::json::{self, Member, Value};
+use crate::wire::register::{MESSAGE_TYPE, ORDERED_TYPES};
 
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
 const GET_BROKER_CONFIG: i32 = 26;
@@ -58,10 +59,11 @@ pub(super) fn topics(broker: &mut Client) -> io::Result<BTreeMap<String, bool>> 
         |Member { key, value, .. }| {
             let kind = value
                 .field("attributes")
-                .and_then(|all| all.entry("message.type"));
-            let is_fifo = matches!(kind, Some(Value::String(kind)) if kind == "FIFO");
+                .and_then(|all| all.entry(MESSAGE_TYPE));
+            let has_ordered_type =
+                matches!(kind, Some(Value::String(kind)) if ORDERED_TYPES.contains(&&**kind));
             let has_order = value.field("order").map_or(Ok(None), json::boolean).ok()?;
-            Some((key.to_string(), is_fifo || has_order == Some(true)))
+            Some((key.to_string(), has_ordered_type || has_order == Some(true)))
         },
     );
     topics.ok_or_else(|| unreadable("its topics"))
