@@ -70,6 +70,15 @@ pub fn route(topic: &str) -> Request {
     Request::new(ROUTE).with("topic", topic)
 }
 
+/// The frame of a route request from EMQX's Erlang client.
+pub fn erlang_route(topic: &str) -> Vec<u8> {
+    let header = format!(
+        r#"{{"code":{ROUTE},"extFields":{{"topic":"{topic}"}},"flag":0,"language":"ERLANG","opaque":1,"version":401}}"#
+    );
+    let lengths = [4 + header.len(), header.len()].map(|len| (len as u32).to_be_bytes());
+    [lengths.as_flattened(), header.as_bytes()].concat()
+}
+
 /// Signs a request as `AclClientRPCHook` does.
 pub fn signed(request: Request, access_key: &str, secret_key: &str) -> Request {
     let request = request.with("AccessKey", access_key);

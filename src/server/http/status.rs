@@ -17,7 +17,7 @@ use crate::route::snapshot::group::Group;
 use crate::server::health::controller::Summary;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
-use crate::server::health::writable::fallback_warning;
+use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::health::{readiness, shedding, usage};
 use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
@@ -237,13 +237,17 @@ fn costly_lists(lists: BrokerLists, report: &Report) -> Option<(String, &'static
     (mbit >= COSTLY_LISTS_MBIT_PER_SECOND).then_some((text, "#clients"))
 }
 
-async fn old_clients(shared: &Shared, snapshot: &Snapshot) -> Option<(String, &'static str)> {
-    snapshot.kv.drained_brokers().next()?;
+async fn old_clients(shared: &Shared, snapshot: &Snapshot) -> Vec<(String, &'static str)> {
+    if snapshot.kv.drained_brokers().next().is_none() {
+        return Vec::new();
+    }
     let is_drained = |group: &Group| snapshot.kv.drain_of(&group.name) == Some(Drain::ReadOnly);
     let (censuses, now_ms) = (shared.censuses(), shared.clock.mono_ms());
     let old = OldClients::reading(is_drained, &censuses, snapshot, now_ms, &Pace::default()).await;
-    let text = fallback_warning("a drained broker", &old.hosts_by_release())?;
-    Some((text, "#clients"))
+    let java = fallback_warning("a drained broker", &old.hosts_by_release());
+    let erlang = erlang_warning("a drained broker", old.erlang_hosts());
+    let texts = java.into_iter().chain(erlang);
+    texts.map(|text| (text, "#clients")).collect()
 }
 
 fn problems(shared: &Shared, linked: &[(String, &str)], report: &Report) -> Vec<String> {

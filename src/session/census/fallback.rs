@@ -4,6 +4,9 @@
 //! releases fall back on any broker of the route that has write queues, whatever its permission
 //! (`MQFaultStrategy.selectOneMessageQueue`). A request shows the release, but neither that setting
 //! nor whether its sender is a producer.
+//!
+//! EMQX's Erlang client reads a broker's permission only when it first sees the broker
+//! (`rocketmq_producers.erl`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -25,21 +28,37 @@ const V5_1_4: i32 = 441;
 /// Work for one record or table entry, in the units of [`Pace`].
 const ENTRY_UNITS: usize = 50;
 
-/// Hosts with such clients, each with the client's version.
+/// Hosts with such clients.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OldClients(BTreeSet<(i32, Option<IpAddr>)>);
+pub(crate) struct OldClients(BTreeSet<(Kind, Option<IpAddr>)>);
 
-fn can_fall_back(language: Option<&str>, version: i32) -> bool {
-    language == Some("JAVA") && (version < V4_9_8 || (V5_0_0 - 1..V5_1_4).contains(&version))
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Java { version: i32 },
+    Erlang,
+}
+
+impl Kind {
+    /// `None` for a client that follows permissions.
+    fn of(language: Option<&str>, version: i32) -> Option<Self> {
+        let can_fall_back = version < V4_9_8 || (V5_0_0 - 1..V5_1_4).contains(&version);
+        match language? {
+            "JAVA" if can_fall_back => Some(Self::Java { version }),
+            "ERLANG" => Some(Self::Erlang),
+            _ => None,
+        }
+    }
 }
 
 impl OldClients {
     pub(crate) fn among<'a>(programs: impl Iterator<Item = &'a Program>) -> Self {
-        let old = programs.filter(|program| can_fall_back(program.language, program.version));
-        Self(
-            old.map(|program| (program.version, program.address))
-                .collect(),
-        )
+        let old = programs.filter_map(|program| {
+            Some((
+                Kind::of(program.language, program.version)?,
+                program.address,
+            ))
+        });
+        Self(old.collect())
     }
 
     /// Those that have read the route of an application's topic on one of these brokers. Every
@@ -56,8 +75,8 @@ impl OldClients {
             let mut old = BTreeMap::new();
             for record in census.clients.all() {
                 let identity = &record.identity;
-                if can_fall_back(identity.language, identity.version) {
-                    old.insert(record.id, (identity.version, identity.address));
+                if let Some(kind) = Kind::of(identity.language, identity.version) {
+                    old.insert(record.id, (kind, identity.address));
                 }
                 pace.step(ENTRY_UNITS).await;
             }
@@ -89,14 +108,23 @@ impl OldClients {
         found
     }
 
-    /// The number of hosts by release. A number that is no release says nothing about its client.
+    /// The number of hosts with Java clients, by release. A number that is no release says nothing about its client.
     pub(crate) fn hosts_by_release(&self) -> BTreeMap<String, usize> {
         let mut by_version = BTreeMap::<i32, usize>::new();
-        for (version, _) in &self.0 {
-            *by_version.entry(*version).or_default() += 1;
+        for (kind, _) in &self.0 {
+            if let Kind::Java { version } = kind {
+                *by_version.entry(*version).or_default() += 1;
+            }
         }
         let named = |(version, hosts)| Some((release_name(version)?, hosts));
         by_version.into_iter().filter_map(named).collect()
+    }
+
+    pub(crate) fn erlang_hosts(&self) -> usize {
+        self.0
+            .iter()
+            .filter(|(kind, _)| *kind == Kind::Erlang)
+            .count()
     }
 }
 
@@ -109,14 +137,17 @@ pub(in crate::session) struct OldClientsQuery {
 }
 
 impl OldClientsQuery {
-    /// `{"oldClients":{"4.9.4":2}}`, with `"silentMasters":["broker-a"]` if there are any. Anyone may ask,
-    /// so the response has no addresses.
+    /// `{"oldClients":{"4.9.4":2}}`, with `"erlangClients":2` and `"silentMasters":["broker-a"]` if there are
+    /// any. Anyone may ask, so the response has no addresses.
     pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         let is_wanted = |group: &Group| *group.name == *self.broker_name;
         let old = OldClients::reading(is_wanted, &self.censuses, snapshot, self.now_ms, pace).await;
         let hosts = old.hosts_by_release().into_iter();
         let members: Vec<_> = hosts.map(|(name, n)| format!("\"{name}\":{n}")).collect();
         let mut body = format!("{{\"oldClients\":{{{}}}", members.join(",")).into_bytes();
+        if let hosts @ 1.. = old.erlang_hosts() {
+            body.extend_from_slice(format!(",\"erlangClients\":{hosts}").as_bytes());
+        }
         let silent = snapshot.silent_masters();
         if !silent.is_empty() {
             body.extend_from_slice(b",\"silentMasters\":[");

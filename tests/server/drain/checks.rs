@@ -6,7 +6,7 @@ use crate::views::register;
 use testkit::harness::Server;
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
-use testkit::requests::{BROKER, Broker, SECOND_BROKER, put_kv, route};
+use testkit::requests::{BROKER, Broker, SECOND_BROKER, erlang_route, put_kv, route};
 
 #[test]
 fn hiding_warns_of_transactions_and_of_mqadmin() {
@@ -114,6 +114,29 @@ fn old_java_clients_of_the_brokers_topics_get_a_warning() {
     let body = crate::views::body(&mut server.connect(), &route("t"));
     assert_eq!(body.matches("\"writeQueueNums\":8").count(), 2, "{body}");
     assert_eq!(perms(&mut server.connect(), "t"), "ba=4 bb=6");
+}
+
+#[test]
+fn erlang_clients_of_the_brokers_topics_get_a_warning() {
+    let site = Site::start();
+    let server = &site.server;
+    let _first = register(server.connect(), BROKER, &["t", "TBW102"]);
+    let _second = register(server.connect(), SECOND_BROKER, &["t", "TBW102", "other"]);
+    let _clients = [(2, "t"), (3, "t"), (3, "t"), (4, "other")].map(|(host, topic)| {
+        let mut client = site.connect_from(host);
+        client.send(&erlang_route(topic));
+        assert_eq!(client.answer().1.code, 0);
+        client
+    });
+    let commands = ["drain ba --hide", "drain ba"].map(|line| run(line, &[server]).stdout);
+    let page = site.json("/status")["notices"].to_string();
+    for text in commands
+        .into_iter()
+        .chain([page, site.get("/why?topic=t").1])
+    {
+        assert!(text.contains("(language ERLANG, on 2 hosts)"), "{text}");
+        assert!(!text.contains("Old Java clients"), "{text}");
+    }
 }
 
 #[test]

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use self::survey::{Survey, TopicSet, Topics, check_drained};
 use self::wait::{Wait, Waiter};
 use crate::route::kv::drain::{Drain, NAMESPACE};
-use crate::server::health::writable::fallback_warning;
+use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
@@ -179,6 +179,7 @@ fn warnings(order: Order<'_>, surveys: &[&Survey]) -> Vec<String> {
     } else {
         warnings.extend(fallback_warning(broker, &old_clients(surveys)));
     }
+    warnings.extend(erlang_warning(broker, erlang_clients(surveys)));
     warnings
 }
 
@@ -191,6 +192,14 @@ fn old_clients(surveys: &[&Survey]) -> BTreeMap<String, usize> {
         *most = *hosts.max(most);
     }
     all
+}
+
+fn erlang_clients(surveys: &[&Survey]) -> usize {
+    let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+    topics
+        .map(|topics| topics.erlang_clients)
+        .max()
+        .unwrap_or(0)
 }
 
 /// These topics of all servers.

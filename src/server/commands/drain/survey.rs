@@ -53,6 +53,8 @@ pub(super) struct Topics {
     pub(super) witness: Option<String>,
     /// Hosts with Java clients that may ignore the drain, by release.
     pub(super) old_clients: BTreeMap<String, usize>,
+    /// Hosts with Erlang clients, which ignore the drain.
+    pub(super) erlang_clients: usize,
 }
 
 impl Survey {
@@ -115,6 +117,7 @@ impl Survey {
             Ok(())
         })?;
         topics.old_clients = hazards.old_clients;
+        topics.erlang_clients = hazards.erlang_clients;
         Ok(Some(topics))
     }
 
@@ -205,6 +208,7 @@ pub(super) fn read_marks(client: &mut Client) -> io::Result<Marks> {
 #[serde(default, rename_all = "camelCase")]
 struct Hazards {
     old_clients: BTreeMap<String, usize>,
+    erlang_clients: usize,
     silent_masters: BTreeSet<String>,
 }
 

@@ -133,3 +133,15 @@ pub(crate) fn fallback_warning(brokers: &str, hosts: &BTreeMap<String, usize>) -
         )
     })
 }
+
+/// The warning about clients that read a broker's permission only once.
+pub(crate) fn erlang_warning(brokers: &str, hosts: usize) -> Option<String> {
+    (hosts > 0).then(|| {
+        format!(
+            "EMQX's producers (language ERLANG, on {}) keep sending to {brokers} while they run, and one \
+             that starts while a broker is read-only never returns to it. Restart them when the drain \
+             has begun, and again when it has ended.",
+            count(hosts, "host", "hosts")
+        )
+    })
+}

@@ -10,7 +10,7 @@ use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
-use crate::server::health::writable::{fallback_warning, route_of};
+use crate::server::health::writable::{erlang_warning, fallback_warning, route_of};
 use crate::server::http::json;
 use crate::server::log::phrases::{count, few};
 use crate::server::log::recent::LogEvent;
@@ -201,7 +201,7 @@ fn old_clients(
     topic: &str,
     rows: &[Queues<'_>],
     census: &Report<'_>,
-) -> Option<String> {
+) -> Vec<String> {
     let read_only = rows.iter().filter(|row| {
         let is_read_only = matches!(
             row.obstacle,
@@ -210,10 +210,14 @@ fn old_clients(
         is_read_only && row.write_queues > 0 && row.is_shown()
     });
     let names: Vec<_> = read_only.map(|row| row.broker_name).collect();
-    names.first()?;
+    if names.is_empty() {
+        return Vec::new();
+    }
     let readers = census.readers(snapshot, topic).items;
     let old = OldClients::among(readers.iter().map(|reader| &reader.program));
-    fallback_warning(&few(&names), &old.hosts_by_release())
+    let java = fallback_warning(&few(&names), &old.hosts_by_release());
+    let erlang = erlang_warning(&few(&names), old.erlang_hosts());
+    java.into_iter().chain(erlang).collect()
 }
 
 /// Lists the broker names whose queues no registration has confirmed yet.

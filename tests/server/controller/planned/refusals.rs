@@ -6,7 +6,7 @@ use super::scene::Scene;
 use crate::controller::ask_all;
 use testkit::ports::refusing_address;
 use testkit::request::{MappingSpec, RegisterSpec};
-use testkit::requests::put_kv;
+use testkit::requests::{erlang_route, put_kv};
 
 #[test]
 #[ignore = "waits: a new controller needs a second to lead"]
@@ -76,7 +76,14 @@ fn ordered_and_static_topics_need_force() {
         });
     }
     scene.assert_refuses("ba", "order: fifo, flag, lite, static, t. Add --force");
-    scene.assert_switches("ba --force", &["warning: these topics are ordered"]);
+    let mut emqx = scene.second.connect();
+    emqx.send(&erlang_route("t"));
+    assert_eq!(emqx.answer().1.code, 0);
+    let warnings = [
+        "warning: these topics are ordered",
+        "warning: EMQX's producers",
+    ];
+    scene.assert_switches("ba --force", &warnings);
 }
 
 #[test]

@@ -9,8 +9,8 @@ use super::controllers::{Controllers, Group, Replica};
 use super::member::{self, Config};
 use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::survey::Survey;
-use crate::server::commands::drain::{SHOWN, old_clients, print, stranded, union};
-use crate::server::health::writable::fallback_warning;
+use crate::server::commands::drain::{SHOWN, erlang_clients, old_clients, print, stranded, union};
+use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::threads::on_each;
 use crate::wire::answers::ClusterInfo;
@@ -80,6 +80,7 @@ impl Plan {
         }
         warnings.extend(side_effects(switch, &old.config));
         warnings.extend(fallback_warning(name, &old_clients(&reached)));
+        warnings.extend(erlang_warning(name, erlang_clients(&reached)));
         Ok(Some(Self {
             surveys,
             cluster,
