@@ -34,19 +34,19 @@ const QUEUES: Queues = Queues {
     perm: 6,
 };
 
-struct Language {
-    name: &'static str,
+pub(super) struct Language {
+    pub(super) name: &'static str,
     /// Commands that must succeed if the language is installed.
-    tools: &'static [&'static [&'static str]],
+    pub(super) tools: &'static [&'static [&'static str]],
     /// Source files, which are copied beside the libraries.
-    sources: &'static [(&'static str, &'static str)],
+    pub(super) sources: &'static [(&'static str, &'static str)],
     /// Installs the libraries in the folder with the sources.
-    install: fn(&Path) -> Command,
+    pub(super) install: fn(&Path) -> Command,
     /// The program, without its arguments.
-    program: fn(&Path) -> Command,
+    pub(super) program: fn(&Path) -> Command,
 }
 
-const GO: Language = Language {
+pub(super) const GO: Language = Language {
     name: "go",
     tools: &[&["go", "version"]],
     sources: &[
@@ -64,46 +64,46 @@ const GO: Language = Language {
     program: |directory| Command::new(directory.join("program")),
 };
 
-const LANGUAGES: [Language; 3] = [
-    GO,
-    Language {
-        name: "node",
-        tools: &[&["node", "--version"], &["npm", "--version"]],
-        sources: &[
-            ("package.json", include_str!("node/package.json")),
-            ("client.js", include_str!("node/client.js")),
-        ],
-        install: |directory| {
-            let mut npm = Command::new("npm");
-            npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund"])
-                .arg("--no-package-lock")
-                .current_dir(directory);
-            npm
-        },
-        program: |directory| {
-            let mut node = Command::new("node");
-            node.arg(directory.join("client.js"));
-            node
-        },
+pub(super) const NODE: Language = Language {
+    name: "node",
+    tools: &[&["node", "--version"], &["npm", "--version"]],
+    sources: &[
+        ("package.json", include_str!("node/package.json")),
+        ("client.js", include_str!("node/client.js")),
+    ],
+    install: |directory| {
+        let mut npm = Command::new("npm");
+        npm.args(["install", "--ignore-scripts", "--no-audit", "--no-fund"])
+            .arg("--no-package-lock")
+            .current_dir(directory);
+        npm
     },
-    Language {
-        name: "python",
-        tools: &[&["python3", "-m", "pip", "--version"]],
-        sources: &[("client.py", include_str!("python/client.py"))],
-        install: |directory| {
-            let mut pip = Command::new("python3");
-            pip.args(["-m", "pip", "install", "--quiet", "--no-deps"])
-                .args(["--only-binary", ":all:", "--target", ".", "rocketmq==0.4.4"])
-                .current_dir(directory);
-            pip
-        },
-        program: |directory| {
-            let mut python = Command::new("python3");
-            python.arg(directory.join("client.py"));
-            python
-        },
+    program: |directory| {
+        let mut node = Command::new("node");
+        node.arg(directory.join("client.js"));
+        node
     },
-];
+};
+
+pub(super) const PYTHON: Language = Language {
+    name: "python",
+    tools: &[&["python3", "-m", "pip", "--version"]],
+    sources: &[("client.py", include_str!("python/client.py"))],
+    install: |directory| {
+        let mut pip = Command::new("python3");
+        pip.args(["-m", "pip", "install", "--quiet", "--no-deps"])
+            .args(["--only-binary", ":all:", "--target", ".", "rocketmq==0.4.4"])
+            .current_dir(directory);
+        pip
+    },
+    program: |directory| {
+        let mut python = Command::new("python3");
+        python.arg(directory.join("client.py"));
+        python
+    },
+};
+
+const LANGUAGES: [Language; 3] = [GO, NODE, PYTHON];
 
 pub(crate) fn run(kind: Kind, peers: &'static [Peers], directory: &Path) {
     let ready = prepare_all();
@@ -172,7 +172,7 @@ fn prepare_all() -> Vec<(&'static Language, PathBuf)> {
 }
 
 /// Errors: what is missing, in one line.
-fn prepare(language: &Language) -> Result<PathBuf, String> {
+pub(super) fn prepare(language: &Language) -> Result<PathBuf, String> {
     let Language { name, sources, .. } = language;
     if let Some(tool) = language.tools.iter().find(|tool| !succeeds(tool)) {
         return Err(format!("`{}` fails", tool.join(" ")));

@@ -11,6 +11,7 @@
 //! - a remapped static topic, while brokers get only the changes of the list (`static_topic.rs`);
 //! - TLS with certificates on both sides (`secure.rs`);
 //! - the queues that a producer chooses, compared with `why` (`drain/choice.rs`);
+//! - the order of routes, and what clients do with it, compared with Java's NameServer (`behaviour`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
 //! - masters that freeze, only if asked for (`silent`);
@@ -37,6 +38,7 @@
 //! for `cluster.rs`, `standby.rs` and `languages.rs`.
 
 mod admin;
+mod behaviour;
 pub(crate) mod broker;
 pub(crate) mod client;
 mod cluster;
@@ -117,6 +119,18 @@ fn peers_use_tls_with_certificates_on_both_sides() {
 #[ignore = "java: runs real brokers and clients"]
 fn peers_with_accounts_are_served() {
     with_ours(signed::run);
+}
+
+#[test]
+#[ignore = "java: runs the Java NameServer"]
+fn routes_have_the_order_of_javas() {
+    with_ours(|_, peers, directory| behaviour::compare_routes(peers, directory));
+}
+
+#[test]
+#[ignore = "manual: needs Java, Go, Node, Python and minutes"]
+fn clients_behave_as_with_javas_name_server() {
+    with_ours(|_, peers, directory| behaviour::compare_clients(peers, directory));
 }
 
 #[test]
