@@ -333,7 +333,7 @@ impl Load {
 
     /// Whether new connections should stay in the listener's queue, where the kernel does not charge
     /// their bytes, until the large frames of the open ones have been read.
-    pub(crate) fn is_full_of_frames(&self) -> bool {
+    pub fn is_full_of_frames(&self) -> bool {
         self.charges_sockets() && self.has_waiting_frames() && self.room(Need::Frames) == 0
     }
 

@@ -155,6 +155,33 @@ fn brokers_that_register_at_once_beside_a_frozen_server_are_all_served() {
 }
 
 #[test]
+#[ignore = "heavy: moves 100 MB"]
+fn a_mass_start_waits_in_the_queue_of_the_listener() {
+    let (mut crowd, request) = (Crowd::new(v2(32)), ballast(250_000));
+    while crowd.peers.len() < 400 {
+        let is_paused = crowd.server.load.is_full_of_frames();
+        for _ in 0..if is_paused { 1 } else { 16 } {
+            let conn = crowd.connect();
+            crowd.send(conn, &request);
+        }
+        crowd.pass(if is_paused { 2 * TICK_MS } else { TICK_MS });
+    }
+    crowd.pass_until(|crowd| crowd.peers.values().all(|peer| !peer.answers.is_empty()));
+    assert!(crowd.peers.values().all(|peer| peer.codes() == [17]));
+}
+
+#[test]
+fn short_responses_for_the_deaf_fill_no_sockets_and_leave_with_them() {
+    let mut crowd = Crowd::new(v2(24));
+    crowd.add_route("narrow", 3000);
+    crowd.add_deaf(150, &frame(&route("narrow")).repeat(40).into());
+    crowd.pass(1000);
+    let (_, before) = crowd.server.memory_bytes();
+    crowd.pass(4000);
+    assert!(crowd.server.memory_bytes().1 < before);
+}
+
+#[test]
 #[ignore = "heavy: moves 400 MB"]
 fn slow_readers_of_a_shared_route_or_list_share_its_memory() {
     let mut crowd = Crowd::new(v2(128));
