@@ -37,11 +37,10 @@ impl Need {
     fn eighths(self) -> usize {
         match self {
             Self::ReadAhead => 0,
-            Self::Connection => 2,
-            Self::OwnResponse => 3,
-            Self::SharedResponse => 4,
-            Self::Frames => 5,
-            Self::Pipelining => 6,
+            Self::OwnResponse => 1,
+            Self::Connection | Self::SharedResponse => 2,
+            Self::Frames => 3,
+            Self::Pipelining => 4,
             Self::Broker => 8,
         }
     }
@@ -220,7 +219,7 @@ impl Load {
         self.lasting_bytes() + self.passing_bytes() + self.gauge.unseen_bytes.load(Relaxed)
     }
 
-    /// `None` without a limit. The last sixteenth remains for the program's code and for errors in the counts.
+    /// `None` without a limit.
     #[inline]
     fn mark(&self, need: Need) -> Option<usize> {
         let limit = self.limit_bytes()?;
@@ -235,8 +234,9 @@ impl Load {
 
     /// Leaves the tables their reserve, unless less than an eighth of the limit would remain above `lowest`.
     fn ceiling(&self, limit: usize, lowest: usize) -> usize {
-        let (all, for_tables) = (limit / 16 * 15, self.gauge.tables_bytes.load(Relaxed) / 2);
-        let beside_tables = all.saturating_sub(for_tables);
+        // The last eighth remains for the program's code, and for bytes that sockets take without asking.
+        let all = limit / 8 * 7;
+        let beside_tables = all.saturating_sub(self.gauge.tables_bytes.load(Relaxed) / 2);
         beside_tables.max(lowest + limit / 8).min(all)
     }
 

@@ -223,6 +223,6 @@ impl End {
 
     /// Makes room in the device for bursts that the test has not received yet.
     fn lengthen_queue(&self) {
-        self.network.set_link(&["tun0", "txqueuelen", "32000"]);
+        self.network.set_link(&["tun0", "qlen", "32000"]);
     }
 }
