@@ -73,7 +73,7 @@ pub(crate) fn heap_bytes() -> Option<usize> {
     let numbers = read_start(PAGES.as_ref()?, &mut text)?.split(' ');
     let mut pages = numbers.skip(1).map(str::parse::<usize>);
     let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
-    Some(resident.saturating_sub(of_files) * super::host::page_bytes())
+    Some(resident.saturating_sub(of_files) * super::kernel::page_bytes())
 }
 
 /// The folders of the groups that can limit the memory, the innermost first. `groups` has lines like

@@ -10,7 +10,7 @@ use rustix::thread::{
 };
 
 #[cfg(feature = "server")]
-use super::cgroup::memory_limit_bytes;
+use super::{cgroup::memory_limit_bytes, kernel::page_bytes};
 
 /// The CPUs that this process may run on, ascending (`sched_getaffinity`: containers and
 /// `taskset` narrow it).
@@ -86,12 +86,6 @@ pub(crate) fn return_free_memory_soon() {
 pub(crate) fn return_free_memory() {
     // SAFETY: this frees only memory that is not in use, and any thread may call it at any time.
     unsafe { libmimalloc_sys::mi_collect(true) };
-}
-
-#[cfg(feature = "server")]
-pub(super) fn page_bytes() -> usize {
-    // SAFETY: this only reads a number.
-    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
 }
 
 /// Has the kernel map the pages of `memory` with one system call, which costs half as much as a page fault

@@ -51,6 +51,12 @@ impl Fix {
     }
 }
 
+#[cfg(feature = "server")]
+pub(super) fn page_bytes() -> usize {
+    // SAFETY: this only reads a number.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as usize }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
