@@ -334,7 +334,9 @@ impl Load {
     /// Whether new connections should stay in the listener's queue, where the kernel does not charge
     /// their bytes, until the large frames of the open ones have been read.
     pub fn is_full_of_frames(&self) -> bool {
-        self.charges_sockets() && self.has_waiting_frames() && self.room(Need::Frames) == 0
+        self.charges_sockets()
+            && self.has_waiting_frames()
+            && self.room_in_limit(Need::Pipelining) == 0
     }
 
     /// One holder has `after` bytes of buffers in place of `before`.

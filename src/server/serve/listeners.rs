@@ -85,7 +85,10 @@ impl Core {
                     let weight = weight(&fd);
                     turn += weight;
                     self.welcome(fd);
-                    if weight == HEAVY_WEIGHT && load.is_full_of_frames() {
+                    while weight == HEAVY_WEIGHT
+                        && load.is_full_of_frames()
+                        && self.shared.lifecycle.is_accepting()
+                    {
                         rt::sleep(pause).await;
                     }
                 }
