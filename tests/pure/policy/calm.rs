@@ -65,3 +65,17 @@ fn a_window_that_the_kernel_does_not_tune_follows_its_frame() {
     });
     assert!(2 * limited <= 3 * unlimited, "{limited} {unlimited}");
 }
+
+#[test]
+fn distant_brokers_keep_their_windows_however_many_they_are() {
+    let [unlimited, limited] = [None, v2(48)].map(|container| {
+        let (mut crowd, request) = (Crowd::new(container), ballast(2 * MIB));
+        [(); 4].map(|()| {
+            let conn = crowd.connect();
+            crowd.peer(conn).round_trip_ms = 30;
+            crowd.peer(conn).keeps_its_pace = true;
+            [(); 2].map(|()| crowd.ask(conn, &request).1)
+        })
+    });
+    assert_eq!(limited, unlimited);
+}

@@ -37,6 +37,11 @@ pub(super) fn v2(mib: usize) -> Option<Container> {
 pub(super) struct Peer {
     pub(super) round_trip_ms: u64,
     pub(super) is_deaf: bool,
+    /// It acknowledges only the bytes that were sent before its last round trip.
+    pub(super) is_lagging: bool,
+    ripe_bytes: usize,
+    /// Its TCP does not start slowly again after a pause, as with BBR.
+    pub(super) keeps_its_pace: bool,
     unsent: Bytes,
     flight_bytes: usize,
     next_flight_ms: u64,
@@ -108,7 +113,12 @@ impl Crowd {
     pub(super) fn send(&mut self, conn: u64, bytes: &Bytes) {
         let peer = self.peer(conn);
         assert!(peer.unsent.is_empty() || peer.end.is_some());
-        (peer.unsent, peer.flight_bytes) = (bytes.clone(), FIRST_FLIGHT_BYTES);
+        let pace_bytes = if peer.keeps_its_pace {
+            peer.flight_bytes
+        } else {
+            0
+        };
+        (peer.unsent, peer.flight_bytes) = (bytes.clone(), FIRST_FLIGHT_BYTES.max(pace_bytes));
         self.active.insert(conn);
     }
 
@@ -163,7 +173,13 @@ impl Crowd {
             peer.flight_bytes += sent;
         }
         if is_due && !peer.is_deaf {
-            peer.unread.append(&mut server.read(conn, usize::MAX));
+            let most = if peer.is_lagging {
+                peer.ripe_bytes
+            } else {
+                usize::MAX
+            };
+            peer.unread.append(&mut server.read(conn, most));
+            peer.ripe_bytes = server.unread_bytes(conn);
         }
         while let Some(length) = peer.unread.first_chunk()
             && let end = 4 + u32::from_be_bytes(*length) as usize

@@ -42,6 +42,11 @@ impl SimServer {
         length
     }
 
+    /// The bytes that the kernel keeps for the peer, also after the connection has ended.
+    pub fn unread_bytes(&self, conn: u64) -> usize {
+        self.sockets.get(&conn).map_or(0, Socket::unread_bytes)
+    }
+
     /// The memory of the process and that of its sockets, without a look at the policy's counts.
     pub fn memory_bytes(&self) -> (usize, usize) {
         let connections = self.conns.values().map(|c| &c.connection);
