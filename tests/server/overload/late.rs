@@ -112,15 +112,17 @@ fn only_a_close_after_a_late_response_keeps_the_broker() {
 fn a_registration_that_waits_for_memory_keeps_its_broker() {
     let limited = Limited::start(64, 7, "auto");
     let server = &limited.site.server;
-    let (mut broker, mut stalled) = (server.connect(), server.connect());
-    let frame = filled(route("x"), 4_000_000);
-    stalled.send(&frame[..3_900_000]);
+    let (mut broker, mut stalled) = (server.connect(), [server.connect(), server.connect()]);
+    let frame = filled(route("x"), 12_000_000);
+    stalled
+        .iter_mut()
+        .for_each(|peer| peer.send(&frame[..11_900_000]));
     assert_eq!(broker.ask(&registration(1)), accepted());
-    // It is read only when the stalled frame has been closed, after eleven seconds.
-    let body = [vec![b' '; 3_000_000], registration(2).body_bytes()].concat();
+    // It is read only when a stalled frame has been closed, after eleven seconds.
+    let body = [vec![b' '; 14_000_000], registration(2).body_bytes()].concat();
     let mut large = registration(2);
     large.body = testkit::request::Body::Raw(body);
     assert_eq!(broker.ask(&large), accepted());
-    stalled.is_closed_silently();
+    stalled[0].is_closed_silently();
     assert!(!server.log().contains("broker removed"), "{}", server.log());
 }
