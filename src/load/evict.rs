@@ -92,7 +92,7 @@ impl Evictions {
         for (address, _) in evictable.clone() {
             *counts.entry(address).or_default() += 1;
         }
-        let half = (counts.values().sum::<usize>() / 2).max(1);
+        let half = counts.values().sum::<usize>() / 2;
         self.hoarder = counts
             .into_iter()
             .find(|(_, count)| *count > half)

@@ -20,6 +20,8 @@ use testkit::requests::{
     BROKER, accepted, busy, get_kv, no_route, oneway, put_kv, route, route_of, value,
 };
 
+use crate::net::brokers::with_broker;
+
 const FRAME_BYTES: usize = 16 << 20;
 /// Number of frames that are sent at the same time. The first halves of all of them fit into the
 /// 256 MiB for large frames, the whole frames do not.
@@ -221,8 +223,10 @@ fn connections_beyond_the_descriptors_are_refused_and_counted_out() {
     // The server reserves ten descriptors for each core, and 256 for other purposes.
     let most = 1200 - 64 * 10 - 256;
     let mut peers: Vec<Peer> = (0..most).map(|_| server.connect()).collect();
-    for peer in &mut peers {
-        assert_eq!(peer.ask(&route("t")), no_route("t"));
+    // Clients would become idle on a slow machine, and make room.
+    for (number, peer) in peers.iter_mut().enumerate() {
+        let request = with_broker(number, |broker| broker.register(1, &[]));
+        assert_eq!(peer.ask(&request), accepted());
     }
     for _ in 0..20 {
         server.connect().is_closed_silently();

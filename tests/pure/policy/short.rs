@@ -61,6 +61,10 @@ fn a_host_that_leaks_connections_displaces_nobody() {
     crowd.pass(TICK_MS);
     assert_eq!(crowd.all_ended(), 1);
     assert!(others.iter().all(|conn| crowd.peers[conn].end.is_none()));
+
+    // The same holds on cores that have a single connection.
+    let mut crowd = with_connections(2);
+    assert_eq!((0..10).filter_map(|_| crowd.try_connect(1)).count(), 2);
 }
 
 #[test]
