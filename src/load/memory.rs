@@ -130,10 +130,12 @@ impl Load {
         let highest = sample.process_bytes as isize - self.connection_bytes() as isize;
         let lowest = highest - self.passing_heap_bytes() as isize;
         let old = gauge.base_bytes.load(Relaxed);
-        // The allocator soon returns the rest of a burst, so no client is closed for that.
-        let step = self
-            .limit_bytes()
-            .map_or(isize::MAX / 2, |limit| limit as isize / 64);
+        // The marks follow the base, so it must not rise with what a burst leaves in the allocator for a moment.
+        let step = match self.limit_bytes() {
+            Some(limit) if self.passing_bytes() > limit / 64 => 0,
+            Some(limit) => limit as isize / 64,
+            None => isize::MAX / 2,
+        };
         let base = old.clamp(lowest, highest).min(old + step);
         gauge.base_bytes.store(base, Relaxed);
         let socket_bytes = sample.socket_bytes.unwrap_or(0);
@@ -232,12 +234,12 @@ impl Load {
         Some(lowest + self.ceiling(limit, lowest).saturating_sub(lowest) / 8 * need.eighths())
     }
 
-    /// Leaves the tables their reserve, unless less than an eighth of the limit would remain above `lowest`.
+    /// Leaves the tables their reserve, unless less than a sixteenth of the limit would remain above `lowest`.
     fn ceiling(&self, limit: usize, lowest: usize) -> usize {
         // The last eighth remains for the program's code, and for bytes that sockets take without asking.
         let all = limit / 8 * 7;
         let beside_tables = all.saturating_sub(self.gauge.tables_bytes.load(Relaxed) / 2);
-        beside_tables.max(lowest + limit / 8).min(all)
+        beside_tables.max(lowest + limit / 16).min(all)
     }
 
     /// How much more the limit allows for `need`.
