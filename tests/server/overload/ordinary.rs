@@ -82,11 +82,12 @@ fn pass_a_day(site: &Site, far: &Namespace, client_count: usize, bodies: &[Bytes
     };
     let mut small: Vec<_> = (LARGE_BROKERS..BROKERS).map(join).collect();
     let mut large = far.run(|| [(); LARGE_BROKERS].map(|()| site.server.connect()));
-    let is_over = AtomicBool::new(false);
+    // The clients leave only after the polls have ended.
+    let (is_over, mut clients) = (AtomicBool::new(false), Vec::new());
     thread::scope(|scope| {
         let _is_over = SetOnDrop(&is_over);
         scope.spawn(|| poll_until(&is_over, &mut small));
-        let mut clients: Vec<_> = (0..client_count).map(|_| site.server.connect()).collect();
+        clients.extend((0..client_count).map(|_| site.server.connect()));
         read_routes(&mut clients);
         // The first broker also repeats its registration, and then changes it.
         let turns = [(0, 0), (1, 0), (2, 0), (0, 0), (0, 1)];
