@@ -123,6 +123,6 @@ fn a_registration_that_waits_for_memory_keeps_its_broker() {
     let mut large = registration(2);
     large.body = testkit::request::Body::Raw(body);
     assert_eq!(broker.ask(&large), accepted());
-    stalled[0].is_closed_silently();
+    server.wait_for_log(&["connection closed", "a large request stopped arriving"]);
     assert!(!server.log().contains("broker removed"), "{}", server.log());
 }
