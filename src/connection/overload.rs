@@ -75,6 +75,7 @@ impl Connection {
     }
 
     /// See [`Session::note_unread`](crate::session::Session::note_unread).
+    #[cfg(feature = "server")]
     pub(crate) fn note_unread(&self, now_ms: u64) {
         self.session.note_unread(now_ms);
     }

@@ -41,6 +41,8 @@ pub struct Verdict {
     pub must_check_socket: bool,
     /// The server does not read the connection. Run a turn at each sweep, so that its brokers do not expire.
     pub is_paused: bool,
+    /// Bytes wait in the paused connection, and may be a heartbeat.
+    pub has_unread_bytes: bool,
     /// Call [`Load::note_measurement`] before the next connection runs.
     pub must_measure: bool,
     /// Frames on any core may get memory now.
@@ -94,9 +96,6 @@ impl Admission {
             || meter.must_await_acknowledgement(turn.pressure)
             || records.awaits_memory;
         meter.note_delay(turn, is_paused || connection.delays_reads());
-        if is_paused && (connection.unhandled_bytes() > 0 || socket.has_input()) {
-            connection.note_unread(turn.now_ms);
-        }
         meter
             .evictable_since_ms
             .set(connection.evictable_since_ms());
@@ -122,6 +121,7 @@ impl Admission {
         Verdict {
             must_check_socket: in_socket > 0 || meter.has_bytes_under_way(),
             is_paused,
+            has_unread_bytes: is_paused && (connection.unhandled_bytes() > 0 || socket.has_input()),
             must_measure: own + in_socket + arriving + granted > 0 && load.is_measurement_due(),
             has_freed_frame,
             wanted_turn: Self::wanted_turn(connection, turn.now_ms),

@@ -468,6 +468,7 @@ impl Session {
     }
 
     /// Keeps the brokers of this connection from expiring while the server leaves its bytes unread.
+    #[cfg(feature = "server")]
     pub(crate) fn note_unread(&self, now_ms: u64) {
         self.accepted
             .iter()

@@ -163,6 +163,7 @@ impl Live {
     }
 
     /// The server is not reading the broker's connection, in which a heartbeat may be waiting.
+    #[cfg(feature = "server")]
     pub(crate) fn note_unread(&self, now_ms: u64) {
         self.unread_ms.raise(now_ms);
     }

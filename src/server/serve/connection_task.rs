@@ -523,6 +523,9 @@ impl Task {
         if let Some(wanted) = verdict.wanted_turn {
             core.jobs.push_turn(link, wanted);
         }
+        if verdict.has_unread_bytes {
+            connection.note_unread(turn.now_ms);
+        }
         if verdict.must_measure {
             memory::measure(&core.shared);
         }
