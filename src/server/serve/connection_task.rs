@@ -257,7 +257,9 @@ impl Task {
     }
 
     fn work(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<EndReason>>> {
-        self.handle_all_mail();
+        for mail in self.link.take_mail() {
+            self.handle_mail(mail);
+        }
         if self.is_broken {
             // The task goes on until the outcomes of its requests have come, so that the log can
             // report them.
@@ -316,9 +318,7 @@ impl Task {
         }
         let of_record = || self.wanted_record_bytes().filter(|_| events.bytes);
         if let Some(bytes) = events.memory.or_else(of_record) {
-            self.ask_frame_memory(bytes);
-            // A grant must reach the connection before the end of this turn counts its memory.
-            return match self.handle_all_mail() {
+            return match self.ask_frame_memory(bytes) {
                 true => Poll::Ready(Ok(None)),
                 false => Poll::Pending,
             };
@@ -394,16 +394,6 @@ impl Task {
         {
             self.take_turn(None);
         }
-    }
-
-    /// Returns whether there was any.
-    #[inline]
-    fn handle_all_mail(&mut self) -> bool {
-        let has_mail = self.link.has_mail();
-        for mail in self.link.take_mail() {
-            self.handle_mail(mail);
-        }
-        has_mail
     }
 
     fn handle_mail(&mut self, mail: Mail) {

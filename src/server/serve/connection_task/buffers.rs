@@ -4,9 +4,10 @@
 use std::sync::atomic::Ordering;
 
 use super::Task;
-use crate::load::{Records, Socket, Turn};
+use crate::load::{Order, Records, Socket, Turn};
 use crate::rt::{self, Stream};
 use crate::server::serve::core::Core;
+use crate::server::serve::link::Mail;
 use crate::server::serve::tuning::{RECEIVE_BYTES, RECORD_BYTES};
 use crate::settings::limits::Limits;
 use crate::transport::Transport;
@@ -80,11 +81,23 @@ impl Task {
         (self.incomplete_record_bytes() >= allowed).then_some(RECORD_BYTES)
     }
 
-    /// The grant comes as mail, at once or later.
-    pub(super) fn ask_frame_memory(&self, bytes: usize) {
-        let (meter, now_ms) = (&self.link.meter, self.now.mono_ms);
-        (self.core.admission).ask_for_frame(meter, &self.connection, &self.socket(), bytes, now_ms);
-        self.core.grant_frames();
+    /// Returns whether the memory was granted at once. Otherwise mail brings it.
+    pub(super) fn ask_frame_memory(&mut self, bytes: usize) -> bool {
+        let (core, link, now_ms) = (&self.core, &self.link, self.now.mono_ms);
+        (core.admission).ask_for_frame(
+            &link.meter,
+            &self.connection,
+            &self.socket(),
+            bytes,
+            now_ms,
+        );
+        // Mail would wake this task, and so send it to the end of its queue before its frame is complete.
+        let mut own_bytes = None;
+        (core.admission).grant_frames(now_ms, &mut |conn, order| match order {
+            Order::Grant(bytes) if conn == link.id => own_bytes = Some(bytes),
+            _ => core.send(conn, Mail::Order(order)),
+        });
+        own_bytes.map(|bytes| self.grant(bytes)).is_some()
     }
 
     pub(super) fn grant(&mut self, bytes: usize) {
