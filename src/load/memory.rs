@@ -258,6 +258,11 @@ impl Load {
         in_buffers.min(self.room_in_limit(need))
     }
 
+    /// Whether the limit allows HTTP pages that keep so much. Only the samples count them.
+    pub(crate) fn has_room_for_pages(&self, bytes: usize) -> bool {
+        bytes <= self.room_in_limit(Need::OwnResponse)
+    }
+
     /// The room for one broker's request. Handling it frees its socket and its frame, so a small one goes on
     /// even if the memory is full.
     pub(super) fn room_for_one(&self) -> usize {

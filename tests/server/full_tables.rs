@@ -27,6 +27,13 @@ fn broker(number: usize, topics: usize) -> Request {
     registration(&name, &addr, RegisterForm::V5, topics.collect(), 1)
 }
 
+/// The same with short names, so that the tables hold many topics, and their page is long.
+fn with_short_names(number: usize) -> Request {
+    let name = format!("broker-{number}");
+    let topics = (0..TOPICS_OF_BROKER).map(|n| topic(&format!("topic-{number}-{n}")));
+    registration(&name, &name, RegisterForm::V5, topics.collect(), 1)
+}
+
 fn home() -> Home {
     let home = Home::new();
     home.write_settings(&[("namesrv.adminAddress", "127.0.0.1:0")]);
@@ -44,6 +51,34 @@ fn restart_in(mut server: Server, groups: &Groups) -> Server {
 
 fn has_route(peer: &mut Peer, broker: usize) -> bool {
     peer.ask(&route(&topic_name(broker, 1))).code == 0
+}
+
+/// Asks for the page of all topics, and reads none of it.
+fn ask_for_all_topics(site: &Site) -> TcpStream {
+    let mut reader = TcpStream::connect(site.url.trim_start_matches("http://")).unwrap();
+    let request = "GET /topics?limit=1000000 HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    reader.write_all(request.as_bytes()).unwrap();
+    reader.set_read_timeout(Some(PATIENCE)).unwrap();
+    reader
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn pages_of_large_tables_take_turns_if_the_memory_is_short() {
+    let groups = Groups::new(64 << 20).expect("no control group can be made");
+    let site = Site::of(groups.serve(home()));
+    let mut peer = site.server.connect();
+    let mut has_room = |number: &usize| peer.ask(&with_short_names(*number)).code == 0;
+    let brokers = (0..).take_while(&mut has_room).count();
+    // Together, their sorted lists would need more than the limit.
+    let readers = [(); 8].map(|()| ask_for_all_topics(&site));
+    std::thread::scope(|scope| {
+        for mut reader in readers {
+            reader.set_read_timeout(Some(8 * PATIENCE)).unwrap();
+            scope.spawn(move || reader.read_exact(&mut [0; 1000]).unwrap());
+        }
+    });
+    assert!(has_room(&(brokers - 1)));
 }
 
 #[test]
@@ -123,20 +158,14 @@ fn unread_pages_are_dropped_so_that_brokers_can_restart() {
     const BROKERS: usize = 40;
     let groups = Groups::new(64 << 20).expect("no control group can be made");
     let site = Site::of(groups.serve(home()));
-    // Short names, so that the page is larger than the buffers of its socket.
     let register = |number: usize| {
-        let (name, mut peer) = (format!("broker-{number}"), site.server.connect());
-        let topics = (0..TOPICS_OF_BROKER).map(|n| topic(&format!("topic-{number}-{n}")));
-        let request = registration(&name, &name, RegisterForm::V5, topics.collect(), 1);
-        (peer.ask(&request).code == 0).then_some(peer)
+        let mut peer = site.server.connect();
+        (peer.ask(&with_short_names(number)).code == 0).then_some(peer)
     };
     let mut brokers: Vec<_> = (0..BROKERS).map(register).collect();
     let mut readers = Vec::new();
     for round in 0..4 {
-        let mut reader = TcpStream::connect(site.url.trim_start_matches("http://")).unwrap();
-        let request = "GET /topics?limit=1000000 HTTP/1.1\r\nHost: localhost\r\n\r\n";
-        reader.write_all(request.as_bytes()).unwrap();
-        reader.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut reader = ask_for_all_topics(&site);
         reader.read_exact(&mut [0; 1000]).unwrap();
         readers.push(reader);
         for (number, broker) in brokers.iter_mut().enumerate() {

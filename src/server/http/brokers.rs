@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{BrokerRow, Window, broker_row, in_pieces};
+use super::slots::Slot;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::Broker;
 use crate::route::snapshot::{LiveEntry, Snapshot};
@@ -126,7 +127,7 @@ impl Health {
 
 pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
-    in_pieces(async move |pieces| {
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let (snapshot, now_ms) = (&*present.snapshot, present.now.mono_ms);
         let is_found = |name: &str, addr: &str, cluster: &str| {
             query.name.as_ref().is_none_or(|wanted| wanted == name)

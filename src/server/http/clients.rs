@@ -9,6 +9,7 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
 use super::json::{Window, in_pieces};
+use super::slots::Slot;
 use crate::server::shared::SharedRef;
 use crate::session::census::{Client, Listed, Program, Reader};
 
@@ -168,7 +169,7 @@ pub(super) async fn list(
     Query(query): Query<ClientsQuery>,
 ) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
-    in_pieces(async move |pieces| {
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let mut clients = shared.census().clients();
         clients.items.retain(|client| {
             (query.address.is_none() || query.address == client.program.address)
@@ -193,7 +194,7 @@ pub(super) async fn readers(
     Query(query): Query<ReadersQuery>,
 ) -> Response {
     let window = Window::new(String::new(), query.offset, query.limit);
-    in_pieces(async move |pieces| {
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let (snapshot, census) = (shared.published.load_full(), shared.census());
         let served = census.readers(&snapshot, &query.topic);
         let refused = census.askers(&snapshot, &query.topic);
@@ -230,7 +231,7 @@ pub(super) async fn reads(
     Query(query): Query<ReadsQuery>,
 ) -> Response {
     let window = Window::new(String::new(), query.offset, query.limit);
-    in_pieces(async move |pieces| {
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let snapshot = shared.published.load_full();
         let topics = shared.census().topics_read_by(&snapshot, query.address);
         let to_row = |&(topic, requests): &_| ReadRow { topic, requests };
@@ -246,7 +247,7 @@ pub(super) async fn absent_topics(
     Query(query): Query<AbsentQuery>,
 ) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
-    in_pieces(async move |pieces| {
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let mut absent = shared.census().absent_topics();
         let snapshot = shared.published.load_full();
         let topics = &mut absent.items;

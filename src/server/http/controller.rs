@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
 use super::json::{self, Window};
+use super::slots::Slot;
 use crate::controller::{BrokerId, GroupReport, Health};
 use crate::server::health::controller::{GroupHealth, Summary};
 use crate::server::shared::SharedRef;
@@ -80,7 +81,7 @@ pub(super) async fn groups(
     let Some(controller) = shared.controller.as_ref().map(Arc::clone) else {
         return no_controller();
     };
-    json::in_pieces(async move |pieces| {
+    json::in_pieces(Slot::of(&shared), async move |pieces| {
         let report = controller.report.load_full();
         let window = Window::new(query.search, query.offset, query.limit);
         let is_found = |group: &&GroupReport| {

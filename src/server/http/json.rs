@@ -9,10 +9,11 @@ use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::evict::evictable;
+use super::slots::Slot;
 use crate::route::JsonFormat;
 use crate::route::read::overview::Broker;
 use crate::route::read::route::{RouteQuery, write_entries};
@@ -24,8 +25,6 @@ use crate::wire::pace::Pace;
 
 /// Size after which a part of the page is sent.
 const PIECE_BYTES: usize = 32 * 1024;
-/// Limits the pages that are written at once, because each holds a sorted list of all rows.
-static SLOTS: Semaphore = Semaphore::const_new(8);
 /// Number of rows if the request does not set `limit`.
 pub(super) const ROWS: usize = 100;
 
@@ -115,8 +114,8 @@ struct SettingRow<'a> {
 }
 
 /// Clusters, by name.
-pub(super) fn clusters(snapshot: Arc<Snapshot>) -> Response {
-    in_pieces(async move |pieces| {
+pub(super) fn clusters(slot: Slot, snapshot: Arc<Snapshot>) -> Response {
+    in_pieces(slot, async move |pieces| {
         let sizes = snapshot.cluster_sizes(&Pace::default()).await;
         let rows = sizes.into_iter().map(|(cluster, size)| ClusterRow {
             cluster,
@@ -174,8 +173,8 @@ pub(super) fn route(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -> Opt
 }
 
 /// The key-value tables, by namespace and key.
-pub(super) fn kv(snapshot: Arc<Snapshot>, window: Window) -> Response {
-    in_pieces(async move |pieces| {
+pub(super) fn kv(slot: Slot, snapshot: Arc<Snapshot>, window: Window) -> Response {
+    in_pieces(slot, async move |pieces| {
         let entries = snapshot.kv.entries();
         let row = |(namespace, key, value)| KvRow {
             namespace,
@@ -217,7 +216,7 @@ pub(super) fn json(value: &impl Serialize) -> Response {
 }
 
 /// Sends a page while it is being written.
-pub(super) fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static) -> Response {
+pub(super) fn in_pieces(slot: Slot, write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static) -> Response {
     let (sender, mut receiver) = mpsc::channel(1);
     let mut pieces = Pieces {
         buffer: Vec::new(),
@@ -226,7 +225,7 @@ pub(super) fn in_pieces(write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'st
     };
     let mut task = JoinSet::new();
     task.spawn_local(evictable(async move {
-        let _slot = SLOTS.acquire().await;
+        let _slot = slot.wait().await;
         // `None` means that the reader has closed the connection.
         write(&mut pieces).await?;
         pieces.send().await

@@ -9,6 +9,7 @@ mod json;
 mod metrics;
 mod router;
 pub(super) mod server;
+mod slots;
 mod status;
 mod topics;
 mod why;

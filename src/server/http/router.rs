@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use super::evict::evictable;
 use super::history::{History, lock};
 use super::json::{self, Window};
+use super::slots::Slot;
 use super::{brokers, clients, controller, metrics, status, topics, why};
 use crate::route::snapshot::Snapshot;
 use crate::server::health::readiness;
@@ -166,7 +167,7 @@ async fn show_status(
 }
 
 async fn clusters(State(shared): Server) -> Response {
-    json::clusters(snapshot(&shared))
+    json::clusters(Slot::of(&shared), snapshot(&shared))
 }
 
 async fn list_brokers(
@@ -178,10 +179,11 @@ async fn list_brokers(
 }
 
 async fn list_topics(
+    State(shared): Server,
     Extension(recorder): Recorded,
     Query(query): Query<topics::Query>,
 ) -> Response {
-    topics::list(recorder.present(), query)
+    topics::list(Slot::of(&shared), recorder.present(), query)
 }
 
 async fn explain(
@@ -195,7 +197,7 @@ async fn explain(
         let remark = format!("topic must be a name of 1 to {limit} bytes\n");
         return (StatusCode::BAD_REQUEST, remark).into_response();
     }
-    json::in_pieces(async move |pieces| {
+    json::in_pieces(Slot::of(&shared), async move |pieces| {
         let (present, events) = (recorder.present(), lock(&history).events());
         let not_ready = readiness::not_ready(&shared);
         let census = shared.census();
@@ -225,7 +227,7 @@ async fn route(State(shared): Server, Query(query): Query<RouteQuery>) -> Respon
 }
 
 async fn kv(State(shared): Server, Query(window): Query<Window>) -> Response {
-    json::kv(snapshot(&shared), window)
+    json::kv(Slot::of(&shared), snapshot(&shared), window)
 }
 
 async fn settings(State(shared): Server) -> Response {

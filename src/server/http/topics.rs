@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{Window, in_pieces};
+use super::slots::Slot;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::server::health::absent::topics::AbsentTopic;
@@ -97,9 +98,9 @@ impl<'a> Absence<'a> {
     }
 }
 
-pub(super) fn list(present: Present, query: Query) -> Response {
+pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
-    in_pieces(async move |pieces| {
+    in_pieces(slot, async move |pieces| {
         let (snapshot, pace) = (&*present.snapshot, Pace::default());
         let mut routed = snapshot.sorted_topic_ids(&pace).await;
         routed.retain(|(name, _)| window.finds(&[name]));
