@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
@@ -11,9 +12,11 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::evict::evictable;
 use super::slots::Slot;
+use crate::load::tuning::HOARDING_MS;
 use crate::route::JsonFormat;
 use crate::route::read::overview::Broker;
 use crate::route::read::route::{RouteQuery, write_entries};
@@ -216,17 +219,21 @@ pub(super) fn json(value: &impl Serialize) -> Response {
 }
 
 /// Sends a page while it is being written.
-pub(super) fn in_pieces(slot: Slot, write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static) -> Response {
+pub(super) fn in_pieces(
+    slot: Slot,
+    write: impl AsyncFnOnce(&mut Pieces) -> Option<()> + 'static,
+) -> Response {
     let (sender, mut receiver) = mpsc::channel(1);
     let mut pieces = Pieces {
         buffer: Vec::new(),
         counts: String::new(),
         sender,
+        slot,
     };
     let mut task = JoinSet::new();
     task.spawn_local(evictable(async move {
-        let _slot = slot.wait().await;
-        // `None` means that the reader has closed the connection.
+        pieces.slot.acquire().await;
+        // `None` means that the reader has closed the connection, or has given way.
         write(&mut pieces).await?;
         pieces.send().await
     }));
@@ -251,6 +258,7 @@ pub(super) struct Pieces {
     /// The field from [`Self::add_counts`].
     counts: String,
     sender: mpsc::Sender<Bytes>,
+    slot: Slot,
 }
 
 impl Pieces {
@@ -336,7 +344,19 @@ impl Pieces {
     }
 
     async fn send(&mut self) -> Option<()> {
-        let piece = std::mem::take(&mut self.buffer);
-        self.sender.send(piece.into()).await.ok()
+        self.slot.end_sorting();
+        let patience = Duration::from_millis(HOARDING_MS);
+        loop {
+            if let Ok(room) = timeout(patience, self.sender.reserve()).await {
+                room.ok()?.send(std::mem::take(&mut self.buffer).into());
+                return Some(());
+            }
+            if !self.slot.has_room_for_page() {
+                tracing::warn!(
+                    "dropped an HTTP response, because its peer does not read and the memory is short"
+                );
+                return None;
+            }
+        }
     }
 }

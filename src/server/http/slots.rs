@@ -3,35 +3,56 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
+use crate::server::health::memory;
 use crate::server::shared::SharedRef;
 
 const MOST_PAGES: usize = 8;
 /// Pause between two checks whether the memory has room for a page.
 const RETRY: Duration = Duration::from_millis(50);
 
-static SLOTS: Semaphore = Semaphore::const_new(MOST_PAGES);
+static PAGES: Semaphore = Semaphore::const_new(MOST_PAGES);
+/// Under a memory limit, one page at a time makes its list, so that the next one can measure what is left.
+static SORTING: Mutex<()> = Mutex::const_new(());
 
-/// The request of a page to be written.
-pub(super) struct Slot(SharedRef);
+/// The place of one page among those that are being written.
+pub(super) struct Slot {
+    shared: SharedRef,
+    page: Option<SemaphorePermit<'static>>,
+    sorting: Option<MutexGuard<'static, ()>>,
+}
 
 impl Slot {
     pub(super) fn of(shared: &SharedRef) -> Self {
-        Self(Arc::clone(shared))
+        Self {
+            shared: Arc::clone(shared),
+            page: None,
+            sorting: None,
+        }
     }
 
-    /// One page is always written, so that an operator can look into a server whose memory is full.
-    pub(super) async fn wait(self) -> Option<SemaphorePermit<'static>> {
-        loop {
-            // The other pages may not have taken their memory yet. Sorting needs a list twice.
-            let others = MOST_PAGES - SLOTS.available_permits();
-            let bytes = (others + 1) * 2 * self.0.published.load().size.list_bytes();
-            if others == 0 || self.0.load.has_room_for_pages(bytes) {
-                return SLOTS.acquire().await.ok();
+    /// Waits until the page may begin. One page always may, so that an operator can look into a server
+    /// whose memory is full.
+    pub(super) async fn acquire(&mut self) {
+        if self.shared.load.limit_bytes().is_some() {
+            self.sorting = Some(SORTING.lock().await);
+            while PAGES.available_permits() < MOST_PAGES && !self.has_room_for_page() {
+                sleep(RETRY).await;
             }
-            sleep(RETRY).await;
         }
+        self.page = PAGES.acquire().await.ok();
+    }
+
+    pub(super) fn end_sorting(&mut self) {
+        self.sorting = None;
+    }
+
+    pub(super) fn has_room_for_page(&self) -> bool {
+        memory::measure(&self.shared);
+        // Sorting needs a list twice.
+        let bytes = 2 * self.shared.published.load().size.list_bytes();
+        self.shared.load.has_room_for_page(bytes)
     }
 }
