@@ -171,7 +171,9 @@ impl Load {
     }
 
     pub(crate) fn note_tables(&self, estimated_bytes: usize) {
-        self.gauge.tables_bytes.store(estimated_bytes, Relaxed);
+        let before = self.gauge.tables_bytes.swap(estimated_bytes, Relaxed);
+        let grown_bytes = estimated_bytes.saturating_sub(before) / 2;
+        self.gauge.unseen_bytes.fetch_add(grown_bytes, Relaxed);
     }
 
     #[inline]
@@ -258,8 +260,13 @@ impl Load {
         in_buffers.min(self.room_in_limit(need))
     }
 
-    /// Whether the limit allows HTTP pages that keep so much. Only the samples count them.
-    pub(crate) fn has_room_for_pages(&self, bytes: usize) -> bool {
+    /// How much more may be used before anything gives way.
+    pub(crate) fn room_below_half(&self) -> usize {
+        self.room_in_limit(Need::ReadAhead)
+    }
+
+    /// Whether the limit allows an HTTP page that keeps so much. Only the measurements count it.
+    pub(crate) fn has_room_for_page(&self, bytes: usize) -> bool {
         bytes <= self.room_in_limit(Need::OwnResponse)
     }
 
@@ -375,8 +382,8 @@ impl Load {
     /// Whether other peers suffer from the memory in use.
     pub(super) fn is_contended(&self, now_ms: u64) -> bool {
         let was_wanted = now_ms <= self.gauge.wanted_ms.load(Relaxed) + TURN_PATIENCE_MS;
-        let is_filling = self.buffered_bytes() > self.buffers_total_bytes() / 4
-            || self.room_in_limit(Need::ReadAhead) == 0;
+        let is_filling =
+            self.buffered_bytes() > self.buffers_total_bytes() / 4 || self.room_below_half() == 0;
         self.pressure() == Pressure::OnResponses || was_wanted && is_filling
     }
 }

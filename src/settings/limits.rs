@@ -168,7 +168,7 @@ impl Limits {
 /// The share of a memory limit that the tables get (`route::memory` says what counts).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableMemory {
-    /// While the server runs. Requests that need more are refused.
+    /// While the server runs, however full the memory is.
     pub(crate) serving_bytes: usize,
     /// While tables are restored. No request is in memory then, so a file that was saved under
     /// other limits may use the budgets too.

@@ -25,6 +25,12 @@ impl Footprint {
         Self(file_bytes.saturating_mul(2))
     }
 
+    /// The largest estimate of tables that `room_bytes` can restore. Nothing counts for more than six fifths of
+    /// its [estimate](memory) here.
+    pub(in crate::route) fn restorable_estimate(room_bytes: usize) -> usize {
+        room_bytes / 6 * 5
+    }
+
     pub(super) fn add_shapes(&mut self, count: usize) {
         self.0 += count * memory::SHAPE_BYTES;
     }

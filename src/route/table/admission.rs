@@ -12,6 +12,7 @@ use super::{STEP_UNITS, Table};
 use crate::route::Name;
 use crate::route::command::{Outcome, Registration};
 use crate::route::kv::TOTAL_TOO_LARGE;
+use crate::route::recovery::footprint::Footprint;
 use crate::route::snapshot::group::{Member, filter_bytes};
 use crate::route::snapshot::memory::{self, Size};
 use crate::route::snapshot::{LiveEntry, Snapshot};
@@ -36,9 +37,30 @@ impl Table {
     /// Limits the memory of the tables. With `None`, only their numbers are limited.
     pub(crate) fn limit_memory(&mut self, memory: Option<TableMemory>) {
         let serving_bytes = memory.map(|memory| memory.serving_bytes);
-        self.dirty |= replace(&mut self.next.size.limit_bytes, serving_bytes) != serving_bytes;
+        self.assured_bytes = serving_bytes;
         self.recovery
             .limit_memory(memory.map(|memory| memory.restoring_bytes));
+        self.set_memory_limit(serving_bytes);
+    }
+
+    /// Lets the tables outgrow their share by `free_bytes`, as far as a restart could restore them. They may
+    /// always return to the largest size that they have had, so that a broker can leave and come back.
+    pub(crate) fn follow_free_memory(&mut self, free_bytes: usize) {
+        let Some((assured, limit)) = self.assured_bytes.zip(self.next.size.limit_bytes) else {
+            return;
+        };
+        let most = Footprint::restorable_estimate(self.restoring_bytes());
+        let assured = assured.max(self.next.size.bytes.min(most));
+        self.assured_bytes = Some(assured);
+        let wanted = assured.max((self.next.size.bytes + free_bytes).min(most));
+        // A new limit costs a snapshot, so it does not follow each small change.
+        if limit < assured || limit.abs_diff(wanted) > assured / 64 {
+            self.set_memory_limit(Some(wanted));
+        }
+    }
+
+    fn set_memory_limit(&mut self, bytes: Option<usize>) {
+        self.dirty |= replace(&mut self.next.size.limit_bytes, bytes) != bytes;
         self.settle();
     }
 

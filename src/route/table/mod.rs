@@ -61,6 +61,8 @@ pub struct Table {
     /// Whether `next` differs from the published snapshot.
     dirty: bool,
     pub(super) limits: Limits,
+    /// Under a memory limit, the size that the tables may have whatever else is in use.
+    assured_bytes: Option<usize>,
     /// Memory that old snapshots keep.
     old_snapshots_bytes: usize,
     /// Memory that the names of filter servers take.
@@ -95,6 +97,7 @@ impl Table {
             overlay,
             limits: limits.clone(),
             dirty: false,
+            assured_bytes: None,
             old_snapshots_bytes: 0,
             filter_bytes: 0,
             epoch: 0,

@@ -212,6 +212,11 @@ impl Writer {
         self.table.limit_memory(memory);
     }
 
+    /// See [`Table::follow_free_memory`].
+    pub(crate) fn follow_free_memory(&mut self, free_bytes: usize) {
+        self.table.follow_free_memory(free_bytes);
+    }
+
     /// See [`Table::count_old_snapshots`].
     pub(crate) fn count_old_snapshots(&mut self, old: &[Arc<Snapshot>]) -> usize {
         self.table.count_old_snapshots(old.iter().map(|old| &**old))

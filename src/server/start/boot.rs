@@ -112,8 +112,8 @@ fn check(options: &Cli) -> i32 {
                 plan.warnings.extend(events::check(&plan.settings.log));
                 plan.warnings.extend(plan.limit_bytes.map(|bytes| {
                     format!(
-                        "the memory limit of {} MiB allows {} MiB of tables; other requests give way only \
-                         when more than half of it is in use",
+                        "the memory limit of {} MiB allows {} MiB of tables in any case; requests give way \
+                         only when more than half of it is in use",
                         bytes >> 20,
                         TableMemory::within(bytes).serving_bytes >> 20,
                     )

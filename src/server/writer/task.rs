@@ -124,8 +124,9 @@ impl WriterTask {
         if replace(followed_bytes, limit_bytes) != limit_bytes {
             self.writer
                 .limit_memory(limit_bytes.map(TableMemory::within));
-            self.act().await;
         }
+        (self.writer).follow_free_memory(self.shared.load.room_below_half());
+        self.act().await;
     }
 
     /// Compares the tables with the report of the embedded controller, once for each report.

@@ -1,4 +1,4 @@
-//! What follows from a memory limit in advance: the size of the tables, the number of cores, and the shares
+//! What follows from a memory limit in advance: the share of the tables, the number of cores, and the shares
 //! of the controller's port. Everything else goes by the memory that is in use (`load`).
 
 use super::{KIB, MIB, TableMemory};
@@ -28,7 +28,7 @@ pub(crate) fn affordable_cores(limit_bytes: Option<usize>) -> usize {
 }
 
 impl TableMemory {
-    /// The tables and the program together get half of the limit. Saved tables must fit again, so this does
+    /// The tables and the program together get at least half of the limit. Saved tables must fit again, so this does
     /// not depend on any setting.
     pub(crate) fn within(limit_bytes: usize) -> Self {
         let without = |bytes: usize| bytes.min(limit_bytes / 8);

@@ -5,7 +5,7 @@ use ahash::RandomState;
 use super::*;
 use crate::route::Now;
 use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Outcome, Refusal};
-use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
+use crate::route::recovery::footprint::TOO_LARGE;
 use crate::route::recovery::saved::Saved;
 
 use crate::wire::pace::run_to_end;
@@ -110,6 +110,48 @@ fn full_tables_refuse_only_growth() {
         apply(&mut table, broker, Command::Gone);
     }
     assert_eq!(table.next.size.bytes, 0);
+}
+
+#[test]
+fn tables_grow_into_free_memory_and_keep_that_size() {
+    let share = full_table().next.size.bytes;
+    let mut table = table(share, 10 * share);
+    let mut register_with = |free_bytes, broker| {
+        table.follow_free_memory(free_bytes);
+        register(&mut table, broker)
+    };
+    assert!((0..10).all(|broker| register_with(0, broker)));
+    assert!(!register_with(0, 10));
+    assert!((10..20).all(|broker| register_with(share, broker)));
+    assert!(!register_with(0, 20));
+    apply(&mut table, 19, Command::Gone);
+    table.follow_free_memory(0);
+    assert!(register(&mut table, 19) && !register(&mut table, 20));
+}
+
+#[test]
+fn tables_grow_only_as_far_as_a_restart_can_restore_them() {
+    let (share, now) = (full_table().next.size.bytes, Now::default());
+    // Entries of common topics have the largest footprint for their estimate.
+    let with_common_topics = |broker| {
+        let mut registration = registration(broker);
+        let topic = |n| TopicConfig {
+            key: None,
+            name: format!("{n}"),
+            shape: QUEUES,
+        };
+        registration.body.topics = (0..2000).map(topic).collect();
+        registration
+    };
+    let mut grown = table(share, 50 * share);
+    let is_accepted = |broker: &u64| {
+        grown.follow_free_memory(100 * share);
+        has_room(&mut grown, *broker, with_common_topics(*broker))
+    };
+    assert!((20..200).contains(&(0..200).take_while(is_accepted).count()));
+    let snapshot = grown.snapshot();
+    let saved = Saved::of(&snapshot, now);
+    assert_eq!(table(share, 50 * share).restore(&saved, now), Ok(()));
 }
 
 /// `broker-1` at another address.
