@@ -23,16 +23,19 @@ impl Connection {
         Some(head.total_bytes)
     }
 
-    /// Responds with code 2 and `remark` to the arriving frame, and discards its rest. Does nothing while
-    /// its header is incomplete.
-    pub fn refuse_frame(&mut self, remark: &str, env: &Env<'_>) {
-        if let Some(large) = &mut self.large
-            && let Ok(Some(head)) = cut_head(large.start(), &env.limits.frame)
-        {
-            let next = self.session.refuse(&head, remark, env, &mut self.responses);
-            large.refuse();
-            self.follow(next, Default::default());
-        }
+    /// Responds with code 2 and `remark` to the arriving frame, and discards its rest. Returns false, and does
+    /// nothing, while its header is incomplete.
+    pub fn refuse_frame(&mut self, remark: &str, env: &Env<'_>) -> bool {
+        let Some(large) = &mut self.large else {
+            return false;
+        };
+        let Ok(Some(head)) = cut_head(large.start(), &env.limits.frame) else {
+            return false;
+        };
+        let next = self.session.refuse(&head, remark, env, &mut self.responses);
+        large.refuse();
+        self.follow(next, Default::default());
+        true
     }
 
     /// Responds with code 2 in place of [`Connection::job_done`].

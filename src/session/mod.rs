@@ -48,7 +48,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::route::Now;
-use crate::route::command::{Accepted, Change, Command, Envelope, Origin, Outcome, Refusal};
+use crate::route::command::{
+    Accepted, Change, Command, Envelope, Identity, Origin, Outcome, Refusal,
+};
 use crate::route::snapshot::Snapshot;
 use crate::settings::limits::Limits;
 use crate::wire::codes::{remark, response};
@@ -95,6 +97,13 @@ pub struct Env<'a> {
 }
 
 impl Env<'_> {
+    /// Takes a registration that the server had no room for as a heartbeat, so that its broker keeps its routes.
+    pub(crate) fn keep_alive(&self, broker: &Identity) {
+        if let Some(entry) = self.snapshot.live(&broker.cluster, &broker.broker_addr) {
+            entry.live.touch(self.now.mono_ms);
+        }
+    }
+
     #[inline]
     fn room_bytes(&self) -> Option<usize> {
         self.tally?.room_bytes.get()
@@ -191,6 +200,7 @@ pub enum FrameStart<'a> {
 }
 
 impl<'a> FrameStart<'a> {
+    #[inline]
     pub fn of(input: &'a [u8], limits: &Limits) -> Result<Self, FrameError> {
         if let Some(frame) = frame::cut(input, &limits.frame)?
             && frame.total_bytes <= limits.large_frame_bytes

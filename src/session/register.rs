@@ -115,11 +115,8 @@ impl Session {
             Err(remark) => {
                 let identity = &job.registration.identity;
                 self.clear_digest(&identity.cluster, &identity.broker_addr);
-                // A broker that has outgrown a limit keeps the routes that it has.
-                if remark.starts_with(OVER_LIMIT_PREFIX)
-                    && let Some(entry) = env.snapshot.live(&identity.cluster, &identity.broker_addr)
-                {
-                    entry.live.touch(env.now.mono_ms);
+                if remark.starts_with(OVER_LIMIT_PREFIX) {
+                    env.keep_alive(identity);
                 }
                 env.count_registration(RegistrationResult::Malformed);
                 let reply = job.reply(env);

@@ -14,7 +14,7 @@ use super::link::{Link, Mail};
 use super::tuning::{SOCKET_CHECK_MS, SWEEP_MS};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::load::tuning::IDLE_MS;
-use crate::load::{Admission, Class, Order, Pressure, Reservation};
+use crate::load::{Order, Pressure, Reservation};
 use crate::route::Now;
 use crate::route::command::{Command, Envelope, Origin};
 use crate::rt::{self, Queue, Stream};
@@ -386,14 +386,6 @@ impl Task {
         {
             self.perform(Some(action));
         }
-        let (core, now_ms) = (&self.core, self.now.mono_ms);
-        let wanted = Admission::wanted_turn(&self.connection, now_ms);
-        if wanted.is_some_and(|wanted| wanted.class == Class::BrokerList)
-            && self.link.turn_ticket.get().is_none()
-            && (core.admission).refuses_early(core.jobs.broker_lists.len(), now_ms)
-        {
-            self.take_turn(None);
-        }
     }
 
     fn handle_mail(&mut self, mail: Mail) {
@@ -417,9 +409,10 @@ impl Task {
             Mail::Stop => self.connection.stop(),
             Mail::Order(Order::Grant(bytes)) => self.grant(bytes),
             Mail::Order(Order::RefuseFrame) => {
-                self.core.shared.counters.refused.add("memory");
                 let remark = self.core.shared.load.refusal();
-                self.call(|connection, env| connection.refuse_frame(&remark, env));
+                if self.call(|connection, env| connection.refuse_frame(&remark, env)) {
+                    self.core.shared.counters.refused.add("memory");
+                }
             }
             Mail::Order(Order::Close(reason)) => self.connection.close(reason),
         }
@@ -467,11 +460,8 @@ impl Task {
     fn refuse_command(&mut self, envelope: &Envelope) {
         self.core.shared.counters.refused.add("change");
         self.call(|connection, env| {
-            if let Command::Register(registration) = &envelope.command
-                && let broker = &registration.identity
-                && let Some(entry) = env.snapshot.live(&broker.cluster, &broker.broker_addr)
-            {
-                entry.live.touch(env.now.mono_ms);
+            if let Command::Register(registration) = &envelope.command {
+                env.keep_alive(&registration.identity);
             }
             connection.command_refused(envelope.origin, env);
         });

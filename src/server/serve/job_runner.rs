@@ -26,28 +26,33 @@ impl Core {
                 connection.send(Mail::JobDone(done, None));
                 continue;
             };
-            let permit = self.wait_for_permit(bytes).await;
+            let Some(permit) = self.wait_for_permit(connection.id, bytes).await else {
+                continue;
+            };
             let (done, memory) = in_slices(permit.run(job, keys, wall_ms, &pace)).await;
             connection.send(Mail::JobDone(done, Some(memory)));
         }
     }
 
-    async fn wait_for_permit(&self, bytes: usize) -> ParserPermit {
-        let (inbox, waiting) = (
-            &self.shared.writer_inbox,
-            self.waiting_since_ms(Wait::Parser),
-        );
+    /// Returns `None` if the connection ends meanwhile. Nothing counts its frame then, so the job must go.
+    async fn wait_for_permit(&self, conn: u64, bytes: usize) -> Option<ParserPermit> {
+        let inbox = &self.shared.writer_inbox;
+        let waiting = self.waiting_since_ms(Wait::Parser);
         waiting.set(Some(self.shared.clock.mono_ms()));
-        loop {
+        let permit = loop {
+            if !self.links.borrow().contains_key(&conn) {
+                break None;
+            }
             // The other half of the queue remains for other changes, and for the ends of connections.
             if 2 * inbox.waiting_commands() < inbox.command_capacity()
                 && let Some(permit) = self.shared.load.permit_parser(bytes)
             {
-                waiting.set(None);
-                return permit;
+                break Some(permit);
             }
             rt::sleep(RETRY).await;
-        }
+        };
+        waiting.set(None);
+        permit
     }
 
     /// Builds the bodies of wide routes. No request waits for that, and each takes as long as one read
