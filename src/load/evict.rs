@@ -4,7 +4,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 
-use super::tuning::{CONNECTIONS_PER_CHOSEN, IDLE_MS, TURNS_PER_ROUND};
+use super::tuning::{CONNECTIONS_PER_CHOSEN, IDLE_MS, NEWEST_CONNECTIONS};
 use super::{Meter, Meters};
 
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Evictions {
 
 impl Evictions {
     pub(super) fn note_opened(&mut self, id: u64) {
-        if self.newest.len() == TURNS_PER_ROUND {
+        if self.newest.len() == NEWEST_CONNECTIONS {
             self.newest.pop_front();
         }
         self.newest.push_back(id);

@@ -81,10 +81,6 @@ pub(super) struct Gate {
     refused_ms: Cell<Option<u64>>,
     /// The last resource other than the CPU for which the queue has waited, and when.
     blocked: Cell<Option<(Resource, u64)>>,
-    /// The index of the period with the last turn. A period lasts [`SHEDDING_PATIENCE_MS`].
-    period: Cell<u64>,
-    /// The number of turns in that period, and in the one before.
-    turns: Cell<[usize; 2]>,
     /// How often the gate has given way to other work since the last turn.
     busy_checks: Cell<usize>,
     /// Whether the list at the front has waited for a pause of all cores.
@@ -114,22 +110,6 @@ impl Gate {
             _ => Resource::Cpu,
         }
     }
-
-    fn note_turn(&self, now_ms: u64) {
-        let [current, previous] = self.recent_turns(now_ms);
-        self.turns.set([current + 1, previous]);
-        self.period.set(now_ms / SHEDDING_PATIENCE_MS);
-        self.busy_checks.set(0);
-        self.has_paused.set(false);
-    }
-
-    fn recent_turns(&self, now_ms: u64) -> [usize; 2] {
-        match (now_ms / SHEDDING_PATIENCE_MS).saturating_sub(self.period.get()) {
-            0 => self.turns.get(),
-            1 => [0, self.turns.get()[0]],
-            _ => [0, 0],
-        }
-    }
 }
 
 impl Admission {
@@ -146,14 +126,12 @@ impl Admission {
             return Decision::Refuse;
         }
         let is_round = wanted.class == Class::BrokerList && self.is_round_due(rivals, now_us);
-        let is_shedding = gate.is_shedding(now_ms);
         let paused_ms = load.overload.turns_paused_ms(now_ms);
         // A lone request pauses only once. Otherwise a busy host would get it refused.
-        if paused_ms > 0 && (!gate.has_paused.replace(true) || is_shedding) {
+        if paused_ms > 0 && (!gate.has_paused.replace(true) || gate.is_shedding(now_ms)) {
             return Decision::Sleep(paused_ms);
         }
-        let most_checks = CHECKS_PER_TURN.pow(1 + u32::from(is_shedding));
-        if rivals.are_waiting() && gate.busy_checks.get() < most_checks && !is_round {
+        if rivals.are_waiting() && gate.busy_checks.get() < CHECKS_PER_TURN && !is_round {
             gate.busy_checks.update(|checks| checks + 1);
             return match rivals.has_handshakes {
                 // Reads wait behind handshakes, whose thread runs only while the core sleeps.
@@ -169,7 +147,8 @@ impl Admission {
             gate.blocked.set(Some((Resource::Memory, now_ms)));
             return Decision::AwaitMemory;
         };
-        gate.note_turn(now_ms);
+        gate.busy_checks.set(0);
+        gate.has_paused.set(false);
         Decision::Grant(memory)
     }
 
@@ -182,19 +161,6 @@ impl Admission {
                 Decision::Refuse
             }
         }
-    }
-
-    /// Whether a broker list behind so many others is refused without a wait, because it would be late at
-    /// the recent rate of turns.
-    pub fn refuses_early(&self, queued: usize, now_ms: u64) -> bool {
-        let gate = &self.broker_lists;
-        let [current, previous] = gate.recent_turns(now_ms);
-        let is_vain = gate.is_shedding(now_ms) && queued >= CHECKS_PER_TURN + current.max(previous);
-        if is_vain {
-            let resource = gate.note_refusal(now_ms);
-            self.load.overload.note_shed(resource, now_ms);
-        }
-        is_vain
     }
 
     /// Whether broker lists go ahead of the waiting rivals now.

@@ -10,7 +10,6 @@ pub(super) const SHEDDING_PATIENCE_MS: u64 = 100;
 /// So many long responses are begun or refused between two checks of the sockets.
 pub(crate) const TURNS_PER_ROUND: usize = 16;
 /// A core that never runs out of more important work gives a turn after this many checks of its sockets.
-/// While refusals go on, it waits for the square of this number.
 pub(super) const CHECKS_PER_TURN: usize = 8;
 /// If a core waits this long for its CPU, all cores give no turn for twice as long.
 pub(super) const STARVED_MS: u64 = 15;
@@ -35,3 +34,5 @@ pub(super) const DISTANT_US: u64 = 5000;
 pub(crate) const IDLE_MS: u64 = 1000;
 /// A search for idle connections visits all of a core, so it picks several: one in this many.
 pub(super) const CONNECTIONS_PER_CHOSEN: usize = 64;
+/// If none is idle, one of so many new connections gives way.
+pub(super) const NEWEST_CONNECTIONS: usize = 16;

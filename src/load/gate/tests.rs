@@ -38,12 +38,12 @@ fn waits(rivals: Rivals, prepare: impl Fn(&Admission)) -> (String, [usize; 2]) {
 #[test]
 fn reads_and_handshakes_go_first_but_starve_no_list() {
     assert_eq!(waits(Rivals::default(), |_| ()), ("Grant".into(), [0, 0]));
-    assert_eq!(waits(TASKS, |_| ()), ("Yield".into(), [8, 64]));
+    assert_eq!(waits(TASKS, |_| ()), ("Yield".into(), [8, 8]));
     let handshakes = Rivals {
         has_handshakes: true,
         ..TASKS
     };
-    assert_eq!(waits(handshakes, |_| ()), ("Sleep(1)".into(), [8, 64]));
+    assert_eq!(waits(handshakes, |_| ()), ("Sleep(1)".into(), [8, 8]));
 }
 
 #[test]
@@ -88,14 +88,4 @@ fn a_refusal_names_what_the_list_has_waited_for() {
     assert_eq!([decide(999), decide(1000)], ["Sleep(1)", "Refuse"]);
     assert_eq!(core.load.overload.last_short_ms(Resource::Network), 1000);
     assert_eq!(poll(&core, Class::Route, 0, TASKS, 1000), "Grant");
-}
-
-#[test]
-fn a_standing_queue_takes_only_as_many_as_have_had_turns() {
-    let core = core();
-    assert!(!core.refuses_early(5000, 1000));
-    core.broker_lists.note_refusal(1000);
-    (1000..1030).for_each(|ms| core.broker_lists.note_turn(ms));
-    let room = |ms| (0..).position(|queued| core.refuses_early(queued, ms));
-    assert_eq!([room(1150), room(1250)], [Some(8 + 30), Some(8)]);
 }

@@ -9,7 +9,6 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-use super::tuning::{CLOSES_PER_SLICE, WAITING_CLOSES};
 use crate::rt;
 
 #[derive(Default)]
@@ -23,7 +22,7 @@ impl Closing {
     /// Whether another socket may wait to be closed. A waiting socket still counts as a connection, so
     /// the core must have a spare one for each peer that may reconnect.
     pub(super) fn has_room(&self, spare_connections: usize) -> bool {
-        self.owners.borrow().len() < WAITING_CLOSES.min(spare_connections)
+        self.owners.borrow().len() < spare_connections
     }
 
     pub(super) fn push(&self, owner: Box<dyn Any>) {
@@ -33,18 +32,14 @@ impl Closing {
 
     pub(super) async fn run(&self) {
         loop {
-            poll_fn(|cx| {
-                if !self.owners.borrow().is_empty() {
-                    return Poll::Ready(());
+            let owner = poll_fn(|cx| match self.owners.borrow_mut().pop_front() {
+                Some(owner) => Poll::Ready(owner),
+                None => {
+                    self.closer.set(Some(cx.waker().clone()));
+                    Poll::Pending
                 }
-                self.closer.set(Some(cx.waker().clone()));
-                Poll::Pending
-            })
-            .await;
-            for _ in 0..CLOSES_PER_SLICE {
-                let owner = self.owners.borrow_mut().pop_front();
-                drop(owner);
-            }
+            });
+            drop(owner.await);
             rt::yield_to_io().await;
         }
     }
@@ -55,12 +50,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_wait_only_while_they_are_few_and_their_peers_can_return() {
+    fn sockets_wait_only_while_their_peers_can_return() {
         let closing = Closing::default();
-        for waiting in 0..WAITING_CLOSES {
+        for waiting in 0..3 {
             assert!(closing.has_room(waiting + 1) && !closing.has_room(waiting));
             closing.push(Box::new(()));
         }
-        assert!(!closing.has_room(usize::MAX));
     }
 }

@@ -274,10 +274,7 @@ impl Core {
     }
 
     /// Wakes the connections whose deadline has passed.
-    pub(super) async fn wake_overdue(&self, now_ms: u64) {
-        let wake = || self.deadlines.wake_overdue(&self.links.borrow(), now_ms);
-        while !wake() {
-            rt::yield_to_io().await;
-        }
+    pub(super) fn wake_overdue(&self, now_ms: u64) {
+        self.deadlines.wake_overdue(&self.links.borrow(), now_ms);
     }
 }

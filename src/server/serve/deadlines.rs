@@ -9,7 +9,7 @@ use std::rc::Rc;
 use ahash::RandomState;
 
 use super::link::Link;
-use super::tuning::{SWEEP_MS, WAKES_PER_SLICE};
+use super::tuning::SWEEP_MS;
 
 /// Each entry is a time and the connection to check at that time. Of a connection's entries, only the
 /// one at [`Link::next_check_ms`] counts. The others are ignored, and removed when their time comes.
@@ -31,16 +31,9 @@ impl Deadlines {
         self.0.borrow_mut().push(Reverse((time_ms, link.id)));
     }
 
-    /// Wakes connections whose deadline has passed. Returns false if there are more.
-    pub(crate) fn wake_overdue(
-        &self,
-        links: &HashMap<u64, Rc<Link>, RandomState>,
-        now_ms: u64,
-    ) -> bool {
-        for _ in 0..WAKES_PER_SLICE {
-            let Some((time_ms, conn)) = self.next(now_ms) else {
-                return true;
-            };
+    /// Wakes connections whose deadline has passed.
+    pub(crate) fn wake_overdue(&self, links: &HashMap<u64, Rc<Link>, RandomState>, now_ms: u64) {
+        while let Some((time_ms, conn)) = self.next(now_ms) {
             let link = links.get(&conn);
             let Some(link) = link.filter(|link| link.next_check_ms.get() == time_ms) else {
                 continue;
@@ -53,7 +46,6 @@ impl Deadlines {
             }
             self.check_at(link, deadline_ms);
         }
-        false
     }
 
     fn next(&self, now_ms: u64) -> Option<(u64, u64)> {
@@ -87,7 +79,7 @@ mod tests {
                 deadlines.set(&link, now_ms + 10_000);
                 deadlines.set(&link, now_ms + 120_000);
             }
-            assert!(deadlines.wake_overdue(&links, now_ms));
+            deadlines.wake_overdue(&links, now_ms);
             most = most.max(deadlines.0.borrow().len());
         }
         assert!(most < 20, "{most} entries for one connection");
@@ -100,7 +92,7 @@ mod tests {
         deadlines.set(&link, 100_000);
         deadlines.set(&link, 5_000);
         assert_eq!(deadlines.next(4_999), None);
-        assert!(deadlines.wake_overdue(&links, 5_000));
+        deadlines.wake_overdue(&links, 5_000);
         // Until it reacts, it is woken at every sweep.
         assert_eq!(link.next_check_ms.get(), 5_000 + SWEEP_MS);
     }

@@ -12,9 +12,7 @@ use rustix::io::ioctl_fionread;
 use socket2::SockRef;
 
 use super::core::{Core, LimitedLine};
-use super::tuning::{
-    BALANCE_RATIO, BALANCE_SLACK, HEAVY_BYTES, HEAVY_WEIGHT, SOCKET_CHECK_MS, TURN_WEIGHT,
-};
+use super::tuning::{BALANCE_SLACK, HEAVY_BYTES, HEAVY_WEIGHT, SOCKET_CHECK_MS, TURN_WEIGHT};
 use crate::connection::EndReason;
 use crate::load::Pressure;
 use crate::load::overload::Resource;
@@ -136,8 +134,7 @@ impl Core {
         }
         let cores = &self.shared.cores;
         let own = self.own_shared().connections.load(Ordering::Relaxed);
-        let mean = total as f64 / cores.len() as f64;
-        let crowded = own as f64 > mean * BALANCE_RATIO + BALANCE_SLACK;
+        let crowded = own > total / cores.len() + BALANCE_SLACK;
         // While the process stops, another core may end at any moment: see `Shared::is_over`.
         if crowded && !self.shared.lifecycle.is_stopping() {
             let load = |line: &&CoreShared| line.connections.load(Ordering::Relaxed);

@@ -76,7 +76,7 @@ impl Core {
                 next_memory_return = now_ms + IDLE_SWEEP_MS;
                 rt::return_free_memory();
             }
-            self.sweep().await;
+            self.sweep();
             // A stall may also begin while this task runs.
             self.report_stall();
             let lifecycle = &self.shared.lifecycle;

@@ -23,28 +23,17 @@ pub(super) const SWEEP_MS: u64 = 250;
 /// Time between two sweeps of a core without connections. Also the longest time for which it keeps
 /// an old snapshot or free memory.
 pub(super) const IDLE_SWEEP_MS: u64 = 2000;
-/// Overdue connections that are woken without a pause.
-pub(super) const WAKES_PER_SLICE: usize = 256;
 
 // Accepting: `nameserver-restart`, `flapping`, `tests/server/bursts.rs`.
 
-/// A core passes a new connection to another core if it has more than `mean * BALANCE_RATIO +
-/// BALANCE_SLACK` connections.
-pub(super) const BALANCE_RATIO: f64 = 1.1;
-pub(super) const BALANCE_SLACK: f64 = 8.0;
+/// A core passes a new connection to another core if it has so many more than the mean.
+pub(super) const BALANCE_SLACK: usize = 8;
 /// A listener's turn ends when the weights of its new connections add up to this.
 pub(super) const TURN_WEIGHT: u32 = 32;
 /// The weight of a connection that brings [`HEAVY_BYTES`] or more. Any other weighs 1.
 pub(super) const HEAVY_WEIGHT: u32 = 8;
 /// More than a read has, and less than a broker's usual registration.
 pub(super) const HEAVY_BYTES: u64 = 1024;
-
-// Closing sockets: `zone-loss`, `tests/server/bursts.rs`.
-
-/// Limit of sockets that wait to be closed on one core. Further ones are closed at once.
-pub(super) const WAITING_CLOSES: usize = 2048;
-/// Sockets that are closed between two checks for requests.
-pub(super) const CLOSES_PER_SLICE: usize = 2;
 
 // TLS handshakes: `nameserver-restart --tls`, `tests/server/floods.rs`.
 

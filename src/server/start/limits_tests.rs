@@ -492,7 +492,7 @@ fn keep_busy(server: &Running, connect: impl Fn() -> Peer) -> Vec<Peer> {
 }
 
 /// Connections can last for weeks. When some of them end, cores may have very different numbers,
-/// and the kernel's hash never evens that out: see `BALANCE_RATIO`.
+/// and the kernel's hash never evens that out: see `BALANCE_SLACK`.
 #[test]
 fn connections_are_spread_over_cores() {
     const CORES: usize = 4;

@@ -14,7 +14,7 @@ use crate::server::serve::link::Mail;
 use crate::server::serve::tuning::SWEEP_MS;
 
 impl Core {
-    pub(super) async fn sweep(self: &Rc<Self>) {
+    pub(super) fn sweep(self: &Rc<Self>) {
         // Drops old snapshots, which an idle core or a waiting job would otherwise keep in memory.
         self.with_snapshot(|snapshot| self.jobs.bodies.renew(snapshot));
         let now = self.shared.clock.now();
@@ -34,7 +34,7 @@ impl Core {
             self.send(conn, Mail::Order(order));
         };
         (self.admission).sweep(&self.links.borrow(), is_on_time, now.mono_ms, &mut send);
-        self.wake_overdue(now.mono_ms).await;
+        self.wake_overdue(now.mono_ms);
     }
 
     /// Reports work that has waited too long. Returns whether the tasks of connections run in time.
