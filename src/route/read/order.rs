@@ -18,11 +18,13 @@ use crate::settings::keys::queue_order::QueueOrder;
 const MIN_BUCKETS: usize = 16;
 /// There is room for so many entries from the start. The room for a wider route is kept.
 const RESERVED_ENTRIES: usize = 256;
+const NO_ENTRY: QueueEntry = QueueEntry { group: 0, shape: 0 };
 
 /// The entries of one route.
 pub(super) struct Buckets {
     order: QueueOrder,
-    /// Each with the hash of its broker name.
+    len: usize,
+    /// Begins with the entries, each with the hash of its broker name.
     by_name: Vec<(QueueEntry, u32)>,
     /// Begins with the entries in the order of `bucket_count` buckets, unless that is 0.
     dealt: Vec<QueueEntry>,
@@ -37,8 +39,9 @@ impl Buckets {
     pub(super) fn new() -> Self {
         Self {
             order: QueueOrder::default(),
-            by_name: Vec::with_capacity(RESERVED_ENTRIES),
-            dealt: vec![QueueEntry { group: 0, shape: 0 }; RESERVED_ENTRIES],
+            len: 0,
+            by_name: vec![(NO_ENTRY, 0); RESERVED_ENTRIES],
+            dealt: vec![NO_ENTRY; RESERVED_ENTRIES],
             bucket_count: 0,
             sizes: vec![0; 2 * RESERVED_ENTRIES],
             next_indices: vec![0; 2 * RESERVED_ENTRIES],
@@ -47,45 +50,58 @@ impl Buckets {
 
     /// Takes the entries of another route, which are by ascending broker name.
     #[inline(never)]
-    pub(super) fn fill(&mut self, snapshot: &Snapshot, entries: impl Iterator<Item = QueueEntry>) {
+    pub(super) fn fill(
+        &mut self,
+        snapshot: &Snapshot,
+        entries: &(impl Iterator<Item = QueueEntry> + Clone),
+    ) {
         (self.order, self.bucket_count) = (snapshot.queue_order, 0);
-        let (name_of, by_name) = (snapshot.route_names.by_group(), &mut self.by_name);
-        by_name.clear();
-        entries.for_each(move |entry| by_name.push((entry, name_of(entry.group).hash)));
+        let name_of = snapshot.route_names.by_group();
+        let (room, mut places) = (self.by_name.len(), self.by_name.iter_mut());
+        let missing = (entries.clone()).fold(0, |missing, entry| match places.next() {
+            Some(place) => {
+                *place = (entry, name_of(entry.group).hash);
+                missing
+            }
+            None => missing + 1,
+        });
+        self.len = room - places.len() + missing;
+        if missing > 0 {
+            self.by_name
+                .resize(self.len.next_power_of_two(), (NO_ENTRY, 0));
+            self.fill(snapshot, entries);
+        }
     }
 
     /// Java's map doubles its table when it gets more than three quarters full.
     #[inline]
     pub(super) fn in_order_of_queues(&mut self) -> &[QueueEntry] {
-        self.in_table_of_at_least((4 * self.by_name.len()).div_ceil(3))
+        self.in_table_of_at_least((4 * self.len).div_ceil(3))
     }
 
     /// Java copies the names into a `HashSet`. Up to JDK 17, its table is twice as large as the map's if
     /// that is exactly three quarters full: with 12, 24 or 48 names, and so on.
     #[inline]
     pub(super) fn in_order_of_brokers(&mut self) -> &[QueueEntry] {
-        self.in_table_of_at_least(4 * self.by_name.len() / 3 + 1)
+        self.in_table_of_at_least(4 * self.len / 3 + 1)
     }
 
     #[inline]
     fn in_table_of_at_least(&mut self, buckets: usize) -> &[QueueEntry] {
         let bucket_count = match self.order {
-            QueueOrder::Java if self.by_name.len() > 1 => {
-                buckets.max(MIN_BUCKETS).next_power_of_two()
-            }
+            QueueOrder::Java if self.len > 1 => buckets.max(MIN_BUCKETS).next_power_of_two(),
             _ => 1,
         };
         if bucket_count != self.bucket_count {
             self.deal(bucket_count);
         }
-        &self.dealt[..self.by_name.len()]
+        &self.dealt[..self.len]
     }
 
     #[cold]
     fn grow(&mut self, bucket_count: usize) {
-        let entries = self.by_name.len().max(self.dealt.len());
-        self.dealt
-            .resize(entries, QueueEntry { group: 0, shape: 0 });
+        let entries = self.len.max(self.dealt.len());
+        self.dealt.resize(entries, NO_ENTRY);
         let buckets = bucket_count.max(self.sizes.len());
         self.sizes.resize(buckets, 0);
         self.next_indices.resize(buckets, 0);
@@ -93,13 +109,13 @@ impl Buckets {
 
     #[inline(never)]
     fn deal(&mut self, bucket_count: usize) {
-        if self.dealt.len() < self.by_name.len() || self.sizes.len() < bucket_count {
+        if self.dealt.len() < self.len || self.sizes.len() < bucket_count {
             self.grow(bucket_count);
         }
         self.bucket_count = bucket_count;
-        let mask = bucket_count - 1;
+        let (mask, by_name) = (bucket_count - 1, &self.by_name[..self.len]);
         let sizes = &mut self.sizes[..=mask];
-        for (_, hash) in &self.by_name {
+        for (_, hash) in by_name {
             sizes[*hash as usize & mask] += 1;
         }
         // In steps of a fixed length, which the compiler unrolls.
@@ -115,7 +131,7 @@ impl Buckets {
         }
         let next_indices = &mut self.next_indices[..=mask];
         let dealt = self.dealt.as_mut_slice();
-        for &(entry, hash) in &self.by_name {
+        for &(entry, hash) in by_name {
             let next_index = &mut next_indices[hash as usize & mask];
             dealt[mem::replace(next_index, *next_index + 1) as usize] = entry;
         }

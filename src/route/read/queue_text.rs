@@ -1,61 +1,81 @@
 //! Writes the usual elements of `queueDatas`. Their parts are so short that calls of `memcpy` and checks
-//! of a `Vec` would cost more than the copies. So the parts are copied as arrays into a block.
+//! of a `Vec` would cost more than the copies. So each part is copied with its padding, which the next overwrites.
 
 use crate::route::snapshot::route_names::{HEAD_BYTES, RouteNames};
 use crate::route::topics::entry::QueueEntry;
+use crate::wire::model::PERM_WRITE;
 
 /// The text of a shape is at least `FRONT_BYTES` long. A usual one is covered by these two parts.
 const FRONT_BYTES: usize = 64;
 const BACK_BYTES: usize = 16;
 const LINE_BYTES: usize = HEAD_BYTES + FRONT_BYTES + BACK_BYTES;
+/// The most entries that one call makes room for.
+const LINES: usize = 16;
+/// The place of the permission in the text of a shape. A usual one has one digit.
+const PERM_AT: usize = r#","perm":"#.len();
 
-pub(super) struct Block(Box<[u8; 16 * LINE_BYTES]>);
-
-impl Block {
-    pub(super) fn new() -> Self {
-        Self(Box::new([0; _]))
-    }
-
-    /// Appends the first entries to `out`, as long as they have the same shape, whose text is `tail`, and
-    /// are usual. Skips those that are not shown. Returns the other entries, which may be all.
-    #[inline(never)]
-    pub(super) fn write_run<'a>(
-        &mut self,
-        mut entries: &'a [QueueEntry],
-        tail: &[u8],
-        names: &RouteNames,
-        is_usual: impl Fn(QueueEntry) -> bool,
-        is_shown: impl Fn(QueueEntry) -> bool,
-        out: &mut Vec<u8>,
-    ) -> &'a [QueueEntry] {
-        let (Some(first), Some(&front), Some(&back), ..=BACK_BYTES) = (
-            entries.first(),
-            tail.first_chunk::<FRONT_BYTES>(),
-            tail.last_chunk::<BACK_BYTES>(),
-            tail.len().wrapping_sub(FRONT_BYTES),
-        ) else {
-            return entries;
-        };
-        let (block, name_of, shape) = (&mut *self.0, names.by_group(), first.shape);
-        let mut len = 0;
-        while let [entry, rest @ ..] = entries
-            && entry.shape == shape
-            && len <= block.len() - LINE_BYTES
-            && let Some((head, head_len)) = name_of(entry.group).padded_head()
-            && is_usual(*entry)
-        {
-            entries = rest;
-            if !is_shown(*entry) {
-                continue;
-            }
-            let line = &mut block[len..][..LINE_BYTES];
-            line[..HEAD_BYTES].copy_from_slice(head);
-            let after_head = &mut line[head_len..][..FRONT_BYTES + BACK_BYTES];
-            after_head[..FRONT_BYTES].copy_from_slice(&front);
-            after_head[tail.len() - BACK_BYTES..tail.len()].copy_from_slice(&back);
-            len += head_len + tail.len();
+/// Appends the first entries to `out`, as long as they have the same shape, whose text is `tail`, and are
+/// usual. Skips those that are not shown. Returns the other entries, which may be all.
+#[inline(never)]
+pub(super) fn write_run<'a>(
+    mut entries: &'a [QueueEntry],
+    tail: &[u8],
+    names: &RouteNames,
+    is_drained: impl Fn(QueueEntry) -> bool,
+    is_shown: impl Fn(QueueEntry) -> bool,
+    out: &mut Vec<u8>,
+) -> &'a [QueueEntry] {
+    let (Some(first), back_at @ ..=BACK_BYTES, Some(b',')) = (
+        entries.first(),
+        tail.len().wrapping_sub(FRONT_BYTES),
+        tail.get(PERM_AT + 1),
+    ) else {
+        return entries;
+    };
+    let back_at = back_at + FRONT_BYTES - BACK_BYTES;
+    let front = load::<{ FRONT_BYTES / 8 }>(tail);
+    let back = load::<{ BACK_BYTES / 8 }>(&tail[back_at..]);
+    let (start, lines) = (out.len(), entries.len().min(LINES));
+    out.resize(
+        start + (lines - 1) * (HEAD_BYTES + tail.len()) + LINE_BYTES,
+        0,
+    );
+    let (mut room, name_of, shape) = (&mut out[start..], names.by_group(), first.shape);
+    while let [entry, rest @ ..] = entries
+        && entry.shape == shape
+        && let Some(line) = room.first_chunk_mut::<LINE_BYTES>()
+        && let Some((head, head_len)) = name_of(entry.group).padded_head()
+    {
+        entries = rest;
+        if !is_shown(*entry) {
+            continue;
         }
-        out.extend_from_slice(&block[..len]);
-        entries
+        line[..HEAD_BYTES].copy_from_slice(head);
+        let after_head = &mut line[head_len..][..FRONT_BYTES + BACK_BYTES];
+        store(front, after_head);
+        store(back, &mut after_head[back_at..]);
+        if is_drained(*entry) {
+            // The lowest bits of a digit are its value.
+            after_head[PERM_AT] &= !(PERM_WRITE as u8);
+        }
+        room = &mut room[head_len + tail.len()..];
+    }
+    let unused = room.len();
+    out.truncate(out.len() - unused);
+    entries
+}
+
+/// As numbers, the bytes stay in registers during a loop. An array of bytes would be read again each time.
+#[inline]
+fn load<const WORDS: usize>(text: &[u8]) -> [u64; WORDS] {
+    let (words, _) = text.as_chunks();
+    std::array::from_fn(|index| u64::from_ne_bytes(words[index]))
+}
+
+#[inline]
+fn store<const WORDS: usize>(words: [u64; WORDS], text: &mut [u8]) {
+    let (places, _) = text[..8 * WORDS].as_chunks_mut();
+    for (place, word) in places.iter_mut().zip(words) {
+        *place = word.to_ne_bytes();
     }
 }

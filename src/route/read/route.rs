@@ -11,19 +11,19 @@ use std::collections::BTreeMap;
 
 use super::audience::{Audience, SYNC_BROKER_MEMBER_GROUP_PREFIX};
 use super::order::Buckets;
-use super::queue_text::Block;
+use super::queue_text::write_run;
 use crate::route::collections::index::Slots;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
-use crate::route::topics::entry::QueueEntry;
+use crate::route::topics::entry::{Mappings, QueueEntry};
 use crate::route::{JsonFormat, Name};
 use crate::wire::fastjson;
 use crate::wire::model::PERM_WRITE;
 
 thread_local! {
     /// Memory for joining a route, so that a read need not allocate.
-    static SCRATCH: RefCell<(Buckets, Block)> = RefCell::new((Buckets::new(), Block::new()));
+    static SCRATCH: RefCell<Buckets> = RefCell::new(Buckets::new());
 }
 
 /// How to write a route.
@@ -40,7 +40,7 @@ pub struct RouteQuery<'a> {
 pub(crate) fn write_entries(
     snapshot: &Snapshot,
     topic: &str,
-    entries: impl Iterator<Item = QueueEntry>,
+    entries: impl Iterator<Item = QueueEntry> + Clone,
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -53,7 +53,7 @@ pub(crate) fn write_entries_for(
     snapshot: &Snapshot,
     audience: &Audience<'_>,
     topic: &str,
-    entries: impl Iterator<Item = QueueEntry>,
+    entries: impl Iterator<Item = QueueEntry> + Clone,
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -69,8 +69,8 @@ pub(crate) fn write_entries_for(
         query,
         acting,
     };
-    SCRATCH.with_borrow_mut(|(buckets, block)| {
-        buckets.fill(snapshot, entries);
+    SCRATCH.with_borrow_mut(|buckets| {
+        buckets.fill(snapshot, &entries);
         let entries = buckets.in_order_of_brokers();
         writer.write_broker_datas(entries, out);
         out.extend_from_slice(b",\"filterServerTable\":{");
@@ -84,9 +84,11 @@ pub(crate) fn write_entries_for(
             out.extend_from_slice(b",\"orderTopicConf\":");
             query.format.write_string(out, conf);
         }
-        writer.write_queue_datas(buckets.in_order_of_queues(), block, out);
+        writer.write_queue_datas(buckets.in_order_of_queues(), out);
     });
-    write_static_mappings(snapshot, topic, query.format, out);
+    if let Some(mappings) = snapshot.mappings(topic) {
+        write_static_mappings(mappings, query.format, out);
+    }
     out.push(b'}');
 }
 
@@ -168,24 +170,23 @@ impl<'a> RouteWriter<'a> {
     }
 
     #[inline]
-    fn write_queue_datas(&self, entries: &[QueueEntry], block: &mut Block, out: &mut Vec<u8>) {
+    fn write_queue_datas(&self, entries: &[QueueEntry], out: &mut Vec<u8>) {
         out.extend_from_slice(b",\"queueDatas\":");
         let start = out.len();
         let (names, audience) = (&self.snapshot.route_names, self.audience);
-        let is_undrained = move |entry: QueueEntry| audience.drain(entry.group).is_none();
+        let is_drained = move |entry: QueueEntry| audience.drain(entry.group).is_some();
         let is_shown = |entry| self.shown(entry).is_some();
         let mut rest = entries;
         // Nearly all entries of a topic have the same shape, so they form long runs.
         while let [first, others @ ..] = rest {
             let shape = self.snapshot.shapes.get(first.shape);
             let tail = shape.map_or(&[][..], |shape| &shape.tail);
-            let unwritten = match self.query.zone {
-                None if audience.drains.is_empty() => {
-                    block.write_run(rest, tail, names, |_| true, |_| true, out)
-                }
-                _ if !is_undrained(*first) => rest,
-                None => block.write_run(rest, tail, names, is_undrained, |_| true, out),
-                Some(_) => block.write_run(rest, tail, names, is_undrained, is_shown, out),
+            let unwritten = if self.query.zone.is_some() || audience.hides {
+                write_run(rest, tail, names, is_drained, is_shown, out)
+            } else if audience.drains.is_empty() {
+                write_run(rest, tail, names, |_| false, |_| true, out)
+            } else {
+                write_run(rest, tail, names, is_drained, |_| true, out)
             };
             rest = if unwritten.len() < rest.len() {
                 unwritten
@@ -281,10 +282,8 @@ pub(crate) fn eq_ignoring_case(a: &str, b: &str) -> bool {
 }
 
 /// The mappings of static topics. The zone does not matter here.
-fn write_static_mappings(snapshot: &Snapshot, topic: &str, format: JsonFormat, out: &mut Vec<u8>) {
-    let Some(mappings) = snapshot.mappings(topic) else {
-        return;
-    };
+#[cold]
+fn write_static_mappings(mappings: &Mappings, format: JsonFormat, out: &mut Vec<u8>) {
     out.extend_from_slice(b",\"topicQueueMappingByBroker\":{");
     fastjson::write_joined(out, mappings.by_broker.iter(), |out, (broker, mapping)| {
         format.write_string(out, broker);

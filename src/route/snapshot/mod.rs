@@ -231,6 +231,7 @@ impl Snapshot {
     }
 
     /// The static-topic mappings of a topic.
+    #[inline]
     pub fn mappings(&self, topic: &str) -> Option<&Arc<Mappings>> {
         if self.mappings.is_empty() {
             return None;

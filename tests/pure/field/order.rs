@@ -1,8 +1,9 @@
 //! The order of the broker names in a route, over which some producers hash their keys.
 
+use namesrv::settings::Settings;
 use serde_json::Value;
 
-use super::world::{World, change, put, register, route, route_of, unregister};
+use super::world::{World, addr, change, put, register, route, route_of, unregister};
 use testkit::hash_order::{of_brokers, of_queues};
 use testkit::request::Request;
 
@@ -85,6 +86,41 @@ fn zones_and_drains_keep_the_order_of_the_whole_route() {
             world.ask(&put("NAMESRV_DRAIN", name, mark));
         }
         assert_eq!(names(&mut world, &route("t")), expected);
+    }
+}
+
+#[test]
+fn a_view_keeps_the_order() {
+    let mut world = World::new(&[]);
+    let all = cluster_of(&mut world, 30);
+    let mut settings = Settings::default();
+    let views = format!("[v]\nclients=::/0\n{}=outside:1\n", addr(7));
+    settings.set_views(views.as_bytes()).unwrap();
+    world.node.server.give_own_address(world.conn);
+    world.node.server.reload_with(settings);
+    world.node.server.settle(usize::MAX, None);
+    assert!(world.text(&route("t")).contains("outside:1"));
+    assert_eq!(names(&mut world, &route("t")), in_order_of_java(&all));
+}
+
+/// A permission of one digit is changed in its text.
+#[test]
+fn a_drain_takes_only_the_permission_to_write() {
+    let mut world = World::new(&[]);
+    for perm in 0..16 {
+        for name in ["a", "drained", "z"] {
+            let n = usize::from(name.as_bytes()[0]);
+            let request = register(name, 0, n, &[&format!("t{perm}"), "u"]);
+            world.join(&change(request, |spec| spec.topics[0].perm = perm));
+        }
+    }
+    world.ask(&put("NAMESRV_DRAIN", "drained", "readonly"));
+    for perm in 0..16 {
+        let text = world.text(&route(&format!("t{perm}")));
+        for (name, perm) in [("a", perm), ("drained", perm & !2), ("z", perm)] {
+            let entry = format!(r#"{{"brokerName":"{name}","perm":{perm},"#);
+            assert!(text.contains(&entry), "{entry} {text}");
+        }
     }
 }
 
