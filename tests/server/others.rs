@@ -66,7 +66,9 @@ fn another_order_of_brokers_is_only_a_warning() {
     let diff = Home::new().run(&["diff", &first, &same, &other]);
     assert_eq!(diff.code, Some(0), "{diff:?}");
     assert!(diff.stdout.starts_with("no differences"), "{diff:?}");
-    for part in ["\nwarning: ", "orders: t, u. ", "Go client", "EMQX"] {
+    let warning =
+        format!("\nwarning: the order of brokers on {other} differs from that on {first}");
+    for part in [&warning, "topics: t, u. ", "Go client", "EMQX"] {
         assert!(diff.stdout.contains(part), "{diff:?}");
     }
 }

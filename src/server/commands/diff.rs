@@ -92,7 +92,7 @@ pub(crate) fn run(servers: &[String], identity: &Identity, all: bool) -> i32 {
             } else {
                 report(servers, &views, &differences, most)
             };
-            text.extend(order_warning(&reordered, most));
+            text.extend(order_warning(servers, &reordered, most));
             text += &report_unseen(servers, &views);
             match io::stdout().write_all(text.as_bytes()) {
                 // A reader that has seen enough (`| head`) does not change the result.
@@ -121,8 +121,8 @@ struct Comparison {
     views: Vec<View>,
     /// Items that differed in every comparison.
     differences: BTreeSet<Item>,
-    /// Topics whose routes differ only in the order of their brokers.
-    reordered: BTreeSet<String>,
+    /// Topics whose routes differ only in the order of their brokers, each with a server that differs from the first.
+    reordered: BTreeSet<(String, usize)>,
 }
 
 fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String> {
@@ -151,15 +151,18 @@ fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String
     })
 }
 
-fn with_another_order(views: &[View]) -> impl Iterator<Item = String> {
-    let is_reordered = |(topic, order): &(&String, &u64)| {
-        let item = Item::Topic((*topic).clone());
-        let has_same_route = |view: &View| view.texts.get(&item) == views[0].texts.get(&item);
-        let has_other_order = |view: &View| view.broker_orders.get(*topic) != Some(order);
-        views.iter().any(has_other_order) && views.iter().all(has_same_route)
-    };
-    let topics = views[0].broker_orders.iter().filter(is_reordered);
-    topics.map(|(topic, _)| topic.clone())
+fn with_another_order(views: &[View]) -> impl Iterator<Item = (String, usize)> {
+    let first = &views[0];
+    first.broker_orders.iter().flat_map(move |(topic, order)| {
+        let item = Item::Topic(topic.clone());
+        let is_reordered = move |index: &usize| {
+            let view = &views[*index];
+            view.broker_orders.get(topic) != Some(order)
+                && view.texts.get(&item) == first.texts.get(&item)
+        };
+        let others = (1..views.len()).filter(is_reordered);
+        others.map(|index| (topic.clone(), index))
+    })
 }
 
 fn different(views: &[View]) -> BTreeSet<Item> {
@@ -404,15 +407,23 @@ fn report(servers: &[String], views: &[View], differences: &BTreeSet<Item>, most
     text
 }
 
-fn order_warning(topics: &BTreeSet<String>, most: usize) -> Option<String> {
+fn order_warning(
+    servers: &[String],
+    reordered: &BTreeSet<(String, usize)>,
+    most: usize,
+) -> Option<String> {
+    let (topics, others): (BTreeSet<_>, BTreeSet<_>) = reordered.iter().cloned().unzip();
     let names = topics.iter().take(most).map(|topic| unambiguous(topic));
     (!topics.is_empty()).then(|| {
         format!(
-            "warning: the servers list the brokers of these topics in different orders: {}. Producers \
+            "warning: the order of brokers on {} differs from that on {} in these topics: {}. Producers \
              that send by key with the Go client up to 2.1.2, with EMQX, or through proxies in local \
-             mode choose other brokers with each order, and NewLife's .NET consumers other queues. Let \
-             all such clients of a topic use one server, and move them together \
-             (docs/replace-java.md).\n",
+             mode choose other brokers with each order, and NewLife's .NET consumers from 3.0 on other \
+             queues. Let all such clients of a topic use one server, and move them together \
+             (docs/replace-java.md). Servers of namesrv agree if they have the same namesrv.queueOrder; \
+             0.3.0 and older have the order \"name\".\n",
+            phrases::list(others.iter().map(|index| &servers[*index]), others.len()),
+            servers[0],
             phrases::list(names, topics.len())
         )
     })
