@@ -157,6 +157,13 @@ pub fn similar(name: &str) -> Option<&'static str> {
         return None;
     }
     let name = name.to_lowercase();
+    let lacks_prefix = |key: &&Key| {
+        let short = key.name.strip_prefix("namesrv.");
+        short.is_some_and(|short| short.eq_ignore_ascii_case(&name))
+    };
+    if let Some(key) = all().find(lacks_prefix) {
+        return Some(key.name);
+    }
     let likeness =
         |key: &&Key| strsim::normalized_damerau_levenshtein(&key.name.to_lowercase(), &name);
     let length = name.chars().count();

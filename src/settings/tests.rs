@@ -274,7 +274,7 @@ fn warnings_name_what_has_no_effect() {
     let (_, warnings) = from_file(
         "listenport=1\nserverWorkerThreads=8\nserverWorkerThreads=9\nconfigStorePath=/x\n\
          isScanAvailableNameSrv=true\ncom.rocketmq.remoting.client.worker.size=9\n\
-         rocketmqHome=/y",
+         rocketmqHome=/y\nqueueOrder=name",
     )
     .unwrap();
     assert_eq!(
@@ -288,6 +288,7 @@ fn warnings_name_what_has_no_effect() {
              namesrv.cores sets the serving cores",
             "line 4: configStorePath has no effect in this file",
             "line 5: unknown key isScanAvailableNameSrv; did you mean scanAvailableNameSrv?",
+            "line 8: unknown key queueOrder; did you mean namesrv.queueOrder?",
         ]
     );
     // A file that Java rewrote has every key with its default.
