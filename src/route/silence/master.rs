@@ -13,7 +13,7 @@ pub(crate) const OVERDUE_MS: u64 = REGISTRATION_PERIOD_MS + 5000;
 const KEEPALIVE_MS: u64 = 60_000;
 /// The longest pause between probes that a broker logs, or that do not reach it.
 const RARE_MS: u64 = 600_000;
-/// The time from the start of a failed probe to the next, if the master is watched.
+/// The time from the start of a failed probe to the next, if the master has ever responded.
 const RETRY_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug)]
@@ -86,17 +86,21 @@ impl Master {
         Some(match self.unanswered_since_ms {
             None if self.logs_probes => (self.last_sign_ms() + OVERDUE_MS).min(probed_ms + RARE_MS),
             None => (self.last_sign_ms() + limit_ms / 3).min(probed_ms + KEEPALIVE_MS),
-            Some(_) if self.is_watched(limit_ms) => probed_ms + RETRY_MS.min(limit_ms / 10),
+            Some(_) if self.has_responded() => probed_ms + RETRY_MS.min(limit_ms / 10),
             // Each pause is as long as all before it.
             Some(since_ms) => probed_ms + (probed_ms - since_ms).clamp(RETRY_MS, RARE_MS),
         })
+    }
+
+    pub(super) fn has_responded(&self) -> bool {
+        self.responded_ms.is_some()
     }
 
     /// Whether probes reach the master. If it registers although they have long been failing, a firewall
     /// has come between, and marks would come and go with each registration.
     pub(super) fn is_watched(&self, limit_ms: u64) -> bool {
         let is_blocked = |since_ms| self.last_sign_ms() > since_ms + limit_ms;
-        self.responded_ms.is_some() && !self.unanswered_since_ms.is_some_and(is_blocked)
+        self.has_responded() && !self.unanswered_since_ms.is_some_and(is_blocked)
     }
 
     /// For how long the master has owed a response and given no other sign.

@@ -35,6 +35,8 @@ pub(crate) struct Findings {
     pub(crate) spared: Vec<Name>,
     /// Probes do not reach them, so they are never marked.
     pub(crate) unwatched: Vec<Name>,
+    /// Those of them that have responded before. Producers may not reach them either.
+    pub(crate) cut_off: Vec<Name>,
     pub(crate) rarely_probed: Vec<Name>,
 }
 
@@ -93,6 +95,9 @@ impl<L: Default> Watch<L> {
             let was_marked = take(&mut master.is_marked);
             if !master.is_watched(limit_ms) {
                 findings.unwatched.push(master.name.clone());
+                if master.has_responded() {
+                    findings.cut_off.push(master.name.clone());
+                }
                 continue;
             }
             watched += 1;

@@ -104,6 +104,18 @@ fn new_firewall_causes_one_mark_and_not_one_after_each_registration() {
     assert_eq!(world.run(30_000, 0..1), 1);
     world.register(0);
     assert_eq!(world.run(60_000, 0..1), 0);
+    let findings = world.watch.judge(world.now_ms, LIMIT_MS);
+    assert_eq!(findings.cut_off, [Name::from("0000")]);
+}
+
+#[test]
+fn master_that_registers_before_its_first_good_probe_is_watched_again() {
+    let mut world = World::reached(2);
+    assert_eq!(world.run(58_000, 0..1), 1);
+    world.register(0);
+    world.run(2 * ROUND_MS, 0..1);
+    world.run(3000, NOBODY);
+    assert_eq!(world.run(LIMIT_MS + ROUND_MS, 0..1), 1);
 }
 
 #[test]

@@ -152,10 +152,12 @@ fn silent_masters(
     let marked = "silent, so routes send producers elsewhere if they can";
     let spared =
         "silent but still writable, because this server was late or too many fell silent at once";
+    let cut_off = "registering, but no longer responding to probes, so sends may fail there";
     let marked = masters_are(&snapshot.silent_masters(), marked, "#brokers/silent");
     marked
         .into_iter()
         .chain(masters_are(&findings.spared, spared, "#brokers"))
+        .chain(masters_are(&findings.cut_off, cut_off, "#brokers"))
 }
 
 fn gaps_in_probes(findings: &Findings) -> impl Iterator<Item = (String, &'static str)> {

@@ -162,6 +162,26 @@ fn frozen_master_is_read_only_until_it_wakes_and_operators_see_that() {
     });
 }
 
+#[test]
+#[ignore = "waits: for marks"]
+fn master_that_registers_but_ignores_probes_is_a_problem_until_it_responds() {
+    let mut pair = Pair::start("1000");
+    pair.a.freeze();
+    pair.wait_for_marks(1);
+    let has_problem = |site: &Site| {
+        let problems = site.json("/status")["problems"].to_string();
+        problems.contains("no longer responding to probes, so sends may fail there: ba.")
+    };
+    wait_until("the problem", PATIENCE, || {
+        pair.send(&[pair.a.named("ba").register(1, &["t", "u"])]);
+        has_problem(&pair.site)
+    });
+    let reason = "registers, but no longer responds to probes: ba.";
+    wait_for_text(&pair.site, "/why?topic=t", &[reason]);
+    pair.a.wake();
+    wait_until("its end", PATIENCE, || !has_problem(&pair.site));
+}
+
 /// A registration of topics with their `order` and `message.type`.
 fn typed(topics: &[(&str, bool, &str)]) -> Body {
     let config = |&(name, order, kind): &(&str, bool, &str)| {

@@ -1,6 +1,7 @@
 //! Explains why sends may fail although the route shows their queues as writable.
 
 use crate::controller::{GroupReport, Health, Trouble};
+use crate::route::Name;
 use crate::route::read::silent::Exemption;
 use crate::route::silence::OVERDUE_MS;
 use crate::route::snapshot::LiveEntry;
@@ -26,7 +27,14 @@ pub(super) fn find(
     let (snapshot, now_ms) = (&present.snapshot, present.now.mono_ms);
     let report = shared.controller.as_ref().map(|state| state.report.load());
     let findings = shared.probes.findings.load();
-    let [mut deposed, mut exempt, mut spared, mut overdue] = [const { Vec::new() }; 4];
+    let [
+        mut deposed,
+        mut exempt,
+        mut spared,
+        mut cut_off,
+        mut overdue,
+    ] = [const { Vec::new() }; 5];
+    let is_in = |names: &[Name], name: &str| names.binary_search_by(|it| (**it).cmp(name)).is_ok();
     let mut queues = 0;
     for (&name, target) in choice.targets.iter().filter(|(_, t)| t.writable > 0) {
         let member = snapshot
@@ -41,12 +49,10 @@ pub(super) fn find(
             deposed.push(format!("{name} ({})", master.addr));
         } else if snapshot.has_silent_master(name) {
             exempt.push(name.to_owned());
-        } else if findings
-            .spared
-            .binary_search_by(|other| (**other).cmp(name))
-            .is_ok()
-        {
+        } else if is_in(&findings.spared, name) {
             spared.push(name.to_owned());
+        } else if is_in(&findings.cut_off, name) {
+            cut_off.push(name.to_owned());
         } else if silent_ms.min(shared.clock.up_ms()) > OVERDUE_MS || is_late(master, now_ms) {
             overdue.push(format!("{name} (last heard {} s ago)", silent_ms / 1000));
         } else {
@@ -62,6 +68,10 @@ pub(super) fn find(
         ),
         (exemption.map(phrase).map(kept).unwrap_or_default(), exempt),
         (kept("the fault may be this server's"), spared),
+        (
+            "The master registers, but no longer responds to probes".to_owned(),
+            cut_off,
+        ),
         (
             "The master's registration or heartbeat is overdue".to_owned(),
             overdue,
