@@ -32,8 +32,11 @@ pub(super) struct SwitchOptions {
     /// The limit of each wait after the client poll, such as 90s or 10m
     #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "60s")]
     timeout: Duration,
-    /// Switch even if a topic has no other group or is ordered or static, or if writes go on that the
-    /// election can lose
+    /// Let the sends to these topics fail or lose their order: they may have no other group, or be
+    /// ordered or static
+    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    accept: Vec<String>,
+    /// Accept all topics, and switch even if retries or other writes go on that the election can lose
     #[arg(long)]
     force: bool,
 }
@@ -56,6 +59,7 @@ impl SwitchOptions {
             broker: &self.broker,
             to: self.to,
             force: self.force,
+            accepted: &self.accept,
             client_poll: self.client_poll,
             quiet_time: self.quiet_time,
             timeout: self.timeout,

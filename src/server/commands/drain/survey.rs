@@ -57,6 +57,25 @@ pub(super) struct Topics {
     pub(super) erlang_clients: usize,
 }
 
+impl Topics {
+    /// Forgets the risks of these topics. Returns those that had any.
+    pub(super) fn accept(&mut self, names: &[String]) -> Vec<String> {
+        let risks = [
+            &mut self.stranded,
+            &mut self.stranded_in_zone,
+            &mut self.undrainable,
+        ];
+        let accepted = risks
+            .into_iter()
+            .flat_map(|topics| topics.extract_if(.., |(_, name)| names.contains(name)));
+        let accepted = accepted.map(|(_, name)| name).collect();
+        if self.stranded.is_empty() && self.stranded_in_zone.is_empty() {
+            self.silent_alternatives.clear();
+        }
+        accepted
+    }
+}
+
 impl Survey {
     pub(super) fn read(order: Order<'_>, server: &str, identity: &Identity) -> io::Result<Self> {
         let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;

@@ -17,7 +17,7 @@ use testkit::process::{poll, say};
 
 const PLAIN: &str = "send sync async keyed oneway";
 /// Brokers store these messages again later, whatever the routes say.
-const BYPASSING: &str = "send retried delayed timed transaction";
+const BYPASSING: &str = "send delayed timed transaction";
 /// Longer than all retries of a message.
 const CONSUME_LIMIT: Duration = Duration::from_secs(240);
 
@@ -128,6 +128,18 @@ fn bypassing_writes_without_all_ack_are_refused() {
         let ended = cluster.switch("");
         assert!(ended.code == Some(1) && ended.stderr.contains("writes go on"));
         clients.assert_nothing_failed_or_lost();
+    });
+}
+
+#[test]
+#[ignore = "manual: needs Java and minutes"]
+fn retries_are_refused_even_with_all_ack() {
+    with_traffic(true, "send retried", |cluster, clients| {
+        clients.wait_for_sends(300);
+        // The broker samples its count of retries only this often.
+        thread::sleep(Duration::from_secs(10));
+        let ended = cluster.switch("");
+        assert!(ended.code == Some(1) && ended.stderr.contains("has stored retries"));
     });
 }
 

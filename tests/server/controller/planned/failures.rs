@@ -4,7 +4,7 @@ use super::scene::{ELECTED, MARKS, Scene, listen, response};
 use crate::controller::{NOT_LEADER, ask_all};
 use testkit::harness::binary;
 use testkit::peer::Peer;
-use testkit::requests::{delete_kv, put_kv};
+use testkit::requests::{Broker, delete_kv, put_kv};
 
 #[test]
 #[ignore = "waits: a new controller needs a second to lead"]
@@ -15,9 +15,54 @@ fn writes_without_all_ack_need_force() {
     let mut run = scene.start("ba --quiet-time 30s");
     run.wait_for("it must store nothing for 30 s");
     scene.master.state().growth = 1;
-    run.ends(1, &["writes go on", "Set allAckInSyncStateSet=true"]);
+    run.ends(1, &["writes go on", "pop consumers", "all but the retries"]);
     scene.assert_state(1, ["", ""]);
-    scene.assert_switches("ba --force", &["warning: writes go on"]);
+    let overridden = [
+        "warning: writes go on",
+        "nothing for 15 s (overridden by --force)",
+    ];
+    scene.assert_switches("ba --force", &overridden);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn retries_need_force_even_with_all_ack() {
+    let scene = Scene::new();
+    scene.master.state().retries = Some(0);
+    let run = scene.start_held("ba");
+    scene.master.state().retries = Some(1);
+    let reason = "retries of these consumer groups within the last minute: billing";
+    run.ends(1, &["was not switched", reason]);
+    scene.assert_refuses("ba --accept t", reason);
+    scene.slave.state().log_end = 1000;
+    let mut run = scene.start("ba --force");
+    scene.promote(&mut run);
+    let text = run.ends(0, &["have stopped (overridden by --force)"]);
+    assert_eq!(text.matches(reason).count(), 1, "{text}");
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn slave_that_leaves_a_name_server_is_awaited() {
+    let scene = Scene::new();
+    let mut run = scene.start_held("ba");
+    let (name, addr) = ("ba", &scene.slave.member.address.to_string());
+    let leave = Broker { name, addr }.unregister().with("brokerId", "2");
+    ask_all(&mut scene.second.connect(), &[leave]);
+    run.wait_for(&format!("is not registered at {}", scene.second.address));
+    scene.slave.state().log_end = 1000;
+    scene.register_slave(&scene.slave.member, 2, &[&scene.second]);
+    scene.promote(&mut run);
+    run.ends(0, &[]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn force_names_a_topic_that_loses_its_other_group_meanwhile() {
+    let scene = Scene::new();
+    let mut run = scene.start_held("ba --force");
+    scene.second.connect().ask(&put_kv(MARKS, "bb", "readonly"));
+    run.wait_for("during the switch: t, u (overridden by --force)");
 }
 
 #[test]

@@ -4,8 +4,8 @@ mod failures;
 mod refusals;
 mod scene;
 
-use std::fs;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use serde_json::json;
 
@@ -79,6 +79,22 @@ fn switch_without_all_ack_takes_a_client_poll_and_the_quiet_time() {
 }
 
 #[test]
+#[ignore = "waits: for two polls and a pause"]
+fn the_client_poll_begins_again_after_a_name_server_has_hung() {
+    let scene = Scene::new();
+    let mut run = scene.start("ba --client-poll 3s");
+    run.wait_for("may still have the old routes");
+    scene.second.signal("STOP");
+    thread::sleep(Duration::from_millis(2500));
+    scene.second.signal("CONT");
+    let woke = Instant::now();
+    run.wait_for("has all messages");
+    assert!(woke.elapsed() >= Duration::from_secs(3));
+    scene.promote(&mut run);
+    run.ends(0, &[]);
+}
+
+#[test]
 fn writes_may_go_on_with_all_ack() {
     let scene = Scene::new();
     scene.master.state().growth = 1;
@@ -95,6 +111,13 @@ fn default_is_the_slave_with_the_most_messages() {
         &mut peer,
         &[third.member.claim_id(), third.member.heartbeat(1), set],
     );
+    scene.slave.state().log_end = 999;
+    scene.register_slave(&third.member, 3, &[&scene.node.server]);
+    let unknown = format!("is not registered at {}", scene.second.address);
+    scene.assert_refuses("ba --to 3 --force", &unknown);
+    scene.start("ba --client-poll 1m").wait_for("to broker 2");
+    scene.register_slave(&third.member, 3, &[&scene.second]);
+    scene.slave.state().log_end = 1000;
     scene.start("ba --client-poll 1m").wait_for("to broker 2");
     scene.slave.state().log_end = 999;
     scene

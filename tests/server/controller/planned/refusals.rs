@@ -45,8 +45,34 @@ fn topic_without_another_group_needs_force() {
     let scene = Scene::new();
     let spec = RegisterSpec::new(&["t", "lonely", "%RETRY%g"], 2);
     scene.register(&scene.second, &scene.master.member, spec);
-    scene.assert_refuses("ba", "fail during the switch: lonely. Add --force");
+    scene.assert_refuses("ba", "fail during the switch: lonely; --accept TOPIC,...");
     scene.assert_switches("ba --force", &["warning: these topics have no other"]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn accepted_topics_need_no_force() {
+    let scene = Scene::new();
+    let spec = RegisterSpec::new(&["t", "lonely", "unused"], 2);
+    scene.register(&scene.second, &scene.master.member, spec);
+    for broker in [&scene.master, &scene.slave] {
+        broker.state().topics["flag"] = json!({"order": true});
+    }
+    scene.assert_refuses("ba --accept flag,unused", "during the switch: lonely; ");
+    scene.assert_refuses("ba --accept lonely,unused", "lose their order: flag; ");
+    scene.assert_switches(
+        "ba --accept lonely,unused --accept flag,t",
+        &["flag, lonely, unused (overridden by --accept)"],
+    );
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn topic_that_stops_the_copy_of_all_topics_is_named_at_once() {
+    let scene = Scene::new();
+    scene.master.state().topics["also-missing"] = json!({"attributes": {}});
+    scene.master.state().topics["typed"] = json!({"attributes": {"message.type": "NORMAL"}});
+    scene.assert_refuses("ba --force", "lacks the topic typed, which has attributes");
 }
 
 #[test]
@@ -75,7 +101,7 @@ fn ordered_and_static_topics_need_force() {
             "plain": {"order": false, "attributes": {"message.type": "NORMAL"}},
         });
     }
-    scene.assert_refuses("ba", "order: fifo, flag, lite, static, t. Add --force");
+    scene.assert_refuses("ba", "order: fifo, flag, lite, static, t; --accept");
     let mut emqx = scene.second.connect();
     emqx.send(&erlang_route("t"));
     assert_eq!(emqx.answer().1.code, 0);

@@ -27,6 +27,8 @@ pub(super) struct State {
     pub(super) consumer_offset: u64,
     pub(super) delay_offset: u64,
     pub(super) topics: Value,
+    /// The retries of `billing` in the last minute, once it has had any.
+    pub(super) retries: Option<u64>,
     /// The code of every response.
     pub(super) code: i32,
 }
@@ -45,6 +47,16 @@ impl State {
                 self.consumer_offset
             ),
             45 => format!(r#"{{"offsetTable":{{3:{}}}}}"#, self.delay_offset),
+            315 => {
+                let ext = &request["extFields"];
+                let is_known =
+                    ext["statsName"] == "SNDBCK_PUT_NUMS" && ext["statsKey"] == "t@billing";
+                let Some(sum) = self.retries.filter(|_| is_known) else {
+                    return with_remark(request, 1, "The stats <a> <b> not exist", "");
+                };
+                json!({"statsHour": {"sum": 99}, "statsMinute": {"sum": sum, "tps": 0.5}})
+                    .to_string()
+            }
             _ => String::new(),
         };
         response(request, self.code, &body)
@@ -52,7 +64,12 @@ impl State {
 }
 
 pub(super) fn response(request: &Value, code: i32, body: &str) -> Vec<u8> {
-    let header = json!({"code": code, "flag": 1, "opaque": request["opaque"]}).to_string();
+    with_remark(request, code, "", body)
+}
+
+fn with_remark(request: &Value, code: i32, remark: &str, body: &str) -> Vec<u8> {
+    let header = json!({"code": code, "flag": 1, "opaque": request["opaque"], "remark": remark});
+    let header = header.to_string();
     let lengths = [4 + header.len() + body.len(), header.len()];
     let lengths = lengths.map(|length| (length as u32).to_be_bytes()).concat();
     [&lengths, header.as_bytes(), body.as_bytes()].concat()
@@ -92,6 +109,7 @@ impl Mock {
             consumer_offset: 30,
             delay_offset: 5,
             topics: json!({"t": {"order": false, "attributes": {}}}),
+            retries: None,
             code: 0,
         }));
         let shared = Arc::clone(&state);
@@ -137,7 +155,19 @@ impl Scene {
                 scene.register(server, member, RegisterSpec::new(&["t", "u"], 1));
             }
         }
+        scene.register_slave(&scene.slave.member, 2, &scene.servers());
         scene
+    }
+
+    pub(super) fn register_slave(&self, slave: &Member, id: i64, servers: &[&Server]) {
+        let (name, addr) = (&slave.name, &slave.address.to_string());
+        let request = Broker { name, addr }.register(1, &["t", "u"]);
+        let request = request.with("brokerId", &id.to_string());
+        for server in servers {
+            let mut peer = server.connect();
+            assert_eq!(peer.ask(&request).code, 0);
+            self.connections.lock().unwrap().push(peer);
+        }
     }
 
     pub(super) fn servers(&self) -> [&Server; 2] {

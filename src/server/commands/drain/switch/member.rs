@@ -1,18 +1,20 @@
 //! Reads the settings, topics and offsets of a master or a slave.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, io};
 
 use crate::server::commands::drain::broker::{
-    GET_ALL_CONSUMER_OFFSET, ask, consumer_offsets, members, unreadable,
+    GET_ALL_CONSUMER_OFFSET, Progress, ask, consumer_offsets, members, unreadable,
 };
-use crate::server::remote::client::Client;
+use crate::server::remote::client::{Client, Request};
+use crate::wire::codes::response::SYSTEM_ERROR;
 use crate::wire::json::{self, Member, Value};
 use crate::wire::register::{MESSAGE_TYPE, ORDERED_TYPES};
 
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
 const GET_BROKER_CONFIG: i32 = 26;
 const GET_ALL_DELAY_OFFSET: i32 = 45;
+const VIEW_BROKER_STATS_DATA: i32 = 315;
 const GET_BROKER_EPOCH_CACHE: i32 = 1007;
 
 pub(super) struct Config {
@@ -50,23 +52,80 @@ pub(super) fn log_end(broker: &mut Client) -> io::Result<u64> {
     end.ok_or_else(|| unreadable("the end of its log"))
 }
 
-/// Whether each topic of the broker is ordered. Routes do not show that.
-pub(super) fn topics(broker: &mut Client) -> io::Result<BTreeMap<String, bool>> {
+/// What routes do not show about a topic.
+pub(super) struct Topic {
+    pub(super) is_ordered: bool,
+    pub(super) has_attributes: bool,
+}
+
+pub(super) type Topics = BTreeMap<String, Topic>;
+
+pub(super) fn topics(broker: &mut Client) -> io::Result<Topics> {
     let body = ask(broker, GET_ALL_TOPIC_CONFIG)?;
     let topics = table(
         &body,
         "topicConfigTable",
         |Member { key, value, .. }| {
-            let kind = value
-                .field("attributes")
-                .and_then(|all| all.entry(MESSAGE_TYPE));
+            let attributes = value.field("attributes");
+            let kind = attributes.and_then(|all| all.entry(MESSAGE_TYPE));
             let has_ordered_type =
                 matches!(kind, Some(Value::String(kind)) if ORDERED_TYPES.contains(&&**kind));
             let has_order = value.field("order").map_or(Ok(None), json::boolean).ok()?;
-            Some((key.to_string(), has_ordered_type || has_order == Some(true)))
+            let topic = Topic {
+                is_ordered: has_ordered_type || has_order == Some(true),
+                has_attributes: attributes
+                    .and_then(members)
+                    .is_some_and(|all| !all.is_empty()),
+            };
+            Some((key.to_string(), topic))
         },
     );
     topics.ok_or_else(|| unreadable("its topics"))
+}
+
+/// Explains why a slave may never get the master's topics (`SlaveSynchronize.syncTopicConfig`).
+pub(super) fn blocked_copy(master: &Topics, slave: &Topics) -> Option<String> {
+    let is_blocking =
+        |(name, topic): &(&String, &Topic)| topic.has_attributes && !slave.contains_key(*name);
+    let (name, _) = master.iter().find(is_blocking)?;
+    Some(format!(
+        "the slave lacks the topic {name}, which has attributes such as message.type. Unless it is only \
+         seconds old, it has stopped the slave's copy of all topics, as it does on brokers of 5.3.2 and \
+         5.3.3 (Apache's issue 9403). Upgrade the slave, or delete that topic"
+    ))
+}
+
+/// The consumer groups that have sent a message back within about a minute. The broker samples that
+/// count every ten seconds (`StatsItem`), and has none for a group that has never done so.
+pub(super) fn retrying_groups(broker: &mut Client) -> io::Result<BTreeSet<String>> {
+    let readers = read_progress(broker)?;
+    let keys: Vec<_> = (readers.iter())
+        .map(|read| format!("{}@{}", read.topic, read.group))
+        .collect();
+    let ext: Vec<_> = (keys.iter())
+        .map(|key| [("statsName", "SNDBCK_PUT_NUMS"), ("statsKey", key)])
+        .collect();
+    let code = VIEW_BROKER_STATS_DATA;
+    let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
+    let mut groups = BTreeSet::new();
+    broker.ask_all(&requests, |at, response| {
+        if response.code == SYSTEM_ERROR && response.remark.ends_with("not exist") {
+            return Ok(());
+        }
+        let body = json::parse(response.success()?).ok();
+        let sum =
+            body.and_then(|body| json::int64(body.field("statsMinute")?.field("sum")?).ok()?);
+        if sum.ok_or_else(|| unreadable("its count of retries"))? > 0 {
+            groups.insert(readers[at].group.clone());
+        }
+        Ok(())
+    })?;
+    Ok(groups)
+}
+
+fn read_progress(broker: &mut Client) -> io::Result<Vec<Progress>> {
+    consumer_offsets(&ask(broker, GET_ALL_CONSUMER_OFFSET)?)
+        .ok_or_else(|| unreadable("its consumer offsets"))
 }
 
 /// The owner of an offset.
@@ -102,8 +161,7 @@ pub(super) fn offsets(broker: &mut Client) -> io::Result<Offsets> {
         },
     );
     let mut offsets = levels.ok_or_else(|| unreadable("its delay offsets"))?;
-    let consumers = consumer_offsets(&ask(broker, GET_ALL_CONSUMER_OFFSET)?);
-    for read in consumers.ok_or_else(|| unreadable("its consumer offsets"))? {
+    for read in read_progress(broker)? {
         for (queue, offset) in read.next {
             let (group, topic) = (read.group.clone(), read.topic.clone());
             offsets.insert(

@@ -4,16 +4,19 @@
 //! the drains. Every path from the first drain leads through [`Marks::remove`].
 
 mod controllers;
+mod guards;
 mod marks;
 mod member;
 mod pace;
 mod plan;
+mod polls;
 mod steps;
 
 use std::io;
 use std::time::{Duration, Instant};
 
 use self::controllers::Controllers;
+use self::guards::Guards;
 use self::marks::Marks;
 use self::pace::Pace;
 use self::plan::Plan;
@@ -39,6 +42,8 @@ pub(crate) struct Switch<'a> {
     /// The controller's id of the new master.
     pub(crate) to: Option<i64>,
     pub(crate) force: bool,
+    /// Topics whose sends may fail or lose their order.
+    pub(crate) accepted: &'a [String],
     /// The longest time in which a client reads its routes again.
     pub(crate) client_poll: Duration,
     /// A master that acknowledges messages alone must store nothing for this time.
@@ -62,8 +67,8 @@ impl Switch<'_> {
     }
 
     fn try_run(&self) -> Result<i32, String> {
-        let controllers = Controllers::new(self);
-        let Some(plan) = Plan::make(self, &controllers)? else {
+        let (controllers, guards) = (Controllers::new(self), Guards::new(self));
+        let Some(plan) = Plan::make(self, &controllers, &guards)? else {
             return Ok(0);
         };
         let pace = Pace::catch_signals(self.client_poll)
@@ -78,6 +83,7 @@ impl Switch<'_> {
             switch: self,
             plan: &plan,
             controllers: &controllers,
+            guards: &guards,
             marks: &marks,
             pace,
             surveyed_at: Instant::now().into(),

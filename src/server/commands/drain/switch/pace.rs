@@ -29,6 +29,13 @@ impl From<String> for Obstacle {
     }
 }
 
+impl Obstacle {
+    pub(super) fn into_reason(self) -> String {
+        let (Self::Temporary(reason) | Self::Final(reason)) = self;
+        reason
+    }
+}
+
 pub(super) struct Pace {
     is_interrupted: Arc<AtomicBool>,
     pause: Duration,
@@ -46,6 +53,11 @@ impl Pace {
             is_interrupted,
             pause: (client_poll / ROUNDS_PER_POLL).clamp(MIN_PAUSE, MAX_PAUSE),
         })
+    }
+
+    /// The pause between two rounds.
+    pub(super) fn pause(&self) -> Duration {
+        self.pause
     }
 
     pub(super) fn check_signals(&self) -> Result<(), String> {

@@ -2,14 +2,16 @@
 //! address, certificate or account shows before anything is drained.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::Switch;
 use super::controllers::{Controllers, Group, Replica};
-use super::member::{self, Config};
+use super::guards::Guards;
+use super::member::{self, Config, Topics};
+use super::pace::Obstacle;
 use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::survey::Survey;
-use crate::server::commands::drain::{SHOWN, erlang_clients, old_clients, print, stranded, union};
+use crate::server::commands::drain::{SHOWN, erlang_clients, old_clients, print};
 use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::threads::on_each;
@@ -22,6 +24,7 @@ pub(super) struct Plan {
     pub(super) cluster: String,
     pub(super) master_epoch: i64,
     pub(super) old: Replica,
+    pub(super) topics: Topics,
     pub(super) new: Replica,
     /// The size of the sync-state set from which the new master accepts messages.
     pub(super) needed_replicas: usize,
@@ -32,8 +35,7 @@ pub(super) struct Plan {
 struct Inspection {
     replica: Replica,
     config: Config,
-    /// Whether each topic is ordered.
-    topics: BTreeMap<String, bool>,
+    topics: Topics,
     log_end: u64,
 }
 
@@ -42,10 +44,10 @@ impl Plan {
     pub(super) fn make(
         switch: &Switch<'_>,
         controllers: &Controllers<'_>,
+        guards: &Guards<'_>,
     ) -> Result<Option<Self>, String> {
         let name = switch.broker;
-        let surveys = survey(switch)?;
-        let reached: Vec<_> = surveys.iter().collect();
+        let mut surveys = survey(switch)?;
         let cluster = cluster_of(name, &surveys)?;
         let group = controllers.group()?;
         let master = group
@@ -67,18 +69,23 @@ impl Plan {
             return Ok(None);
         }
         controllers.check_permission()?;
-        let (new, old) = (choose(switch, &group)?, inspect(switch, master)?);
+        let (new, old) = (choose(switch, &group, &surveys)?, inspect(switch, master)?);
+        member::blocked_copy(&old.topics, &new.topics).map_or(Ok(()), Err)?;
         if !old.config.waits_for_slaves && !switch.force && switch.timeout <= switch.quiet_time {
             let reason = "the master has allAckInSyncStateSet=false, so --timeout must be longer \
                           than --quiet-time";
             return Err(reason.to_owned());
         }
-        let mut warnings = risks(switch, &reached, &old);
-        if !warnings.is_empty() && !switch.force {
-            let risks = warnings.join("; ");
-            return Err(format!("{risks}. Add --force to switch anyway"));
+        let mut risks = Vec::from_iter(guards.of_retries(master)?);
+        if surveys.iter().all(|survey| survey.topics.is_none()) {
+            let risk = "no server lists its topics (enableAllTopicList=false), so one might have no \
+                        other writable group";
+            risks.push(risk.to_owned());
         }
-        warnings.extend(side_effects(switch, &old.config));
+        risks.extend(guards.of_topics(&mut surveys, &old.topics));
+        guards.pass(risks).map_err(Obstacle::into_reason)?;
+        let reached: Vec<_> = surveys.iter().collect();
+        let mut warnings = side_effects(switch, &old.config);
         warnings.extend(fallback_warning(name, &old_clients(&reached)));
         warnings.extend(erlang_warning(name, erlang_clients(&reached)));
         Ok(Some(Self {
@@ -86,6 +93,7 @@ impl Plan {
             cluster,
             master_epoch: group.master_epoch,
             old: old.replica,
+            topics: old.topics,
             new: new.replica,
             needed_replicas: new.config.needed_replicas,
             warnings,
@@ -96,6 +104,22 @@ impl Plan {
 pub(super) fn has_master(list: &ClusterInfo, name: &str, master: &Replica) -> bool {
     let group = list.brokers.get(name);
     group.and_then(|group| group.addrs.get(&MASTER_ID)) == Some(&master.addr)
+}
+
+/// A server that does not know a slave would have no master after its election.
+pub(super) fn require_known(
+    list: &ClusterInfo,
+    server: &str,
+    name: &str,
+    slave: &Replica,
+) -> Result<(), String> {
+    let group = list.brokers.get(name);
+    match group.is_some_and(|group| group.addrs.values().any(|addr| *addr == slave.addr)) {
+        true => Ok(()),
+        false => Err(format!(
+            "{slave} is not registered at {server}. Check that its namesrvAddr names every NameServer"
+        )),
+    }
 }
 
 /// Unlike a drain, a switch needs every server: the clients of a missing one would keep sending.
@@ -127,9 +151,14 @@ fn cluster_of(name: &str, surveys: &[Survey]) -> Result<String, String> {
 }
 
 /// The slave of `--to`, or else the one with the most messages, and then with the lowest id.
-fn choose(switch: &Switch<'_>, group: &Group) -> Result<Inspection, String> {
+fn choose(switch: &Switch<'_>, group: &Group, surveys: &[Survey]) -> Result<Inspection, String> {
     let is_wanted = |slave: &&Replica| switch.to.is_none_or(|id| id == slave.id);
-    let slaves = on_each(group.candidates().filter(is_wanted), |s| inspect(switch, s));
+    let slaves = on_each(group.candidates().filter(is_wanted), |slave| {
+        for (server, survey) in switch.servers.iter().zip(surveys) {
+            require_known(&survey.cluster, server, switch.broker, slave)?;
+        }
+        inspect(switch, slave)
+    });
     let merit = |slave: &Inspection| (slave.log_end, Reverse(slave.replica.id));
     if let Some(best) = slaves
         .into_iter()
@@ -165,36 +194,6 @@ fn inspect(switch: &Switch<'_>, replica: &Replica) -> Result<Inspection, String>
             replica.id
         )
     })
-}
-
-pub(super) fn without_other_group(switch: &Switch<'_>, surveys: &[&Survey]) -> Vec<String> {
-    let state = "have no other group that is writable and not silent, so their sends fail during the switch";
-    stranded(switch.order(Some(Drain::ReadOnly)), surveys, state)
-}
-
-/// The reasons to refuse that `--force` turns into warnings.
-fn risks(switch: &Switch<'_>, surveys: &[&Survey], master: &Inspection) -> Vec<String> {
-    let mut risks = without_other_group(switch, surveys);
-    if surveys.iter().all(|survey| survey.topics.is_none()) {
-        let risk = "no server lists its topics (enableAllTopicList=false), so one might have no \
-                    other writable group";
-        risks.push(risk.to_owned());
-    }
-    let undrainable = union(surveys, |topics| &topics.undrainable);
-    let mut fixed: BTreeSet<_> = undrainable.iter().map(|(_, topic)| topic).collect();
-    fixed.extend(
-        master
-            .topics
-            .iter()
-            .filter_map(|(topic, is_ordered)| is_ordered.then_some(topic)),
-    );
-    if !fixed.is_empty() {
-        risks.push(format!(
-            "these topics are ordered or static, so their sends can fail or lose their order: {}",
-            phrases::list(fixed.iter().take(SHOWN), fixed.len())
-        ));
-    }
-    risks
 }
 
 fn side_effects(switch: &Switch<'_>, master: &Config) -> Vec<String> {

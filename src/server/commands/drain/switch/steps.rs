@@ -5,10 +5,12 @@ use std::time::Instant;
 
 use super::Switch;
 use super::controllers::{Controllers, Election};
+use super::guards::Guards;
 use super::marks::Marks;
 use super::member::{self, Offsets};
 use super::pace::{Obstacle, Pace};
-use super::plan::{Plan, has_master, without_other_group};
+use super::plan::{Plan, has_master, require_known};
+use super::polls::Polls;
 use crate::server::commands::drain::print;
 use crate::server::commands::drain::wait::seconds;
 use crate::server::process::threads::on_each;
@@ -35,6 +37,7 @@ pub(super) struct Steps<'a> {
     pub(super) switch: &'a Switch<'a>,
     pub(super) plan: &'a Plan,
     pub(super) controllers: &'a Controllers<'a>,
+    pub(super) guards: &'a Guards<'a>,
     pub(super) marks: &'a Marks<'a>,
     pub(super) pace: Pace,
     pub(super) surveyed_at: Cell<Instant>,
@@ -73,14 +76,16 @@ impl Steps<'_> {
             "waiting {} for clients to poll their routes",
             seconds(time)
         ));
-        self.pace
-            .wait(time.saturating_add(self.switch.timeout), |waited| {
+        let timeout = time.saturating_add(self.switch.timeout);
+        Polls::watch(self.marks, self.pace.pause(), |polls| {
+            self.pace.wait(timeout, |_| {
                 self.check_plan()?;
                 self.check_other_groups()?;
-                require(waited >= time, || {
+                require(polls.served_time() >= time, || {
                     "producers may still have the old routes".to_owned()
                 })
             })
+        })
     }
 
     /// Checks that the drains and the roles are still as planned.
@@ -103,50 +108,38 @@ impl Steps<'_> {
     /// If a topic's other groups fail meanwhile, its producers need the drained group back.
     fn check_other_groups(&self) -> Result<(), Obstacle> {
         let pause = self.switch.client_poll / SURVEYS_PER_POLL;
-        if self.switch.force || self.surveyed_at.get().elapsed() < pause {
+        if self.surveyed_at.get().elapsed() < pause {
             return Ok(());
         }
-        let surveys = self.marks.survey_own()?;
+        let mut surveys = self.marks.survey_own()?;
         self.surveyed_at.set(Instant::now());
-        let risks = without_other_group(self.switch, &surveys.iter().collect::<Vec<_>>());
-        match risks.is_empty() {
-            true => Ok(()),
-            false => Err(Obstacle::Final(risks.join("; "))),
-        }
+        let risks = self.guards.of_topics(&mut surveys, &self.plan.topics);
+        self.guards.pass(risks)
     }
 
     fn wait_for_slave(&self) -> Result<(), String> {
-        let Switch {
-            timeout,
-            quiet_time,
-            ..
-        } = *self.switch;
         print(&format!(
             "waiting until {} has all messages and offsets",
             self.plan.new
         ));
         let mut baseline = None;
-        self.pace.wait(timeout, |_| {
+        self.pace.wait(self.switch.timeout, |_| {
             self.check_plan()?;
- self.check_other_groups()?;
- let baseline = match &baseline {
+            self.check_other_groups()?;
+            let baseline = match &baseline {
                 Some(baseline) => baseline,
                 None => baseline.insert(self.read_baseline()?),
             };
             self.check_writes(baseline)?;
             self.check_offsets(baseline)?;
-            require(!self.needs_quiet(baseline) || baseline.at.elapsed() >= quiet_time, || {
-                let time = seconds(quiet_time);
-                format!("the master has allAckInSyncStateSet=false, so it must store nothing for {time}")
-            })?;
+            self.check_quiet_time(baseline)?;
             self.check_topics()?;
+            self.check_registrations()?;
+            self.guards.pass(self.guards.of_retries(&self.plan.old)?)?;
             self.check_messages()?;
             // The requests above may have been slow, and the election follows at once.
             self.check_plan()?;
-            if self.check_writes(baseline)? && !baseline.waits_for_slaves {
-                print("warning: writes go on without allAckInSyncStateSet=true, so the last ones can be lost");
-            }
-            Ok(())
+            self.check_writes(baseline)
         })
     }
 
@@ -163,21 +156,39 @@ impl Steps<'_> {
 
     /// Nothing fences the old master. Unless it waits for its slaves, it acknowledges messages that
     /// the new master never gets.
-    fn needs_quiet(&self, baseline: &Baseline) -> bool {
-        !baseline.waits_for_slaves && !self.switch.force
+    fn check_quiet_time(&self, baseline: &Baseline) -> Result<(), Obstacle> {
+        let time = self.switch.quiet_time;
+        if baseline.waits_for_slaves || baseline.at.elapsed() >= time {
+            return Ok(());
+        }
+        let rule = format!(
+            "the master has allAckInSyncStateSet=false, so it must store nothing for {}",
+            seconds(time)
+        );
+        match self.switch.force {
+            true => self.guards.pass([rule]),
+            false => Err(rule.into()),
+        }
     }
 
-    /// Returns whether writes go on. Waiting for a gap between them would not make the election safe.
-    fn check_writes(&self, baseline: &Baseline) -> Result<bool, Obstacle> {
-        let has_grown = self.log_end(&self.plan.old.addr)? != baseline.log_end;
-        if has_grown && self.needs_quiet(baseline) {
-            let reason = "writes go on in spite of the drain, and an election could lose the last \
-                          ones. They may be retries, delayed messages, transactions, or sends of \
-                          clients that poll less often than --client-poll. Set \
-                          allAckInSyncStateSet=true on the brokers, or add --force";
-            return Err(Obstacle::Final(reason.to_owned()));
+    /// Waiting for a gap between the writes would not make the election safe.
+    fn check_writes(&self, baseline: &Baseline) -> Result<(), Obstacle> {
+        if baseline.waits_for_slaves || self.log_end(&self.plan.old.addr)? == baseline.log_end {
+            return Ok(());
         }
-        Ok(has_grown)
+        let risk = "writes go on in spite of the drain, and an election could lose the last ones. They \
+                    may be retries, delayed messages, transactions, checkpoints of pop consumers, or \
+                    sends of clients that poll less often than --client-poll. \
+                    allAckInSyncStateSet=true on the brokers protects all but the retries";
+        self.guards.pass([risk.to_owned()])
+    }
+
+    fn check_registrations(&self) -> Result<(), String> {
+        let (switch, new) = (self.switch, &self.plan.new);
+        let checks = on_each(switch.servers, |server| {
+            require_known(&switch.ask(server, read_info)?, server, switch.broker, new)
+        });
+        checks.into_iter().collect()
     }
 
     fn log_end(&self, addr: &str) -> Result<u64, String> {
@@ -201,6 +212,7 @@ impl Steps<'_> {
     fn check_topics(&self) -> Result<(), Obstacle> {
         let wanted = self.switch.ask(&self.plan.old.addr, member::topics)?;
         let copied = self.switch.ask(&self.plan.new.addr, member::topics)?;
+        member::blocked_copy(&wanted, &copied).map_or(Ok(()), Err)?;
         wanted.keys().try_for_each(|topic| {
             require(copied.contains_key(topic), || {
                 format!("the slave lacks the topic {topic}")
