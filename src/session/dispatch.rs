@@ -328,6 +328,7 @@ pub(super) fn requested_format(header: &Header<'_>) -> JsonFormat {
 }
 
 /// The zone of a request in zone mode (`ZoneRouteRPCHook`).
+#[inline]
 fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
     ext.boolean("__ZONE_MODE").filter(|is_on| *is_on)?;
     ext.get("__ZONE_NAME")
