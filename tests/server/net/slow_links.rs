@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::net::brokers::{at_once, count_brokers, register, with_broker};
 use crate::net::link::Link;
-use testkit::harness::{PATIENCE, Server};
+use testkit::harness::{PATIENCE, Server, measured};
 use testkit::peer::Received;
 use testkit::request::{Body, Request};
 use testkit::requests::{CLUSTER_INFO, accepted};
@@ -85,6 +85,7 @@ fn polls_that_the_link_cannot_carry_cost_no_broker() {
             Some(peer)
         });
         let living = ends.iter().flatten().count();
+        measured(&format!("{living} of {LIVING} were answered in time"));
         // The threads that carry packets may have to wait for a CPU. If the server answered each
         // poll, no broker at all would be left.
         assert!(
