@@ -126,12 +126,14 @@ impl Admission {
             return Decision::Refuse;
         }
         let is_round = wanted.class == Class::BrokerList && self.is_round_due(rivals, now_us);
+        let is_shedding = gate.is_shedding(now_ms);
         let paused_ms = load.overload.turns_paused_ms(now_ms);
         // A lone request pauses only once. Otherwise a busy host would get it refused.
-        if paused_ms > 0 && (!gate.has_paused.replace(true) || gate.is_shedding(now_ms)) {
+        if paused_ms > 0 && (!gate.has_paused.replace(true) || is_shedding) {
             return Decision::Sleep(paused_ms);
         }
-        if rivals.are_waiting() && gate.busy_checks.get() < CHECKS_PER_TURN && !is_round {
+        let most_checks = CHECKS_PER_TURN.pow(1 + u32::from(is_shedding));
+        if rivals.are_waiting() && gate.busy_checks.get() < most_checks && !is_round {
             gate.busy_checks.update(|checks| checks + 1);
             return match rivals.has_handshakes {
                 // Reads wait behind handshakes, whose thread runs only while the core sleeps.

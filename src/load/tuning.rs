@@ -10,6 +10,7 @@ pub(super) const SHEDDING_PATIENCE_MS: u64 = 100;
 /// So many long responses are begun or refused between two checks of the sockets.
 pub(crate) const TURNS_PER_ROUND: usize = 16;
 /// A core that never runs out of more important work gives a turn after this many checks of its sockets.
+/// While refusals go on, it waits for the square of this number.
 pub(super) const CHECKS_PER_TURN: usize = 8;
 /// If a core waits this long for its CPU, all cores give no turn for twice as long.
 pub(super) const STARVED_MS: u64 = 15;

@@ -38,12 +38,12 @@ fn waits(rivals: Rivals, prepare: impl Fn(&Admission)) -> (String, [usize; 2]) {
 #[test]
 fn reads_and_handshakes_go_first_but_starve_no_list() {
     assert_eq!(waits(Rivals::default(), |_| ()), ("Grant".into(), [0, 0]));
-    assert_eq!(waits(TASKS, |_| ()), ("Yield".into(), [8, 8]));
+    assert_eq!(waits(TASKS, |_| ()), ("Yield".into(), [8, 64]));
     let handshakes = Rivals {
         has_handshakes: true,
         ..TASKS
     };
-    assert_eq!(waits(handshakes, |_| ()), ("Sleep(1)".into(), [8, 8]));
+    assert_eq!(waits(handshakes, |_| ()), ("Sleep(1)".into(), [8, 64]));
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! Gives long responses their turns, when [`Admission`](crate::load::Admission) allows that.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::core::Core;
 use super::link::Mail;
 use super::tuning::RETRY;
 use crate::load::tuning::TURNS_PER_ROUND;
-use crate::load::{Decision, Reservation, Rivals, WantedTurn};
+use crate::load::{Class, Decision, Reservation, Rivals, WantedTurn};
 use crate::rt::{self, Queue};
 
 impl Core {
@@ -16,7 +17,13 @@ impl Core {
         loop {
             let now_us = self.shared.clock.mono_us();
             match self.admission.poll_turn(wanted, self.rivals(), now_us) {
-                Decision::Grant(memory) => return Some(memory),
+                Decision::Grant(memory) => {
+                    if wanted.class != Class::Route && self.shares_its_cpu() {
+                        // The reads of the other core would wait for a whole time slice of lists.
+                        std::thread::yield_now();
+                    }
+                    return Some(memory);
+                }
                 Decision::Refuse => return None,
                 Decision::Yield => self.yield_to_reads().await,
                 Decision::Sleep(ms) => rt::sleep(Duration::from_millis(ms)).await,
@@ -81,5 +88,14 @@ impl Core {
         let began_ms = self.shared.clock.mono_ms();
         rt::yield_to_io().await;
         (self.admission).note_yield(began_ms, self.shared.clock.mono_ms());
+    }
+
+    /// Whether another core has last given a turn on the CPU on which this one runs.
+    fn shares_its_cpu(&self) -> bool {
+        let cpu = rustix::thread::sched_getcpu();
+        self.own_shared().last_cpu.store(cpu, Relaxed);
+        let cores = self.shared.cores.iter();
+        let here = cores.filter(|core| core.last_cpu.load(Relaxed) == cpu);
+        here.count() > 1
     }
 }

@@ -101,6 +101,8 @@ pub(super) struct CoreShared {
     pub(super) connections: CachePadded<AtomicUsize>,
     /// When the core should sweep next. If it is much later, the core has stood still.
     pub(super) sweep_due_ms: AtomicU64,
+    /// The CPU on which the core last gave a turn.
+    pub(super) last_cpu: AtomicUsize,
     /// Shows the watchdog that the core still runs.
     pub(super) beat: ProgressCounter,
     pub(super) numbers: CachePadded<CoreNumbers>,
@@ -123,6 +125,7 @@ impl Default for CoreShared {
             waker: AtomicWaker::new(),
             connections: CachePadded::default(),
             sweep_due_ms: AtomicU64::new(u64::MAX),
+            last_cpu: AtomicUsize::new(usize::MAX),
             beat: ProgressCounter::default(),
             numbers: CachePadded::default(),
             census: SharedCensus::default(),
