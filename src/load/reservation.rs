@@ -51,8 +51,10 @@ impl Load {
             bytes,
             release: |load, bytes| load.update_buffered(bytes, 0),
         };
-        // One response may pass its mark. Otherwise a very long one would never get its turn.
-        if self.was_below(need, bytes) && self.room(Need::Broker) > 0 {
+        // One response may pass its mark. Otherwise a very long one would never get its turn, and none while the
+        // allocator keeps what a burst has freed.
+        let may_pass = self.was_below(need, bytes) || self.passing_bytes() <= bytes;
+        if may_pass && self.room(Need::Broker) > 0 {
             return Some(reservation);
         }
         self.note_wanted(now_ms);

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use ahash::RandomState;
 
 use super::*;
-use crate::load::Load;
+use crate::load::{Load, Sample};
 use crate::settings::limits::Limits;
 
 const ENDLESS: usize = 1000;
@@ -88,4 +88,22 @@ fn a_refusal_names_what_the_list_has_waited_for() {
     assert_eq!([decide(999), decide(1000)], ["Sleep(1)", "Refuse"]);
     assert_eq!(core.load.overload.last_short_ms(Resource::Network), 1000);
     assert_eq!(poll(&core, Class::Route, 0, TASKS, 1000), "Grant");
+}
+
+#[test]
+fn what_a_burst_has_left_in_the_allocator_refuses_no_lone_route() {
+    let core = core();
+    for process_mib in [20, 45] {
+        core.load.note_sample(Sample {
+            limit_bytes: Some(64 << 20),
+            process_bytes: process_mib << 20,
+            socket_bytes: None,
+        });
+    }
+    let route = WantedTurn::new(Class::Route, 0, 600_000);
+    let decisions = [(); 2].map(|()| core.poll_turn(route, Rivals::default(), 0));
+    assert!(
+        matches!(decisions, [Decision::Grant(_), Decision::AwaitMemory]),
+        "{decisions:?}"
+    );
 }
