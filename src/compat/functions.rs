@@ -18,7 +18,7 @@ pub fn write_route(snapshot: &Snapshot, topic: &Topic, query: RouteQuery<'_>, ou
     // The topic may come from another snapshot.
     let entries = entries.filter(|entry| snapshot.group(entry.group).is_some());
     let audience = Audience::raw(snapshot);
-    write_entries_for(snapshot, &audience, &topic.name, entries, query, out);
+    write_entries_for(snapshot, &audience, &topic.name, &entries, query, out);
 }
 
 /// `TopicList` of the topics that have queues in a cluster (224). It is empty for an unknown

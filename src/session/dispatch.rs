@@ -209,7 +209,7 @@ impl Session {
         }
         let join = |body: &mut Vec<u8>| {
             let entries = env.snapshot.entries(id);
-            write_entries_for(env.snapshot, &audience, topic, entries, query, body);
+            write_entries_for(env.snapshot, &audience, topic, &entries, query, body);
         };
         reply.write(
             out,

@@ -11,6 +11,8 @@ const BACK_BYTES: usize = 16;
 const LINE_BYTES: usize = HEAD_BYTES + FRONT_BYTES + BACK_BYTES;
 /// The most entries that one call makes room for.
 const LINES: usize = 16;
+/// How far a buffer may grow beyond its final length meanwhile.
+pub(super) const PADDING_BYTES: usize = LINES * LINE_BYTES;
 /// The place of the permission in the text of a shape. A usual one has one digit.
 const PERM_AT: usize = r#","perm":"#.len();
 

@@ -40,7 +40,7 @@ pub struct RouteQuery<'a> {
 pub(crate) fn write_entries(
     snapshot: &Snapshot,
     topic: &str,
-    entries: impl Iterator<Item = QueueEntry> + Clone,
+    entries: &(impl Iterator<Item = QueueEntry> + Clone),
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -53,7 +53,7 @@ pub(crate) fn write_entries_for(
     snapshot: &Snapshot,
     audience: &Audience<'_>,
     topic: &str,
-    entries: impl Iterator<Item = QueueEntry> + Clone,
+    entries: &(impl Iterator<Item = QueueEntry> + Clone),
     query: RouteQuery<'_>,
     out: &mut Vec<u8>,
 ) {
@@ -70,7 +70,7 @@ pub(crate) fn write_entries_for(
         acting,
     };
     SCRATCH.with_borrow_mut(|buckets| {
-        buckets.fill(snapshot, &entries);
+        buckets.fill(snapshot, entries);
         let entries = buckets.in_order_of_brokers();
         writer.write_broker_datas(entries, out);
         out.extend_from_slice(b",\"filterServerTable\":{");

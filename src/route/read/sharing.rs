@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::audience::Audience;
 use super::demand::Joined;
+use super::queue_text::PADDING_BYTES;
 use super::route::{RouteQuery, write_entries_for};
 use crate::route::JsonFormat;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
@@ -38,8 +39,9 @@ impl Snapshot {
             order_conf: key.has_order_conf,
         };
         let (audience, entries) = (Audience::of(self, key.audience), self.entries(key.topic));
-        let mut body = Vec::with_capacity(bytes);
-        write_entries_for(self, &audience, topic, entries, query, &mut body);
+        // Without room for the padding, the last entry would double the buffer.
+        let mut body = Vec::with_capacity(bytes + PADDING_BYTES);
+        write_entries_for(self, &audience, topic, &entries, query, &mut body);
         // The route may have grown since it was joined.
         let Some(mut routes) = make_room(body.len()) else {
             return false;

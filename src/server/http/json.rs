@@ -171,7 +171,7 @@ pub(super) fn route(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -> Opt
     };
     let mut body = Vec::new();
     let entries = snapshot.entries(snapshot.topic_id(topic)?);
-    write_entries(snapshot, topic, entries, query, &mut body);
+    write_entries(snapshot, topic, &entries, query, &mut body);
     Some(body)
 }
 

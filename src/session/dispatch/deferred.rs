@@ -115,7 +115,7 @@ impl Session {
                     snapshot,
                     &audience,
                     topic,
-                    snapshot.entries(id),
+                    &snapshot.entries(id),
                     query,
                     body,
                 );
