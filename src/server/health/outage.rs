@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::absent::brokers::AbsentBroker;
 use super::recorder::Present;
-use super::writable::failing_topics;
+use super::writable::{failing_topics, silent_topics};
 use crate::server::log::phrases::{count, few};
 use crate::wire::pace::Pace;
 
@@ -18,6 +18,7 @@ pub(crate) struct Outage<'a> {
     /// The topics of applications come first.
     pub(crate) unwritable_topics: Vec<&'a str>,
     partly_writable_topics: Vec<&'a str>,
+    silent_topics: Vec<&'a str>,
 }
 
 impl<'a> Outage<'a> {
@@ -42,6 +43,7 @@ impl<'a> Outage<'a> {
             lost_topics,
             unwritable_topics: failing.unwritable,
             partly_writable_topics: failing.partly_writable,
+            silent_topics: silent_topics(snapshot, &Pace::default()).await,
         }
     }
 
@@ -102,6 +104,15 @@ impl<'a> Outage<'a> {
                 "ordered or static topics have queues to which sends fail",
             ],
             "#topics",
+        );
+        add(
+            "",
+            &self.silent_topics,
+            [
+                "topic has writable queues only on silent masters",
+                "topics have writable queues only on silent masters",
+            ],
+            "#brokers/silent",
         );
         problems
     }

@@ -182,6 +182,19 @@ fn master_that_registers_but_ignores_probes_is_a_problem_until_it_responds() {
     wait_until("its end", PATIENCE, || !has_problem(&pair.site));
 }
 
+#[test]
+#[ignore = "waits: for marks"]
+fn topics_whose_only_undrained_queues_are_silent_are_a_problem() {
+    let mut pair = Pair::start("1000");
+    pair.a.freeze();
+    pair.wait_for_marks(1);
+    let problem = "2 topics have writable queues only on silent masters: t, u.";
+    assert!(!pair.site.get("/status").1.contains("only on silent"));
+    pair.send(&[put_kv("NAMESRV_DRAIN", "bb", "readonly")]);
+    wait_for_text(&pair.site, "/status", &[problem]);
+    wait_for_text(&pair.site, "/why?topic=t", &["may fail"]);
+}
+
 /// A registration of topics with their `order` and `message.type`.
 fn typed(topics: &[(&str, bool, &str)]) -> Body {
     let config = |&(name, order, kind): &(&str, bool, &str)| {

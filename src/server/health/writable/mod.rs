@@ -29,6 +29,11 @@ fn holder<'a>(group: &'a Group, shape: &Shape, drain: Option<Drain>) -> Holder<'
     }
 }
 
+fn is_writable(snapshot: &Snapshot, group: &Group, shape: &Shape) -> bool {
+    let drain = snapshot.kv.drain_of(&group.name);
+    holder(group, shape, drain).obstacle().is_none()
+}
+
 /// The route of a topic, with the drains and silent masters that clients of this zone see in it.
 pub(crate) fn route_of<'a>(
     snapshot: &'a Snapshot,
@@ -89,10 +94,7 @@ pub(crate) async fn failing_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> F
             doubtful.push((name, id));
         }
     };
-    let is_writable = |group: &Group, shape: &Shape| {
-        let drain = snapshot.kv.drain_of(&group.name);
-        holder(group, shape, drain).obstacle().is_none()
-    };
+    let is_writable = |group: &Group, shape: &Shape| is_writable(snapshot, group, shape);
     snapshot.visit_topics(is_writable, visit, pace).await;
     doubtful.sort_unstable();
     let mut failing = FailingTopics::default();
@@ -114,6 +116,30 @@ pub(crate) async fn failing_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> F
         pace.step(HOLDER_UNITS * choice.targets.len()).await;
     }
     failing
+}
+
+/// The topics of producers whose writable queues are all on silent masters, by name.
+pub(crate) async fn silent_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
+    let mut topics = Vec::new();
+    if snapshot.silent_masters().is_empty() {
+        return topics;
+    }
+    let is_writable = |group: &Group, shape: &Shape| is_writable(snapshot, group, shape);
+    let responds = |group: &Group, shape: &Shape| {
+        is_writable(group, shape) && !snapshot.has_silent_master(&group.name)
+    };
+    let visit = |id, name, has_responding_holder: bool| {
+        let mut holders = snapshot.resolved(snapshot.entries(id));
+        if !has_responding_holder
+            && snapshot.purpose_of(name).has_producers()
+            && holders.any(|(group, shape)| is_writable(group, shape))
+        {
+            topics.push(name);
+        }
+    };
+    snapshot.visit_topics(responds, visit, pace).await;
+    topics.sort_unstable();
+    topics
 }
 
 pub(crate) async fn unwritable_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
