@@ -383,7 +383,7 @@ pub(crate) fn is_local(addr: SocketAddr) -> bool {
 
 /// Finds the addresses of `host:port`. The system has no time limit for this, so another thread asks
 /// it.
-pub(super) fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
     if let Ok(addr) = addr.parse() {
         return Ok(vec![addr]);
     }

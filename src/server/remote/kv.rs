@@ -117,6 +117,11 @@ pub(super) fn download(client: &mut Client, own: &Kv, clock: Clock) -> io::Resul
     })
 }
 
+/// The times of the server's changes, on its own clock. They are undated if it reports none.
+pub(crate) fn read_own_times(client: &mut Client) -> io::Result<Times> {
+    Ok(read_times(client)?.map_or_else(Times::default, |listed| listed.times.into()))
+}
+
 /// `None` if the server does not know the request, or hides its namespaces.
 fn read_times(client: &mut Client) -> io::Result<Option<ListedTimes>> {
     let code = request::GET_KVLIST_BY_NAMESPACE;

@@ -47,8 +47,8 @@ enum ControllerCommand {
     /// responds
     Status,
 
-    /// Make a slave the master, while a drain keeps producers away. Exits with 1 if it elects nobody,
-    /// with 3 if it leaves a drain behind, and with 4 if it cannot confirm the switch
+    /// Make a slave the master, or move all masters off a host, while a drain keeps producers away.
+    /// Exits with 1 if it refuses or gives up, with 3 if it leaves a drain behind, and with 4 if it cannot confirm the switch
     Switch(SwitchOptions),
 
     /// Stop all controllers, and have each write its state as a store for Java's controller. Exits

@@ -124,6 +124,7 @@ impl Operation {
             Self::Undrain { target } => {
                 let (servers, identity) = servers_and_identity(&target.servers, options, review)?;
                 let order = Order {
+                    companions: &[],
                     broker: &target.broker,
                     drain: None,
                     force: false,
@@ -149,6 +150,7 @@ impl DrainOptions {
         };
         let (servers, identity) = servers_and_identity(&self.servers, options, review)?;
         let order = Order {
+            companions: &[],
             broker,
             drain: Some(match self.hide {
                 true => Drain::Hidden,

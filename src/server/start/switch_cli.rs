@@ -6,20 +6,36 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
 use super::cli::Cli;
-use crate::server::commands::drain::switch::Switch;
+use crate::server::commands::drain::switch::host::Host;
+use crate::server::commands::drain::switch::{Run, Switch};
 use crate::server::commands::drain::wait::parse_time;
 use crate::server::remote::client::Identity;
 use crate::settings::Settings;
 use crate::settings::controller::Peer;
 
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// A restarted broker may have much to copy.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(300);
+
 #[derive(Debug, Args)]
 pub(super) struct SwitchOptions {
     /// The brokerName of a master and its slaves
-    #[arg(value_name = "BROKER_NAME", value_parser = NonEmptyStringValueParser::new())]
-    broker: String,
+    #[arg(value_name = "BROKER_NAME", value_parser = NonEmptyStringValueParser::new(), required_unless_present = "away_from")]
+    broker: Option<String>,
     /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
     #[arg(value_name = "HOST:PORT")]
     servers: Vec<String>,
+    /// Instead of one group, move every master off this host. Exits with 0 only when its brokers may be
+    /// stopped
+    #[arg(long, value_name = "HOST", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "to")]
+    away_from: Option<String>,
+    /// Hide the group from consumers too, until their retries have stopped. Its messages wait for some
+    /// minutes, but no retry is lost
+    #[arg(long)]
+    pause_consumers: bool,
+    /// Print the plan and the refusals, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// The new master's id in mqadmin getSyncStateSet. By default the slave with the most messages
     #[arg(long, value_name = "ID")]
     to: Option<i64>,
@@ -29,9 +45,10 @@ pub(super) struct SwitchOptions {
     /// Without allAckInSyncStateSet=true, the drained master must store nothing for this time
     #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "15s")]
     quiet_time: Duration,
-    /// The limit of each wait after the client poll, such as 90s or 10m
-    #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "60s")]
-    timeout: Duration,
+    /// The limit of each wait after the client poll, such as 90s or 10m. By default 60s, and 5m for the
+    /// slaves that --away-from waits for
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
     /// Let the sends to these topics fail or lose their order: they may have no other group, or be
     /// ordered or static
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
@@ -49,20 +66,37 @@ impl SwitchOptions {
         controllers: &[Peer],
         identity: &Identity,
     ) -> Result<i32, String> {
-        let servers = options.servers(&self.servers, settings)?;
+        let mut words = Vec::from_iter(self.broker.iter().chain(&self.servers).cloned());
+        let broker = match (&self.away_from, words.first()) {
+            (Some(_), Some(word)) if !word.contains(':') => {
+                return Err(format!(
+                    "give either --away-from or a brokerName such as {word}"
+                ));
+            }
+            (None, Some(_)) => words.remove(0),
+            _ => String::new(),
+        };
+        let servers = options.servers(&words, settings)?;
         if servers.is_empty() {
             return Err(
                 "name all NameServers with -n, as host:port, or set NAMESRV_ADDR".to_owned(),
             );
         }
+        let host = self.away_from.as_deref().map(Host::new);
         let switch = Switch {
-            broker: &self.broker,
+            run: &Run::new(),
+            broker: &broker,
+            away_from: host.as_ref(),
+            companions: &[],
+            pauses_consumers: self.pause_consumers,
+            is_dry_run: self.dry_run,
             to: self.to,
             force: self.force,
             accepted: &self.accept,
             client_poll: self.client_poll,
             quiet_time: self.quiet_time,
-            timeout: self.timeout,
+            timeout: self.timeout.unwrap_or(TIMEOUT),
+            sync_timeout: self.timeout.unwrap_or(SYNC_TIMEOUT),
             servers: &servers,
             controllers,
             identity,

@@ -34,19 +34,19 @@ const QUEUES: Queues = Queues {
     perm: 6,
 };
 
-pub(super) struct Language {
-    pub(super) name: &'static str,
+pub(crate) struct Language {
+    pub(crate) name: &'static str,
     /// Commands that must succeed if the language is installed.
-    pub(super) tools: &'static [&'static [&'static str]],
+    pub(crate) tools: &'static [&'static [&'static str]],
     /// Source files, which are copied beside the libraries.
-    pub(super) sources: &'static [(&'static str, &'static str)],
+    pub(crate) sources: &'static [(&'static str, &'static str)],
     /// Installs the libraries in the folder with the sources.
-    pub(super) install: fn(&Path) -> Command,
+    pub(crate) install: fn(&Path) -> Command,
     /// The program, without its arguments.
-    pub(super) program: fn(&Path) -> Command,
+    pub(crate) program: fn(&Path) -> Command,
 }
 
-pub(super) const GO: Language = Language {
+pub(crate) const GO: Language = Language {
     name: "go",
     tools: &[&["go", "version"]],
     sources: &[
@@ -172,7 +172,7 @@ fn prepare_all() -> Vec<(&'static Language, PathBuf)> {
 }
 
 /// Errors: what is missing, in one line.
-pub(super) fn prepare(language: &Language) -> Result<PathBuf, String> {
+pub(crate) fn prepare(language: &Language) -> Result<PathBuf, String> {
     let Language { name, sources, .. } = language;
     if let Some(tool) = language.tools.iter().find(|tool| !succeeds(tool)) {
         return Err(format!("`{}` fails", tool.join(" ")));

@@ -46,7 +46,7 @@ mod controller;
 mod day;
 mod drain;
 mod files;
-mod languages;
+pub(crate) mod languages;
 mod network;
 pub(crate) mod peers;
 pub(crate) mod probe;

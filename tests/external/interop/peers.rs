@@ -68,6 +68,11 @@ pub(crate) const V5_5_0: Release = Release {
     ],
     later_topics: &[],
 };
+pub(crate) const V5_5_1: Release = Release {
+    number: "5.5.1",
+    label: "V5_5_1",
+    ..V5_5_0
+};
 /// An early release with today's protocol for controllers. Only `controller/` uses it, which needs no
 /// list of its topics.
 pub(crate) const V5_1_4: Release = Release {

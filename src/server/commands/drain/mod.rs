@@ -6,6 +6,7 @@
 
 mod broker;
 pub(crate) mod list;
+mod owner;
 mod survey;
 pub(crate) mod switch;
 pub(crate) mod wait;
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
+use self::owner::Owner;
 use self::survey::{Survey, TopicSet, Topics, check_drained};
 use self::wait::{Wait, Waiter};
 use crate::route::kv::drain::{Drain, NAMESPACE};
@@ -21,10 +23,9 @@ use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
-use crate::server::remote::client::{Client, Identity, Request};
+use crate::server::remote::client::{Client, Identity};
 use crate::server::{complain, say};
 use crate::wire::answers::ClusterInfo;
-use crate::wire::codes::request;
 
 /// Time limit for the first response of a server, and for a change.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
@@ -44,6 +45,8 @@ pub(crate) struct Order<'a> {
     pub(crate) drain: Option<Drain>,
     pub(crate) force: bool,
     pub(crate) wait: Option<Wait<'a>>,
+    /// The broker names that the same command drains.
+    pub(crate) companions: &'a [String],
 }
 
 /// Runs the command; returns the status of the process.
@@ -61,7 +64,7 @@ pub(crate) fn run(order: Order<'_>, servers: &[String], identity: &Identity) -> 
     }
     let results = on_each(servers.iter().zip(&surveys), |(server, survey)| {
         let survey = survey.as_ref().map_err(ToString::to_string)?;
-        change(order, server, survey, identity).map_err(|error| error.to_string())
+        change(order, None, server, survey, identity).map_err(|error| error.to_string())
     });
     for (server, result) in servers.iter().zip(&results) {
         print(&match result {
@@ -215,23 +218,22 @@ fn list(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> Option<String
     (!topics.is_empty()).then(|| phrases::list(names.take(SHOWN), topics.len()))
 }
 
-/// Sets or deletes the mark. Returns the new state of the broker, to follow its name.
+/// Sets or deletes the mark. Without an `owner`, it is the operator's. Returns the new state of the broker, to
+/// follow its name.
 fn change(
     order: Order<'_>,
+    owner: Option<&Owner>,
     server: &str,
     survey: &Survey,
     identity: &Identity,
 ) -> io::Result<String> {
     let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
-    let mut ext = vec![("namespace", NAMESPACE), ("key", order.broker)];
-    ext.extend(order.drain.map(|drain| ("value", drain.mark())));
-    let code = match order.drain {
-        Some(_) => request::PUT_KV_CONFIG,
-        None => request::DELETE_KV_CONFIG,
-    };
-    client.ask_all(&[Request { code, ext: &ext }], |_, response| {
-        response.success().map(drop)
-    })?;
+    let record = owner.map(Owner::text);
+    let mut values = vec![(NAMESPACE, order.drain.map(Drain::mark))];
+    if owner.is_some() || owner::read_records(&mut client)?.contains_key(order.broker) {
+        values.push((owner::NAMESPACE, record.as_deref()));
+    }
+    owner::write(&mut client, order.broker, &values)?;
     let witness = survey.topics.as_ref().and_then(|t| t.witness.as_deref());
     if let Some(topic) = order.drain.and(witness) {
         check_drained(&mut client, topic, order.broker)?;

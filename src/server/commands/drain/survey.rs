@@ -49,6 +49,8 @@ pub(super) struct Topics {
     /// Producers choose their queues from `orderTopicConf` or a static mapping, without regard to
     /// permissions.
     pub(super) undrainable: TopicSet,
+    /// Topics whose writable queues all lie on several of [`Order::companions`], each with those.
+    pub(super) shared_by_companions: BTreeSet<(String, BTreeSet<String>)>,
     /// A topic that is writable on the broker. Its route shows whether the drain works.
     pub(super) witness: Option<String>,
     /// Hosts with Java clients that may ignore the drain, by release.
@@ -69,6 +71,7 @@ impl Topics {
             .into_iter()
             .flat_map(|topics| topics.extract_if(.., |(_, name)| names.contains(name)));
         let accepted = accepted.map(|(_, name)| name).collect();
+        (self.shared_by_companions).retain(|(name, _)| !names.contains(name));
         if self.stranded.is_empty() && self.stranded_in_zone.is_empty() {
             self.silent_alternatives.clear();
         }
@@ -188,6 +191,16 @@ impl Survey {
         };
         if !is_chosen || !purpose.has_producers() {
             return;
+        }
+        if !order.companions.is_empty() {
+            for zone in BTreeSet::from([None, self.zone_of(order.broker)]) {
+                let targets = before.choice(zone).targets.into_iter();
+                let writable = targets.filter(|(_, target)| target.writable > 0);
+                let names: BTreeSet<_> = writable.map(|(name, _)| name.to_owned()).collect();
+                if names.len() > 1 && names.iter().all(|name| order.companions.contains(name)) {
+                    (topics.shared_by_companions).insert((topic.to_owned(), names));
+                }
+            }
         }
         if is_stranded(None) {
             topics.stranded.insert(entry());

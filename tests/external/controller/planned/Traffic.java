@@ -7,9 +7,12 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.producer.LocalTransactionState;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
@@ -27,10 +30,13 @@ import org.apache.rocketmq.common.message.MessageExt;
  * <pre>
  *   connect NS TOPIC  starts both clients
  *   send KIND...      sends five messages of each kind a second, until "stop"
+ *   consume KIND...   starts another consumer of each kind: pop or ordered
+ *   backlog BROKER NAME COUNT  sends messages to this group, which each consumer fails once, and slowly
+ *   sent              the messages that have not failed
  *   stored BROKER     the number of sends that this group has acknowledged
  *   stop              ends the sends
  *   failed            a line for each failed send
- *   missing           the other messages that were not consumed yet
+ *   missing           the other messages that a consumer has not completed yet
  *   counts            a line of statistics
  * </pre>
  */
@@ -39,13 +45,15 @@ public final class Traffic implements TransactionListener {
     private static final int WARM_UP_ATTEMPTS = 10;
 
     private final Set<String> sent = ConcurrentHashMap.newKeySet();
-    private final Set<String> consumed = ConcurrentHashMap.newKeySet();
+    /** By kind of consumer. */
+    private final Map<String, Set<String>> consumed = new ConcurrentHashMap<>();
     private final Map<String, String> failed = new ConcurrentHashMap<>();
     private final Map<String, Integer> stored = new ConcurrentHashMap<>();
     private final AtomicInteger duplicates = new AtomicInteger();
     private final List<Thread> senders = new ArrayList<>();
     private volatile boolean isStopped;
     private TransactionMQProducer producer;
+    private String servers;
     private String topic;
 
     public static void main(String[] args) {
@@ -69,6 +77,13 @@ public final class Traffic implements TransactionListener {
         switch (words[0]) {
             case "connect" -> connect(words[1], words[2]);
             case "send" -> List.of(words).subList(1, words.length).forEach(this::startSender);
+            case "consume" -> {
+                for (String kind : List.of(words).subList(1, words.length)) {
+                    startConsumer(kind, kind + "-" + topic);
+                }
+            }
+            case "backlog" -> sendBacklog(words[1], words[2], Integer.parseInt(words[3]));
+            case "sent" -> sent.stream().filter(body -> !failed.containsKey(body)).forEach(lines::add);
             case "stored" -> lines.add(stored.getOrDefault(words[1], 0).toString());
             case "stop" -> {
                 isStopped = true;
@@ -77,30 +92,71 @@ public final class Traffic implements TransactionListener {
                 }
             }
             case "failed" -> failed.forEach((body, reason) -> lines.add(body + ": " + reason));
-            case "missing" -> sent.stream()
-                .filter(body -> !consumed.contains(body) && !failed.containsKey(body))
-                .forEach(lines::add);
+            case "missing" -> consumed.forEach((kind, bodies) -> sent.stream()
+                .filter(body -> !bodies.contains(body) && !failed.containsKey(body))
+                .forEach(body -> lines.add(kind + ": " + body)));
             case "counts" -> lines.add(topic + ": " + sent.size() + " sent, " + failed.size()
-                + " failed, " + consumed.size() + " consumed, " + duplicates + " duplicates");
+                + " failed, " + consumed.get("push").size() + " consumed, " + duplicates + " duplicates");
             default -> throw new IllegalArgumentException(words[0]);
         }
         return lines;
     }
 
-    private void connect(String servers, String name) throws Exception {
+    private void connect(String addresses, String name) throws Exception {
+        servers = addresses;
         topic = name;
         producer = new TransactionMQProducer("producers-" + topic);
         producer.setNamesrvAddr(servers);
         producer.setTransactionListener(this);
         producer.start();
         warmUp(WARM_UP_ATTEMPTS);
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("consumers-" + topic);
+        startConsumer("push", "consumers-" + topic);
+    }
+
+    private void startConsumer(String kind, String group) throws Exception {
+        consumed.put(kind, ConcurrentHashMap.newKeySet());
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
+        consumer.setConsumeThreadMin(1);
+        consumer.setConsumeThreadMax(1);
         consumer.setNamesrvAddr(servers);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
-        consumer.registerMessageListener(
-            (MessageListenerConcurrently) (messages, context) -> consume(messages.get(0)));
+        if (kind.equals("pop")) {
+            // Clients of 4.9 have no such method.
+            consumer.getClass().getMethod("setClientRebalance", boolean.class).invoke(consumer, false);
+        }
+        if (kind.equals("ordered")) {
+            consumer.setSuspendCurrentQueueTimeMillis(10);
+            consumer.registerMessageListener((MessageListenerOrderly) (messages, context) ->
+                consume(kind, messages.get(0))
+                    ? ConsumeOrderlyStatus.SUCCESS
+                    : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT);
+        } else {
+            consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) ->
+                consume(kind, messages.get(0))
+                    ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS
+                    : ConsumeConcurrentlyStatus.RECONSUME_LATER);
+        }
         consumer.start();
+    }
+
+    /** Waits until the group is writable. */
+    private void sendBacklog(String broker, String name, int count) throws Exception {
+        for (int number = 0; number < count; ) {
+            for (var queue : producer.fetchPublishMessageQueues(topic)) {
+                if (queue.getBrokerName().equals(broker)) {
+                    String body = "flaky " + name + " " + number++;
+                    try {
+                        new Outcome(body).onSuccess(producer.send(message(body), queue));
+                    } catch (Exception failure) {
+                        // The producer has not polled its routes since the last switch.
+                        new Outcome(body).onException(failure);
+                        Thread.sleep(1000);
+                    }
+                }
+            }
+            Thread.sleep(10);
+        }
     }
 
     /** The first requests load classes in all JVMs, which can exceed the default timeouts. */
@@ -119,16 +175,21 @@ public final class Traffic implements TransactionListener {
         }
     }
 
-    private ConsumeConcurrentlyStatus consume(MessageExt message) {
+    /** Returns whether the message is complete. */
+    private boolean consume(String kind, MessageExt message) {
         String body = new String(message.getBody());
         if (body.startsWith("retried") && message.getReconsumeTimes() < 3) {
             // The retries come after 10, 30 and 60 seconds, so they outlast the drain.
-            return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+            return false;
         }
-        if (!consumed.add(body)) {
+        if (body.startsWith("flaky") && message.getReconsumeTimes() == 0) {
+            LockSupport.parkNanos(isStopped ? 0 : 200_000_000);
+            return false;
+        }
+        if (!consumed.get(kind).add(body)) {
             duplicates.incrementAndGet();
         }
-        return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        return true;
     }
 
     private Message message(String body) {

@@ -1,5 +1,7 @@
-//! NameServers with controllers, `broker-a` with a master and a slave, and `broker-b`.
+//! NameServers with controllers, and real brokers.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -26,30 +28,47 @@ const SYNC_LIMIT: Duration = Duration::from_secs(300);
 pub(super) struct Cluster {
     pub(super) nodes: Nodes,
     pub(super) servers: String,
-    _brokers: [Broker; 3],
+    pub(super) brokers: Vec<Broker>,
 }
 
 impl Cluster {
-    /// Starts the brokers beside running nodes. Their timers for replication are the defaults.
+    /// `broker-a` has a master and a slave, and `broker-b` only a master.
     pub(super) fn start(peers: &Peers, directory: &Path, nodes: Nodes, settings: &[&str]) -> Self {
+        let layout = [(GROUP, 1), (GROUP, 1), ("broker-b", 1)];
+        Self::with_layout(peers, directory, nodes, settings, &layout)
+    }
+
+    /// Starts a broker of each name on 127.0.0.`host`, beside running nodes. Names with two brokers are in
+    /// controller mode. The timers for replication are the defaults.
+    pub(super) fn with_layout(
+        peers: &Peers,
+        directory: &Path,
+        nodes: Nodes,
+        settings: &[&str],
+        layout: &[(&str, u8)],
+    ) -> Self {
         let servers = nodes.list(|node| node.name_server);
         let controllers = nodes.list(|node| node.controller);
-        let mut brokers = [GROUP, GROUP, "broker-b"].map(|name| {
+        let brokers = layout.iter().map(|&(name, host)| {
             let [port] = free_ports();
             let home = directory.join(format!("{name}-{port}"));
             let mut broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
+            let ip = Ipv4Addr::new(127, 0, 0, host);
+            broker.address.set_ip(ip.into());
             name.clone_into(&mut broker.name);
             broker.configure(&[
                 &format!("brokerName={name}\nnamesrvAddr={servers}\ncontrollerAddr={controllers}"),
+                &format!("bindAddress={ip}\nbrokerIP1={ip}\nbrokerIP2={ip}"),
                 "messageIndexEnable=false\nreviveQueueNum=1",
             ]);
-            if name == GROUP {
+            if layout.iter().filter(|(other, _)| *other == name).count() > 1 {
                 broker.configure(&["enableControllerMode=true\nbrokerId=-1\nbrokerRole=SLAVE"]);
             }
             broker.configure(settings);
             broker.store_topics(&TOPICS);
             broker
         });
+        let mut brokers: Vec<_> = brokers.collect();
         thread::scope(|scope| {
             for broker in &mut brokers {
                 scope.spawn(|| broker.start(peers));
@@ -58,7 +77,7 @@ impl Cluster {
         let cluster = Self {
             nodes,
             servers,
-            _brokers: brokers,
+            brokers,
         };
         cluster.wait_for_sync();
         cluster.wait_for_routes();
@@ -66,13 +85,14 @@ impl Cluster {
     }
 
     fn wait_for_routes(&self) {
+        let names = BTreeSet::from_iter(self.brokers.iter().map(|broker| &broker.name));
         for node in &self.nodes.all {
-            wait_slowly("both masters are registered", || {
+            wait_slowly("all masters are registered", || {
                 let body = Peer::connect(node.name_server)
                     .ask(&route(TOPICS[0]))
                     .body?;
                 let route = RouteData::parse(str::from_utf8(&body).unwrap()).unwrap();
-                (route.queues.len() == 2).then_some(())
+                (route.queues.len() == names.len()).then_some(())
             });
         }
     }

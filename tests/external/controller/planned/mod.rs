@@ -1,6 +1,8 @@
 //! `namesrv controller switch` with real brokers, and clients of 4.9.4 and 5.3.3.
 
 mod cluster;
+mod hosts;
+mod retries;
 
 use std::path::Path;
 use std::time::Duration;
@@ -26,17 +28,8 @@ struct Clients([Shell; 2]);
 
 impl Clients {
     fn start(cluster: &Cluster, directory: &Path) -> Self {
-        let source = directory.join("Traffic.java");
-        fs::write(&source, include_str!("Traffic.java")).unwrap();
-        Self(
-            [(V4_9_4, TOPICS[0]), (V5_3_3, TOPICS[1])].map(|(release, topic)| {
-                let peers = Peers::prepare(release, &target().join("interop")).unwrap();
-                let (main, home) = (source.to_str().unwrap(), directory.join(topic));
-                let mut shell = Shell::start_program(&peers, main, topic, &home, &[]);
-                shell.ask(&format!("connect {} {topic}", cluster.servers), LIMIT);
-                shell
-            }),
-        )
+        let releases = [(V4_9_4, TOPICS[0]), (V5_3_3, TOPICS[1])];
+        Self(releases.map(|(release, topic)| start_traffic(cluster, directory, release, topic)))
     }
 
     fn ask(&mut self, command: &str) -> Vec<String> {
@@ -76,6 +69,16 @@ impl Clients {
             "failed: {failed:?}, lost: {lost:?}"
         );
     }
+}
+
+fn start_traffic(cluster: &Cluster, directory: &Path, release: Release, topic: &str) -> Shell {
+    let source = directory.join("Traffic.java");
+    fs::write(&source, include_str!("Traffic.java")).unwrap();
+    let peers = Peers::prepare(release, &target().join("interop")).unwrap();
+    let (main, home) = (source.to_str().unwrap(), directory.join(topic));
+    let mut shell = Shell::start_program(&peers, main, topic, &home, &[]);
+    shell.ask(&format!("connect {} {topic}", cluster.servers), LIMIT);
+    shell
 }
 
 fn with_traffic(all_ack: bool, sends: &str, run: impl FnOnce(&Cluster, &mut Clients)) {

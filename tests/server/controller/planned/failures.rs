@@ -37,7 +37,7 @@ fn retries_need_force_even_with_all_ack() {
     scene.slave.state().log_end = 1000;
     let mut run = scene.start("ba --force");
     scene.promote(&mut run);
-    let text = run.ends(0, &["have stopped (overridden by --force)"]);
+    let text = run.ends(0, &["retries first (overridden by --force)"]);
     assert_eq!(text.matches(reason).count(), 1, "{text}");
 }
 
@@ -91,9 +91,14 @@ fn signals_remove_the_drains() {
 #[ignore = "waits: a new controller needs a second to lead"]
 fn server_that_denies_the_drain_ends_the_switch() {
     let scene = Scene::with(&[], &[("namesrv.adminAllow", "127.0.0.3")]);
-    scene
-        .start("ba")
-        .ends(1, &["did not take the drain", "namesrv.adminAllow"]);
+    scene.start("ba").ends(
+        1,
+        &[
+            "nothing was changed",
+            "would not take the drain",
+            "namesrv.adminAllow",
+        ],
+    );
     scene.assert_state(1, ["", ""]);
 }
 

@@ -1,6 +1,9 @@
 //! `namesrv controller switch`. This file has the switches that succeed.
 
+mod away;
 mod failures;
+mod others;
+mod pause;
 mod refusals;
 mod scene;
 
@@ -73,7 +76,7 @@ fn switch_without_all_ack_takes_a_client_poll_and_the_quiet_time() {
     let began = Instant::now();
     scene.assert_switches(
         "ba --client-poll 200ms --quiet-time 200ms",
-        &["may still have the old routes"],
+        &["waiting 0.22 s for clients"],
     );
     assert!(began.elapsed() >= Duration::from_millis(420));
 }

@@ -5,10 +5,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::controller::{Member, Node, field, form_pair};
+use crate::controller::{Member, Node, ask_all, field, form_pair};
 use testkit::harness::Server;
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
@@ -17,6 +18,7 @@ use testkit::request::{Body, RegisterSpec};
 use testkit::requests::{Broker, get_kv};
 
 pub(super) const MARKS: &str = "NAMESRV_DRAIN";
+pub(super) const OWNERS: &str = "NAMESRV_SWITCH";
 pub(super) const ELECTED: &str = "waiting until every NameServer";
 
 pub(super) struct State {
@@ -79,7 +81,15 @@ fn with_remark(request: &Value, code: i32, remark: &str, body: &str) -> Vec<u8> 
 pub(super) fn listen(
     respond: impl Fn(&Value, &[u8]) -> Option<Vec<u8>> + Send + 'static,
 ) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listen_at(1, respond)
+}
+
+/// On 127.0.0.`host`.
+fn listen_at(
+    host: u8,
+    respond: impl Fn(&Value, &[u8]) -> Option<Vec<u8>> + Send + 'static,
+) -> SocketAddr {
+    let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, host], 0))).unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for mut peer in listener.incoming().flatten().map(Peer::over) {
@@ -102,6 +112,11 @@ pub(super) struct Mock {
 
 impl Mock {
     pub(super) fn new(id: i64) -> Self {
+        Self::of("ba", id)
+    }
+
+    /// Its host is 127.0.0.`id`.
+    fn of(name: &str, id: i64) -> Self {
         let state = Arc::new(Mutex::new(State {
             config: "allAckInSyncStateSet=true\n",
             log_end: 1000,
@@ -113,8 +128,10 @@ impl Mock {
             code: 0,
         }));
         let shared = Arc::clone(&state);
-        let address = listen(move |request, _| Some(shared.lock().unwrap().respond(request)));
-        let member = Member::at("ba", id, address);
+        let address = listen_at(id as u8, move |request, _| {
+            Some(shared.lock().unwrap().respond(request))
+        });
+        let member = Member::at(name, id, address);
         Self { member, state }
     }
 
@@ -149,7 +166,7 @@ impl Scene {
             master,
             slave,
         };
-        let other = Member::at("bb", 1, refusing_address());
+        let other = Member::at("bb", 1, ([127, 0, 0, 9], refusing_address().port()).into());
         for server in scene.servers() {
             for member in [&scene.master.member, &other] {
                 scene.register(server, member, RegisterSpec::new(&["t", "u"], 1));
@@ -157,6 +174,53 @@ impl Scene {
         }
         scene.register_slave(&scene.slave.member, 2, &scene.servers());
         scene
+    }
+
+    /// Adds a group with the brokers 1 and 2.
+    pub(super) fn add_group(&self, name: &str, topics: &[&str]) -> [Mock; 2] {
+        let [master, slave] = [1, 2].map(|id| Mock::of(name, id));
+        let peers = form_pair(&self.node, &master.member, &slave.member);
+        self.connections.lock().unwrap().extend(peers);
+        for server in self.servers() {
+            self.register(server, &master.member, RegisterSpec::new(topics, 1));
+        }
+        self.register_slave(&slave.member, 2, &self.servers());
+        [master, slave]
+    }
+
+    /// Runs `work` while these groups follow their elections, as real brokers do.
+    pub(super) fn while_following<T>(
+        &self,
+        groups: &[([&Mock; 2], &[&str])],
+        work: impl FnOnce() -> T + Send,
+    ) -> T
+    where
+        T: Send,
+    {
+        let mut epochs = vec![1; groups.len()];
+        thread::scope(|scope| {
+            let work = scope.spawn(work);
+            while !work.is_finished() {
+                for ((members, topics), seen) in groups.iter().zip(&mut epochs) {
+                    let (master, epoch) = self.node.master_of(&members[0].member.name);
+                    if std::mem::replace(seen, epoch) != epoch {
+                        let at = master.unwrap() as usize - 1;
+                        self.follow(&members[at].member, &members[1 - at].member, topics, epoch);
+                    }
+                }
+                thread::sleep(Duration::from_millis(10));
+            }
+            work.join().unwrap()
+        })
+    }
+
+    fn follow(&self, master: &Member, slave: &Member, topics: &[&str], epoch: i64) {
+        for server in self.servers() {
+            self.register(server, master, RegisterSpec::new(topics, 10 * epoch));
+        }
+        self.register_slave(slave, slave.id, &self.servers());
+        let set = master.change_set(epoch, &[1, 2], 2 * epoch - 1);
+        ask_all(&mut self.node.connect(), &[set]);
     }
 
     pub(super) fn register_slave(&self, slave: &Member, id: i64, servers: &[&Server]) {
@@ -202,12 +266,19 @@ impl Scene {
     /// Checks the controller's master, and the mark on each server.
     #[track_caller]
     pub(super) fn assert_state(&self, master: i64, marks: [&str; 2]) {
-        let found = self.servers().map(|server| {
-            let answer = server.connect().ask(&get_kv(MARKS, "ba"));
-            field(&answer, "value").unwrap_or_default().to_owned()
-        });
-        assert_eq!(found, marks);
+        assert_eq!(self.values(MARKS, "ba"), marks);
         assert_eq!(self.node.master_of("ba").0, Some(master));
+    }
+
+    pub(super) fn values(&self, namespace: &str, key: &str) -> [String; 2] {
+        self.servers().map(|server| {
+            let answer = server.connect().ask(&get_kv(namespace, key));
+            field(&answer, "value").unwrap_or_default().to_owned()
+        })
+    }
+
+    pub(super) fn addresses(&self) -> String {
+        self.servers().map(|s| s.address.to_string()).join(";")
     }
 
     pub(super) fn start(&self, args: &str) -> Run {
@@ -216,7 +287,7 @@ impl Scene {
 
     /// Starts the command after a line of shell.
     pub(super) fn start_after(&self, shell: &str, args: &str) -> Run {
-        let servers = self.servers().map(|s| s.address.to_string()).join(";");
+        let servers = self.addresses();
         let shell = format!("{shell}; exec \"$0\" \"$@\" 2>&1");
         let mut command = self.node.server.home.command_in(&shell);
         command.args([

@@ -16,6 +16,11 @@ use crate::wire::codes::response::{SUCCESS, SYSTEM_ERROR};
 
 /// A frozen controller must leave time for the next one.
 const READ_LIMIT: Duration = Duration::from_secs(5);
+/// Keeps a request and its response short, however large the cluster is.
+const NAMES_PER_REQUEST: usize = 200;
+
+/// By broker name.
+pub(super) type Groups = BTreeMap<String, Group>;
 
 /// A group as `mqadmin getSyncStateSet` shows it (1006).
 #[derive(Deserialize)]
@@ -56,8 +61,12 @@ impl Group {
     /// The slaves that can take over. With `enableElectUncleanMaster`, the controller itself would
     /// accept others too.
     pub(super) fn candidates(&self) -> impl Iterator<Item = &Replica> {
-        let set = self.in_sync_replicas.iter();
-        set.filter(|m| Some(m.id) != self.master_broker_id && m.alive != Some(false))
+        (self.in_sync()).filter(|m| Some(m.id) != self.master_broker_id)
+    }
+
+    /// The members of the sync-state set that are alive.
+    pub(super) fn in_sync(&self) -> impl Iterator<Item = &Replica> {
+        (self.in_sync_replicas.iter()).filter(|m| m.alive != Some(false))
     }
 }
 
@@ -80,21 +89,25 @@ impl<'a> Controllers<'a> {
         Self { switch, leader }
     }
 
-    /// Finds the leader, and reads the group there.
     pub(super) fn group(&self) -> Result<Group, String> {
+        let name = self.switch.broker;
+        self.groups(&[name])?.remove(name).ok_or_else(|| {
+            format!(
+                "the controller does not know {name}; only brokers with enableControllerMode=true \
+                 can be switched"
+            )
+        })
+    }
+
+    /// Finds the leader, and reads those of these groups that it knows.
+    pub(super) fn groups(&self, names: &[&str]) -> Result<Groups, String> {
         let (all, first) = (self.switch.controllers, self.leader.get());
         let mut problems = Vec::new();
         for (index, peer) in all.iter().enumerate().cycle().skip(first).take(all.len()) {
-            match self.read_group(&peer.address) {
-                Ok(group) => {
+            match self.read_groups(&peer.address, names) {
+                Ok(groups) => {
                     self.leader.set(index);
-                    return group.ok_or_else(|| {
-                        format!(
-                            "the controller does not know {}; only brokers with \
-                             enableControllerMode=true can be switched",
-                            self.switch.broker
-                        )
-                    });
+                    return Ok(groups);
                 }
                 Err(error) => problems.push(format!("{} {}: {error}", peer.id, peer.address)),
             }
@@ -103,24 +116,23 @@ impl<'a> Controllers<'a> {
         Err(format!("no controller responds as the leader: {problems}"))
     }
 
-    fn read_group(&self, addr: &str) -> io::Result<Option<Group>> {
+    fn read_groups(&self, addr: &str, names: &[&str]) -> io::Result<Groups> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct Body {
-            replicas_info_table: BTreeMap<String, Group>,
+            replicas_info_table: Groups,
         }
-        let Switch {
-            broker, identity, ..
-        } = *self.switch;
-        let mut client = Client::connect(addr, Instant::now() + READ_LIMIT, identity)?;
-        let (code, names) = (request::GET_SYNC_STATE_DATA, serde_json::to_vec(&[broker])?);
-        let mut group = None;
-        client.ask_all_with_body(&[Request { code, ext: &[] }], &names, |_, response| {
-            let mut body: Body = serde_json::from_str(response.success()?)?;
-            group = body.replicas_info_table.remove(broker);
-            Ok(())
-        })?;
-        Ok(group)
+        let mut client = Client::connect(addr, Instant::now() + READ_LIMIT, self.switch.identity)?;
+        let (code, mut groups) = (request::GET_SYNC_STATE_DATA, Groups::new());
+        for names in names.chunks(NAMES_PER_REQUEST) {
+            let names = serde_json::to_vec(names)?;
+            client.ask_all_with_body(&[Request { code, ext: &[] }], &names, |_, response| {
+                let body: Body = serde_json::from_str(response.success()?)?;
+                groups.extend(body.replicas_info_table);
+                Ok(())
+            })?;
+        }
+        Ok(groups)
     }
 
     fn leader_addr(&self) -> &str {

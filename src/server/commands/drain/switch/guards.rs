@@ -1,27 +1,25 @@
 //! The reasons to refuse a switch that `--accept` and `--force` can override.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use super::Switch;
 use super::controllers::Replica;
-use super::member::{self, Topics};
+use super::member::{self, Config, Topics};
 use super::pace::Obstacle;
-use crate::route::kv::drain::Drain;
+use super::times::longest_drain;
 use crate::server::commands::drain::survey::Survey;
-use crate::server::commands::drain::{SHOWN, print, stranded, union};
+use crate::server::commands::drain::wait::seconds;
+use crate::server::commands::drain::{SHOWN, stranded, union};
 use crate::server::log::phrases;
 
 /// Refuses, or prints each overridden guard once.
 pub(super) struct Guards<'a> {
     switch: &'a Switch<'a>,
-    printed: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> Guards<'a> {
     pub(super) fn new(switch: &'a Switch<'a>) -> Self {
-        let printed = RefCell::default();
-        Self { switch, printed }
+        Self { switch }
     }
 
     pub(super) fn pass(&self, risks: impl IntoIterator<Item = String>) -> Result<(), Obstacle> {
@@ -33,16 +31,9 @@ impl<'a> Guards<'a> {
             )));
         }
         for risk in risks {
-            self.warn(format!("{risk} (overridden by --force)"));
+            self.switch.warn(&format!("{risk} (overridden by --force)"));
         }
         Ok(())
-    }
-
-    fn warn(&self, text: String) {
-        let line = format!("warning: {text}");
-        if self.printed.borrow_mut().insert(text) {
-            print(&line);
-        }
     }
 
     /// The risks of the topics that the operator has not accepted. Takes those out of the surveys.
@@ -56,14 +47,18 @@ impl<'a> Guards<'a> {
             spared.extend(topics.accept(accepted));
         }
         if !spared.is_empty() {
-            self.warn(format!(
+            self.switch.warn(&format!(
                 "sends to these topics can fail or lose their order: {} (overridden by --accept)",
                 first_of(&spared)
             ));
         }
         let surveys: Vec<_> = surveys.iter().collect();
         let state = "have no other group that is writable and not silent, so their sends fail during the switch";
-        let mut risks = stranded(self.switch.order(Some(Drain::ReadOnly)), &surveys, state);
+        let mut risks = stranded(
+            self.switch.order(Some(self.switch.drain())),
+            &surveys,
+            state,
+        );
         let undrainable = union(&surveys, |topics| &topics.undrainable);
         fixed.extend(undrainable.into_iter().map(|(_, topic)| topic));
         if !fixed.is_empty() {
@@ -85,14 +80,34 @@ impl<'a> Guards<'a> {
         Ok((!groups.is_empty()).then(|| {
             format!(
                 "the master has stored retries of these consumer groups within the last minute: {}. An \
-                 election can lose such messages, even with allAckInSyncStateSet=true. Drain the group, \
-                 and switch when its retries have stopped",
+                 election can lose such messages, even with allAckInSyncStateSet=true. \
+                 --pause-consumers stops the retries first",
                 first_of(&groups)
             )
         }))
     }
+
+    /// The risks that follow from the master's settings.
+    pub(super) fn of_settings(&self, master: &Config) -> Vec<String> {
+        let mut risks = Vec::new();
+        let hidden = longest_drain(self.switch).saturating_add(self.switch.client_poll);
+        if self.switch.pauses_consumers && hidden >= master.transaction_life {
+            risks.push(format!(
+                "--pause-consumers can hide the group from producers for {}, but the master discards an open \
+                 transaction after {} without one. Lower --timeout, or raise its transactionCheckMax",
+                seconds(hidden),
+                seconds(master.transaction_life)
+            ));
+        }
+        if master.keeps_pop_state_alone {
+            let risk = "the master has popConsumerKVServiceEnable=true, so no slave knows the messages that \
+                        pop consumers have not acknowledged, and an election loses them";
+            risks.push(risk.to_owned());
+        }
+        risks
+    }
 }
 
-fn first_of(names: &BTreeSet<String>) -> String {
+pub(super) fn first_of(names: &BTreeSet<String>) -> String {
     phrases::list(names.iter().take(SHOWN), names.len())
 }

@@ -1,9 +1,11 @@
-//! The drains of a switch. It sets and deletes a mark only on the servers that had none.
+//! The drains of a switch. It sets a mark only on the servers that had none, or a milder one, and
+//! takes back only the marks that are still its own.
 
 use super::Switch;
 use super::pace::Obstacle;
-use crate::route::kv::drain::Drain;
-use crate::server::commands::drain::survey::{Survey, read_marks};
+use crate::route::kv::drain::{Drain, NAMESPACE};
+use crate::server::commands::drain::owner::{self, Owner, read_owners, read_records};
+use crate::server::commands::drain::survey::{self, Survey, read_marks};
 use crate::server::commands::drain::{change, print};
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
@@ -11,7 +13,7 @@ use crate::server::say;
 
 pub(super) struct Marks<'a> {
     switch: &'a Switch<'a>,
-    /// The servers without an earlier drain.
+    /// The servers without an earlier drain that suffices.
     own: Vec<(&'a str, &'a Survey)>,
     drained_before: Vec<&'a str>,
 }
@@ -20,7 +22,7 @@ impl<'a> Marks<'a> {
     pub(super) fn new(switch: &'a Switch<'a>, surveys: &'a [Survey]) -> Self {
         let servers = switch.servers.iter().map(String::as_str).zip(surveys);
         let (earlier, own): (Vec<_>, _) =
-            servers.partition(|(_, survey)| survey.marks.contains_key(switch.broker));
+            servers.partition(|(_, survey)| suffices(switch, &survey.marks));
         Self {
             switch,
             own,
@@ -32,113 +34,153 @@ impl<'a> Marks<'a> {
         if self.own.is_empty() {
             return Ok(());
         }
-        let Switch {
-            broker, identity, ..
-        } = *self.switch;
-        let undrain = self.undrain_command(self.own.iter().map(|(server, _)| *server));
+        let switch = self.switch;
+        let undrain = undrain_command(switch, self.own.iter().map(|(server, _)| *server));
         // Unlike `print`, this keeps the command's backslashes.
         say(&printable(&format!(
-            "draining {broker}. If this process is killed, run: {undrain}"
+            "draining {}. If this process is killed, run it again, or run: {undrain}",
+            switch.broker
         )));
-        let order = self.switch.order(Some(Drain::ReadOnly));
+        let order = switch.order(Some(switch.drain()));
         let results = on_each(&self.own, |(server, survey)| {
-            let result = change(order, server, survey, identity).map(drop);
+            let earlier_mark = switch.ask(server, read_marks)?.remove(switch.broker);
+            if earlier_mark.as_ref() != survey.marks.get(switch.broker) {
+                return Err(format!(
+                    "somebody else has just changed its drain on {server}"
+                ));
+            }
+            let owner = Owner {
+                run: switch.run.id.clone(),
+                away_from: switch.away_from.map(ToString::to_string),
+                mark: switch.drain().mark().to_owned(),
+                earlier_mark,
+            };
+            let result = change(order, Some(&owner), server, survey, switch.identity).map(drop);
             result.map_err(|error| format!("{server} did not take the drain: {error}"))
         });
         results.into_iter().collect()
     }
 
-    /// Checks that every server still has a drain.
+    /// Checks that every server still has a drain, and that no other switch is about to end it.
     pub(super) fn check(&self) -> Result<(), Obstacle> {
-        let servers = self.switch.servers;
-        let drains = on_each(servers, |server| self.read(server));
-        if let Some(at) = drains.iter().position(|drain| *drain == Ok(None)) {
-            let reason = format!("{} no longer has the drain", servers[at]);
-            return Err(Obstacle::Final(reason));
+        let switch = self.switch;
+        let results = on_each(switch.servers, |server| {
+            let (marks, mut records) = switch.ask(server, |client| {
+                Ok((read_marks(client)?, read_records(client)?))
+            })?;
+            let owner = records.remove(switch.broker);
+            let is_own = self.own.iter().any(|(own, _)| own == server);
+            Ok(if !suffices(switch, &marks) {
+                Some(format!("{server} no longer has the drain"))
+            } else if is_own && owner.is_some_and(|owner| owner.run != switch.run.id) {
+                Some("another switch has taken over its drain".to_owned())
+            } else {
+                None
+            })
+        });
+        match results.iter().flatten().flatten().next() {
+            Some(reason) => Err(Obstacle::Final(reason.clone())),
+            None => {
+                (results.into_iter()).try_for_each(|it| it.map(drop).map_err(Obstacle::Temporary))
+            }
         }
-        Ok(drains.into_iter().try_for_each(|drain| drain.map(drop))?)
     }
 
     /// Reads again what the switch's own drains take from producers.
     pub(super) fn survey_own(&self) -> Result<Vec<Survey>, String> {
-        let order = self.switch.order(Some(Drain::ReadOnly));
-        let surveys = on_each(&self.own, |(server, _)| {
+        let order = self.switch.order(Some(self.switch.drain()));
+        let had_none = |(_, survey): &&(_, &Survey)| !survey.marks.contains_key(order.broker);
+        let surveys = on_each(self.own.iter().filter(had_none), |(server, _)| {
             self.switch
                 .ask(server, |client| Survey::read_undrained(order, client))
         });
         surveys.into_iter().collect()
     }
 
-    fn read(&self, server: &str) -> Result<Option<Drain>, String> {
-        let marks = self.switch.ask(server, read_marks)?;
-        Ok(marks
-            .get(self.switch.broker)
-            .map(|mark| Drain::of_mark(mark)))
-    }
-
-    /// Deletes the switch's own marks, except on `outdated` servers, which would send producers to
+    /// Takes back the switch's own marks, except on `outdated` servers, which would send producers to
     /// the old master. The error says what is left.
     pub(super) fn remove(&self, outdated: &[String]) -> Result<(), String> {
-        let broker = self.switch.broker;
         for server in &self.drained_before {
             print(&format!(
-                "{server}: the earlier drain of {broker} was not touched"
+                "{server}: the earlier drain of {} was not touched",
+                self.switch.broker
             ));
         }
-        let results = on_each(&self.own, |(server, survey)| {
-            let is_outdated = outdated.iter().any(|other| other == server);
-            self.remove_at(server, survey, is_outdated)
-        });
-        let mut left = Vec::new();
-        for ((server, _), result) in self.own.iter().zip(results) {
-            left.extend(result.is_err().then_some(*server));
-            let state = result.map_or_else(|state| state, str::to_owned);
-            print(&format!("{server}: {broker} {state}"));
-        }
-        if left.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "the drain of {broker} is left on {}. When mqadmin clusterList shows the right master \
-             there, run: {}",
-            left.join(", "),
-            self.undrain_command(left.iter().copied())
-        ))
+        let own: Vec<_> = self.own.iter().map(|(server, _)| *server).collect();
+        remove_own(self.switch, &own, outdated)
     }
+}
 
-    /// Returns the state of the broker, to follow its name.
-    fn remove_at(
-        &self,
-        server: &str,
-        survey: &Survey,
-        is_outdated: bool,
-    ) -> Result<&'static str, String> {
-        let failed = |error: String| format!("may still be drained: {error}");
-        match self.read(server).map_err(failed)? {
-            None => Ok("is not drained"),
-            Some(Drain::Hidden) => Ok("was hidden by somebody else meanwhile, and stays so"),
-            Some(Drain::ReadOnly) if is_outdated => {
-                Err("stays drained, because this server lacks the new master".to_owned())
-            }
-            Some(Drain::ReadOnly) => {
-                change(
-                    self.switch.order(None),
-                    server,
-                    survey,
-                    self.switch.identity,
-                )
-                .map_err(|error| failed(error.to_string()))?;
-                Ok("is no longer drained")
-            }
-        }
-    }
+fn suffices(switch: &Switch<'_>, marks: &survey::Marks) -> bool {
+    let drain = marks.get(switch.broker).map(|mark| Drain::of_mark(mark));
+    drain.is_some_and(|drain| drain == Drain::Hidden || drain == switch.drain())
+}
 
-    fn undrain_command(&self, servers: impl Iterator<Item = &'a str>) -> String {
-        let settings = self.switch.settings_args.iter().map(String::as_str);
-        let words = ["namesrv", "undrain", self.switch.broker].into_iter();
-        let words: Vec<_> = words.chain(servers).chain(settings).map(quote).collect();
-        words.join(" ")
+/// Like [`Marks::remove`], on these servers.
+pub(super) fn remove_own(
+    switch: &Switch<'_>,
+    servers: &[&str],
+    outdated: &[String],
+) -> Result<(), String> {
+    let broker = switch.broker;
+    let results = on_each(servers, |server| {
+        remove_at(switch, server, outdated.iter().any(|other| other == server))
+    });
+    let mut left = Vec::new();
+    for (server, result) in servers.iter().zip(results) {
+        left.extend(result.is_err().then_some(*server));
+        let state = result.map_or_else(|state| state, str::to_owned);
+        print(&format!("{server}: {broker} {state}"));
     }
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "the drain of {broker} is left on {}. When mqadmin clusterList shows the right master \
+         there, run: {}",
+        left.join(", "),
+        undrain_command(switch, left.iter().copied())
+    ))
+}
+
+/// Returns the state of the broker, to follow its name.
+fn remove_at(switch: &Switch<'_>, server: &str, is_outdated: bool) -> Result<&'static str, String> {
+    let broker = switch.broker;
+    let state = switch.ask(server, |client| {
+        let owner = read_owners(client)?.remove(broker);
+        let Some(owner) = owner.filter(|owner| owner.run == switch.run.id) else {
+            let mark = read_marks(client)?.remove(broker);
+            return Ok(Ok(match mark.as_deref().map(Drain::of_mark) {
+                None => "is not drained",
+                Some(Drain::ReadOnly) => "was drained by somebody else meanwhile, and stays so",
+                Some(Drain::Hidden) => "was hidden by somebody else meanwhile, and stays so",
+            }));
+        };
+        if is_outdated {
+            return Ok(Err(
+                "stays drained, because this server lacks the new master",
+            ));
+        }
+        let earlier = owner.earlier_drain().map(Drain::mark);
+        owner::write(
+            client,
+            broker,
+            &[(NAMESPACE, earlier), (owner::NAMESPACE, None)],
+        )?;
+        Ok(Ok(earlier.map_or(
+            "is no longer drained",
+            |_| "has its earlier drain again",
+        )))
+    });
+    let state = state.map_err(|error| format!("may still be drained: {error}"))?;
+    state.map_err(str::to_owned)
+}
+
+fn undrain_command<'a>(switch: &Switch<'a>, servers: impl Iterator<Item = &'a str>) -> String {
+    let settings = switch.settings_args.iter().map(String::as_str);
+    let words = ["namesrv", "undrain", switch.broker].into_iter();
+    let words: Vec<_> = words.chain(servers).chain(settings).map(quote).collect();
+    words.join(" ")
 }
 
 /// Makes one word for a shell.

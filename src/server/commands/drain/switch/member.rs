@@ -1,6 +1,7 @@
 //! Reads the settings, topics and offsets of a master or a slave.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use std::{fmt, io};
 
 use crate::server::commands::drain::broker::{
@@ -23,6 +24,9 @@ pub(super) struct Config {
     /// As a master, the broker fails sends while its sync-state set is smaller.
     pub(super) needed_replicas: usize,
     pub(super) name_servers: Vec<String>,
+    /// The broker discards an open transaction whose producer it cannot ask for so long.
+    pub(super) transaction_life: Duration,
+    pub(super) keeps_pop_state_alone: bool,
 }
 
 pub(super) fn config(broker: &mut Client) -> io::Result<Config> {
@@ -33,7 +37,13 @@ pub(super) fn config(broker: &mut Client) -> io::Result<Config> {
     let count = |key| value(key).parse().unwrap_or(1_usize);
     let waits_for_slaves = value("allAckInSyncStateSet").eq_ignore_ascii_case("true");
     let servers = value("namesrvAddr").split_terminator(';');
+    let number = |key, default: u64| value(key).parse().unwrap_or(default);
+    let check_ms = number("transactionCheckInterval", 30_000);
     Ok(Config {
+        transaction_life: Duration::from_millis(
+            check_ms.saturating_mul(number("transactionCheckMax", 15)),
+        ),
+        keeps_pop_state_alone: value("popConsumerKVServiceEnable").eq_ignore_ascii_case("true"),
         waits_for_slaves,
         needed_replicas: match waits_for_slaves {
             true => count("minInSyncReplicas"),

@@ -1,22 +1,33 @@
 //! `namesrv controller switch`: makes a slave the master while its group is drained.
 //!
 //! `plan` reads every party and may refuse, `steps` waits and elects, and `marks` sets and deletes
-//! the drains. Every path from the first drain leads through [`Marks::remove`].
+//! the drains. Every path from the first drain leads through [`Marks::remove`], or after a kill through
+//! `left`. `away` does all that for the groups of a host.
 
+mod away;
+mod batches;
 mod controllers;
 mod guards;
+pub(crate) mod host;
+mod left;
 mod marks;
 mod member;
 mod pace;
 mod plan;
 mod polls;
+mod servers;
 mod steps;
+mod times;
 
-use std::io;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use std::{io, process};
 
 use self::controllers::Controllers;
 use self::guards::Guards;
+use self::host::Host;
 use self::marks::Marks;
 use self::pace::Pace;
 use self::plan::Plan;
@@ -36,9 +47,38 @@ const UNCONFIRMED: i32 = 4;
 /// Exit status: a drain of this command is or may be left.
 const DRAIN_LEFT: i32 = 3;
 
-/// The operator's command line.
+/// The state that all switches of one command share.
+pub(crate) struct Run {
+    id: String,
+    is_interrupted: Arc<AtomicBool>,
+    has_ended_drains: AtomicBool,
+    warnings: Mutex<BTreeSet<String>>,
+}
+
+impl Run {
+    pub(crate) fn new() -> Self {
+        let random = getrandom::u64().unwrap_or_default();
+        Self {
+            id: format!("{}-{random:x}", process::id()),
+            is_interrupted: Arc::default(),
+            has_ended_drains: AtomicBool::default(),
+            warnings: Mutex::default(),
+        }
+    }
+}
+
+/// The operator's command line, for one group.
+#[derive(Clone, Copy)]
 pub(crate) struct Switch<'a> {
+    pub(crate) run: &'a Run,
+    /// Empty as long as the command is about a whole host.
     pub(crate) broker: &'a str,
+    pub(crate) away_from: Option<&'a Host>,
+    /// All groups whose masters leave that host.
+    pub(crate) companions: &'a [String],
+    /// Hides the group from consumers too, so that their retries stop.
+    pub(crate) pauses_consumers: bool,
+    pub(crate) is_dry_run: bool,
     /// The controller's id of the new master.
     pub(crate) to: Option<i64>,
     pub(crate) force: bool,
@@ -50,6 +90,8 @@ pub(crate) struct Switch<'a> {
     pub(crate) quiet_time: Duration,
     /// The limit of each wait.
     pub(crate) timeout: Duration,
+    /// The limit of the waits for the slaves of a host, during which nothing is drained.
+    pub(crate) sync_timeout: Duration,
     pub(crate) servers: &'a [String],
     pub(crate) controllers: &'a [Peer],
     pub(crate) identity: &'a Identity,
@@ -57,52 +99,89 @@ pub(crate) struct Switch<'a> {
     pub(crate) settings_args: &'a [String],
 }
 
+/// Why a command ends before its first drain.
+enum Stop {
+    Refused(String),
+    /// The drain of an earlier run cannot be ended.
+    DrainLeft(String),
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Self {
+        Self::Refused(reason)
+    }
+}
+
 impl Switch<'_> {
     /// Returns the status of the process.
     pub(crate) fn run(&self) -> i32 {
-        self.try_run().unwrap_or_else(|reason| {
-            complain(&printable(&format!("nothing was changed: {reason}")));
-            NOT_SWITCHED
-        })
+        let result = match self.away_from {
+            Some(host) => away::run(self, host),
+            None => self.run_for_group(),
+        };
+        match result {
+            Ok(status) => status,
+            Err(Stop::Refused(reason)) => {
+                let nothing = match self.run.has_ended_drains.load(Relaxed) {
+                    true => "nothing else",
+                    false => "nothing",
+                };
+                fail(&format!("{nothing} was changed: {reason}"));
+                NOT_SWITCHED
+            }
+            Err(Stop::DrainLeft(reason)) => {
+                fail(&reason);
+                DRAIN_LEFT
+            }
+        }
     }
 
-    fn try_run(&self) -> Result<i32, String> {
-        let (controllers, guards) = (Controllers::new(self), Guards::new(self));
-        let Some(plan) = Plan::make(self, &controllers, &guards)? else {
+    fn run_for_group(&self) -> Result<i32, Stop> {
+        left::end_drain(self)?;
+        let Some(plan) = Plan::make(self)? else {
             return Ok(0);
         };
-        let pace = Pace::catch_signals(self.client_poll)
-            .map_err(|error| format!("signals cannot be caught: {error}"))?;
-        let Plan { old, new, .. } = &plan;
-        print(&format!("switching {} from {old} to {new}", self.broker));
-        for warning in &plan.warnings {
-            print(&format!("warning: {warning}"));
+        if self.is_dry_run {
+            self.announce(&plan, "would switch");
+            return Ok(0);
         }
+        let pace = Pace::catch_signals(self)?;
+        servers::require_single(self)?;
+        Ok(self.carry_out(&plan, pace))
+    }
+
+    fn announce(&self, plan: &Plan, verb: &str) {
+        let Plan { old, new, .. } = plan;
+        print(&format!("{verb} {} from {old} to {new}", self.broker));
+        plan.warnings.iter().for_each(|warning| self.warn(warning));
+    }
+
+    /// Returns the exit status.
+    fn carry_out(&self, plan: &Plan, pace: Pace<'_>) -> i32 {
+        self.announce(plan, "switching");
         let marks = Marks::new(self, &plan.surveys);
         let steps = Steps {
             switch: self,
-            plan: &plan,
-            controllers: &controllers,
-            guards: &guards,
+            plan,
+            controllers: &Controllers::new(self),
+            guards: &Guards::new(self),
             marks: &marks,
             pace,
-            surveyed_at: Instant::now().into(),
+            surveyed_at: None.into(),
         };
-        let result = steps.run();
-        let (status, outdated) = self.report(&plan, result);
-        Ok(match marks.remove(&outdated) {
+        let (status, outdated) = self.report(plan, steps.run());
+        match marks.remove(&outdated) {
             Ok(()) => status,
             Err(left) => {
-                complain(&printable(&left));
+                fail(&left);
                 DRAIN_LEFT
             }
-        })
+        }
     }
 
     /// Says who is the master. Returns the exit status, and the servers that must keep the drain.
     fn report(&self, plan: &Plan, result: Result<(), Failure>) -> (i32, Vec<String>) {
         let (broker, new) = (self.broker, &plan.new);
-        let fail = |text: String| complain(&printable(&text));
         match result {
             Ok(()) => {
                 print(&format!("{new} is the master of {broker}"));
@@ -113,17 +192,17 @@ impl Switch<'_> {
                 (0, Vec::new())
             }
             Err(Failure::NotElected(reason)) => {
-                fail(format!("{broker} was not switched: {reason}"));
+                fail(&format!("{broker} was not switched: {reason}"));
                 (NOT_SWITCHED, Vec::new())
             }
             Err(Failure::Unknown(reason)) => {
-                fail(format!(
+                fail(&format!(
                     "{new} may have been elected: {reason}. Check with mqadmin getSyncStateSet"
                 ));
                 (UNCONFIRMED, Vec::new())
             }
             Err(Failure::Elected { reason, outdated }) => {
-                fail(format!(
+                fail(&format!(
                     "{new} was elected, but the switch is not complete: {reason}"
                 ));
                 (UNCONFIRMED, outdated)
@@ -137,6 +216,40 @@ impl Switch<'_> {
             drain,
             force: self.force,
             wait: None,
+            companions: self.companions,
+        }
+    }
+
+    fn drain(&self) -> Drain {
+        match self.pauses_consumers {
+            true => Drain::Hidden,
+            false => Drain::ReadOnly,
+        }
+    }
+
+    /// Whether the broker at this address is on the host that the masters leave.
+    fn is_leaving(&self, addr: &str) -> bool {
+        self.away_from.is_some_and(|host| host.has(addr))
+    }
+
+    /// The groups of a host are switched side by side, so their lines name them.
+    fn line(&self, text: &str) -> String {
+        match self.away_from.is_some() && !self.broker.is_empty() {
+            true => format!("{}: {text}", self.broker),
+            false => text.to_owned(),
+        }
+    }
+
+    fn print(&self, text: &str) {
+        print(&self.line(text));
+    }
+
+    /// Prints each warning once.
+    fn warn(&self, text: &str) {
+        let line = self.line(&format!("warning: {text}"));
+        let printed = self.run.warnings.lock();
+        if (printed.unwrap_or_else(PoisonError::into_inner)).insert(line.clone()) {
+            print(&line);
         }
     }
 
@@ -150,4 +263,8 @@ impl Switch<'_> {
         let result = client.and_then(|mut client| ask(&mut client));
         result.map_err(|error| format!("{addr} cannot be read: {error}"))
     }
+}
+
+fn fail(text: &str) {
+    complain(&printable(text));
 }

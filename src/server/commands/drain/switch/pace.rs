@@ -1,13 +1,13 @@
 //! Waits that end at a timeout, or when the operator interrupts the command.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use std::{fs, io, thread};
+use std::{fs, thread};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-use crate::server::commands::drain::print;
+use super::Switch;
 use crate::server::commands::drain::wait::seconds;
 
 /// Rounds within one client poll, and the limits of the pause between two.
@@ -36,23 +36,25 @@ impl Obstacle {
     }
 }
 
-pub(super) struct Pace {
-    is_interrupted: Arc<AtomicBool>,
+pub(super) fn require(is_met: bool, state: impl FnOnce() -> String) -> Result<(), Obstacle> {
+    is_met.then_some(()).ok_or_else(|| state().into())
+}
+
+pub(super) struct Pace<'a> {
+    switch: &'a Switch<'a>,
     pause: Duration,
 }
 
-impl Pace {
+impl<'a> Pace<'a> {
     /// From now on, a signal ends the current wait instead of the process.
-    pub(super) fn catch_signals(client_poll: Duration) -> io::Result<Self> {
-        let is_interrupted = Arc::default();
+    pub(super) fn catch_signals(switch: &'a Switch<'a>) -> Result<Self, String> {
         let hangup = (!is_hangup_ignored()).then_some(SIGHUP);
         for signal in [SIGINT, SIGTERM].into_iter().chain(hangup) {
-            signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
+            signal_hook::flag::register(signal, Arc::clone(&switch.run.is_interrupted))
+                .map_err(|error| format!("signals cannot be caught: {error}"))?;
         }
-        Ok(Self {
-            is_interrupted,
-            pause: (client_poll / ROUNDS_PER_POLL).clamp(MIN_PAUSE, MAX_PAUSE),
-        })
+        let pause = (switch.client_poll / ROUNDS_PER_POLL).clamp(MIN_PAUSE, MAX_PAUSE);
+        Ok(Self { switch, pause })
     }
 
     /// The pause between two rounds.
@@ -61,7 +63,7 @@ impl Pace {
     }
 
     pub(super) fn check_signals(&self) -> Result<(), String> {
-        match self.is_interrupted.load(Ordering::Relaxed) {
+        match self.switch.run.is_interrupted.load(Ordering::Relaxed) {
             true => Err("the command was interrupted".to_owned()),
             false => Ok(()),
         }
@@ -86,7 +88,7 @@ impl Pace {
                 return Err(format!("timed out after {}: {state}", seconds(timeout)));
             }
             if state != shown {
-                print(&format!("  {state}"));
+                self.switch.print(&format!("  {state}"));
                 shown = state;
             }
             self.check_signals()?;

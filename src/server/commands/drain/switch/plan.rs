@@ -9,7 +9,6 @@ use super::controllers::{Controllers, Group, Replica};
 use super::guards::Guards;
 use super::member::{self, Config, Topics};
 use super::pace::Obstacle;
-use crate::route::kv::drain::Drain;
 use crate::server::commands::drain::survey::Survey;
 use crate::server::commands::drain::{SHOWN, erlang_clients, old_clients, print};
 use crate::server::health::writable::{erlang_warning, fallback_warning};
@@ -40,13 +39,10 @@ struct Inspection {
 }
 
 impl Plan {
-    /// Returns `None` if the wanted broker is the master already.
-    pub(super) fn make(
-        switch: &Switch<'_>,
-        controllers: &Controllers<'_>,
-        guards: &Guards<'_>,
-    ) -> Result<Option<Self>, String> {
-        let name = switch.broker;
+    /// Returns `None` if a wanted broker is the master already.
+    pub(super) fn make(switch: &Switch<'_>) -> Result<Option<Self>, String> {
+        let (name, controllers, guards) =
+            (switch.broker, Controllers::new(switch), Guards::new(switch));
         let mut surveys = survey(switch)?;
         let cluster = cluster_of(name, &surveys)?;
         let group = controllers.group()?;
@@ -61,7 +57,8 @@ impl Plan {
                 ));
             }
         }
-        if switch.to == Some(master.id) {
+        if switch.to == Some(master.id) || switch.away_from.is_some_and(|it| !it.has(&master.addr))
+        {
             print(&format!("{master} is already the master of {name}"));
             if surveys.iter().any(|survey| survey.marks.contains_key(name)) {
                 print(&format!("warning: {name} is drained, and stays so"));
@@ -76,7 +73,9 @@ impl Plan {
                           than --quiet-time";
             return Err(reason.to_owned());
         }
-        let mut risks = Vec::from_iter(guards.of_retries(master)?);
+        let mut risks = guards.of_settings(&old.config);
+        let retries = guards.of_retries(master)?;
+        risks.extend(retries.filter(|_| !switch.pauses_consumers));
         if surveys.iter().all(|survey| survey.topics.is_none()) {
             let risk = "no server lists its topics (enableAllTopicList=false), so one might have no \
                         other writable group";
@@ -124,16 +123,18 @@ pub(super) fn require_known(
 
 /// Unlike a drain, a switch needs every server: the clients of a missing one would keep sending.
 fn survey(switch: &Switch<'_>) -> Result<Vec<Survey>, String> {
-    let order = switch.order(Some(Drain::ReadOnly));
+    let order = switch.order(Some(switch.drain()));
     let surveys = on_each(switch.servers, |server| {
-        Survey::read(order, server, switch.identity).map_err(|error| {
-            format!(
-                "{server} cannot be read: {error}. Every NameServer must take the drain; leave one \
-                 out only if it is down and stays down"
-            )
-        })
+        let survey = Survey::read(order, server, switch.identity);
+        survey.map_err(|error| unreadable_server(&format!("{server} cannot be read: {error}")))
     });
     surveys.into_iter().collect()
+}
+
+pub(super) fn unreadable_server(error: &str) -> String {
+    format!(
+        "{error}. Every NameServer must take the drain; leave one out only if it is down and stays down"
+    )
 }
 
 fn cluster_of(name: &str, surveys: &[Survey]) -> Result<String, String> {
@@ -152,7 +153,9 @@ fn cluster_of(name: &str, surveys: &[Survey]) -> Result<String, String> {
 
 /// The slave of `--to`, or else the one with the most messages, and then with the lowest id.
 fn choose(switch: &Switch<'_>, group: &Group, surveys: &[Survey]) -> Result<Inspection, String> {
-    let is_wanted = |slave: &&Replica| switch.to.is_none_or(|id| id == slave.id);
+    let is_wanted = |slave: &&Replica| {
+        switch.to.is_none_or(|id| id == slave.id) && !switch.is_leaving(&slave.addr)
+    };
     let slaves = on_each(group.candidates().filter(is_wanted), |slave| {
         for (server, survey) in switch.servers.iter().zip(surveys) {
             require_known(&survey.cluster, server, switch.broker, slave)?;
@@ -202,6 +205,9 @@ fn side_effects(switch: &Switch<'_>, master: &Config) -> Vec<String> {
             .to_owned(),
         "consumers may see duplicates".to_owned(),
     ];
+    if switch.pauses_consumers {
+        effects.push("the group's messages are not consumed during the switch".to_owned());
+    }
     // One server can have several names, so only the counts are comparable.
     if master.name_servers.len() > switch.servers.len() {
         effects.push(format!(

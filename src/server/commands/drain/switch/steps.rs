@@ -5,20 +5,17 @@ use std::time::Instant;
 
 use super::Switch;
 use super::controllers::{Controllers, Election};
-use super::guards::Guards;
+use super::guards::{Guards, first_of};
 use super::marks::Marks;
 use super::member::{self, Offsets};
-use super::pace::{Obstacle, Pace};
+use super::pace::{Obstacle, Pace, require};
 use super::plan::{Plan, has_master, require_known};
 use super::polls::Polls;
-use crate::server::commands::drain::print;
+use super::times;
 use crate::server::commands::drain::wait::seconds;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::read_info;
 
-/// The last poll and the sends before it need time too, so the wait is a tenth longer. With Java's
-/// defaults, that is the timeout of a send.
-const POLL_MARGIN_DIVISOR: u32 = 10;
 /// A survey reads the routes of all topics, so it is repeated only this often in a client poll.
 const SURVEYS_PER_POLL: u32 = 6;
 
@@ -39,8 +36,10 @@ pub(super) struct Steps<'a> {
     pub(super) controllers: &'a Controllers<'a>,
     pub(super) guards: &'a Guards<'a>,
     pub(super) marks: &'a Marks<'a>,
-    pub(super) pace: Pace,
-    pub(super) surveyed_at: Cell<Instant>,
+    pub(super) pace: Pace<'a>,
+    /// The first survey follows the drain at once. So of two commands that take a topic's last groups, at
+    /// least one notices the other.
+    pub(super) surveyed_at: Cell<Option<Instant>>,
 }
 
 /// The master's state when all clients had the drain.
@@ -62,17 +61,20 @@ impl Steps<'_> {
     }
 
     fn prepare(&self) -> Result<(), String> {
+        self.pace.check_signals()?;
         self.marks.set()?;
         self.wait_for_clients()?;
+        if self.switch.pauses_consumers {
+            self.wait_for_retries()?;
+        }
         self.wait_for_slave()?;
         self.pace.check_signals()
     }
 
     /// An earlier drain may be only a moment old, so it does not shorten the wait.
     fn wait_for_clients(&self) -> Result<(), String> {
-        let poll = self.switch.client_poll;
-        let time = poll.saturating_add(poll / POLL_MARGIN_DIVISOR);
-        print(&format!(
+        let time = times::clients_leave(self.switch);
+        self.switch.print(&format!(
             "waiting {} for clients to poll their routes",
             seconds(time)
         ));
@@ -84,6 +86,21 @@ impl Steps<'_> {
                 require(polls.served_time() >= time, || {
                     "producers may still have the old routes".to_owned()
                 })
+            })
+        })
+    }
+
+    /// Consumers that ignore routes would go on, so only the master can tell that all have left.
+    fn wait_for_retries(&self) -> Result<(), String> {
+        (self.switch).print("waiting until the master has stored no retry for a minute");
+        self.pace.wait(times::retries_timeout(self.switch), |_| {
+            self.check_plan()?;
+            self.check_other_groups()?;
+            let groups = self
+                .switch
+                .ask(&self.plan.old.addr, member::retrying_groups)?;
+            require(groups.is_empty(), || {
+                format!("it has retries of {}", first_of(&groups))
             })
         })
     }
@@ -108,17 +125,21 @@ impl Steps<'_> {
     /// If a topic's other groups fail meanwhile, its producers need the drained group back.
     fn check_other_groups(&self) -> Result<(), Obstacle> {
         let pause = self.switch.client_poll / SURVEYS_PER_POLL;
-        if self.surveyed_at.get().elapsed() < pause {
+        if self
+            .surveyed_at
+            .get()
+            .is_some_and(|at| at.elapsed() < pause)
+        {
             return Ok(());
         }
         let mut surveys = self.marks.survey_own()?;
-        self.surveyed_at.set(Instant::now());
+        self.surveyed_at.set(Some(Instant::now()));
         let risks = self.guards.of_topics(&mut surveys, &self.plan.topics);
         self.guards.pass(risks)
     }
 
     fn wait_for_slave(&self) -> Result<(), String> {
-        print(&format!(
+        self.switch.print(&format!(
             "waiting until {} has all messages and offsets",
             self.plan.new
         ));
@@ -231,14 +252,15 @@ impl Steps<'_> {
 
     fn elect(&self) -> Result<(), Failure> {
         let new = &self.plan.new;
-        print(&format!("electing {new}"));
+        self.switch.print(&format!("electing {new}"));
         match self.controllers.elect(&self.plan.cluster, new.id) {
             Election::Held => Ok(()),
             Election::Refused(reason) => Err(Failure::NotElected(format!(
                 "the controller has refused: {reason}"
             ))),
             Election::Unknown(reason) => {
-                print(&format!("  the result is unknown: {reason}"));
+                self.switch
+                    .print(&format!("  the result is unknown: {reason}"));
                 let result = self.pace.wait(self.switch.timeout, |_| {
                     let is_elected = self.controllers.group()?.master_broker_id == Some(new.id);
                     require(is_elected, || {
@@ -253,7 +275,8 @@ impl Steps<'_> {
     /// A broker registers as master only after it has taken that role.
     fn wait_for_routes(&self, outdated: &mut Vec<String>) -> Result<(), String> {
         let (switch, new) = (self.switch, &self.plan.new);
-        print("waiting until every NameServer has the new master");
+        self.switch
+            .print("waiting until every NameServer has the new master");
         self.pace.wait(switch.timeout, |_| {
             let problems = on_each(switch.servers, |server| {
                 let problem = match switch.ask(server, read_info) {
@@ -275,7 +298,8 @@ impl Steps<'_> {
         if needed <= 1 {
             return Ok(());
         }
-        print("waiting until the new master has enough slaves to accept messages");
+        self.switch
+            .print("waiting until the new master has enough slaves to accept messages");
         self.pace.wait(self.switch.timeout, |_| {
             let size = self.controllers.group()?.in_sync_replicas.len();
             require(size >= needed, || {
@@ -283,8 +307,4 @@ impl Steps<'_> {
             })
         })
     }
-}
-
-fn require(is_met: bool, state: impl FnOnce() -> String) -> Result<(), Obstacle> {
-    is_met.then_some(()).ok_or_else(|| state().into())
 }

@@ -1,0 +1,97 @@
+//! Switches beside other commands, after killed ones, and through a load balancer.
+
+use std::io;
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+use std::time::Duration;
+
+use super::scene::{ELECTED, MARKS, OWNERS, Scene};
+use crate::controller::ask_all;
+use testkit::requests::put_kv;
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn an_operators_drain_outlasts_a_running_switch() {
+    let scene = Scene::new();
+    let mut run = scene.start_held("ba");
+    let drain = ["drain", "ba", "-n", &scene.addresses()];
+    assert_eq!(scene.second.home.run(&drain).code, Some(0));
+    scene.slave.state().log_end = 1000;
+    scene.promote(&mut run);
+    run.ends(0, &["was drained by somebody else meanwhile"]);
+    scene.assert_state(2, ["readonly"; 2]);
+    assert_eq!(scene.values(OWNERS, "ba"), ["", ""]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn a_killed_switch_is_undrained_by_the_next_but_an_operators_mark_is_not() {
+    let scene = Scene::new();
+    drop(scene.start_held("ba"));
+    // The server tells the order of two changes by their milliseconds.
+    thread::sleep(Duration::from_millis(10));
+    ask_all(
+        &mut scene.second.connect(),
+        &[put_kv(MARKS, "ba", "readonly")],
+    );
+    scene
+        .start("ba --dry-run")
+        .ends(0, &["would end the drain of ba"]);
+    scene.assert_state(1, ["readonly"; 2]);
+    scene
+        .start("ba --to 7")
+        .ends(1, &["ending the drain of ba", "nothing else was changed"]);
+    scene.assert_state(1, ["", "readonly"]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn a_left_drain_lasts_until_the_servers_have_the_new_master() {
+    let scene = Scene::new();
+    scene.start("ba").wait_for(ELECTED);
+    scene
+        .start("ba --to 2 --timeout 50ms")
+        .ends(3, &["is left", "lacks the master"]);
+    scene.assert_state(2, ["readonly"; 2]);
+    scene
+        .servers()
+        .into_iter()
+        .for_each(|server| scene.promote_at(server));
+    scene.start("ba --to 2").ends(0, &["is already the master"]);
+    scene.assert_state(2, ["", ""]);
+    assert_eq!(scene.values(OWNERS, "ba"), ["", ""]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn of_two_switches_of_one_group_the_later_goes_on() {
+    let scene = Scene::new();
+    let first = scene.start_held("ba");
+    let mut second = scene.start_held("ba");
+    first.ends(1, &["was not switched"]);
+    scene.assert_state(1, ["readonly"; 2]);
+    scene.slave.state().log_end = 1000;
+    scene.promote(&mut second);
+    second.ends(0, &[]);
+    scene.assert_state(2, ["", ""]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn an_address_that_leads_to_several_servers_is_refused() {
+    let scene = Scene::new();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let balancer = listener.local_addr().unwrap();
+    let targets = scene.servers().map(|server| server.address);
+    thread::spawn(move || {
+        for (client, target) in listener.incoming().flatten().zip(targets.iter().cycle()) {
+            let server = TcpStream::connect(target).unwrap();
+            for ends in [[&client, &server], [&server, &client]] {
+                let [mut from, mut to] = ends.map(|end| end.try_clone().unwrap());
+                thread::spawn(move || io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    let reason = format!("{balancer} leads to several NameServers");
+    scene.assert_refuses(&format!("ba {balancer} --force"), &reason);
+}
