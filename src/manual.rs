@@ -93,7 +93,7 @@ fn manual_lists_the_settings() {
     text += &format!("## The controller\n\n{}\n", table(columns, rows));
     text += "## Accepted without effect\n\n";
     text += &table(["keys", "reason"], rows_without_effect());
-    assert_page_has("docs/settings.md", &text);
+    assert_page_has("docs/reference/settings.md", &text);
 }
 
 fn setting_row(key: &Key) -> [String; 5] {
@@ -167,7 +167,7 @@ fn manual_lists_the_limits() {
         Some([format!("`{name}`"), value, comment_of(name, &fields)])
     });
     let columns = ["limit", "value", "meaning and reason"];
-    assert_page_has("docs/limits.md", &table(columns, rows));
+    assert_page_has("docs/reference/limits.md", &table(columns, rows));
 }
 
 /// The documentation comment of a field, on one line.

@@ -10,7 +10,7 @@ pub(super) const KEY: &str = "namesrv.brokerLists";
 pub(super) const RELEASES_KEY: &str = "namesrv.brokerListReleases";
 
 /// Minor and patch numbers of the 5.x releases whose brokers are known to merge lists.
-/// `docs/broker-lists.md` says what to check before adding one.
+/// `docs/reference/broker-lists.md` says what to check before adding one.
 #[rustfmt::skip]
 const CHECKED_RELEASES: [(u8, u8); 14] = [
     (0, 0),

@@ -1,4 +1,4 @@
-//! What peers can make the controller's port spend. `docs/limits.md` lists these limits.
+//! What peers can make the controller's port spend. `docs/reference/limits.md` lists these limits.
 
 use std::time::Duration;
 
@@ -175,7 +175,7 @@ mod tests {
             ]
         });
         assert_page_has_table(
-            "docs/limits.md",
+            "docs/reference/limits.md",
             &table(["limit", "value", "beyond it"], rows),
         );
 
@@ -192,7 +192,7 @@ mod tests {
             "connections inside a NameServer",
             "connections alone",
         ];
-        assert_page_has_table("docs/limits.md", &table(columns, rows));
+        assert_page_has_table("docs/reference/limits.md", &table(columns, rows));
     }
 
     #[test]

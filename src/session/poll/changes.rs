@@ -1,4 +1,4 @@
-//! Sends a broker only the changed groups of the broker list (106). See `docs/broker-lists.md`.
+//! Sends a broker only the changed groups of the broker list (106). See `docs/reference/broker-lists.md`.
 //!
 //! A Java broker merges each list into its table by broker name, and removes nothing
 //! (`ClientMetadata.refreshClusterInfo`). So the changes leave it in the same state as the full list.

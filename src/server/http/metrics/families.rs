@@ -1,4 +1,4 @@
-//! The table of metrics. `/metrics` and `docs/metrics.md` are both made from it.
+//! The table of metrics. `/metrics` and `docs/reference/metrics.md` are both made from it.
 
 use prometheus::proto::MetricType;
 
@@ -185,6 +185,9 @@ mod tests {
             ]
         };
         let columns = ["metric", "type", "labels", "meaning"];
-        assert_page_has("docs/metrics.md", &table(columns, ALL.iter().map(row)));
+        assert_page_has(
+            "docs/reference/metrics.md",
+            &table(columns, ALL.iter().map(row)),
+        );
     }
 }
