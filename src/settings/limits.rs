@@ -143,7 +143,7 @@ impl Limits {
 
     /// Reduces the memory budgets, so that at least half of the memory is left for the tables, and
     /// the number of TLS connections, so that strangers cannot use up that half with idle ones.
-    /// The server itself goes by the memory in use instead: see `docs/overload.md`.
+    /// The server itself goes by the memory in use instead: see `docs/reference/overload.md`.
     #[must_use]
     pub fn fit_into(mut self, memory_bytes: Option<u64>) -> Self {
         let budgets = [

@@ -1,4 +1,4 @@
-//! Measures the burst that `docs/overload.md` names as too large for a limit under cgroup v2.
+//! Measures the burst that `docs/reference/overload.md` names as too large for a limit under cgroup v2.
 
 use std::panic::catch_unwind;
 
