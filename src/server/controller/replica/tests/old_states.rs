@@ -164,12 +164,12 @@ async fn group_whose_stores_were_all_copied_goes_on_without_its_sets() {
     }
 }
 
-/// Follows "A snapshot of a whole disk" in `docs/controller.md`.
+/// Follows "A snapshot of a whole disk" in `docs/controller-repair.md`.
 #[tokio::test]
 #[ignore = "waits: for elections"]
 async fn disk_snapshot_that_is_copied_as_the_manual_says_trusts_no_set() {
     let cluster = Cluster::with_restored_and_lagging_node(true).await;
-    let manual = include_str!("../../../../../docs/controller.md");
+    let manual = include_str!("../../../../../docs/controller-repair.md");
     let command = manual
         .lines()
         .find(|line| line.contains("cp -a namesrv-n1"))
