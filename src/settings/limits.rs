@@ -1,7 +1,8 @@
 //! The main limits on the memory and time that a peer can make the server spend.
 //!
-//! These are fields, not constants, so that tests can lower them. `docs/reference/limits.md` is generated from
-//! their comments and defaults. Limits that only one module needs are constants of that module.
+//! These are fields, not constants, so that tests can lower them. `docs/reference/limits.md` is
+//! generated from their comments and defaults. Limits that only one module needs are constants of
+//! that module.
 
 pub(crate) mod memory;
 

@@ -143,7 +143,7 @@ pub static KEYS: &[Key] = &[
     ignored("clientRequestThreadPoolNums", Namesrv, Int, "8", NO_POOL),
     ignored("defaultThreadPoolNums", Namesrv, Int, "16", NO_POOL),
     ignored("clientRequestThreadPoolQueueCapacity", Namesrv, Int, "50000",
-        "short reads are answered as they arrive; lists and wide routes wait in queues that are limited by time"),
+        "short reads never wait in a queue; lists and wide routes wait for a limited time"),
     key("defaultThreadPoolQueueCapacity", Namesrv,
         number!(default_thread_pool_queue_capacity, 1, 1_000_000), AtRestart,
         "requests that may wait for the writer; further ones get code 2"),
