@@ -1,5 +1,5 @@
 //! Switches while Java's push, pop and ordered consumers, and Go's, fail every message once. They have a backlog
-//! at each switch, and the old master learns of its election late.
+//! at each switch, and the old master learns of the election late.
 //!
 //! `SWITCHES=10` makes the runs longer.
 
