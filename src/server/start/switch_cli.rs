@@ -19,7 +19,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Args)]
 pub(super) struct SwitchOptions {
-    /// The brokerName of a master and its slaves
+    /// The brokerName of a master and its slaves, unless you give --away-from
     #[arg(value_name = "BROKER_NAME", value_parser = NonEmptyStringValueParser::new(), required_unless_present = "away_from")]
     broker: Option<String>,
     /// Addresses of all NameServers. By default those of -n, or of NAMESRV_ADDR
@@ -29,8 +29,8 @@ pub(super) struct SwitchOptions {
     /// stopped
     #[arg(long, value_name = "HOST", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "to")]
     away_from: Option<String>,
-    /// Hide the group from consumers too, until their retries have stopped. Its messages wait for some
-    /// minutes, but no retry is lost
+    /// Hide the group from consumers too, until their retries have stopped. Its messages wait for a minute
+    /// or two, but no retry is lost
     #[arg(long)]
     pause_consumers: bool,
     /// Print the plan and the refusals, and change nothing
@@ -92,7 +92,7 @@ impl SwitchOptions {
             is_dry_run: self.dry_run,
             to: self.to,
             force: self.force,
-            accepted: &self.accept,
+            accepted: &Vec::from_iter(self.accept.iter().map(|topic| topic.trim().to_owned())),
             client_poll: self.client_poll,
             quiet_time: self.quiet_time,
             timeout: self.timeout.unwrap_or(TIMEOUT),

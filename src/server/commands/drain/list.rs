@@ -1,9 +1,10 @@
 //! `namesrv drain --list`: prints the drains of each server.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Instant;
 
+use super::owner::{Owner, read_owners};
 use super::survey::{Marks, read_marks, require_drains};
 use super::{INCOMPLETE, RESPONSE_LIMIT, describe, print};
 use crate::route::kv::drain::Drain;
@@ -20,17 +21,23 @@ pub(crate) fn run(servers: &[String], identity: &Identity) -> i32 {
     for (server, result) in servers.iter().zip(&results) {
         match result {
             Err(error) => print(&format!("{server}: FAILED: {error}")),
-            Ok((marks, _)) if marks.is_empty() => print(&format!("{server}: no broker is drained")),
-            Ok((marks, cluster)) => {
+            Ok((marks, ..)) if marks.is_empty() => {
+                print(&format!("{server}: no broker is drained"))
+            }
+            Ok((marks, cluster, of_switches)) => {
                 for (broker, mark) in marks {
                     let state = describe(Drain::of_mark(mark));
                     let absence = super::absence(cluster, broker);
-                    print(&format!("{server}: {broker} {state}{absence}"));
+                    let owner = match of_switches.contains_key(broker) {
+                        true => " (by a switch; if that has ended, run it again)",
+                        false => "",
+                    };
+                    print(&format!("{server}: {broker} {state}{absence}{owner}"));
                 }
             }
         }
     }
-    let distinct: BTreeSet<_> = results.iter().flatten().map(|(marks, _)| marks).collect();
+    let distinct: BTreeSet<_> = results.iter().flatten().map(|(marks, ..)| marks).collect();
     if distinct.len() > 1 {
         print("warning: the servers differ; repeat the last drain or undrain with all of them");
     }
@@ -41,8 +48,15 @@ pub(crate) fn run(servers: &[String], identity: &Identity) -> i32 {
     }
 }
 
-fn read(server: &str, identity: &Identity) -> io::Result<(Marks, ClusterInfo)> {
+fn read(
+    server: &str,
+    identity: &Identity,
+) -> io::Result<(Marks, ClusterInfo, BTreeMap<String, Owner>)> {
     let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
     require_drains(&mut client)?;
-    Ok((read_marks(&mut client)?, read_info(&mut client)?))
+    Ok((
+        read_marks(&mut client)?,
+        read_info(&mut client)?,
+        read_owners(&mut client)?,
+    ))
 }

@@ -46,6 +46,8 @@ pub(super) struct Topics {
     pub(super) stranded_in_zone: TopicSet,
     /// Broker names whose queues of a stranded topic do not count, because the master is silent.
     pub(super) silent_alternatives: BTreeSet<String>,
+    /// The same because they are drained.
+    pub(super) drained_alternatives: BTreeSet<String>,
     /// Producers choose their queues from `orderTopicConf` or a static mapping, without regard to
     /// permissions.
     pub(super) undrainable: TopicSet,
@@ -74,6 +76,7 @@ impl Topics {
         (self.shared_by_companions).retain(|(name, _)| !names.contains(name));
         if self.stranded.is_empty() && self.stranded_in_zone.is_empty() {
             self.silent_alternatives.clear();
+            self.drained_alternatives.clear();
         }
         accepted
     }
@@ -81,6 +84,16 @@ impl Topics {
 
 impl Survey {
     pub(super) fn read(order: Order<'_>, server: &str, identity: &Identity) -> io::Result<Self> {
+        Self::read_assuming(order, server, identity, read_marks)
+    }
+
+    /// The survey as it would be with the marks that `marks_of` returns.
+    pub(super) fn read_assuming(
+        order: Order<'_>,
+        server: &str,
+        identity: &Identity,
+        marks_of: impl FnOnce(&mut Client) -> io::Result<Marks>,
+    ) -> io::Result<Self> {
         let mut client = Client::connect(server, Instant::now() + RESPONSE_LIMIT, identity)?;
         let cluster = read_info(&mut client)?;
         // A mark on Java's server has no effect, but comes with its file to ours. So it can be
@@ -90,7 +103,7 @@ impl Survey {
         }
         let mut survey = Self {
             cluster,
-            marks: read_marks(&mut client)?,
+            marks: marks_of(&mut client)?,
             topics: None,
         };
         client.until = Instant::now() + ROUTES_LIMIT;
@@ -212,6 +225,11 @@ impl Survey {
         } else {
             return;
         }
+        let drained = before
+            .holders
+            .iter()
+            .filter(|holder| holder.drain.is_some());
+        (topics.drained_alternatives).extend(drained.map(|holder| holder.name.to_owned()));
         let silent = after
             .holders
             .iter()

@@ -3,6 +3,7 @@
 use super::scene::{MARKS, Scene};
 use crate::controller::ask_all;
 use testkit::harness::Ended;
+use testkit::request::RegisterSpec;
 use testkit::requests::put_kv;
 
 const AWAY: &str = "--away-from 127.0.0.1";
@@ -69,7 +70,10 @@ fn the_refusals_of_all_groups_come_before_the_first_drain() {
 #[ignore = "waits: a new controller needs a second to lead"]
 fn a_host_without_brokers_or_with_uncontrolled_ones_is_refused() {
     let scene = Scene::new();
-    scene.assert_refuses("--away-from 127.0.0.11", "no broker is on 127.0.0.11");
+    scene.assert_refuses(
+        "--away-from 127.0.0.11",
+        "no broker is on 127.0.0.11; the brokers are on 127.0.0.1, ",
+    );
     scene.assert_refuses("--away-from 127.0.0.9", "but no controller: bb.");
     scene
         .start(&format!("ba {AWAY}"))
@@ -92,7 +96,10 @@ fn a_slave_in_sync_elsewhere_is_awaited_without_a_drain() {
     let scene = Scene::new();
     let (mut peer, master) = (scene.node.connect(), &scene.master.member);
     ask_all(&mut peer, &[master.change_set(1, &[1], 2)]);
-    let state = "ba has 0 of 1 brokers in sync on other hosts";
+    let state = "ba lacks brokers on other hosts; down or not in sync: broker 2";
+    scene
+        .start(&format!("{AWAY} --dry-run"))
+        .ends(0, &["would wait", state]);
     scene.assert_refuses(AWAY, &format!("timed out after 1 s: {state}"));
     let mut run = scene.start(AWAY);
     run.wait_for(state);
@@ -115,7 +122,10 @@ fn a_slave_that_its_master_needs_may_not_be_stopped() {
 #[ignore = "waits: a new controller needs a second to lead"]
 fn a_killed_run_blocks_other_hosts_until_it_is_run_again() {
     let scene = Scene::new();
+    let mut earlier = scene.start("--away-from 127.0.0.2 --client-poll 1m");
+    earlier.wait_for("consumers may still have the old routes");
     drop(scene.start_held(AWAY));
+    earlier.ends(1, &["a switch away from 127.0.0.1", "do not stop"]);
     let other = scene.start("--away-from 127.0.0.2");
     other.ends(
         1,
@@ -123,6 +133,35 @@ fn a_killed_run_blocks_other_hosts_until_it_is_run_again() {
     );
     scene.slave.state().log_end = 1000;
     scene.assert_switches("--away-from localhost", &["ending the drain of ba"]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn a_left_drain_is_named_as_such_and_refuses_no_dry_run() {
+    let scene = Scene::new();
+    let _c = scene.add_group("bc", &["pair", "t"]);
+    for server in scene.servers() {
+        scene.register(
+            server,
+            &scene.master.member,
+            RegisterSpec::new(&["t", "u", "pair"], 2),
+        );
+    }
+    drop(scene.start_held(AWAY));
+    scene
+        .start(&format!("{AWAY} --dry-run"))
+        .ends(0, &["drain 2 of 2: bc"]);
+    let hints = ["but are drained: ba", "lacks these accepted topics: pear."];
+    scene.start("bc --accept pear").ends(1, &hints);
+    let list = ["drain", "--list", "-n", &scene.addresses()];
+    assert!(
+        scene
+            .second
+            .home
+            .run(&list)
+            .stdout
+            .contains("(by a switch;")
+    );
 }
 
 #[test]

@@ -18,7 +18,13 @@ fn the_group_is_hidden_until_its_retries_have_stopped() {
     scene.assert_state(1, ["hide"; 2]);
     scene.master.state().retries = Some(0);
     scene.promote(&mut run);
-    run.ends(0, &["has its earlier drain again"]);
+    run.ends(
+        0,
+        &[
+            "again with --to 2, or run: namesrv drain ba",
+            "has its earlier drain again",
+        ],
+    );
     scene.assert_state(2, ["", "readonly"]);
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::batches::divide;
-use super::controllers::{Controllers, Group, Groups};
+use super::controllers::{Controllers, Group, Groups, Replica};
 use super::guards::{Guards, first_of};
-use super::host::Host;
+use super::host::{Host, host_of};
 use super::pace::{Obstacle, Pace, require};
 use super::plan::{Plan, has_master, unreadable_server};
 use super::{DRAIN_LEFT, NOT_SWITCHED, Stop, Switch, UNCONFIRMED};
@@ -14,7 +14,7 @@ use crate::server::commands::drain::owner::read_owners;
 use crate::server::commands::drain::print;
 use crate::server::commands::drain::survey::{read_marks, require_drains};
 use crate::server::commands::drain::wait::seconds;
-use crate::server::log::phrases::count;
+use crate::server::log::phrases::{count, few};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::read_info;
 use crate::wire::answers::ClusterInfo;
@@ -27,6 +27,7 @@ pub(super) fn run(switch: &Switch<'_>, host: &Host) -> Result<i32, Stop> {
         controllers: Controllers::new(switch),
     };
     let names = away.find_groups()?;
+    away.check_other_hosts().map_err(Obstacle::into_reason)?;
     let ended = on_each(&names, |broker| {
         left::end_drain(&Switch { broker, ..*switch })
     });
@@ -43,9 +44,19 @@ pub(super) fn run(switch: &Switch<'_>, host: &Host) -> Result<i32, Stop> {
         print("waiting until each group has enough brokers in sync on other hosts");
         pace.wait(switch.sync_timeout, |_| away.check_slaves(&names))?;
     }
-    let masters = away.masters_on_host(&names)?;
+    let mut masters = away.masters_on_host(&names)?;
+    if masters.is_empty() {
+        print(&format!("no master is on {host}"));
+    }
+    if switch.is_dry_run {
+        // The others cannot be planned before the wait for their slaves.
+        let groups = away.read_groups(&masters)?;
+        let has_slave = |group: &Group| group.candidates().any(|it| !host.has(&it.addr));
+        masters.retain(|name| groups.get(name).is_some_and(has_slave));
+    }
     let batches = away.plan(&masters, refusals)?;
     if switch.is_dry_run {
+        print("nothing was refused, and nothing was changed");
         return Ok(0);
     }
     if !batches.is_empty() {
@@ -64,7 +75,7 @@ pub(super) fn run(switch: &Switch<'_>, host: &Host) -> Result<i32, Stop> {
     match status {
         0 => print(&format!("the brokers on {host} may be stopped")),
         _ => fail(&format!(
-            "do not stop the brokers on {host}; run this command again when the cause is mended"
+            "do not stop the brokers on {host} until this command has exited with 0"
         )),
     }
     Ok(status)
@@ -98,28 +109,19 @@ impl Away<'_> {
     fn find_groups(&self) -> Result<Vec<String>, String> {
         let (switch, host) = (self.switch, self.host);
         let (mut all, mut undrained, mut is_registered) = (BTreeSet::new(), BTreeSet::new(), false);
+        let mut hosts = BTreeSet::new();
         for server in switch.servers {
             let read = switch.ask(server, |client| {
                 require_drains(client)?;
-                Ok((
-                    read_info(client)?,
-                    read_marks(client)?,
-                    read_owners(client)?,
-                ))
+                Ok((read_info(client)?, read_marks(client)?))
             });
-            let (list, marks, owners) = read.map_err(|error| unreadable_server(&error))?;
-            let mut hosts = owners.values().filter_map(|it| it.away_from.as_ref());
-            if let Some(other) = hosts.find(|other| !host.is_named(other)) {
-                return Err(format!(
-                    "a switch away from {other} is running, or was killed. Take one host at a time, and let \
-                     that switch end or run it again"
-                ));
-            }
+            let (list, marks) = read.map_err(|error| unreadable_server(&error))?;
             for (name, group) in list.brokers {
                 if group.addrs.values().any(|addr| host.has(addr)) {
                     is_registered = true;
                     undrained.extend((!marks.contains_key(&name)).then(|| name.clone()));
                 }
+                hosts.extend(group.addrs.values().map(|addr| host_of(addr).to_owned()));
                 all.insert(name);
             }
         }
@@ -128,7 +130,8 @@ impl Away<'_> {
         groups.retain(|_, group| group.members().any(|member| host.has(&member.addr)));
         if groups.is_empty() && !is_registered {
             return Err(format!(
-                "no broker is on {host}. Give the host without a port, as mqadmin clusterList shows it"
+                "no broker is on {host}; the brokers are on {}",
+                first_of(&hosts)
             ));
         }
         let risk = (!undrained.is_empty()).then(|| {
@@ -140,6 +143,21 @@ impl Away<'_> {
         });
         (Guards::new(switch).pass(risk)).map_err(Obstacle::into_reason)?;
         Ok(groups.into_keys().collect())
+    }
+
+    /// A switch away from another host may be about to put a master on this one.
+    fn check_other_hosts(&self) -> Result<(), Obstacle> {
+        for server in self.switch.servers {
+            let owners = self.switch.ask(server, read_owners)?;
+            let mut hosts = owners.values().filter_map(|it| it.away_from.as_ref());
+            if let Some(other) = hosts.find(|other| !self.host.is_named(other)) {
+                return Err(Obstacle::Final(format!(
+                    "a switch away from {other} is running, or was killed. Take one host at a time, and let \
+                     that switch end or run it again"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn read_groups(&self, names: &[String]) -> Result<Groups, String> {
@@ -169,18 +187,22 @@ impl Away<'_> {
         let master = (group.master()).ok_or_else(|| format!("{name} has no master"))?;
         let config = self.switch.ask(&master.addr, member::config)?;
         let needed = config.needed_replicas.max(1);
-        let members = group.members().filter(|it| !self.host.has(&it.addr));
-        let members = members.count();
-        if members < needed {
+        let is_elsewhere = |member: &&Replica| !self.host.has(&member.addr);
+        let members: Vec<_> = group.members().filter(is_elsewhere).collect();
+        if members.len() < needed {
             return Err(Obstacle::Final(format!(
-                "{name} needs {} to accept messages, but has {members} on other hosts. Add a slave elsewhere",
-                count(needed, "broker", "brokers")
+                "{name} needs {} to accept messages, but has {} on other hosts. Add a slave elsewhere",
+                count(needed, "broker", "brokers"),
+                members.len()
             )));
         }
-        let in_sync = group.in_sync().filter(|it| !self.host.has(&it.addr));
-        let in_sync = in_sync.count();
-        require(in_sync >= needed, || {
-            format!("{name} has {in_sync} of {needed} brokers in sync on other hosts")
+        let (in_sync, absent): (Vec<_>, Vec<&Replica>) =
+            (members.into_iter()).partition(|member| group.in_sync().any(|it| it.id == member.id));
+        require(in_sync.len() >= needed, || {
+            format!(
+                "{name} lacks brokers on other hosts; down or not in sync: {}",
+                few(&absent)
+            )
         })
     }
 
@@ -218,9 +240,6 @@ impl Away<'_> {
         let topics = surveys.filter_map(|survey| survey.topics.as_ref());
         let conflicts = topics.flat_map(|topics| &topics.shared_by_companions);
         let batches = divide(masters, &conflicts.map(|(_, groups)| groups).collect());
-        if batches.is_empty() {
-            print(&format!("no master is on {}", self.host));
-        }
         for (index, batch) in batches.iter().enumerate() {
             let (number, names) = (index + 1, batch.join(", "));
             print(&format!("drain {number} of {}: {names}", batches.len()));
@@ -237,6 +256,7 @@ impl Away<'_> {
             seconds(time)
         ));
         pace.wait(time.saturating_add(switch.sync_timeout), |waited| {
+            self.check_other_hosts()?;
             if let Some(name) = self.masters_on_host(names)?.first() {
                 return Err(Obstacle::Final(format!(
                     "another election has put the master of {name} on {host}"

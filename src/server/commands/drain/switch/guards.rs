@@ -68,7 +68,29 @@ impl<'a> Guards<'a> {
             ));
         }
         if !risks.is_empty() && !self.switch.force {
-            risks.push("--accept TOPIC,... allows that for single topics".to_owned());
+            let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+            let drained = topics
+                .clone()
+                .flat_map(|it| it.drained_alternatives.clone());
+            let drained: BTreeSet<_> = drained.collect();
+            if !drained.is_empty() {
+                risks.push(format!(
+                    "other groups could take over, but are drained: {} (see namesrv drain --list)",
+                    first_of(&drained)
+                ));
+            }
+            risks.push("--accept TOPIC,... allows the risk for single topics".to_owned());
+            let is_held = |name: &String| {
+                let mut held = topics.clone().flat_map(|topics| &topics.held);
+                of_master.contains_key(name) || held.any(|(_, topic)| topic == name)
+            };
+            let unknown: BTreeSet<_> = accepted.iter().filter(|it| !is_held(it)).cloned().collect();
+            if !unknown.is_empty() {
+                risks.push(format!(
+                    "the group lacks these accepted topics: {}",
+                    first_of(&unknown)
+                ));
+            }
         }
         risks
     }

@@ -17,10 +17,9 @@ impl Host {
         Self { name, ips }
     }
 
-    /// Whether a broker's address is on this host. Java writes IPv6 addresses with and without brackets.
+    /// Whether a broker's address is on this host.
     pub(super) fn has(&self, addr: &str) -> bool {
-        let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
-        self.is_named(host)
+        self.is_named(host_of(addr))
     }
 
     pub(super) fn is_named(&self, name: &str) -> bool {
@@ -32,6 +31,11 @@ impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
+}
+
+/// Java writes IPv6 addresses with and without brackets.
+pub(super) fn host_of(addr: &str) -> &str {
+    addr.rsplit_once(':').map_or(addr, |(host, _)| host)
 }
 
 /// Empty if the name cannot be resolved here.

@@ -35,13 +35,14 @@ pub(super) fn end_drain(switch: &Switch<'_>) -> Result<(), Stop> {
         "ending the drain of {broker} that another switch has recorded"
     ));
     let servers: Vec<_> = found.iter().map(|(server, _)| *server).collect();
+    let has_earlier = found.iter().any(|(_, owner)| owner.earlier_mark.is_some());
     take_over(switch, found, &servers).map_err(|reason| {
         Stop::DrainLeft(format!(
-            "the drain of {broker} is left: {reason}. Run this command again when that is mended"
+            "the drain of {broker} is left: {reason}. Run this command again later"
         ))
     })?;
     switch.run.has_ended_drains.store(true, Relaxed);
-    remove_own(switch, &servers, &[]).map_err(Stop::DrainLeft)
+    remove_own(switch, &servers, &[], has_earlier).map_err(Stop::DrainLeft)
 }
 
 /// Returns when producers may use the group again.

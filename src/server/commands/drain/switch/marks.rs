@@ -30,15 +30,24 @@ impl<'a> Marks<'a> {
         }
     }
 
-    pub(super) fn set(&self) -> Result<(), String> {
+    /// `to` is the id of the new master.
+    pub(super) fn set(&self, to: i64) -> Result<(), String> {
         if self.own.is_empty() {
             return Ok(());
         }
         let switch = self.switch;
-        let undrain = undrain_command(switch, self.own.iter().map(|(server, _)| *server));
+        let undrain = undrain_command(
+            switch,
+            self.own.iter().map(|(server, _)| *server),
+            self.has_earlier(),
+        );
+        // Without an id, a second run would switch back if the first has elected.
+        let option = switch
+            .away_from
+            .map_or_else(|| format!(" with --to {to}"), |_| String::new());
         // Unlike `print`, this keeps the command's backslashes.
         say(&printable(&format!(
-            "draining {}. If this process is killed, run it again, or run: {undrain}",
+            "draining {}. If this process is killed, run it again{option}, or run: {undrain}",
             switch.broker
         )));
         let order = switch.order(Some(switch.drain()));
@@ -61,6 +70,11 @@ impl<'a> Marks<'a> {
         results.into_iter().collect()
     }
 
+    /// Whether the switch replaces an operator's milder drain.
+    fn has_earlier(&self) -> bool {
+        (self.own.iter()).any(|(_, survey)| survey.marks.contains_key(self.switch.broker))
+    }
+
     /// Checks that every server still has a drain, and that no other switch is about to end it.
     pub(super) fn check(&self) -> Result<(), Obstacle> {
         let switch = self.switch;
@@ -71,7 +85,10 @@ impl<'a> Marks<'a> {
             let owner = records.remove(switch.broker);
             let is_own = self.own.iter().any(|(own, _)| own == server);
             Ok(if !suffices(switch, &marks) {
-                Some(format!("{server} no longer has the drain"))
+                Some(match marks.contains_key(switch.broker) {
+                    true => format!("{server} no longer hides the group"),
+                    false => format!("{server} no longer has the drain"),
+                })
             } else if is_own && owner.is_some_and(|owner| owner.run != switch.run.id) {
                 Some("another switch has taken over its drain".to_owned())
             } else {
@@ -107,7 +124,7 @@ impl<'a> Marks<'a> {
             ));
         }
         let own: Vec<_> = self.own.iter().map(|(server, _)| *server).collect();
-        remove_own(self.switch, &own, outdated)
+        remove_own(self.switch, &own, outdated, self.has_earlier())
     }
 }
 
@@ -121,6 +138,7 @@ pub(super) fn remove_own(
     switch: &Switch<'_>,
     servers: &[&str],
     outdated: &[String],
+    has_earlier: bool,
 ) -> Result<(), String> {
     let broker = switch.broker;
     let results = on_each(servers, |server| {
@@ -139,7 +157,7 @@ pub(super) fn remove_own(
         "the drain of {broker} is left on {}. When mqadmin clusterList shows the right master \
          there, run: {}",
         left.join(", "),
-        undrain_command(switch, left.iter().copied())
+        undrain_command(switch, left.iter().copied(), has_earlier)
     ))
 }
 
@@ -176,9 +194,15 @@ fn remove_at(switch: &Switch<'_>, server: &str, is_outdated: bool) -> Result<&'s
     state.map_err(str::to_owned)
 }
 
-fn undrain_command<'a>(switch: &Switch<'a>, servers: impl Iterator<Item = &'a str>) -> String {
+/// The command that takes the switch's drain back, and leaves an operator's earlier one.
+fn undrain_command<'a>(
+    switch: &Switch<'a>,
+    servers: impl Iterator<Item = &'a str>,
+    has_earlier: bool,
+) -> String {
+    let verb = if has_earlier { "drain" } else { "undrain" };
     let settings = switch.settings_args.iter().map(String::as_str);
-    let words = ["namesrv", "undrain", switch.broker].into_iter();
+    let words = ["namesrv", verb, switch.broker].into_iter();
     let words: Vec<_> = words.chain(servers).chain(settings).map(quote).collect();
     words.join(" ")
 }

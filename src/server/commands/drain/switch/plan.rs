@@ -3,17 +3,20 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::io;
 
 use super::Switch;
 use super::controllers::{Controllers, Group, Replica};
 use super::guards::Guards;
 use super::member::{self, Config, Topics};
 use super::pace::Obstacle;
-use crate::server::commands::drain::survey::Survey;
+use crate::server::commands::drain::owner::read_owners;
+use crate::server::commands::drain::survey::{Marks, Survey, read_marks};
 use crate::server::commands::drain::{SHOWN, erlang_clients, old_clients, print};
 use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::threads::on_each;
+use crate::server::remote::client::Client;
 use crate::wire::answers::ClusterInfo;
 use crate::wire::model::MASTER_ID;
 
@@ -125,10 +128,28 @@ pub(super) fn require_known(
 fn survey(switch: &Switch<'_>) -> Result<Vec<Survey>, String> {
     let order = switch.order(Some(switch.drain()));
     let surveys = on_each(switch.servers, |server| {
-        let survey = Survey::read(order, server, switch.identity);
+        let survey = Survey::read_assuming(order, server, switch.identity, |client| {
+            read_planned_marks(switch, client)
+        });
         survey.map_err(|error| unreadable_server(&format!("{server} cannot be read: {error}")))
     });
     surveys.into_iter().collect()
+}
+
+/// A dry run has not ended the drains of killed runs, but plans as if it had.
+fn read_planned_marks(switch: &Switch<'_>, client: &mut Client) -> io::Result<Marks> {
+    let mut marks = read_marks(client)?;
+    if !switch.is_dry_run {
+        return Ok(marks);
+    }
+    for (name, owner) in read_owners(client)? {
+        let is_of_host = switch.away_from.is_some() && owner.away_from.is_some();
+        if is_of_host || name == switch.broker || switch.companions.contains(&name) {
+            marks.remove(&name);
+            marks.extend(owner.earlier_mark.map(|mark| (name, mark)));
+        }
+    }
+    Ok(marks)
 }
 
 pub(super) fn unreadable_server(error: &str) -> String {

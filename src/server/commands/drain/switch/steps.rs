@@ -62,7 +62,7 @@ impl Steps<'_> {
 
     fn prepare(&self) -> Result<(), String> {
         self.pace.check_signals()?;
-        self.marks.set()?;
+        self.marks.set(self.plan.new.id)?;
         self.wait_for_clients()?;
         if self.switch.pauses_consumers {
             self.wait_for_retries()?;
@@ -75,8 +75,12 @@ impl Steps<'_> {
     fn wait_for_clients(&self) -> Result<(), String> {
         let time = times::clients_leave(self.switch);
         self.switch.print(&format!(
-            "waiting {} for clients to poll their routes",
-            seconds(time)
+            "waiting {} for clients to poll their routes{}",
+            seconds(time),
+            match self.switch.pauses_consumers {
+                true => ", and for consumers to leave",
+                false => "",
+            }
         ));
         let timeout = time.saturating_add(self.switch.timeout);
         Polls::watch(self.marks, self.pace.pause(), |polls| {
@@ -84,7 +88,7 @@ impl Steps<'_> {
                 self.check_plan()?;
                 self.check_other_groups()?;
                 require(polls.served_time() >= time, || {
-                    "producers may still have the old routes".to_owned()
+                    "clients may still have the old routes".to_owned()
                 })
             })
         })
