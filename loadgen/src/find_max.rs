@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::compare::limit::Limit;
 use crate::compare::{FAILED, Stop, write};
 use crate::judge::verdict::{BUSY_LIMIT, Verdict};
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
 use crate::report::metric::{check_path, text, value};
 use crate::report::result::{RunResult, TOOL};
 use crate::report::text::verdict;
@@ -53,6 +53,8 @@ pub struct FindMaxArgs {
     quiet: bool,
     #[command(flatten)]
     pub options: Options,
+    #[arg(skip)]
+    pub extra: ExtraOptions,
 }
 
 fn parse_objective(text: &str) -> Result<(String, Limit), String> {
@@ -175,13 +177,14 @@ fn search(args: &FindMaxArgs) -> Outcome<Vec<Try>> {
             closed: false,
             ..args.options.clone()
         };
-        let result = target.run(options, true, None)?;
+        let extended = target.run_extended(options, args.extra.clone(), true, None)?;
         if let Some(folder) = &args.out {
             write(
                 &folder.join(format!("try{}.json", tries.len() + 1)),
-                &serde_json::to_string_pretty(&result)?,
+                &serde_json::to_string_pretty(&extended)?,
             )?;
         }
+        let result = extended.result;
         if result.verdict == Verdict::WrongAnswers {
             return Err(Stop {
                 exit_code: result.exit_code,

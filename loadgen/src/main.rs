@@ -8,8 +8,8 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use loadgen::compare::ratio::{FailIf, Word, compare};
 use loadgen::compare::{
-    CompareArgs, FAILED, Output, Stop, check_stored, primary_of, read_result, run_compare,
-    run_default_compare, write,
+    CompareArgs, FAILED, Output, Stop, check_stored, primary_of, read_result, run_compare_with,
+    write,
 };
 use loadgen::drive::server::default_target;
 use loadgen::find_max::{FindMaxArgs, find_max};
@@ -106,8 +106,8 @@ Verdicts and exit codes:
   3  NO VERDICT        the machine stood still, or the tool was busy, nearly all the time; the result
                        names a command that helps
   4  WRONG ANSWERS     the server showed something else than the brokers registered, or went away
-  5  SLOW SERVER       more than 1 in 200 answers or route reads took longer than --slow, a mass
-                       start longer than --visible-within, or a herd longer than its limit (--poll-sync)
+  5  SLOW SERVER       more than 1 in 200 answers or route reads were slow (see --slow), a mass start
+                       took longer than --visible-within, or a herd longer than its limit (--poll-sync)
      SATURATED SERVER  more than 1 in 1,000 requests were refused or late, or one was never answered
   6                    a --fail-if holds, or find-max found no rate
 
@@ -154,6 +154,8 @@ fn execute() -> Result<i32, Box<dyn Error>> {
         }
         Ok(())
     };
+    let mut extra = cli.extra;
+    extra.has_given_slow = is_typed("--slow");
     match cli.command {
         Some(Command::Report { results, out }) => draw(&results, &out, |runs| Ok(page(runs)?)),
         Some(Command::Plot { results, out, op }) => draw(&results, &out, |runs| picture(runs, &op)),
@@ -161,14 +163,11 @@ fn execute() -> Result<i32, Box<dyn Error>> {
             if !is_given("rounds") {
                 args.time_limit.get_or_insert(COMPARE_TIME_LIMIT);
             }
-            // `is_given` cannot tell, because the default scenario was inserted as if it was given.
-            match std::env::args().any(|word| word.split('=').next() == Some("--scenario")) {
-                true => run_compare(&args),
-                false => run_default_compare(&args),
-            }
+            run_compare_with(&args, &extra, is_typed("--scenario"))
         }
         Some(Command::FindMax(mut args)) => {
             choose_server(&mut args.options)?;
+            args.extra = extra;
             find_max(&args)
         }
         Some(Command::SelfTest(options)) => {
@@ -187,16 +186,19 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                         .into(),
                 );
             }
+            if let Some(path) = &cli.baseline {
+                extra.inherit(path)?;
+            }
             choose_server(&mut options)?;
-            run_once(
-                options,
-                cli.extra,
-                &cli.output,
-                baseline,
-                cli.hlog.as_deref(),
-            )
+            run_once(options, extra, &cli.output, baseline, cli.hlog.as_deref())
         }
     }
+}
+
+/// Whether the user has given this flag. clap cannot tell, because the options of a scenario are
+/// inserted into the command line.
+fn is_typed(flag: &str) -> bool {
+    std::env::args().any(|word| word.split('=').next() == Some(flag))
 }
 
 /// The options of the command line, with those of the baseline in the place of the defaults.

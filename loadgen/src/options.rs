@@ -52,6 +52,7 @@ const COMPARE_DEFAULTS: [&str; 3] = ["--scenario=reads", "--warmup=1s", "--durat
 const FIND_MAX_DEFAULTS: [&str; 2] = ["--warmup=2s", "--duration=5s"];
 /// `DEFAULT_BROKER_CHANNEL_EXPIRED_TIME` of the Java NameServer.
 const DEFAULT_BROKER_TIMEOUT: Nanos = 120 * SECOND;
+pub(crate) const DEFAULT_SLOW: Time = Time(10 * MILLISECOND);
 /// Fewer brokers than this can all get their responses within `--slow`.
 const MASS_START_BROKERS: f64 = 32.0;
 
@@ -231,8 +232,9 @@ pub struct Options {
     /// Answers that take longer count as late; registrations may take eight times as long
     #[arg(long, default_value = "3s")]
     pub timeout: Time,
-    /// The server counts as slow if more than 1 in 200 answers take longer than this
-    #[arg(long, default_value = "10ms")]
+    /// The server counts as slow if more than 1 in 200 answers take longer than this. The default
+    /// applies only to route reads, and allows other requests 100ms
+    #[arg(long, default_value_t = DEFAULT_SLOW)]
     pub slow: Time,
     /// When many brokers start at once, the server counts as slow if the last one is not in its route
     /// within this time; --slow does not apply to their registrations
@@ -257,7 +259,7 @@ pub struct Options {
     pub check_share: Option<f64>,
 }
 
-/// Options that only a single run takes. They lie beside [`Options`], whose fields are fixed.
+/// Options that lie beside [`Options`], whose fields are fixed. Only a single run takes them as flags.
 #[derive(Args, Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ExtraOptions {
@@ -268,6 +270,9 @@ pub struct ExtraOptions {
     /// The warm-up begins only when every broker has its first broker list. They fetch it a few at a time
     #[arg(long, conflicts_with = "cold_start")]
     pub first_lists: bool,
+    /// Whether `--slow` applies to all requests even if it has its default value.
+    #[arg(skip)]
+    pub has_given_slow: bool,
 }
 
 impl ExtraOptions {

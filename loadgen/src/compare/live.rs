@@ -12,11 +12,11 @@ use crate::compare::ratio::{ERROR, FailIf, Round, Word, compare};
 use crate::compare::{CompareArgs, Runs, check_verdict, open_loop, primary, write};
 use crate::host;
 use crate::judge::verdict::Verdict;
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
+use crate::report::extended::ExtendedResult;
 use crate::report::metric::value;
-use crate::report::result::RunResult;
 use crate::report::text::verdict;
-use crate::run::{Target, run};
+use crate::run::Target;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -29,12 +29,14 @@ enum Loop {
 
 struct Side {
     options: Options,
+    extra: ExtraOptions,
     /// With `--keep-servers`.
     kept: Option<Target>,
 }
 
 pub(super) fn runs(
     args: &CompareArgs,
+    extra: &ExtraOptions,
     [a, b]: [&String; 2],
     adds_open_loop: bool,
 ) -> Outcome<Runs> {
@@ -52,13 +54,17 @@ pub(super) fn runs(
             .keep_servers
             .then(|| Target::new(&options))
             .transpose()?;
-        Ok(Side { options, kept })
+        Ok(Side {
+            options,
+            extra: extra.clone(),
+            kept,
+        })
     };
     let mut sides = [side(a, args.a_pid)?, side(b, args.b_pid)?];
     for number in 1..=args.warm_rounds as usize {
         for side in order(number) {
             // A cold server may be saturated, but never wrong.
-            let result = sides[side].run(Loop::Given)?;
+            let result = sides[side].run(Loop::Given)?.result;
             if result.verdict == Verdict::WrongAnswers {
                 check_verdict(&result, format!("warm-up: {}", verdict(&result)))?;
             }
@@ -113,51 +119,54 @@ fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize, load: Loop) -
     for (index, side) in order(number).into_iter().enumerate() {
         let prefix = if load == Loop::Given { "" } else { "open-" };
         let name = format!("{prefix}round{number}-{}{}", index + 1, ["a", "b"][side]);
-        let result = sides[side].measure(args, &name, load)?;
+        let extended = sides[side].measure(args, &name, load)?;
+        let result = &extended.result;
         // Fails now, and not after all runs, if the run has no metric that can decide.
         let alike = [[vec![result.clone()], vec![result.clone()]]];
         compare(&alike, &primary(&args.primary, &args.options), 0.0)?;
         if let Some(folder) = &args.out {
             write(
                 &folder.join(name + ".json"),
-                &serde_json::to_string_pretty(&result)?,
+                &serde_json::to_string_pretty(&extended)?,
             )?;
         }
-        round[side].push(result);
+        round[side].push(extended.result);
     }
     Ok(round)
 }
 
 impl Side {
-    fn run(&mut self, load: Loop) -> Outcome<RunResult> {
+    fn run(&mut self, load: Loop) -> Outcome<ExtendedResult> {
         let options = match load {
             Loop::Given => self.options.clone(),
             Loop::AddedOpen => open_loop::options(&self.options),
         };
+        let extra = self.extra.clone();
         match &mut self.kept {
-            Some(target) => target.run(options, true, None),
-            None => run(options, true),
+            Some(target) => target.run_extended(options, extra, true, None),
+            None => Target::new(&options)?.run_extended(options, extra, true, None),
         }
     }
 
     /// Repeats a run until it has a verdict.
-    fn measure(&mut self, args: &CompareArgs, name: &str, load: Loop) -> Outcome<RunResult> {
+    fn measure(&mut self, args: &CompareArgs, name: &str, load: Loop) -> Outcome<ExtendedResult> {
         let needed = args.primary.iter().map(String::as_str);
         let needed = needed.chain(args.output.fail_if.iter().filter_map(FailIf::metric));
         let mut needed = needed.filter(|_| load == Loop::Given);
         let mut retries = 0..args.retries;
         loop {
-            let result = self.run(load)?;
-            let why = format!("{name}: {}", verdict(&result));
+            let extended = self.run(load)?;
+            let result = &extended.result;
+            let why = format!("{name}: {}", verdict(result));
             if !args.output.quiet {
                 eprintln!("{why}");
             }
             if result.verdict == Verdict::Unclear && retries.next().is_some() {
                 continue;
             }
-            check_verdict(&result, why)?;
-            return match needed.find(|path| value(&result, path).is_none()) {
-                None => Ok(result),
+            check_verdict(result, why)?;
+            return match needed.find(|path| value(result, path).is_none()) {
+                None => Ok(extended),
                 Some(path) => Err(format!("runs with these options have no `{path}`").into()),
             };
         }

@@ -18,7 +18,7 @@ use crate::compare::ratio::{
     Checked, ERROR, FailIf, Round, Row, Word, compare_with_error, word_for,
 };
 use crate::judge::verdict::Verdict;
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
 use crate::report::metric::{check_path, metrics, text, value};
 use crate::report::page;
 use crate::report::result::RunResult;
@@ -169,7 +169,7 @@ pub struct Stop {
 /// # Errors
 /// There is no comparison, or it could not be written.
 pub fn run_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
-    compare_and_write(args, false)
+    run_compare_with(args, &ExtraOptions::default(), true)
 }
 
 /// [`run_compare`] for a command line without `--scenario`. Unless the options choose an open loop or the
@@ -179,7 +179,7 @@ pub fn run_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
 /// There is no comparison, or it could not be written.
 #[doc(hidden)]
 pub fn run_default_compare(args: &CompareArgs) -> Result<i32, Box<dyn Error>> {
-    compare_and_write(args, args.options.closed && args.primary.is_empty())
+    run_compare_with(args, &ExtraOptions::default(), false)
 }
 
 /// The runs of a comparison.
@@ -199,7 +199,17 @@ impl Runs {
     }
 }
 
-fn compare_and_write(args: &CompareArgs, adds_open_loop: bool) -> Result<i32, Box<dyn Error>> {
+/// [`run_compare`] if the command line has a `--scenario`, and otherwise [`run_default_compare`].
+///
+/// # Errors
+/// There is no comparison, or it could not be written.
+#[doc(hidden)]
+pub fn run_compare_with(
+    args: &CompareArgs,
+    extra: &ExtraOptions,
+    has_scenario: bool,
+) -> Result<i32, Box<dyn Error>> {
+    let adds_open_loop = !has_scenario && args.options.closed && args.primary.is_empty();
     args.primary.iter().try_for_each(|path| check_path(path))?;
     args.output
         .fail_if
@@ -208,7 +218,7 @@ fn compare_and_write(args: &CompareArgs, adds_open_loop: bool) -> Result<i32, Bo
         .try_for_each(check_path)?;
     let (a, b, all) = match (&args.results[..], &args.a, &args.b) {
         ([a, b], ..) => (a, b, stored_runs(a, b)?),
-        (_, Some(a), Some(b)) => (a, b, live::runs(args, [a, b], adds_open_loop)?),
+        (_, Some(a), Some(b)) => (a, b, live::runs(args, extra, [a, b], adds_open_loop)?),
         _ => return Err("give two result files, or --a and --b".into()),
     };
     let rounds = &all.rounds;

@@ -144,7 +144,7 @@ impl Core {
             due_starts: VecDeque::new(),
             due_reconnects: VecDeque::new(),
             starting: Vec::new(),
-            recorder: Recorder::new(run.plan.options.clone(), Arc::clone(&run.stalls)),
+            recorder: Recorder::with(options.clone(), run.limits(), Arc::clone(&run.stalls)),
             known: KnownAnswers::default(),
             lists: KnownEntries::new(ENTRIES_PER_LIST),
             receive_buffer: vec![0; RECEIVE_BYTES],

@@ -15,9 +15,10 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::host;
+use crate::judge::limits::Limits;
 use crate::judge::stalls::Stalls;
 use crate::judge::{Fault, Finding};
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
 use crate::plan::Phases;
 use crate::plan::request::{Op, Request};
 use crate::units::{MILLISECOND, Nanos};
@@ -77,7 +78,7 @@ pub enum Milestone {
 pub struct Measured {
     pub sent: u64,
     pub answered: u64,
-    /// Requests that were refused, got no response, or got it later than `--slow`, although the
+    /// Requests that were refused, got no response, or got it later than their limit, although the
     /// machine did not stand still and the tool was punctual.
     pub slow: u64,
     /// The part of `slow` that stalls might explain.
@@ -293,12 +294,18 @@ pub struct Recorder {
     measured: Range<Nanos>,
     disturbed: Range<Nanos>,
     options: Options,
+    limits: Limits,
     stalls: Arc<Stalls>,
 }
 
 impl Recorder {
     /// Nothing is measured before [`begin`](Self::begin).
     pub fn new(options: Options, stalls: Arc<Stalls>) -> Self {
+        let limits = Limits::new(&options, &ExtraOptions::default());
+        Self::with(options, limits, stalls)
+    }
+
+    pub(crate) fn with(options: Options, limits: Limits, stalls: Arc<Stalls>) -> Self {
         Self {
             now: Interval::default(),
             findings: Findings::default(),
@@ -306,6 +313,7 @@ impl Recorder {
             measured: 0..0,
             disturbed: 0..0,
             options,
+            limits,
             stalls,
         }
     }
@@ -390,7 +398,7 @@ impl Recorder {
 
     fn record(&mut self, sent: &Sent, timing: Timing, finished: Nanos, end: End) {
         let began = sent.at.saturating_sub(timing.held);
-        let (latency, limit) = (finished.saturating_sub(began), self.options.slow.0);
+        let (latency, limit) = (finished.saturating_sub(began), self.limits.of(sent.op));
         let send_delay = began.saturating_sub(sent.due);
         let has_failed = matches!(end, End::Refused | End::Unanswered);
         if end == End::Dropped && latency <= limit {

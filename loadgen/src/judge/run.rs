@@ -9,6 +9,7 @@ use crate::host;
 use crate::judge::Finding;
 use crate::judge::answers::Truth;
 use crate::judge::herd::Herds;
+use crate::judge::limits::Limits;
 use crate::judge::measure::Sent;
 use crate::judge::stalls::Stalls;
 use crate::judge::state::ClusterState;
@@ -64,6 +65,10 @@ impl Run {
             abort_reason: OnceLock::new(),
             first_wrong: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        Limits::new(&self.plan.options, &self.extra)
     }
 
     /// Makes all cores close their connections and end. The first reason stays.

@@ -9,10 +9,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::judge::limits::Limits;
 use crate::judge::measure::{Findings, Interval, Measured, Milestone};
 use crate::judge::stalls::Stalled;
 use crate::judge::{Fault, herd};
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
 use crate::plan::request::Op;
 use crate::units::{count_text, latency_text, meaning};
 
@@ -90,6 +91,17 @@ pub fn decide(
     findings: &Findings,
     machine: &Machine,
 ) -> (Verdict, Vec<String>) {
+    let limits = Limits::new(options, &ExtraOptions::default());
+    decide_with(options, total, findings, machine, limits)
+}
+
+pub(crate) fn decide_with(
+    options: &Options,
+    total: &Interval,
+    findings: &Findings,
+    machine: &Machine,
+    limits: Limits,
+) -> (Verdict, Vec<String>) {
     let mut reasons: Vec<(Verdict, String)> = Vec::new();
     let faults = |is_wrong: bool| {
         let of_kind = findings.faults.iter();
@@ -126,10 +138,9 @@ pub fn decide(
         let worst = total.ops.iter().max_by_key(|(_, of)| of.slow);
         let worst = worst.map(|(op, _)| op.title()).unwrap_or_default();
         let slow = format!(
-            "{:.1} % of the {kind} failed or took longer than {}, although neither the machine nor \
+            "{:.1} % of the {kind} failed or took longer than {limits}, although neither the machine nor \
              the tool stood still; most often: {worst}",
             (of.slow - of.doubtful) as f64 * 100.0 / of.with_stalls.0.len() as f64,
-            options.slow
         );
         reasons.push((Verdict::Slow, slow));
     }

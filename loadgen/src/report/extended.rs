@@ -1,19 +1,28 @@
 //! The parts of a result file that lie beside [`RunResult`], whose fields are fixed. Earlier releases
 //! ignore them.
 
-use serde::Serialize;
+use std::error::Error;
+use std::path::Path;
 
+use namesrv::settings::text::decode_strictly;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::host::read_text;
+use crate::judge::limits::Limits;
 use crate::judge::tally::{Counter, Failed, RECOVERY_TIME, Tally};
+use crate::options::ExtraOptions;
 use crate::report::result::RunResult;
 use crate::report::text::{percent, summary_with};
 use crate::units::{Time, count_text};
 
-/// Everything that `--json` writes about a single run.
+/// Everything that `--json` writes about a run.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct ExtendedResult {
     #[serde(flatten)]
     pub result: RunResult,
+    pub(crate) limits: Limits,
     pub(crate) traffic: Traffic,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) overload: Option<Overload>,
@@ -126,8 +135,23 @@ impl Failures {
 impl ExtendedResult {
     /// The report that a run prints.
     pub fn summary(&self) -> String {
-        let lines = self.overload.iter().flat_map(Overload::lines);
-        summary_with(&self.result, [self.traffic.line()].into_iter().chain(lines))
+        let limits = format!("Limits       a request is slow above {}", self.limits);
+        let mut lines = vec![self.traffic.line(), limits];
+        lines.extend(self.overload.iter().flat_map(Overload::lines));
+        summary_with(&self.result, lines)
+    }
+}
+
+impl ExtraOptions {
+    /// Takes from a baseline the options that lie beside its [`RunResult`], unless they are given.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is no JSON.
+    pub fn inherit(&mut self, baseline: &Path) -> Result<(), Box<dyn Error>> {
+        let file: Value = serde_json::from_str(&read_text(baseline, decode_strictly)?)?;
+        let limits = &file["limits"];
+        self.has_given_slow |= limits.is_object() && limits["route"] == limits["background"];
+        Ok(())
     }
 }
 

@@ -26,7 +26,7 @@ milestones.broker_visible.max_us  until the last starting broker is visible
 milestones.broker_gone.max_us     until the last lost broker is no longer listed
 milestones.topic_complete.max_us  from the stop of the NameServer until all topics have all brokers again
 disturbance.during.p99_us         p99 latency of route reads while the scenario disturbs the cluster
-answers.slow_share                share of the answers that took longer than --slow";
+answers.slow_share                share of the answers that were slow (see --slow)";
 
 /// The paths of [`METRICS`].
 pub fn metrics() -> impl Iterator<Item = &'static str> {

@@ -90,7 +90,7 @@ pub struct Answers {
     pub unread: u64,
     /// Share of the responses whose body was not checked.
     pub unread_share: f64,
-    /// Share of all requests that failed or took longer than `--slow`.
+    /// Share of all requests that failed or took longer than their limit.
     pub slow_share: f64,
     /// The parts of `slow_share` that the verdict excuses.
     pub slow_by_stalls_share: f64,

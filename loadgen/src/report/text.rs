@@ -135,10 +135,10 @@ fn excuses(result: &RunResult) -> Option<String> {
     let causes: Vec<String> = causes
         .map(|(share, cause)| format!("{} {cause}", percent(*share)))
         .collect();
-    let (slow, limit) = (percent(of.slow_share), result.options.slow);
+    let slow = percent(of.slow_share);
     (!causes.is_empty() && !result.options.closed && !result.options.has_overload()).then(|| {
         format!(
-            "{slow} of all requests took over {limit} (excused: {})",
+            "{slow} of all requests were slow (excused: {})",
             causes.join(", ")
         )
     })
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(
             verdict(&result),
             "OK: no checked answer was wrong, but 420 (42.0 %) were not checked; 99 % of all route \
-             reads took 94 ms at most (1 ms without stalls); 10.0 % of all requests took over 10ms \
+             reads took 94 ms at most (1 ms without stalls); 10.0 % of all requests were slow \
              (excused: 9.8 % by stalls)"
         );
     }

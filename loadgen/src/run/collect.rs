@@ -13,7 +13,7 @@ use crate::drive::{self, Message, gap};
 use crate::host::{self, CpuTimes, ProcessSample};
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::run::Run;
-use crate::judge::verdict::{Machine, decide};
+use crate::judge::verdict::{Machine, decide_with};
 use crate::judge::{Finding, herd};
 use crate::options::Restart;
 use crate::overload::verdict::{Evidence, figures};
@@ -408,7 +408,13 @@ impl<'a> Collector<'a> {
                 };
                 evidence.decide()
             }
-            None => decide(&plan.options, &self.total, &self.findings, &self.machine),
+            None => decide_with(
+                &plan.options,
+                &self.total,
+                &self.findings,
+                &self.machine,
+                self.run.limits(),
+            ),
         };
         if plan.options.lose > 0.0
             && !self
@@ -438,6 +444,7 @@ impl<'a> Collector<'a> {
         };
         ExtendedResult {
             result,
+            limits: self.run.limits(),
             traffic: Traffic::of(&self.run.tally, plan.options.duration),
             overload,
         }

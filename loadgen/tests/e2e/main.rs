@@ -8,6 +8,7 @@ mod failover;
 mod faults;
 mod faulty;
 mod first_run;
+mod limits;
 mod lists;
 mod overload;
 mod released;

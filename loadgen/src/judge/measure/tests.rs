@@ -147,6 +147,24 @@ fn waiting_for_an_earlier_answer_is_the_servers_time() {
 }
 
 #[test]
+fn requests_in_the_background_may_take_longer_than_route_reads() {
+    for (op, latency_ms, slow) in [
+        (Op::Route, 30, 1),
+        (Op::BrokerList, 30, 0),
+        (Op::Register, 30, 0),
+        (Op::BrokerList, 200, 1),
+        (Op::Register, 200, 1),
+    ] {
+        let mut recorder = Recorder::new(Options::default(), Arc::default());
+        recorder.begin(&PHASES, 0);
+        let mut sent = recorder.send(op, Request::BrokerList, SECOND, None);
+        sent.at = SECOND;
+        recorder.finish(sent, SECOND + latency_ms * MILLISECOND, End::Answered);
+        assert_eq!(recorder.take(Nanos::MAX).all_ops().slow, slow, "{op:?}");
+    }
+}
+
+#[test]
 fn findings_keep_a_few_different_examples() {
     let mut findings = Findings::default();
     for number in 0..40 {

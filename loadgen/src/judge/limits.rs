@@ -1,0 +1,76 @@
+//! The latency above which a request counts as slow. It depends on who waits for the response.
+
+use std::fmt::{self, Display};
+
+use serde::Serialize;
+
+use crate::options::{DEFAULT_SLOW, ExtraOptions, Options};
+use crate::plan::request::Op;
+use crate::units::{MILLISECOND, Nanos, Time};
+
+/// Brokers send their requests in the background, and wait for three seconds or longer.
+const DEFAULT_BACKGROUND: Time = Time(100 * MILLISECOND);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Limits {
+    /// An application may be waiting for a route.
+    pub(crate) route: Time,
+    /// All other requests, including the reads with which the tool watches the cluster.
+    pub(crate) background: Time,
+}
+
+impl Limits {
+    pub(crate) fn new(options: &Options, extra: &ExtraOptions) -> Self {
+        let is_uniform = extra.has_given_slow || options.slow != DEFAULT_SLOW;
+        Self {
+            route: options.slow,
+            background: match is_uniform {
+                true => options.slow,
+                false => DEFAULT_BACKGROUND,
+            },
+        }
+    }
+
+    pub(crate) const fn of(self, op: Op) -> Nanos {
+        match op {
+            Op::Route => self.route.0,
+            _ => self.background.0,
+        }
+    }
+}
+
+impl Display for Limits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { route, background } = self;
+        match route == background {
+            true => write!(f, "{route}"),
+            false => write!(f, "{route} (route reads) or {background} (other requests)"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use super::*;
+
+    #[test]
+    fn a_given_limit_applies_to_all_requests() {
+        for (word, has_given_slow, expected_ms) in [
+            ("--scenario=steady", false, [10, 100, 100]),
+            ("--slow=10ms", true, [10, 10, 10]),
+            ("--slow=20ms", false, [20, 20, 20]),
+            ("--slow=1s", true, [1000, 1000, 1000]),
+        ] {
+            let extra = ExtraOptions {
+                has_given_slow,
+                ..ExtraOptions::default()
+            };
+            let limits = Limits::new(&Options::parse([word]).unwrap(), &extra);
+            let ops = [Op::Route, Op::BrokerList, Op::Register];
+            assert_eq!(ops.map(|op| limits.of(op) / MILLISECOND), expected_ms);
+        }
+    }
+}
