@@ -201,8 +201,8 @@ CASES = (
     ),
     *(case for line in GROWTH.values() for case in line.values()),
     *(_growth(lists, 5000, has_tls=True) for lists in GROWTH),
-    _overload("overload-plain", "10,000 brokers", ""),
-    _overload("overload-tls", "5,000 brokers with TLS", "--tls"),
+    _overload("overload-plain", "10,000 brokers", "--brokers=10000"),
+    _overload("overload-tls", "5,000 brokers with TLS", "--tls --brokers=5000"),
     *JAVA_HEAPS,
 )
 

@@ -103,8 +103,8 @@ Verdicts and exit codes:
   0  OK                the answers were right and fast
   1                    the run could not take place, or a real broker joined
   2                    wrong options
-  3  NO VERDICT        the machine stood still, or the tool was busy, nearly all the time; the result
-                       names a command that helps
+  3  NO VERDICT        stalls of the machine, or the tool's own lag, may explain a missed limit; the
+                       result names a command that helps
   4  WRONG ANSWERS     the server showed something else than the brokers registered, or went away
   5  SLOW SERVER       more than 1 in 200 answers or route reads were slow (see --slow), a mass start
                        took longer than --visible-within, or a herd longer than its limit (--poll-sync)
@@ -128,8 +128,8 @@ A result, explained:
       excuses delays that these stalls explain, and says so.
   Answers  1052 compared with the simulated cluster, 81240 equal to one of these, ...
       Every answer was checked. The numbers add up to all answers.
-  Tool     1 CPU, busy 41.0 % of the time; ...
-      Above 97 % the tool would be the limit, not the server."
+  Lag      the tool read or sent up to 3.1 ms late
+      The server is not blamed for this time. If it may explain a missed limit, there is no verdict."
     )
 }
 
@@ -224,7 +224,7 @@ fn draw(
 }
 
 fn run_once(
-    options: Options,
+    mut options: Options,
     extra: ExtraOptions,
     output: &Output,
     baseline: Option<RunResult>,
@@ -238,7 +238,15 @@ fn run_once(
         }
     }
     output.check_folders()?;
-    let extended = Target::new(&options)?.run_extended(options, extra, output.quiet, hlog)?;
+    let mut target = Target::new(&options)?;
+    let has_fixed_size = baseline.is_some() || is_typed("--brokers");
+    if !has_fixed_size && let Some(brokers) = target.fewer_brokers(&options) {
+        let wanted = std::mem::replace(&mut options.brokers, brokers);
+        println!(
+            "With --brokers {brokers}, because this machine cannot read the lists of {wanted}."
+        );
+    }
+    let extended = target.run_extended(options, extra, output.quiet, hlog)?;
     print!("{}", extended.summary());
     let earlier = baseline.iter().map(|baseline| ("baseline", baseline));
     let runs: Vec<_> = earlier.chain([("this run", &extended.result)]).collect();

@@ -17,6 +17,8 @@ acting-master    Brokers have enableSlaveActingMaster: --acting-master --heartbe
                  --heartbeat-timeout=10s
 many-topics      Masters that all have the same 10,000 topics start at once: --brokers=300 \
                  --replicas=1 --topics=10013 --same-topics --cold-start --warmup=0
+many-clients     Few brokers have many topics, and many clients read them: --brokers=200 --clusters=10 \
+                 --topics=10000 --same-topics --clients=15000
 cold-start       All brokers register at once with an empty NameServer: --cold-start --warmup=0
 restart-storm    All brokers lose their connections within a second and reconnect: --lose=100% \
                  --lose-how=close --lose-spread=1s --return-after=1s
@@ -39,7 +41,7 @@ nameserver-restart  The NameServer is killed and started again, and a few broker
 controller-failover  Brokers are in controller mode, a fifth of the masters dies at once, and every \
                  election is checked: --lose=20% --lose-how=close
 overload         The server has too little CPU time for its broker lists while a few masters die, and \
-                 peers close their connections after a timeout: --lose=2% --lose-after=10s \
+                 peers close their connections after a timeout. A slow machine gets fewer brokers: --lose=2% --lose-after=10s \
                  --brokers=10000 --heartbeat=5s --heartbeat-timeout=15s \
                  --lose-spread=30s --duration=120s --slow=100ms \
                  --removal-window=60s --expiry-window=60s --watch=1s
@@ -273,6 +275,10 @@ pub struct ExtraOptions {
     /// Whether `--slow` applies to all requests even if it has its default value.
     #[arg(skip)]
     pub has_given_slow: bool,
+    /// Makes the tool a slow reader, to test its verdicts: it sleeps so long before each response to a
+    /// broker
+    #[arg(long, hide = true)]
+    pub(crate) read_delay: Option<Time>,
 }
 
 impl ExtraOptions {

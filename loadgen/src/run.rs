@@ -12,6 +12,7 @@ use namesrv::rt::{raise_descriptor_limit, usable_cpus};
 
 use self::collect::Collector;
 use crate::access::Access;
+use crate::drive::capacity::drivable_brokers;
 use crate::drive::probe::{unregister_all, wait_until_gone};
 use crate::drive::real_brokers;
 use crate::drive::server::{Server, with_controller};
@@ -44,7 +45,7 @@ pub struct Target {
     server: Server,
     access: Access,
     tool_cpus: Vec<usize>,
-    /// The run whose brokers `drop` unregisters. `None` if the tool started the server.
+    /// The run whose brokers the server may still remember.
     last_run: Option<Arc<Run>>,
 }
 
@@ -52,7 +53,8 @@ pub struct Target {
 /// runs it could remove a broker of the second.
 impl Drop for Target {
     fn drop(&mut self) {
-        if let Some(Err(error)) = self.last_run.as_deref().map(unregister_all) {
+        let last_run = self.last_run.as_deref().filter(|_| !self.server.is_ours());
+        if let Some(Err(error)) = last_run.map(unregister_all) {
             eprintln!("the simulated brokers are gone, but could not be unregistered: {error}");
         }
     }
@@ -81,6 +83,15 @@ impl Target {
             tool_cpus,
             last_run: None,
         })
+    }
+
+    /// The number of brokers with which the tool keeps up in this scenario, if it is less than that in
+    /// `options`. Only `overload` is so large that it depends on the machine.
+    pub fn fewer_brokers(&self, options: &Options) -> Option<u32> {
+        let drivable = options
+            .has_overload()
+            .then(|| drivable_brokers(options, &self.tool_cpus))??;
+        (drivable < options.brokers).then_some(drivable)
     }
 
     /// Executes one run, and writes the histograms of each second to `hlog`.
@@ -119,6 +130,9 @@ impl Target {
             );
         }
         let addr = self.server.addr;
+        if let Some(last_run) = self.last_run.as_deref().filter(|_| self.server.is_ours()) {
+            remove_brokers(last_run)?;
+        }
         wait_until_gone(addr, &self.access, |_| true)?;
         let hlog = hlog.map(HistogramLog::create).transpose()?;
         let server_pid = options.pid.or_else(|| host::listener(addr));
@@ -141,12 +155,12 @@ impl Target {
                 .measure()
                 .inspect_err(|error| run.abort(error.to_string()))
         });
-        // The connections close when the cores end, and then the server removes the brokers.
-        let is_simulated = |name: &str| real_brokers::is_simulated(run, name);
-        if !self.server.is_ours() {
-            let gone = wait_until_gone(addr, &self.access, is_simulated);
-            let gone = gone.inspect_err(|why| eprintln!("{why}"));
-            self.last_run = gone.is_ok().then(|| Arc::clone(run));
+        self.last_run = Some(Arc::clone(run));
+        if !self.server.is_ours()
+            && let Err(why) = remove_brokers(run)
+        {
+            eprintln!("{why}");
+            self.last_run = None;
         }
         let mut extended = run.abort_reason().map_or(result, |why| Err(why.into()))?;
         if let Some(failover) = failover {
@@ -169,6 +183,14 @@ impl Target {
         }
         Failover::start(run, addr, self.tool_cpus.last().copied()).map(Some)
     }
+}
+
+/// The connections close when the cores end, and then a server usually removes the brokers. After an
+/// overload it may keep them for minutes, unless they unregister.
+fn remove_brokers(run: &Run) -> Result<(), String> {
+    let is_simulated = |name: &str| real_brokers::is_simulated(run, name);
+    let wait = || wait_until_gone(run.addr, &run.access, is_simulated);
+    wait().or_else(|why| unregister_all(run).map_or(Err(why), |()| wait()))
 }
 
 fn check(options: &Options) -> Result<(), Box<dyn Error>> {

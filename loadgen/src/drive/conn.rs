@@ -2,12 +2,15 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use namesrv::rt::Stream;
 use rustls::ClientConnection;
 
 use crate::drive::inbound::Inbound;
+use crate::drive::lag::LagClock;
+use crate::host;
 use crate::judge::measure::{Sent, Timing};
 use crate::judge::run::Run;
 use crate::plan::encode::encode_in_role;
@@ -26,6 +29,16 @@ pub(super) struct InFlight {
     pub(super) opaque: i32,
     pub(super) sent: Sent,
     pub(super) timing: Timing,
+    /// The connection's lag when the request was sent.
+    lag_before: Nanos,
+}
+
+impl InFlight {
+    /// Adds the lag since the request was sent. `lag` is that of the connection now.
+    const fn with_lag(mut self, lag: Nanos) -> Self {
+        self.timing.lag += lag.saturating_sub(self.lag_before);
+        self
+    }
 }
 
 /// An action of a broker that must wait for the response to an earlier request.
@@ -35,6 +48,8 @@ pub(super) struct Held {
     pub(super) due: Nanos,
     pub(super) count: u32,
     pub(super) is_behind_mass_start: bool,
+    /// The connection's lag when the action was due.
+    pub(super) lag_before: Nanos,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +77,8 @@ pub(super) struct Conn {
     pub(super) waker: Option<Waker>,
     /// Bytes that a slow reader may receive now; `None` for all other peers.
     pub(super) allowance: Option<usize>,
+    /// `None` while the connection is closed.
+    pub(super) lag_clock: Option<Arc<LagClock>>,
     waiting: VecDeque<InFlight>,
     /// The current batch, and the number of its bytes that the kernel has taken.
     unsent: (Vec<u8>, usize),
@@ -86,6 +103,7 @@ impl Conn {
             opaque: self.last_opaque,
             sent,
             timing,
+            lag_before: self.lag(sent.at),
         };
         if !sent.op.is_oneway() {
             self.in_flight.push(request);
@@ -147,7 +165,28 @@ impl Conn {
     pub(super) fn take_request(&mut self, opaque: i32) -> Option<InFlight> {
         let mut requests = self.in_flight.iter();
         let at = requests.position(|request| request.opaque == opaque)?;
-        Some(self.in_flight.swap_remove(at))
+        Some(
+            self.in_flight
+                .swap_remove(at)
+                .with_lag(self.lag(host::now())),
+        )
+    }
+
+    /// How long the connection has waited for the tool since it began.
+    pub(super) fn lag(&self, now: Nanos) -> Nanos {
+        self.lag_clock.as_ref().map_or(0, |clock| clock.total(now))
+    }
+
+    /// Whether the server has had all its time for this request. The tool's lag does not count.
+    pub(super) fn has_timed_out(&self, request: &InFlight, run: &Run, now: Nanos) -> bool {
+        let lag = self.lag(now).saturating_sub(request.lag_before);
+        now >= request.sent.at + request.sent.op.time_limit(&run.plan.options) + lag
+    }
+
+    pub(super) fn take_requests(&mut self) -> Vec<InFlight> {
+        let lag = self.lag(host::now());
+        let requests = self.in_flight.drain(..);
+        requests.map(|request| request.with_lag(lag)).collect()
     }
 
     pub(super) fn awaits_list(&self) -> bool {
@@ -164,11 +203,12 @@ impl Conn {
     /// Closes the connection. Returns the requests that were in flight.
     pub(super) fn close(&mut self) -> Vec<InFlight> {
         self.wake();
+        let requests = self.take_requests();
         let old = std::mem::take(self);
         self.generation = old.generation.wrapping_add(1);
         self.allowance = old.allowance;
         self.held = old.held;
-        old.in_flight
+        requests
     }
 
     pub(super) fn wake(&self) {

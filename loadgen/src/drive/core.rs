@@ -13,8 +13,10 @@ use bytes::Bytes;
 use super::Message;
 use super::broker::{Broker, Effect};
 use super::buffers::Buffers;
+use super::capacity::{LISTED_BYTES, LISTED_MEMBER_BYTES, RECEIVE_BYTES};
 use super::conn::{Conn, Held, InFlight, Link, decrypt};
 use super::inbound::{Denied, TooLarge};
+use super::lag::WorkClock;
 use crate::host;
 use crate::judge::lists::KnownEntries;
 use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
@@ -25,10 +27,6 @@ use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer, Schedule, peers};
 use crate::units::{Nanos, SECOND};
 
-const RECEIVE_BYTES: usize = 256 << 10;
-/// Upper estimates of the bytes that one group, and one broker, add to the broker list.
-const LISTED_BYTES: usize = 160;
-const LISTED_MEMBER_BYTES: usize = 32;
 /// Receives of one connection before other connections run.
 const RECEIVES_PER_TURN: usize = 4;
 /// Bytes that a slow reader receives in each second.
@@ -60,6 +58,7 @@ pub(super) struct Core {
     /// Actions to repeat, with their time.
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,
     pub(super) recorder: Recorder,
+    pub(super) work: Arc<WorkClock>,
     pub(super) known: KnownAnswers,
     pub(super) lists: KnownEntries,
     pub(super) tables: MergedTables,
@@ -144,7 +143,13 @@ impl Core {
             due_starts: VecDeque::new(),
             due_reconnects: VecDeque::new(),
             starting: Vec::new(),
-            recorder: Recorder::with(options.clone(), run.limits(), Arc::clone(&run.stalls)),
+            recorder: Recorder::with(
+                options.clone(),
+                run.limits(),
+                Arc::clone(&run.stalls),
+                Arc::clone(&run.lag),
+            ),
+            work: Arc::default(),
             known: KnownAnswers::default(),
             lists: KnownEntries::new(ENTRIES_PER_LIST),
             receive_buffer: vec![0; RECEIVE_BYTES],
@@ -221,12 +226,11 @@ impl Core {
                 }
             }
             Stage::Draining => {
-                let options = &self.run.plan.options;
-                let conns = self.conns.iter().filter(|conn| conn.allowance.is_none());
-                let mut requests = conns.flat_map(|conn| &conn.in_flight);
-                if requests
-                    .all(|InFlight { sent, .. }| now >= sent.at + sent.op.time_limit(options))
-                {
+                let mut conns = self.conns.iter().filter(|conn| conn.allowance.is_none());
+                if conns.all(|conn| {
+                    let mut requests = conn.in_flight.iter();
+                    requests.all(|request| conn.has_timed_out(request, &self.run, now))
+                }) {
                     self.count_unanswered(now);
                     self.report(Nanos::MAX);
                     self.desk.close();
@@ -372,6 +376,7 @@ impl Core {
             let Some(event) = due else {
                 break;
             };
+            run.lag.note(start + event.at, now);
             match (event.peer, event.action) {
                 (peer, Action::Start) => self.due_starts.push_back((peer, start + event.at)),
                 (peer, Action::Heartbeat) if self.must_reconnect(peer) => {
@@ -425,11 +430,13 @@ impl Core {
                 );
                 if must_wait && self.brokers[slot].is_waiting() {
                     let is_behind_mass_start = self.is_in_mass_start(slot);
+                    let lag_before = self.conns[slot].lag(host::now());
                     self.conns[slot].held.push_back(Held {
                         action,
                         due,
                         count,
                         is_behind_mass_start,
+                        lag_before,
                     });
                 } else {
                     self.carry_out(slot, effects, due, Timing::default());
@@ -461,7 +468,7 @@ impl Core {
         let sent = self.recorder.send(Op::Route, request, due, None);
         let timing = Timing {
             is_mass_start: herd::limit(&self.run.plan.options).is_some(),
-            held: 0,
+            ..Timing::default()
         };
         self.conns[slot].submit(sent, timing);
     }
@@ -527,7 +534,7 @@ impl Core {
             }
             for InFlight {
                 mut sent, timing, ..
-            } in std::mem::take(&mut conn.in_flight)
+            } in conn.take_requests()
             {
                 open.extend(sent.milestone);
                 // A request from before the measured time counts too, but none of a slow reader.

@@ -7,10 +7,12 @@
 
 pub mod broker;
 mod buffers;
+pub(crate) mod capacity;
 mod conn;
 mod core;
 pub mod gap;
 pub mod inbound;
+mod lag;
 mod lists;
 pub mod probe;
 mod react;
@@ -146,7 +148,7 @@ async fn keep_schedule(core: &Rc<RefCell<Core>>) {
     loop {
         let wait = {
             let mut core = core.borrow_mut();
-            core.turn();
+            Arc::clone(&core.work).step(|| core.turn());
             if core.is_over() {
                 return;
             }

@@ -1,5 +1,6 @@
 //! Requests over a blocking connection, for what is not part of the load.
 
+use std::collections::HashSet;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
@@ -10,14 +11,14 @@ use rustls::StreamOwned;
 
 use crate::access::Access;
 use crate::drive::inbound::{Answer, Denied, Inbound, TooLarge};
-use crate::judge::answers::broker_names;
+use crate::judge::answers::{broker_names, real_broker_names};
 use crate::judge::run::Run;
 use crate::plan::encode::{encode_frame, encode_signed};
 use crate::plan::request::{Op, Request};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
-/// If no broker is removed for this long, the remaining ones are not from an earlier run.
+/// The tool stops waiting if no broker is removed for this long.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Unregistrations in flight. Their responses must fit into the socket's buffers.
 const UNREGISTER_AT_ONCE: usize = 32;
@@ -198,13 +199,31 @@ pub(crate) fn wait_until_gone(
         if brokers.len() < fewest {
             (fewest, progress_at) = (brokers.len(), Instant::now());
         } else if progress_at.elapsed() > PATIENCE {
-            return Err(format!(
-                "the NameServer at {addr} keeps {fewest} broker groups, such as {}. loadgen \
-                 checks every answer and needs an empty NameServer: stop these brokers, or test \
-                 another NameServer",
-                brokers[0].escape_debug()
-            ));
+            return Err(not_empty(addr, access, brokers));
         }
         thread::sleep(POLL);
+    }
+}
+
+/// Says what to do about the broker groups that a server keeps.
+fn not_empty(addr: SocketAddr, access: &Access, mut names: Vec<String>) -> String {
+    let count = names.len();
+    let list = read_broker_list(addr, access).ok();
+    if let Some(real) = list.and_then(|list| real_broker_names(&list).ok()) {
+        let real: HashSet<String> = real.into_iter().collect();
+        names.retain(|name| real.contains(name));
+    }
+    match names.first() {
+        Some(name) => format!(
+            "the NameServer at {addr} keeps {} broker groups, such as {}. loadgen checks every answer \
+             and needs an empty NameServer: stop these brokers, or test another NameServer",
+            names.len(),
+            name.escape_debug()
+        ),
+        None => format!(
+            "the NameServer at {addr} keeps {count} simulated broker groups. Another run of loadgen is \
+             in progress, or has left them behind, and then they expire within three minutes. Try \
+             again later"
+        ),
     }
 }

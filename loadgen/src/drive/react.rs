@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use namesrv::wire::codes::response;
 
@@ -21,6 +23,12 @@ use crate::units::Nanos;
 
 impl Core {
     pub(super) fn answered(&mut self, slot: usize, answer: Answer) {
+        if let Some(delay) = self.run.extra.read_delay
+            && slot < self.brokers.len()
+            && self.run.started_at().is_some()
+        {
+            thread::sleep(Duration::from_nanos(delay.0));
+        }
         let Some(InFlight {
             sent, mut timing, ..
         }) = self.conns[slot].take_request(answer.opaque)
@@ -239,6 +247,7 @@ impl Core {
             let timing = Timing {
                 held: now.saturating_sub(held.due),
                 is_mass_start: held.is_behind_mass_start,
+                lag: self.conns[slot].lag(now).saturating_sub(held.lag_before),
             };
             self.carry_out(slot, effects, held.due, timing);
         }

@@ -4,12 +4,14 @@
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use namesrv::rt::{Queue, connect_within, spawn, yield_if_needed, yield_to_io};
 
 use super::conn::Link;
 use super::core::{ConnTurn, Core, Stage};
+use super::lag::LagClock;
 use super::{Message, report_panic};
 use crate::host;
 use crate::plan::request::{Op, Request};
@@ -50,6 +52,8 @@ impl Core {
         conn.since = host::now();
         conn.generation = conn.generation.wrapping_add(1);
         let generation = conn.generation;
+        let clock = Arc::new(LagClock::new(&self.work, conn.since));
+        conn.lag_clock = Some(Arc::clone(&clock));
         let addr = self.run.addr;
         let source = self.source_addr(slot);
         let is_paced = self.starting.contains(&slot);
@@ -94,7 +98,17 @@ impl Core {
             }
         };
         let on_panic = report_panic(&self.messages);
-        spawn(Queue::Default, task, |panicked| on_panic(&panicked));
+        let task = clock.measure(Arc::clone(&self.run.lag), task);
+        spawn(self.queue_of(slot), task, |panicked| on_panic(&panicked));
+    }
+
+    /// Clients are read before brokers, so that a backlog of broker lists does not become part of their
+    /// latency. In a closed loop the clients never pause, and the brokers would starve.
+    fn queue_of(&self, slot: usize) -> Queue {
+        match self.peers[slot] {
+            Peer::Broker(_) if !self.run.plan.options.closed => Queue::Background,
+            _ => Queue::Default,
+        }
     }
 
     /// Starts brokers and connects peers again, a few at a time. Otherwise responses would wait unread

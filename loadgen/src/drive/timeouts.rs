@@ -2,7 +2,7 @@
 //! `NettyRemotingClient` does. Its next request connects again.
 
 use super::core::Core;
-use crate::judge::measure::{End, Sent};
+use crate::judge::measure::End;
 use crate::units::{MILLISECOND, Nanos};
 
 const SCAN_EVERY: Nanos = 100 * MILLISECOND;
@@ -16,7 +16,7 @@ impl Core {
         for slot in 0..self.conns.len() {
             let conn = &self.conns[slot];
             let mut requests = conn.in_flight.iter();
-            if requests.any(|request| self.has_timed_out(&request.sent, now))
+            if requests.any(|request| conn.has_timed_out(request, &self.run, now))
                 && conn.allowance.is_none()
                 && self.brokers.get(slot).is_none_or(|broker| broker.is_up())
             {
@@ -25,15 +25,16 @@ impl Core {
         }
     }
 
-    fn has_timed_out(&self, sent: &Sent, now: Nanos) -> bool {
-        now >= sent.at + sent.op.time_limit(&self.run.plan.options)
-    }
-
     fn give_up(&mut self, slot: usize, now: Nanos) {
         let mut unjudged = std::mem::take(&mut self.conns[slot].unjudged);
-        for request in self.conns[slot].close() {
+        let conn = &self.conns[slot];
+        let requests = conn.in_flight.iter();
+        let timed_out: Vec<bool> = requests
+            .map(|request| conn.has_timed_out(request, &self.run, now))
+            .collect();
+        for (request, has_timed_out) in self.conns[slot].close().into_iter().zip(timed_out) {
             let sent = request.sent;
-            let end = if self.has_timed_out(&sent, now) {
+            let end = if has_timed_out {
                 self.run.count_timeout(&sent);
                 End::Unanswered
             } else {

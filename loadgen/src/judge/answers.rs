@@ -236,6 +236,18 @@ pub fn broker_names(body: &[u8]) -> Result<Vec<String>, Finding> {
     Ok(info.broker_addr_table.into_keys().collect())
 }
 
+/// The names of the groups in a broker list that have an address of a real machine.
+pub(crate) fn real_broker_names(body: &[u8]) -> Result<Vec<String>, Finding> {
+    let mut groups = parse::<ClusterInfo>(body)?.broker_addr_table;
+    groups.retain(|_, group| {
+        group
+            .broker_addrs
+            .values()
+            .any(|addr| parse_addr(addr).is_none())
+    });
+    Ok(groups.into_keys().collect())
+}
+
 /// Checks one entry of `brokerAddrTable`, with its key. Returns its group and its brokers, or `None`
 /// if it is wrong or shows an acting master.
 pub(super) fn read_list_entry(truth: &Truth<'_>, entry: &[u8]) -> Option<(u32, Members)> {

@@ -15,6 +15,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::host;
+use crate::judge::lag::ToolLag;
 use crate::judge::limits::Limits;
 use crate::judge::stalls::Stalls;
 use crate::judge::{Fault, Finding};
@@ -85,7 +86,7 @@ pub struct Measured {
     pub doubtful: u64,
     /// Slow requests that stalls explain.
     pub slow_by_stalls: u64,
-    /// Slow requests that the tool's own lateness explains.
+    /// Slow requests that the tool's own lag may explain. Many of them leave a run without a verdict.
     pub slow_by_tool: u64,
     /// Requests that were fast once they were sent, but slow from their due time, without a stall.
     pub sent_late: u64,
@@ -270,6 +271,8 @@ pub(crate) struct Timing {
     pub(crate) held: Nanos,
     /// Whether it is a registration of one of many brokers that start at once, or part of a herd.
     pub(crate) is_mass_start: bool,
+    /// The part of the latency in which the connection waited for the tool.
+    pub(crate) lag: Nanos,
 }
 
 /// How a request ended.
@@ -296,16 +299,22 @@ pub struct Recorder {
     options: Options,
     limits: Limits,
     stalls: Arc<Stalls>,
+    lag: Arc<ToolLag>,
 }
 
 impl Recorder {
     /// Nothing is measured before [`begin`](Self::begin).
     pub fn new(options: Options, stalls: Arc<Stalls>) -> Self {
         let limits = Limits::new(&options, &ExtraOptions::default());
-        Self::with(options, limits, stalls)
+        Self::with(options, limits, stalls, Arc::default())
     }
 
-    pub(crate) fn with(options: Options, limits: Limits, stalls: Arc<Stalls>) -> Self {
+    pub(crate) fn with(
+        options: Options,
+        limits: Limits,
+        stalls: Arc<Stalls>,
+        lag: Arc<ToolLag>,
+    ) -> Self {
         Self {
             now: Interval::default(),
             findings: Findings::default(),
@@ -315,6 +324,7 @@ impl Recorder {
             options,
             limits,
             stalls,
+            lag,
         }
     }
 
@@ -376,6 +386,7 @@ impl Recorder {
     }
 
     pub(crate) fn finish_timed(&mut self, sent: Sent, timing: Timing, now: Nanos, end: End) {
+        self.lag.note(now.saturating_sub(timing.lag), now);
         if sent.is_measured {
             self.waiting.push_back((sent, now, end, timing));
         }
@@ -407,6 +418,9 @@ impl Recorder {
         let explained = self.stalls.explained(began, finished);
         let to_explain = latency.checked_sub(limit).unwrap_or(latency);
         let is_set_aside = !has_failed && explained > to_explain;
+        // While the tool is behind, a server may also delay the responses on other connections.
+        let behind = self.lag.time_behind(began, finished);
+        let lag = timing.lag.max(behind);
         let record = self.now.ops.entry(sent.op).or_default();
         record.answered += u64::from(end == End::Answered);
         record.with_stalls.record(latency);
@@ -414,7 +428,9 @@ impl Recorder {
         if !is_set_aside {
             record.latency.record(latency);
         }
-        if has_failed {
+        if has_failed && behind > 0 {
+            record.slow_by_tool += 1;
+        } else if has_failed {
             record.slow += 1;
         } else if latency <= limit {
             let excess = (send_delay + latency).saturating_sub(limit);
@@ -427,8 +443,7 @@ impl Recorder {
             record.slow_in_mass_start += 1;
         } else if is_set_aside {
             record.slow_by_stalls += 1;
-        } else if latency <= limit + send_delay {
-            // A tool that sends late may also read late, by about as much.
+        } else if latency <= limit + lag + explained {
             record.slow_by_tool += 1;
         } else {
             record.slow += 1;
@@ -440,11 +455,14 @@ impl Recorder {
             let period = usize::from(sent.due >= start) + usize::from(sent.due >= end);
             self.now.periods[period].record(latency);
         }
+        let time_limit = explained + sent.op.time_limit(&self.options);
         let fault = match end {
+            End::Refused if behind > 0 => return self.lag.excuse_failure(),
             End::Refused => Fault::Overloaded,
             End::Unanswered if self.options.has_overload() => Fault::Late,
             End::Unanswered => Fault::Unanswered,
-            _ if latency > explained + sent.op.time_limit(&self.options) => Fault::Late,
+            _ if latency > time_limit + lag => Fault::Late,
+            _ if latency > time_limit => return self.lag.excuse_failure(),
             _ => return,
         };
         self.fault(fault, sent.op.title());

@@ -7,6 +7,7 @@
 
 pub mod answers;
 pub(crate) mod herd;
+pub(crate) mod lag;
 pub(crate) mod limits;
 pub(crate) mod lists;
 pub mod measure;

@@ -9,6 +9,7 @@ use crate::host;
 use crate::judge::Finding;
 use crate::judge::answers::Truth;
 use crate::judge::herd::Herds;
+use crate::judge::lag::ToolLag;
 use crate::judge::limits::Limits;
 use crate::judge::measure::Sent;
 use crate::judge::stalls::Stalls;
@@ -31,6 +32,7 @@ pub struct Run {
     pub phases: Phases,
     pub state: ClusterState,
     pub stalls: Arc<Stalls>,
+    pub(crate) lag: Arc<ToolLag>,
     pub(crate) herds: Herds,
     pub(crate) extra: ExtraOptions,
     pub(crate) tally: Tally,
@@ -55,6 +57,7 @@ impl Run {
             state: ClusterState::new(&plan.topology),
             plan,
             stalls: Arc::default(),
+            lag: Arc::default(),
             herds: Herds::default(),
             extra: ExtraOptions::default(),
             tally: Tally::default(),
@@ -82,8 +85,10 @@ impl Run {
 
     /// Keeps the first finding that makes the verdict WRONG ANSWERS, so that it can be shown at once.
     pub(crate) fn note_wrong(&self, findings: &[Finding]) {
+        let is_proven =
+            |found: &&Finding| found.fault.is_wrong() && !self.lag.may_have_caused(found.fault);
         if self.first_wrong.get().is_none()
-            && let Some(wrong) = findings.iter().find(|found| found.fault.is_wrong())
+            && let Some(wrong) = findings.iter().find(is_proven)
         {
             let _ = self.first_wrong.set(wrong.clone());
         }
@@ -128,6 +133,7 @@ impl Run {
     /// Makes the plan start on all cores in a moment. Returns the time of that start.
     pub fn begin(&self) -> Nanos {
         let start = host::now() + LEAD;
+        self.lag.begin();
         self.start.store(start, SeqCst);
         start
     }

@@ -1,14 +1,15 @@
 //! Decides on the verdict of a run, and on its exit code.
 //!
 //! Wrong responses always decide. Slow responses can also have other causes: the machine stood
-//! still, or the tool was too busy. If the responses were fast in spite of that, the server is
-//! fast. Otherwise only the requests without a stall count. If many of them were refused or timed
+//! still, or the tool lagged. If the responses were fast in spite of that, the server is fast.
+//! Otherwise only the requests without a stall or lag count. If many of them were refused or timed
 //! out, or if one never got a response, the server is saturated; if many were slow, the server is
-//! slow. If there are too few of them, if stalls might explain them, or if the tool was too busy,
+//! slow. If there are too few of them, or if stalls or the tool's lag might explain a missed limit,
 //! the run has no verdict, and the output says what would help.
 
 use serde::{Deserialize, Serialize};
 
+use crate::judge::lag::LagReport;
 use crate::judge::limits::Limits;
 use crate::judge::measure::{Findings, Interval, Measured, Milestone};
 use crate::judge::stalls::Stalled;
@@ -92,7 +93,14 @@ pub fn decide(
     machine: &Machine,
 ) -> (Verdict, Vec<String>) {
     let limits = Limits::new(options, &ExtraOptions::default());
-    decide_with(options, total, findings, machine, limits)
+    decide_with(
+        options,
+        total,
+        findings,
+        machine,
+        limits,
+        &LagReport::default(),
+    )
 }
 
 pub(crate) fn decide_with(
@@ -101,6 +109,7 @@ pub(crate) fn decide_with(
     findings: &Findings,
     machine: &Machine,
     limits: Limits,
+    lag: &LagReport,
 ) -> (Verdict, Vec<String>) {
     let mut reasons: Vec<(Verdict, String)> = Vec::new();
     let faults = |is_wrong: bool| {
@@ -117,7 +126,6 @@ pub(crate) fn decide_with(
     let is_often = |count: u64, one_in: u64, of: u64| count >= AT_LEAST && count * one_in > of;
     // The responses of a closed loop are as slow as the load makes them.
     let is_slow = |slow, of| !options.closed && is_often(slow, SLOW_ONE_IN, of);
-    let is_busy = machine.tool_busy_share > BUSY_LIMIT && !options.closed;
     // Route reads are also judged alone, so that other requests cannot dilute them.
     let routes = total.ops.get(&Op::Route).map(|of| ("route reads", of));
     let kinds = || [("requests", &all)].into_iter().chain(routes);
@@ -126,15 +134,15 @@ pub(crate) fn decide_with(
     };
     let is_fast = done > 0 && !is_any_slow(|of| of.slow + of.slow_by_stalls + of.slow_by_tool);
     let is_stuck = findings.faults.contains_key(&Fault::Unanswered);
-    if (is_stuck || is_often(failed, SATURATED_ONE_IN, clean)) && !is_busy {
+    // If the tool's lag explains most failures or slow requests, the rest may be its aftermath.
+    if is_stuck || is_often(failed, SATURATED_ONE_IN, clean) && failed > lag.excused_failures {
         for found in faults(false) {
             reasons.push((Verdict::Saturated, reason(found)));
         }
     }
-    if let Some((kind, of)) =
-        kinds().find(|(_, of)| is_slow(of.slow - of.doubtful, of.latency.0.len()))
-        && !is_busy
-    {
+    if let Some((kind, of)) = kinds().find(|(_, of)| {
+        is_slow(of.slow - of.doubtful, of.latency.0.len()) && of.slow > of.slow_by_tool
+    }) {
         let worst = total.ops.iter().max_by_key(|(_, of)| of.slow);
         let worst = worst.map(|(op, _)| op.title()).unwrap_or_default();
         let slow = format!(
@@ -144,26 +152,38 @@ pub(crate) fn decide_with(
         );
         reasons.push((Verdict::Slow, slow));
     }
-    if let Some(why) =
-        late_mass_start(options, findings, machine).or_else(|| late_herd(options, total, machine))
+    let mut doubts = Vec::from_iter(lag.doubt());
+    let missed =
+        late_mass_start(options, findings, machine).or_else(|| late_herd(options, total, machine));
+    if let Some(Missed { op, by_us, why }) = missed {
+        // These limits include the time that the tool needs to send all requests.
+        let send_delay_us = total.ops.get(&op).map_or(0, |of| of.send_delay.0.max());
+        match by_us > (send_delay_us + lag.longest_us) as f64 {
+            true => reasons.push((Verdict::Slow, why)),
+            false => doubts.push(format!("{why}, but the tool's own delay may explain that")),
+        }
+    }
+    let has_many_failures = is_often(failed + lag.excused_failures, SATURATED_ONE_IN, clean);
+    if has_many_failures && lag.excused_failures > 0
+        || all.slow_by_tool > 0 && is_any_slow(|of| of.slow - of.doubtful + of.slow_by_tool)
     {
-        reasons.push((
-            if is_busy {
-                Verdict::Unclear
-            } else {
-                Verdict::Slow
-            },
-            why,
+        doubts.push(format!(
+            "{}, which may explain {} slow requests and {} refusals or timeouts",
+            lag.text(),
+            all.slow_by_tool,
+            lag.excused_failures
         ));
     }
+    if reasons.is_empty() && !doubts.is_empty() {
+        doubts.extend(cpu_advice(machine));
+        doubts.push(lag.smaller_cluster(options));
+    }
+    reasons.extend(doubts.into_iter().map(|why| (Verdict::Unclear, why)));
     let shares_cpus = machine
         .server_cpus
         .iter()
         .any(|cpu| machine.tool_cpus.contains(cpu));
-    if reasons.is_empty()
-        && shares_cpus
-        && is_any_slow(|of| of.slow - of.doubtful + of.slow_by_tool + of.sent_late)
-    {
+    if reasons.is_empty() && shares_cpus && is_any_slow(|of| of.slow - of.doubtful + of.sent_late) {
         let why =
             "the tool sent requests late, and the server may be the cause because they share CPUs";
         reasons.push((Verdict::Unclear, why.to_owned()));
@@ -184,8 +204,7 @@ pub(crate) fn decide_with(
         let why = "no request was due in the measured time: use a longer --duration";
         reasons.push((Verdict::Unclear, why.to_owned()));
     }
-    let is_enough =
-        !is_busy && !is_any_slow(|of| of.slow) && clean >= ENOUGH.min((done / 2).max(1));
+    let is_enough = !is_any_slow(|of| of.slow) && clean >= ENOUGH.min((done / 2).max(1));
     if reasons.is_empty() && !is_fast && !is_enough {
         let why = format!(
             "stalls of the machine touched {} of {} requests, and the tool was busy {:.0} % of its time",
@@ -203,30 +222,46 @@ pub(crate) fn decide_with(
     )
 }
 
-/// The reason, if the last broker of a mass start was visible too late.
-fn late_mass_start(options: &Options, findings: &Findings, machine: &Machine) -> Option<String> {
+/// A mass start or a herd that took too long.
+struct Missed {
+    op: Op,
+    by_us: f64,
+    why: String,
+}
+
+fn late_mass_start(options: &Options, findings: &Findings, machine: &Machine) -> Option<Missed> {
     let last_us = findings.milestones.get(&Milestone::BrokerVisible)?.0.max() as f64;
-    let limit = options.visible_within;
-    let is_late = last_us - machine.stalled_in_mass_start_ms * 1e3 > limit.0 as f64 / 1e3;
-    let last = latency_text(last_us);
-    (options.has_mass_start() && is_late).then(|| {
-        format!("the last starting broker was visible after {last}; --visible-within is {limit}")
+    let (last, limit) = (latency_text(last_us), options.visible_within);
+    let by_us = last_us - machine.stalled_in_mass_start_ms * 1e3 - limit.0 as f64 / 1e3;
+    (options.has_mass_start() && by_us > 0.0).then(|| Missed {
+        op: Op::Register,
+        by_us,
+        why: format!(
+            "the last starting broker was visible after {last}; --visible-within is {limit}"
+        ),
     })
 }
 
-/// The reason, if the last client of a herd had its routes too late.
-fn late_herd(options: &Options, total: &Interval, machine: &Machine) -> Option<String> {
-    let limit = herd::limit(options)?;
+fn late_herd(options: &Options, total: &Interval, machine: &Machine) -> Option<Missed> {
     let last_us = total.ops.get(&Op::Route)?.from_due.0.max() as f64;
-    let is_late = last_us - machine.stalled_in_mass_start_ms * 1e3 > limit.0 as f64 / 1e3;
-    let last = latency_text(last_us);
-    is_late.then(|| {
-        format!("the last client of a herd had its routes after {last}; the limit is {limit}")
+    let (last, limit) = (latency_text(last_us), herd::limit(options)?);
+    let by_us = last_us - machine.stalled_in_mass_start_ms * 1e3 - limit.0 as f64 / 1e3;
+    (by_us > 0.0).then(|| Missed {
+        op: Op::Route,
+        by_us,
+        why: format!("the last client of a herd had its routes after {last}; the limit is {limit}"),
     })
 }
 
 /// Advice on how to get a verdict from the next run.
 fn remedy(options: &Options, machine: &Machine) -> String {
+    cpu_advice(machine).unwrap_or_else(|| {
+        let smaller = LagReport::default().smaller_cluster(options);
+        format!("stop other programs, or {smaller}")
+    })
+}
+
+fn cpu_advice(machine: &Machine) -> Option<String> {
     let (tool_cpus, server_cpus) = (&machine.tool_cpus, &machine.server_cpus);
     let free = server_cpus.iter().filter(|cpu| !tool_cpus.contains(cpu));
     let free: Vec<String> = free.map(ToString::to_string).collect();
@@ -234,16 +269,13 @@ fn remedy(options: &Options, machine: &Machine) -> String {
         let cpus = free.join(",");
         // The CPUs of a server are known only with its process.
         let pid = machine.server_pid.unwrap_or_default();
-        return format!("keep the server off the tool's CPUs: taskset -a -c -p {cpus} {pid}");
+        return Some(format!(
+            "keep the server off the tool's CPUs: taskset -a -c -p {cpus} {pid}"
+        ));
     }
-    if machine.tool_busy_share > BUSY_LIMIT && free.len() > 1 {
-        return format!(
-            "give the tool more CPUs: loadgen --cores {}",
-            tool_cpus.len() + 1
-        );
-    }
-    let fewer = (options.brokers / 2).max(1);
-    format!("stop other programs, or simulate a smaller cluster: loadgen --brokers {fewer}")
+    let cores = tool_cpus.len() + 1;
+    (machine.tool_busy_share > BUSY_LIMIT && free.len() > 1)
+        .then(|| format!("give the tool more CPUs: loadgen --cores {cores}"))
 }
 
 #[cfg(test)]
@@ -363,17 +395,64 @@ mod tests {
     }
 
     #[test]
-    fn refusals_count_if_they_are_many_and_the_tool_was_not_busy() {
+    fn refusals_count_if_they_are_many() {
         let of =
             |touched, refused, busy| verdict("", &requests(touched, refused, 0), refused, busy);
         assert_eq!(of(0, 4, 0.5), Verdict::Ok);
         assert_eq!(of(0, 6, 0.5), Verdict::Saturated);
         assert_eq!(of(950, 6, 0.5), Verdict::Saturated, "no stall touched them");
-        assert_eq!(of(0, 6, 0.99), Verdict::Unclear);
+        assert_eq!(
+            of(0, 6, 0.99),
+            Verdict::Saturated,
+            "a busy tool may be punctual"
+        );
         assert_eq!(of(0, 0, 0.99), Verdict::Ok);
         // In a closed loop the tool is busy whenever it is the slower side.
         let closed = |refused| verdict("--closed", &requests(0, 900, 0), refused, 0.99);
         assert_eq!((closed(0), closed(6)), (Verdict::Ok, Verdict::Saturated));
+    }
+
+    fn with_lag(words: &str, total: &Interval, findings: &Findings, lag: &LagReport) -> Verdict {
+        let options = Options::parse(words.split_ascii_whitespace()).unwrap();
+        let limits = Limits::new(&options, &ExtraOptions::default());
+        let (verdict, reasons) =
+            decide_with(&options, total, findings, &Machine::default(), limits, lag);
+        let has_size = reasons.iter().any(|why| why.ends_with("--brokers 2500"));
+        assert_eq!(has_size, verdict == Verdict::Unclear, "{reasons:?}");
+        verdict
+    }
+
+    #[test]
+    fn lag_neither_accuses_nor_acquits() {
+        let of = |slow, slow_by_tool, lag: LagReport| {
+            let mut total = requests(0, slow, 0);
+            total.ops.entry(Op::Route).or_default().slow_by_tool = slow_by_tool;
+            with_lag("", &total, &Findings::default(), &lag)
+        };
+        let none = LagReport::default;
+        assert_eq!(of(2, 3, none()), Verdict::Ok);
+        assert_eq!(of(3, 3, none()), Verdict::Unclear);
+        assert_eq!(of(0, 900, none()), Verdict::Unclear);
+        assert_eq!(of(6, 900, none()), Verdict::Unclear);
+        assert_eq!(of(900, 6, none()), Verdict::Slow);
+        let (mut failures, mut lost) = (none(), none());
+        failures.excused_failures = 6;
+        lost.dismissed.insert(Fault::Lost, 1);
+        assert_eq!([of(0, 0, failures), of(0, 0, lost)], [Verdict::Unclear; 2]);
+    }
+
+    #[test]
+    fn a_mass_start_that_the_tool_has_delayed_has_no_verdict() {
+        let of = |send_delay_s: u64| {
+            let (mut total, mut findings) = (requests(0, 0, 0), Findings::default());
+            findings.reach(Milestone::BrokerVisible, 0, 8_000_000_000);
+            let registrations = total.ops.entry(Op::Register).or_default();
+            registrations
+                .send_delay
+                .record(send_delay_s * 1_000_000_000);
+            with_lag("--cold-start", &total, &findings, &LagReport::default())
+        };
+        assert_eq!([of(2), of(4)], [Verdict::Slow, Verdict::Unclear]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 use super::verdict::Evidence;
 use super::*;
+use crate::judge::lag::LagReport;
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::verdict::{Machine, Verdict};
 use crate::judge::{Fault, Finding};
@@ -17,6 +18,7 @@ struct Outcome {
     findings: Findings,
     machine: Machine,
     overload: Overload,
+    lag: LagReport,
 }
 
 impl Outcome {
@@ -53,6 +55,7 @@ fn expect(verdict: Verdict, reason: &str, plant: fn(&mut Outcome)) {
         findings: &run.findings,
         machine: &run.machine,
         overload: &run.overload,
+        lag: &run.lag,
     };
     let (found, reasons) = evidence.decide();
     assert_eq!(found, verdict, "{reasons:?}");
@@ -112,12 +115,27 @@ fn a_busy_machine_excuses_slow_reads_but_no_lost_broker() {
         run.read(1, 11, 101);
     });
     expect(Verdict::Unclear, "keep up", |run| {
-        run.machine.tool_busy_share = 0.99;
+        run.lag.longest_us = 2_000_000;
         run.read(1, 11, 101);
     });
     expect(Verdict::WrongAnswers, "is missing", |run| {
         run.machine.stolen_share = 0.2;
         run.findings.fault(Finding::new(Fault::Lost, ""));
+    });
+}
+
+#[test]
+fn a_broker_that_the_tool_may_have_lost_gives_no_verdict() {
+    expect(Verdict::Unclear, "--brokers 5000", |run| {
+        run.lag.dismissed.insert(Fault::Lost, 1);
+    });
+}
+
+#[test]
+fn a_server_is_not_slow_if_its_other_work_alone_exceeds_its_cpu_time() {
+    expect(Verdict::Unclear, "without lists", |run| {
+        run.overload.cpu.get_or_insert_default().others_share = 0.1;
+        run.read(1, 11, 101);
     });
 }
 

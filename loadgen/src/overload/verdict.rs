@@ -1,10 +1,11 @@
 //! The verdict of the scenario `overload`. The server may refuse requests for a while, so the usual
 //! limits on slow and refused requests do not apply.
 
+use crate::judge::lag::LagReport;
 use crate::judge::measure::{Findings, Interval, Latencies, Milestone};
 use crate::judge::run::Run;
 use crate::judge::tally::RECOVERY_TIME;
-use crate::judge::verdict::{BUSY_LIMIT, Machine, Verdict};
+use crate::judge::verdict::{Machine, Verdict};
 use crate::options::Options;
 use crate::plan::deaths::Death;
 use crate::plan::request::Op;
@@ -37,6 +38,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) findings: &'a Findings,
     pub(crate) machine: &'a Machine,
     pub(crate) overload: &'a Overload,
+    pub(crate) lag: &'a LagReport,
 }
 
 impl Evidence<'_> {
@@ -49,6 +51,16 @@ impl Evidence<'_> {
             .filter(|(fault, _)| fault.is_wrong());
         let wrong = wrong.map(|(fault, count)| format!("{count} times {}", meaning(fault)));
         let mut reasons: Vec<_> = wrong.map(|why| (Verdict::WrongAnswers, why)).collect();
+        let doubt = self.lag.doubt();
+        let advice = doubt
+            .is_some()
+            .then(|| self.lag.smaller_cluster(self.options));
+        reasons.extend(
+            doubt
+                .into_iter()
+                .chain(advice)
+                .map(|why| (Verdict::Unclear, why)),
+        );
         let is_right = reasons.is_empty();
         let misses = [
             (Verdict::Saturated, self.late_failures()),
@@ -142,8 +154,24 @@ impl Evidence<'_> {
                 taken * 100.0
             ));
         }
-        (machine.tool_busy_share > BUSY_LIMIT || late_us * 1000 > self.options.slow.0 / 2)
-            .then(|| "the tool could not keep up: use more --cores, or fewer --brokers".to_owned())
+        // The same share as the limit on slow reads, halved.
+        let has_delayed_reads =
+            reads.is_some_and(|of| of.slow_by_tool * 200 > of.with_stalls.0.len());
+        if self.lag.has_been_behind()
+            || has_delayed_reads
+            || late_us * 1000 > self.options.slow.0 / 2
+        {
+            let smaller = self.lag.smaller_cluster(self.options);
+            return Some(format!(
+                "the tool could not keep up: use more --cores, or {smaller}"
+            ));
+        }
+        let cpu = self.overload.cpu.as_ref()?;
+        (cpu.others_share > cpu.granted_share).then(|| {
+            "the server got less CPU time than it needs without lists: use more --brokers, or a lower \
+             --overload"
+                .to_owned()
+        })
     }
 
     fn mild_overload(&self) -> Option<String> {

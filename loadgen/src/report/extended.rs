@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::host::read_text;
+use crate::judge::lag::LagReport;
 use crate::judge::limits::Limits;
 use crate::judge::tally::{Counter, Failed, RECOVERY_TIME, Tally};
 use crate::options::ExtraOptions;
@@ -23,6 +24,7 @@ pub struct ExtendedResult {
     #[serde(flatten)]
     pub result: RunResult,
     pub(crate) limits: Limits,
+    pub(crate) lag: LagReport,
     pub(crate) traffic: Traffic,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) overload: Option<Overload>,
@@ -135,8 +137,9 @@ impl Failures {
 impl ExtendedResult {
     /// The report that a run prints.
     pub fn summary(&self) -> String {
+        let lag = format!("Lag          {}", self.lag.text());
         let limits = format!("Limits       a request is slow above {}", self.limits);
-        let mut lines = vec![self.traffic.line(), limits];
+        let mut lines = vec![self.traffic.line(), lag, limits];
         lines.extend(self.overload.iter().flat_map(Overload::lines));
         summary_with(&self.result, lines)
     }

@@ -4,6 +4,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::json;
 
+use crate::judge::lag::LagReport;
 use crate::judge::measure::{Findings, Interval, Milestone};
 use crate::judge::verdict::Machine;
 use crate::options::Options;
@@ -70,7 +71,7 @@ pub(crate) fn is_extended(path: &str) -> bool {
         ..Overload::default()
     };
     value(
-        &json!({"traffic": Traffic::default(), "overload": overload}),
+        &json!({"traffic": Traffic::default(), "overload": overload, "lag": LagReport::default()}),
         path,
     )
     .is_some()

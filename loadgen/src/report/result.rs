@@ -92,7 +92,7 @@ pub struct Answers {
     pub unread_share: f64,
     /// Share of all requests that failed or took longer than their limit.
     pub slow_share: f64,
-    /// The parts of `slow_share` that the verdict excuses.
+    /// The parts of `slow_share` that the verdict does not blame on the server.
     pub slow_by_stalls_share: f64,
     pub slow_by_tool_share: f64,
     pub slow_in_mass_start_share: f64,

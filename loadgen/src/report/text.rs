@@ -122,7 +122,7 @@ fn excuses(result: &RunResult) -> Option<String> {
     let of = &result.answers;
     let causes = [
         (of.slow_by_stalls_share, "by stalls"),
-        (of.slow_by_tool_share, "while the tool was late"),
+        (of.slow_by_tool_share, "by the tool's own lag"),
         (
             of.slow_in_mass_start_share,
             match herd::limit(&result.options) {

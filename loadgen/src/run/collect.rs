@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use crate::drive::capacity::drivable_brokers;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap};
 use crate::host::{self, CpuTimes, ProcessSample};
@@ -392,6 +393,11 @@ impl<'a> Collector<'a> {
                 after,
             }
         });
+        let proven = self.run.first_wrong().map(|found| found.fault);
+        let mut lag = self.run.lag.review(&mut self.findings.faults, proven);
+        if lag.has_been_behind() {
+            lag.drivable_brokers = drivable_brokers(&plan.options, &self.machine.tool_cpus);
+        }
         let overload = plan.options.has_overload().then(|| figures(&self.run, cpu));
         let (verdict, mut reasons) = match &overload {
             Some(overload) => {
@@ -405,6 +411,7 @@ impl<'a> Collector<'a> {
                     findings: &self.findings,
                     machine: &self.machine,
                     overload,
+                    lag: &lag,
                 };
                 evidence.decide()
             }
@@ -414,6 +421,7 @@ impl<'a> Collector<'a> {
                 &self.findings,
                 &self.machine,
                 self.run.limits(),
+                &lag,
             ),
         };
         if plan.options.lose > 0.0
@@ -445,6 +453,7 @@ impl<'a> Collector<'a> {
         ExtendedResult {
             result,
             limits: self.run.limits(),
+            lag,
             traffic: Traffic::of(&self.run.tally, plan.options.duration),
             overload,
         }

@@ -26,6 +26,7 @@ const RIGHT_AT_FIRST: usize = 3;
 const MUTE_CONNECTION: u64 = 30;
 /// Only a client in a closed loop gets so many.
 const ANSWERS_BEFORE_HANG: usize = 100;
+const DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -44,6 +45,10 @@ pub(crate) enum Fault {
     Late(Duration),
     /// One in 20 answers comes this much later.
     SometimesLate(Duration),
+    /// The answers to requests with this code come 200 ms later.
+    LateFor(i32),
+    /// The server stands still for the first 200 ms of every second.
+    Pauses,
     /// A connection gets no more answers after [`ANSWERS_BEFORE_HANG`].
     Hang,
     /// One broker gets no answers at all.
@@ -124,6 +129,13 @@ impl Server {
         u64::try_from(self.began.elapsed().as_millis()).unwrap()
     }
 
+    fn rest_of_pause(&self) -> Duration {
+        match self.fault {
+            Fault::Pauses => DELAY.saturating_sub(Duration::from_millis(self.now_ms() % 1000)),
+            _ => Duration::ZERO,
+        }
+    }
+
     /// Serves one connection until the tool closes it.
     fn talk(&self, mut stream: TcpStream) {
         let peer = self.inside.lock().unwrap().node.connect();
@@ -134,7 +146,7 @@ impl Server {
         let (mut answered, mut is_broker) = (0, false);
         while let Ok(got @ 1..) = stream.read(&mut piece) {
             requests.extend_from_slice(&piece[..got]);
-            let mut answers = Vec::new();
+            let (mut answers, mut delay) = (Vec::new(), self.rest_of_pause());
             let mut inside = self.inside.lock().unwrap();
             while let Some(frame) = cut(&requests, &LIMITS).unwrap() {
                 let total = frame.total_bytes;
@@ -145,6 +157,9 @@ impl Server {
                 let mut whole: Vec<u8> = requests.drain(..total).collect();
                 if self.fault == Fault::IgnoredPromotion {
                     demote(&mut whole);
+                }
+                if self.fault == Fault::LateFor(code) {
+                    delay = DELAY;
                 }
                 is_broker |= code == 103;
                 let is_poll = is_broker && code == 106;
@@ -165,6 +180,7 @@ impl Server {
                 answers.extend_from_slice(&one);
             }
             drop(inside);
+            thread::sleep(delay);
             if self.fault == Fault::Mute && peer == MUTE_CONNECTION {
                 answers.clear();
             }

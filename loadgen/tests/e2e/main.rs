@@ -8,6 +8,7 @@ mod failover;
 mod faults;
 mod faulty;
 mod first_run;
+mod lag;
 mod limits;
 mod lists;
 mod overload;

@@ -85,10 +85,19 @@ pub(crate) struct Running {
 }
 
 pub(crate) fn start(addr: SocketAddr, words: &[&str]) -> Running {
+    spawn(addr, &[&SMALL, words].concat())
+}
+
+/// Like [`run`], but slow responses count.
+pub(crate) fn run_with_default_limits(addr: SocketAddr, words: &[&str]) -> Finished {
+    let small = SMALL.iter().filter(|word| !word.starts_with("--slow="));
+    spawn(addr, &small.chain(words).copied().collect::<Vec<_>>()).finish()
+}
+
+fn spawn(addr: SocketAddr, words: &[&str]) -> Running {
     let (_permit, home) = (Permit::acquire(), Home::new());
     let child = loadgen()
         .arg(format!("--server={addr}"))
-        .args(SMALL)
         .args(words)
         .arg("--json")
         .arg(home.path("run.json"))

@@ -79,11 +79,7 @@ fn requests_wait_for_stalls_that_are_noted_late() {
     let mut fast = recorder_for("2ms", stalls);
     fast.begin(&PHASES, 0);
     request(&mut fast, 2 * SECOND);
-    assert_eq!(
-        fast.take(Nanos::MAX).all_ops().slow,
-        1,
-        "5 ms are more than 2 + 2"
-    );
+    assert_eq!(fast.take(Nanos::MAX).all_ops().slow, 1);
 }
 
 /// One request at 2 s with this latency, beside a stall of 20 ms.
@@ -138,6 +134,7 @@ fn waiting_for_an_earlier_answer_is_the_servers_time() {
         let timing = Timing {
             held: SECOND,
             is_mass_start,
+            lag: 0,
         };
         recorder.finish_timed(sent, timing, sent.at, End::Answered);
     }
@@ -162,6 +159,45 @@ fn requests_in_the_background_may_take_longer_than_route_reads() {
         recorder.finish(sent, SECOND + latency_ms * MILLISECOND, End::Answered);
         assert_eq!(recorder.take(Nanos::MAX).all_ops().slow, slow, "{op:?}");
     }
+}
+
+/// One broker list at 2 s. Returns its counts as `slow` and as `slow_by_tool`, and its fault.
+fn list(tool: ToolLag, latency_ms: Nanos, lag_ms: Nanos, end: End) -> (u64, u64, Option<Fault>) {
+    let mut recorder = Recorder::new(Options::default(), Arc::default());
+    recorder.lag = Arc::new(tool);
+    recorder.begin(&PHASES, 0);
+    let mut sent = recorder.send(Op::BrokerList, Request::BrokerList, 2 * SECOND, None);
+    sent.at = sent.due;
+    let timing = Timing {
+        lag: lag_ms * MILLISECOND,
+        ..Timing::default()
+    };
+    recorder.finish_timed(sent, timing, sent.at + latency_ms * MILLISECOND, end);
+    let record = recorder.take(Nanos::MAX).all_ops();
+    let fault = recorder.findings.faults.into_keys().next();
+    (record.slow, record.slow_by_tool, fault)
+}
+
+#[test]
+fn the_server_is_blamed_only_for_the_time_in_which_the_tool_waited_for_it() {
+    let of = |latency_ms, lag_ms| list(ToolLag::default(), latency_ms, lag_ms, End::Answered);
+    assert_eq!(of(200, 50), (1, 0, None));
+    assert_eq!(of(200, 150), (0, 1, None));
+    assert_eq!(of(4600, 4590), (0, 1, None));
+    assert_eq!(of(4600, 2000), (1, 0, None));
+    assert_eq!(of(4600, 500), (1, 0, Some(Fault::Late)));
+}
+
+#[test]
+fn a_refusal_counts_unless_the_tool_was_behind_at_that_time() {
+    let of = |behind_from: Nanos| {
+        let tool = ToolLag::default();
+        tool.begin();
+        tool.note(behind_from, behind_from + 2 * SECOND);
+        list(tool, 5, 0, End::Refused)
+    };
+    assert_eq!(of(SECOND), (0, 1, None));
+    assert_eq!(of(5 * SECOND), (1, 0, Some(Fault::Overloaded)));
 }
 
 #[test]

@@ -1,0 +1,87 @@
+//! Estimates how many brokers the tool can drive on this machine. Each broker polls a list of all
+//! brokers, so the bytes that the tool must read grow with the square of their number.
+
+use std::hint::black_box;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+
+use crate::host;
+use crate::options::Options;
+
+pub(super) const RECEIVE_BYTES: usize = 256 << 10;
+/// Upper estimates of the bytes that one group, and one broker, add to the broker list.
+pub(super) const LISTED_BYTES: usize = 160;
+pub(super) const LISTED_MEMBER_BYTES: usize = 32;
+const SAMPLE_BYTES: usize = 128 << 20;
+/// The share of the measured speed that lists may use. Thousands of sockets are slower to read than one,
+/// and the tool must also send, check responses, and catch up after a pause of the server.
+const LISTS_SHARE: f64 = 0.4;
+/// TLS makes a list this many times as expensive.
+const TLS_FACTOR: f64 = 4.0;
+
+/// `None` if the brokers poll no lists, or if the measurement has failed.
+pub(crate) fn drivable_brokers(options: &Options, tool_cpus: &[usize]) -> Option<u32> {
+    let bytes_per_s = measure_reading(tool_cpus).ok()?;
+    brokers_for(options, bytes_per_s * tool_cpus.len() as f64)
+}
+
+fn brokers_for(options: &Options, bytes_per_s: f64) -> Option<u32> {
+    let factor = if options.tls { TLS_FACTOR } else { 1.0 };
+    let bytes_per_poll = LISTS_SHARE * bytes_per_s / factor * options.cluster_poll.0 as f64 / 1e9;
+    let per_broker = LISTED_BYTES as f64 / f64::from(options.replicas) + LISTED_MEMBER_BYTES as f64;
+    let brokers = (bytes_per_poll / per_broker).sqrt() as u32;
+    // Coarse steps let most runs on one machine choose the same size.
+    let step = 10_u32.pow(brokers.checked_ilog10()?);
+    Some(brokers / step * step)
+}
+
+/// The bytes that a thread receives over loopback and compares in a second of its CPU time.
+fn measure_reading(tool_cpus: &[usize]) -> io::Result<f64> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let mut receiver = TcpStream::connect(listener.local_addr()?)?;
+    let (mut sender, _) = listener.accept()?;
+    let expected = &vec![1_u8; RECEIVE_BYTES];
+    let receive = move || {
+        let _ = host::pin(tool_cpus);
+        let (mut buffer, began) = (vec![0; RECEIVE_BYTES], host::thread_cpu());
+        for _ in 0..SAMPLE_BYTES / RECEIVE_BYTES {
+            receiver.read_exact(&mut buffer)?;
+            black_box(buffer == *expected);
+        }
+        Ok(SAMPLE_BYTES as f64 * 1e9 / (host::thread_cpu() - began).max(1) as f64)
+    };
+    thread::scope(|scope| {
+        // This ends when the receiver closes its socket.
+        scope.spawn(move || while sender.write_all(expected).is_ok() {});
+        let measured = scope.spawn(receive).join();
+        measured.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use super::*;
+
+    #[test]
+    fn twice_the_brokers_need_four_times_the_speed() {
+        for (word, bytes_per_s, expected) in [
+            ("--replicas=2", 1e9, Some(4000)),
+            ("--replicas=2", 4e9, Some(8000)),
+            ("--tls", 4e9, Some(4000)),
+            ("--cluster-poll=20s", 1e9, Some(8000)),
+            ("--cluster-poll=0", 1e9, None),
+        ] {
+            let options = Options::parse([word]).unwrap();
+            assert_eq!(brokers_for(&options, bytes_per_s), expected, "{word}");
+        }
+    }
+
+    #[test]
+    fn any_machine_can_drive_a_broker() {
+        let cpus = namesrv::rt::usable_cpus().unwrap();
+        assert!(drivable_brokers(&Options::default(), &cpus[..1]) > Some(0));
+    }
+}
