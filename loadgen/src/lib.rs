@@ -14,6 +14,7 @@
 //! | `run` | one run from start to end, a good place to begin |
 //! | `compare` | many runs of two servers, or stored results |
 //! | `find_max` | searches for the highest rate |
+//! | `like` | derives options from a real cluster |
 //! | `node` | the library's NameServer without sockets, for tests and `self_test` |
 //! | `self_test` | measures the tool alone |
 //!
@@ -28,6 +29,8 @@ mod failover;
 pub mod find_max;
 pub mod host;
 pub mod judge;
+#[doc(hidden)]
+pub mod like;
 #[doc(hidden)]
 pub mod node;
 pub mod options;

@@ -14,6 +14,7 @@ use loadgen::compare::{
 use loadgen::drive::server::default_target;
 use loadgen::find_max::{FindMaxArgs, find_max};
 use loadgen::host::description;
+use loadgen::like::{Like, memory_advice, server_to_start};
 use loadgen::options::{ExtraOptions, Options, expand_scenario};
 use loadgen::report::metric::METRICS;
 use loadgen::report::page::{page, parse_path, picture};
@@ -44,6 +45,10 @@ struct Cli {
     /// Earlier result, for --fail-if with ratios; it supplies the options that are not given
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// Simulate a cluster like that of this NameServer. The tool only reads there, and tests a server
+    /// that it starts itself; options that you also give win
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["baseline", "pid"])]
+    like: Option<String>,
     /// Write the latencies of each second to this file, as an interval log of HdrHistogram
     #[arg(long)]
     hlog: Option<PathBuf>,
@@ -114,6 +119,7 @@ Verdicts and exit codes:
 Examples:
   loadgen --brokers 5000 --html run.html
   loadgen --scenario zone-loss --brokers 1000
+  loadgen --like namesrv.example.com:9876 --clients 8000
   loadgen --brokers 1000 --json base.json
   loadgen --brokers 1000 --baseline base.json --fail-if 'requests.route.p99_us > 1.5x'
   loadgen compare --a ./old/namesrv --b ./new/namesrv --fail-if slower
@@ -189,7 +195,20 @@ fn execute() -> Result<i32, Box<dyn Error>> {
             if let Some(path) = &cli.baseline {
                 extra.inherit(path)?;
             }
-            choose_server(&mut options)?;
+            match &cli.like {
+                Some(target) => {
+                    let server = server_to_start(is_given("server").then_some(&options.server))?;
+                    let like = Like::read(target, &options)?;
+                    let derived = parse_with_defaults(like.words());
+                    extra.route_width = derived.extra.route_width;
+                    options = Options {
+                        server,
+                        ..derived.options
+                    };
+                    print!("{}", like.report(&options));
+                }
+                None => choose_server(&mut options)?,
+            }
             run_once(options, extra, &cli.output, baseline, cli.hlog.as_deref())
         }
     }
@@ -203,9 +222,13 @@ fn is_typed(flag: &str) -> bool {
 
 /// The options of the command line, with those of the baseline in the place of the defaults.
 fn options_with_baseline(baseline: &RunResult) -> Options {
+    parse_with_defaults(baseline.options.portable().words()).options
+}
+
+fn parse_with_defaults(defaults: Vec<String>) -> Cli {
     let mut words: Vec<String> = std::env::args().collect();
-    words.splice(1..1, baseline.options.portable().words());
-    Cli::parse_from(expand_scenario(words)).options
+    words.splice(1..1, defaults);
+    Cli::parse_from(expand_scenario(words))
 }
 
 fn draw(
@@ -239,7 +262,7 @@ fn run_once(
     }
     output.check_folders()?;
     let mut target = Target::new(&options)?;
-    let has_fixed_size = baseline.is_some() || is_typed("--brokers");
+    let has_fixed_size = baseline.is_some() || is_typed("--brokers") || is_typed("--like");
     if !has_fixed_size && let Some(brokers) = target.fewer_brokers(&options) {
         let wanted = std::mem::replace(&mut options.brokers, brokers);
         println!(
@@ -247,6 +270,9 @@ fn run_once(
         );
     }
     let extended = target.run_extended(options, extra, output.quiet, hlog)?;
+    if let Some(advice) = memory_advice(&extended.result).filter(|_| is_typed("--like")) {
+        println!("{advice}\n");
+    }
     print!("{}", extended.summary());
     let earlier = baseline.iter().map(|baseline| ("baseline", baseline));
     let runs: Vec<_> = earlier.chain([("this run", &extended.result)]).collect();

@@ -272,6 +272,10 @@ pub struct ExtraOptions {
     /// The warm-up begins only when every broker has its first broker list. They fetch it a few at a time
     #[arg(long, conflicts_with = "cold_start")]
     pub first_lists: bool,
+    /// Broker groups that have a topic, on average [default: mostly 4 to 16, and a few topics are on
+    /// almost all groups]. --same-topics overrides it
+    #[arg(long, value_name = "GROUPS", value_parser = parse_width)]
+    pub route_width: Option<f64>,
     /// Whether `--slow` applies to all requests even if it has its default value.
     #[arg(skip)]
     pub has_given_slow: bool,
@@ -293,6 +297,11 @@ fn parse_multiple(text: &str) -> Result<f64, &'static str> {
         .ok()
         .filter(is_valid)
         .ok_or("write a number from 0.1 to 100, or 0")
+}
+
+fn parse_width(text: &str) -> Result<f64, &'static str> {
+    let width = text.parse().ok().filter(|width| (1.0..1e6).contains(width));
+    width.ok_or("write a number of at least 1")
 }
 
 impl Default for Options {

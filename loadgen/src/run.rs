@@ -142,7 +142,7 @@ impl Target {
             server_cpus: server_pid.map(host::cpus_of).unwrap_or_default(),
             ..Machine::default()
         };
-        let mut run = Run::new(Plan::new(options), addr);
+        let mut run = Run::new(Plan::with_route_width(options, extra.route_width), addr);
         run.access = self.access.clone();
         run.extra = extra;
         let run = &Arc::new(run);

@@ -23,12 +23,12 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Unregistrations in flight. Their responses must fit into the socket's buffers.
 const UNREGISTER_AT_ONCE: usize = 32;
 
-pub(super) trait Transport: Read + Write {}
+pub(crate) trait Transport: Read + Write {}
 
 impl<T: Read + Write> Transport for T {}
 
 /// Adds TLS to a connection, if the run uses it.
-pub(super) fn wrap<'a>(
+pub(crate) fn wrap<'a>(
     socket: &'a TcpStream,
     access: &Access,
 ) -> io::Result<Box<dyn Transport + 'a>> {
@@ -132,7 +132,7 @@ fn missing_access(addr: SocketAddr, access: &Access, error: &io::Error) -> Optio
     (is_understood(&other) && !is_understood(access)).then(|| advice.to_owned())
 }
 
-fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
+pub(crate) fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
     let socket = TcpStream::connect_timeout(&addr, TIMEOUT)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     Ok(socket)

@@ -216,6 +216,11 @@ pub fn default_target(addr: &str) -> Result<String, String> {
     if TcpStream::connect(addr).is_ok() {
         return Ok(addr.to_owned());
     }
+    own_target().map_err(|why| format!("nothing listens at {addr}, and {why}"))
+}
+
+/// The `namesrv` beside this program or on the PATH.
+pub(crate) fn own_target() -> Result<String, &'static str> {
     let beside = std::env::current_exe().map(|own| own.with_file_name("namesrv"));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).filter(|folder| folder.is_absolute());
@@ -225,9 +230,10 @@ pub fn default_target(addr: &str) -> Result<String, String> {
     let found = candidates.find(|program| program.is_file());
     let quoted =
         found.and_then(|program| Some(shlex::try_quote(program.to_str()?).ok()?.into_owned()));
-    quoted.ok_or_else(|| format!(
-            "nothing listens at {addr}, and there is no namesrv beside loadgen or on the PATH. Build \
-             it (cargo build --release --workspace), or name a server with --server"))
+    quoted.ok_or(
+        "there is no namesrv beside loadgen or on the PATH. Build it (cargo build --release \
+         --workspace), or name a server with --server",
+    )
 }
 
 /// The command that starts `target` with an embedded controller. A controller keeps its groups for

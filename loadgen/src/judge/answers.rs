@@ -388,7 +388,7 @@ pub fn refused(code: i32) -> Finding {
     Finding::new(Fault::Refused, format!("response code {code}"))
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Finding> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Finding> {
     // fastjson writes integer keys without quotes, as in `{0:"10.0.0.1:10911"}`; JSON needs them. No
     // name in a simulated cluster looks like such a key.
     static KEY: LazyLock<Regex> = LazyLock::new(|| {

@@ -50,6 +50,11 @@ impl Plan {
         Self { options, topology }
     }
 
+    pub(crate) fn with_route_width(options: Options, width: Option<f64>) -> Self {
+        let topology = Topology::with_route_width(&options, width);
+        Self { options, topology }
+    }
+
     /// The route request of a client for topic number `index` of its list.
     pub fn client_request(&self, client: u32, index: u32) -> Request {
         if index == 0 && self.options.has_old_producers() {

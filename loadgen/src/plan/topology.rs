@@ -6,6 +6,7 @@
 //! user topics, of which a third are retry topics. Most user topics are on 4 to 16 groups of one
 //! cluster; a few are on almost all groups.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
 use fastrand::Rng;
@@ -93,6 +94,11 @@ pub struct Topology {
 
 impl Topology {
     pub fn new(options: &Options) -> Self {
+        Self::with_route_width(options, None)
+    }
+
+    /// With a `width`, each user topic is on about so many groups.
+    pub(crate) fn with_route_width(options: &Options, width: Option<f64>) -> Self {
         let brokers = options.brokers;
         let replicas = options.replicas.min(brokers);
         let groups = brokers.div_ceil(replicas);
@@ -116,7 +122,11 @@ impl Topology {
             } else {
                 MIN_WIDTH
             };
-            topology.add_user_topics(cluster, user_topics, min_width, rng);
+            let draw_width = |rng: &mut Rng| match width.filter(|_| !options.same_topics) {
+                Some(width) => width + rng.f64(),
+                None => min_width * (1.0 - rng.f64()).powf(-1.0 / WIDTH_TAIL),
+            };
+            topology.add_user_topics(cluster, user_topics, draw_width, rng);
         }
         topology
     }
@@ -225,15 +235,20 @@ impl Topology {
     }
 
     /// Adds topics to one cluster until each of its groups has `per_group` of them.
-    fn add_user_topics(&mut self, cluster: u32, per_group: u32, min_width: f64, mut rng: Rng) {
+    fn add_user_topics(
+        &mut self,
+        cluster: u32,
+        per_group: u32,
+        draw_width: impl Fn(&mut Rng) -> f64,
+        mut rng: Rng,
+    ) {
         let groups = self.groups_of_cluster(cluster);
         // Groups that still need topics, and how many.
         let mut open: Vec<(u32, u32)> =
             groups.into_iter().map(|group| (group, per_group)).collect();
         open.retain(|(_, missing)| *missing > 0);
         while !open.is_empty() {
-            let width = (min_width * (1.0 - rng.f64()).powf(-1.0 / WIDTH_TAIL)) as usize;
-            let width = width.min(open.len());
+            let width = (draw_width(&mut rng) as usize).clamp(1, open.len());
             for front in 0..width {
                 let pick = rng.usize(front..open.len());
                 open.swap(front, pick);
@@ -248,6 +263,13 @@ impl Topology {
             self.add(name, Shape::new(queues, 6), chosen);
         }
     }
+}
+
+/// Whether brokers create this topic themselves. `owners` are the names of the clusters and groups.
+pub(crate) fn is_system_topic(name: &str, owners: &HashSet<&str>) -> bool {
+    GLOBAL_TOPICS.iter().any(|(global, _)| name == *global)
+        || name.starts_with("rmq_sys_")
+        || owners.contains(name.strip_suffix("_REPLY_TOPIC").unwrap_or(name))
 }
 
 pub fn cluster_name(cluster: u32) -> String {
@@ -374,6 +396,15 @@ mod tests {
                 .user_topics()
                 .all(|topic| topology.topic(topic).groups.len() == 9)
         );
+    }
+
+    #[test]
+    fn a_given_width_is_the_average_of_the_user_topics() {
+        let options = Options::parse(["--brokers=100", "--topics=113"]).unwrap();
+        let topology = Topology::with_route_width(&options, Some(2.5));
+        assert!((0..50).all(|group| topology.topics_of(group).len() == 113));
+        let topics = topology.user_topics().len();
+        assert!((1950..2050).contains(&topics), "{topics}");
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct ExtendedResult {
     #[serde(flatten)]
     pub result: RunResult,
     pub(crate) limits: Limits,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) route_width: Option<f64>,
     pub(crate) lag: LagReport,
     pub(crate) traffic: Traffic,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -154,6 +156,7 @@ impl ExtraOptions {
         let file: Value = serde_json::from_str(&read_text(baseline, decode_strictly)?)?;
         let limits = &file["limits"];
         self.has_given_slow |= limits.is_object() && limits["route"] == limits["background"];
+        self.route_width = self.route_width.or_else(|| file["route_width"].as_f64());
         Ok(())
     }
 }

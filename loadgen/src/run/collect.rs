@@ -453,6 +453,7 @@ impl<'a> Collector<'a> {
         ExtendedResult {
             result,
             limits: self.run.limits(),
+            route_width: self.run.extra.route_width,
             lag,
             traffic: Traffic::of(&self.run.tally, plan.options.duration),
             overload,

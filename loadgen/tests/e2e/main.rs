@@ -9,6 +9,7 @@ mod faults;
 mod faulty;
 mod first_run;
 mod lag;
+mod like;
 mod limits;
 mod lists;
 mod overload;

@@ -1,0 +1,154 @@
+//! `--like`: derives the options of a simulated cluster from a real one.
+
+mod survey;
+
+use std::error::Error;
+use std::net::{SocketAddr, ToSocketAddrs};
+
+use self::survey::Survey;
+use crate::access::Access;
+use crate::drive::server::own_target;
+use crate::options::Options;
+use crate::plan::topology::SYSTEM_TOPICS;
+use crate::report::result::RunResult;
+
+/// If the average topic is on this share of a cluster's groups, they all count as having the same topics.
+const SAME_TOPICS_SHARE: f64 = 0.95;
+const MOST_REPLICAS: usize = 64;
+
+/// A cluster as its NameServer shows it.
+#[derive(Debug)]
+pub struct Like(Survey);
+
+impl Like {
+    /// Reads the NameServer at `host:port` with the credentials in `options`, and changes nothing there.
+    ///
+    /// # Errors
+    /// The server cannot be read, or has no brokers.
+    pub fn read(target: &str, options: &Options) -> Result<Self, Box<dyn Error>> {
+        let addrs = target.to_socket_addrs();
+        let addrs = addrs.map_err(|error| format!("--like {target}: {error}; write HOST:PORT"))?;
+        let addr = addrs.min_by_key(SocketAddr::is_ipv6);
+        let addr = addr.ok_or_else(|| format!("--like {target}: the host has no address"))?;
+        Ok(Self(Survey::take(addr, &Access::new(options)?)?))
+    }
+
+    /// The options of a simulated cluster with the same shape.
+    pub fn words(&self) -> Vec<String> {
+        let survey = &self.0;
+        let (groups, clusters) = (survey.groups.max(1), survey.clusters.max(1));
+        let replicas = ((survey.brokers + groups / 2) / groups).clamp(1, MOST_REPLICAS);
+        let width = survey.widths.iter().sum::<usize>() as f64 / survey.widths.len().max(1) as f64;
+        let user_topics = (survey.user_topics as f64 * width / groups as f64).round() as u32;
+        let mut words = vec![
+            format!("--brokers={}", survey.brokers.max(1)),
+            format!("--replicas={replicas}"),
+            format!("--clusters={clusters}"),
+            format!("--topics={}", SYSTEM_TOPICS + user_topics),
+        ];
+        if width >= SAME_TOPICS_SHARE * groups as f64 / clusters as f64 {
+            words.push("--same-topics".to_owned());
+        } else if user_topics > 0 {
+            words.push(format!("--route-width={:.1}", width.max(1.0)));
+        }
+        if 2 * survey.groups_with_acting_master > groups {
+            words.extend(["--acting-master", "--heartbeat-timeout=10s"].map(str::to_owned));
+        }
+        words
+    }
+
+    /// Says what was read, and what a run with these `options` assumes.
+    pub fn report(&self, options: &Options) -> String {
+        let Survey {
+            brokers,
+            groups,
+            clusters,
+            user_topics,
+            widths,
+            ..
+        } = &self.0;
+        let Options {
+            clients,
+            client_topics,
+            poll,
+            register,
+            cluster_poll,
+            ..
+        } = options;
+        let reads = match options.rate {
+            _ if options.closed => "as fast as they can".to_owned(),
+            Some(rate) if rate > 0.0 => format!("{rate} times a second in total"),
+            _ => format!("every {poll}"),
+        };
+        format!(
+            "Found        {brokers} brokers in {groups} groups and {clusters} clusters, and {user_topics} topics \
+             besides the system's; read the routes of {} of them\n\
+             Options      {}\n\
+             Assumed      {clients} clients, which read {client_topics} routes each {reads}. A NameServer does \
+             not list its clients, so give --clients and --client-topics\n\
+             Assumed      each broker registers every {register}, and reads the broker list every {cluster_poll} \
+             (for brokers of 4.x, give --cluster-poll=0)\n\
+             Assumed      all groups, clusters and routes have the average size, and no topic spans clusters\n",
+            widths.len(),
+            self.words().join(" "),
+        )
+    }
+}
+
+/// The server for a run with `--like`: `given`, or the `namesrv` beside the tool.
+///
+/// # Errors
+/// `given` is a server that runs already. It could be the one that was read, under any address.
+pub fn server_to_start(given: Option<&str>) -> Result<String, String> {
+    match given {
+        Some(server) if server.to_socket_addrs().is_ok() => Err(
+            "--like registers brokers only at a server that it starts: leave out --server, or give a \
+             binary or a command"
+                .to_owned(),
+        ),
+        Some(server) => Ok(server.to_owned()),
+        None => own_target().map_err(|why| format!("--like starts a server of its own, but {why}")),
+    }
+}
+
+/// The memory limit for this cluster. namesrv behaves as without a limit while it uses less than half of it.
+pub fn memory_advice(result: &RunResult) -> Option<String> {
+    let peak_mib = result.server.as_ref()?.peak_memory_bytes?.div_ceil(1 << 20);
+    Some(format!(
+        "Memory       the server used {peak_mib} MiB at most. For namesrv, choose a memory limit of at least \
+         {} MiB, or {} MiB to leave room for growth",
+        2 * peak_mib,
+        3 * peak_mib
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_options_keep_the_number_of_queue_entries() {
+        let words = |user_topics, widths: &[usize], groups_with_acting_master| {
+            let survey = Survey {
+                brokers: 199,
+                groups: 100,
+                groups_with_acting_master,
+                clusters: 10,
+                user_topics,
+                widths: widths.to_vec(),
+            };
+            Like(survey).words().join(" ")
+        };
+        let size = "--brokers=199 --replicas=2 --clusters=10";
+        for (found, expected) in [
+            (words(5000, &[10, 10], 0), "--topics=513 --same-topics"),
+            (words(5000, &[2, 3], 50), "--topics=138 --route-width=2.5"),
+            (
+                words(0, &[], 51),
+                "--topics=13 --acting-master --heartbeat-timeout=10s",
+            ),
+        ] {
+            assert_eq!(found, format!("{size} {expected}"));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! `--like` only reads the server that it is given, and runs a cluster of the same shape elsewhere.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use loadgen::node::Node;
+use loadgen::options::Options;
+use loadgen::plan::Plan;
+use loadgen::plan::encode::encode;
+use loadgen::plan::request::{Op, Part, Registration, Request};
+use serde_json::Value;
+use testkit::harness::{Home, binary};
+
+use crate::tool::{loadgen, output};
+
+/// A NameServer that has the simulated cluster of these options. It reports the code of each request.
+fn serve_cluster(words: &str) -> (SocketAddr, Receiver<i64>) {
+    let plan = Plan::new(Options::parse(words.split(' ')).unwrap());
+    let mut node = Node::default();
+    for broker in 0..plan.options.brokers {
+        let request = Request::Register(Registration {
+            broker,
+            versions: Default::default(),
+            part: Part::Chunk(0),
+        });
+        let (mut frame, connection) = (Vec::new(), node.connect());
+        encode(&mut frame, &plan, &request, Op::Register, 1).unwrap();
+        node.receive(connection, &frame, 0);
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (addr, (codes, received)) = (listener.local_addr().unwrap(), channel());
+    let node = Arc::new(Mutex::new(node));
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let (node, codes) = (Arc::clone(&node), codes.clone());
+            thread::spawn(move || {
+                let (connection, mut length) = (node.lock().unwrap().connect(), [0; 4]);
+                while stream.read_exact(&mut length).is_ok() {
+                    let mut frame = length.to_vec();
+                    frame.resize(4 + u32::from_be_bytes(length) as usize, 0);
+                    stream.read_exact(&mut frame[4..]).unwrap();
+                    let mut header =
+                        serde_json::Deserializer::from_slice(&frame[8..]).into_iter::<Value>();
+                    let code = header.next().unwrap().unwrap()["code"].as_i64();
+                    codes.send(code.unwrap()).unwrap();
+                    let response = node.lock().unwrap().receive(connection, &frame, 0);
+                    stream.write_all(&response).unwrap();
+                }
+            });
+        }
+    });
+    (addr, received)
+}
+
+/// Returns the output and the result file.
+fn run_like(cluster: &str) -> (String, Value) {
+    let ((addr, codes), home) = (serve_cluster(cluster), Home::new());
+    let words = "--clients=2 --poll=100ms --warmup=0 --duration=100ms --slow=60s --timeout=60s --json=run.json";
+    let mut tool = loadgen();
+    tool.current_dir(home.path("")).args(words.split(' '));
+    let (code, text) = output(tool.args(["--like", &addr.to_string(), "--server", binary()]));
+    assert_eq!(code, 0, "{text}");
+    assert_eq!(
+        BTreeSet::from_iter(codes.try_iter()),
+        [105, 106, 206].into()
+    );
+    (text, serde_json::from_str(&home.read("run.json")).unwrap())
+}
+
+#[test]
+fn the_options_of_a_simulated_cluster_are_recovered_by_reading_alone() {
+    let cluster =
+        "--brokers=12 --replicas=3 --clusters=2 --topics=20 --same-topics --acting-master";
+    let (text, result) = run_like(cluster);
+    for part in [
+        cluster,
+        "Assumed      2 clients",
+        "a memory limit of at least",
+    ] {
+        assert!(text.contains(part), "{part} is missing in\n{text}");
+    }
+    assert_eq!(result["options"]["brokers"], 12);
+}
+
+#[test]
+fn narrow_routes_keep_their_average_width() {
+    let cluster = "--brokers=20 --replicas=1 --clusters=1 --topics=17";
+    let topology = Plan::new(Options::parse(cluster.split(' ')).unwrap()).topology;
+    let width = format!("{:.1}", 20.0 * 4.0 / topology.user_topics().len() as f64);
+    let (text, result) = run_like(cluster);
+    assert!(
+        text.contains(&format!("{cluster} --route-width={width}\n")),
+        "{text}"
+    );
+    assert_eq!(result["route_width"].as_f64(), width.parse().ok());
+}
+
+#[test]
+fn a_server_that_runs_already_is_never_the_target() {
+    let (addr, codes) = serve_cluster("--brokers=1 --topics=13");
+    let (code, text) =
+        output(loadgen().args([format!("--like={addr}"), format!("--server={addr}")]));
+    assert!(code == 1 && text.contains("leave out --server"), "{text}");
+    assert_eq!(codes.try_iter().count(), 0);
+}
