@@ -186,6 +186,18 @@ CASES = (
     *_disturbances(1000, 2, three_rounds_of="nameserver-restart"),
     _steady(5000, 20, needs="steady-1000"),
     *_disturbances(5000, 1, three_rounds_of="restart-storm"),
+    Case(
+        "many-clients",
+        "many-clients",
+        "200 brokers with 10,000 topics, 15,000 clients",
+        "--scenario=many-clients",
+        warmup_s=10,
+        duration_s=30,
+        rounds=3,
+        figures=(CPU, P50, P99, REGISTER_P99, MEMORY),
+        needs="steady-1000",
+        servers=(OURS, JAVA),
+    ),
     # With broker lists and 200 topics, Java gives no result.
     Case(
         "controller-failover",
@@ -222,6 +234,7 @@ SECTIONS = {
     "disturbances-500": "Disturbances with 500 brokers",
     "disturbances-1000": "Disturbances with 1,000 brokers",
     "disturbances-5000": "Disturbances with 5,000 brokers",
+    "many-clients": "Many clients and topics",
     "controller": "The controller",
     "growth": "Cost against cluster size",
     "overload": "Overload",
@@ -284,6 +297,8 @@ def shrink(case: Case) -> Case:
     options += " --brokers=40 --clients=40 --poll=1s --register=2s"
     if "rolling-restart" in options:
         options += " --return-after=1s"
+    if case.section == "many-clients":
+        options += " --topics=100"
     duration_s = 12 if "nameserver-restart" in options else 4 if "--lose-after=1s" in options else 1
     if case.section == "overload":
         options, duration_s = f"{options} --overload=0 --lose-after=1s --lose-spread=1s", 13
