@@ -19,6 +19,18 @@ jobs:
       - run: rustup toolchain install # that of rust-toolchain.toml
       - run: sudo --preserve-env env "PATH=$PATH" .ci/debian-testing
 
+  cores:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    defaults:
+      run:
+        shell: bash # with pipefail
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo bench --locked --profile release --bench cores -- --sockets | tee -a "$GITHUB_STEP_SUMMARY"
+      - run: cargo bench --locked --profile release --bench cores | tee -a "$GITHUB_STEP_SUMMARY"
+
   real-brokers:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
