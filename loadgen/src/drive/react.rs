@@ -206,6 +206,7 @@ impl Core {
                 Vec::new()
             }
             Peer::Broker(_) => {
+                self.run.lag.note_lost_connection();
                 let run = Arc::clone(&self.run);
                 self.brokers[slot].disconnected(&run, by_restart, now)
             }

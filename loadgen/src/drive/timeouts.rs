@@ -45,6 +45,7 @@ impl Core {
         }
         self.conns[slot].unjudged = unjudged;
         if let Some(broker) = self.brokers.get_mut(slot) {
+            self.run.lag.note_lost_connection();
             broker.abandon_requests();
             self.release_held(slot);
         }

@@ -25,6 +25,8 @@ pub(crate) struct ToolLag {
     /// The periods in which the tool was behind.
     backlogs: Stalls,
     excused_failures: AtomicU64,
+    /// Whether a broker has lost its connection, other than by the plan.
+    has_lost_connection: AtomicBool,
 }
 
 impl ToolLag {
@@ -62,6 +64,20 @@ impl ToolLag {
         self.excused_failures.fetch_add(1, Relaxed);
     }
 
+    pub(crate) fn note_lost_connection(&self) {
+        self.has_lost_connection.store(true, Relaxed);
+    }
+
+    /// A server removes a broker only after a close or a silence. This is known only at the end of the run,
+    /// because the tool may read a close long after its clients have missed the broker.
+    fn may_have_removed_broker(&self, options: &Options) -> bool {
+        let periods = [options.heartbeat.0, options.register.0].into_iter();
+        let period = periods.filter(|period| *period > 0).min().unwrap_or(0);
+        // A heartbeat can first wait for an unread response, and then be sent late.
+        let silence = period + 2 * self.longest.load(Relaxed);
+        self.has_lost_connection.load(Relaxed) || silence >= options.broker_timeout()
+    }
+
     /// A removed broker stays missing until it registers again, so this remains true after the tool has
     /// caught up.
     pub(crate) fn may_have_caused(&self, fault: Fault) -> bool {
@@ -74,9 +90,13 @@ impl ToolLag {
         &self,
         faults: &mut BTreeMap<Fault, u64>,
         proven: Option<Fault>,
+        options: &Options,
     ) -> LagReport {
-        let is_doubtful =
-            |fault: &Fault, _: &mut u64| self.may_have_caused(*fault) && proven != Some(*fault);
+        let is_doubtful = |fault: &Fault, _: &mut u64| {
+            self.may_have_caused(*fault)
+                && proven != Some(*fault)
+                && (*fault != Fault::Lost || self.may_have_removed_broker(options))
+        };
         let mut dismissed: BTreeMap<_, _> = faults.extract_if(.., is_doubtful).collect();
         if dismissed.contains_key(&Fault::Closed) {
             dismissed.extend(faults.remove_entry(&Fault::Unanswered));
@@ -152,8 +172,11 @@ mod tests {
         tool.note(0, 10 * BEHIND);
         tool.begin();
         tool.note(0, lag);
+        if found.contains(&Closed) {
+            tool.note_lost_connection();
+        }
         let mut faults = found.iter().map(|fault| (*fault, 1)).collect();
-        let report = tool.review(&mut faults, proven);
+        let report = tool.review(&mut faults, proven, &Options::default());
         assert_eq!(report.doubt().is_some(), faults.len() < found.len());
         faults.into_keys().collect()
     }
@@ -165,6 +188,12 @@ mod tests {
         assert_eq!(remaining(BEHIND, &all, None), [Ghost, Wrong]);
         assert_eq!(remaining(BEHIND, &all, Some(Lost)), [Lost, Ghost, Wrong]);
         assert_eq!(remaining(BEHIND, &[Unanswered], None), [Unanswered]);
+    }
+
+    #[test]
+    fn a_broker_that_was_neither_disconnected_nor_silent_must_not_be_missing() {
+        assert_eq!(remaining(44 * SECOND, &[Lost], None), [Lost]);
+        assert_eq!(remaining(45 * SECOND, &[Lost], None), []);
     }
 
     #[test]

@@ -394,7 +394,10 @@ impl<'a> Collector<'a> {
             }
         });
         let proven = self.run.first_wrong().map(|found| found.fault);
-        let mut lag = self.run.lag.review(&mut self.findings.faults, proven);
+        let mut lag = self
+            .run
+            .lag
+            .review(&mut self.findings.faults, proven, &plan.options);
         if lag.has_been_behind() {
             lag.drivable_brokers = drivable_brokers(&plan.options, &self.machine.tool_cpus);
         }

@@ -98,7 +98,7 @@ fn planted_faults_are_found_and_a_slow_reader_never_makes_them_ok() {
         let (_, text, result) = run_line(serve(fault), "");
         assert_eq!(result.verdict, verdict, "{fault:?}\n{text}");
         let (_, text, result) = run_line(serve(fault), SLOW_READER);
-        let is_open = result.verdict == Verdict::Unclear && fault != Fault::WrongRoute;
+        let is_open = result.verdict == Verdict::Unclear && verdict == Verdict::Slow;
         assert!(result.verdict == verdict || is_open, "{fault:?}\n{text}");
     }
 }

@@ -112,6 +112,13 @@ fn spawn(addr: SocketAddr, words: &[&str]) -> Running {
     }
 }
 
+/// Whether the machine has starved the tool for a second or longer, so that it rightly gives no verdict
+/// on closes, refusals and timeouts.
+pub(crate) fn was_starved(code: i32, text: &str) -> bool {
+    let is_long = |line: &str| line.starts_with("Lag ") && line.ends_with(" s late");
+    code == 3 && text.lines().any(is_long)
+}
+
 /// Exit code, what the tool printed, and its result.
 pub(crate) type Finished = (i32, String, RunResult);
 

@@ -74,12 +74,9 @@ fn requests_wait_for_stalls_that_are_noted_late() {
     let record = recorder.take(Nanos::MAX).all_ops();
     assert_eq!(
         (record.with_stalls.0.len(), record.set_aside(), record.slow),
-        (2, 1, 0)
+        (2, 1, 1),
+        "that the first one was sent late is no excuse"
     );
-    let mut fast = recorder_for("2ms", stalls);
-    fast.begin(&PHASES, 0);
-    request(&mut fast, 2 * SECOND);
-    assert_eq!(fast.take(Nanos::MAX).all_ops().slow, 1);
 }
 
 /// One request at 2 s with this latency, beside a stall of 20 ms.
