@@ -103,6 +103,11 @@ fn print(line: &str) {
     say(&printable(line));
 }
 
+/// The first of these names, as text.
+fn first_of(names: &BTreeSet<String>) -> String {
+    phrases::list(names.iter().take(SHOWN), names.len())
+}
+
 fn refusal(order: Order<'_>, surveys: &[&Survey]) -> Option<String> {
     if order.force || surveys.is_empty() {
         return None;
@@ -147,12 +152,10 @@ fn stranded(order: Order<'_>, surveys: &[&Survey], state: &str) -> Vec<String> {
     });
     let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
     let silent: BTreeSet<_> = topics
-        .flat_map(|topics| &topics.silent_alternatives)
+        .flat_map(|topics| topics.silent_alternatives.clone())
         .collect();
-    let cause = (!silent.is_empty()).then(|| {
-        let names = phrases::list(silent.iter().take(SHOWN), silent.len());
-        format!("silent masters cannot take over: {names}")
-    });
+    let cause = (!silent.is_empty())
+        .then(|| format!("silent masters cannot take over: {}", first_of(&silent)));
     for_all.into_iter().chain(in_zone).chain(cause).collect()
 }
 

@@ -46,7 +46,7 @@ pub(super) struct Topics {
     pub(super) stranded_in_zone: TopicSet,
     /// Broker names whose queues of a stranded topic do not count, because the master is silent.
     pub(super) silent_alternatives: BTreeSet<String>,
-    /// The same because they are drained.
+    /// Broker names whose queues of a stranded topic do not count, because they are drained.
     pub(super) drained_alternatives: BTreeSet<String>,
     /// Producers choose their queues from `orderTopicConf` or a static mapping, without regard to
     /// permissions.

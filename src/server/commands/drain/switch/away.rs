@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use super::batches::divide;
 use super::controllers::{Controllers, Group, Groups, Replica};
-use super::guards::{Guards, first_of};
+use super::guards::Guards;
 use super::host::{Host, host_of};
 use super::pace::{Obstacle, Pace, require};
 use super::plan::{Plan, has_master, unreadable_server};
 use super::{DRAIN_LEFT, NOT_SWITCHED, Stop, Switch, UNCONFIRMED};
 use super::{fail, left, member, servers, times};
 use crate::server::commands::drain::owner::read_owners;
-use crate::server::commands::drain::print;
 use crate::server::commands::drain::survey::{read_marks, require_drains};
 use crate::server::commands::drain::wait::seconds;
+use crate::server::commands::drain::{first_of, print};
 use crate::server::log::phrases::{count, few};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::read_info;
@@ -49,7 +49,7 @@ pub(super) fn run(switch: &Switch<'_>, host: &Host) -> Result<i32, Stop> {
         print(&format!("no master is on {host}"));
     }
     if switch.is_dry_run {
-        // The others cannot be planned before the wait for their slaves.
+        // A group cannot be planned until it has a slave in sync.
         let groups = away.read_groups(&masters)?;
         let has_slave = |group: &Group| group.candidates().any(|it| !host.has(&it.addr));
         masters.retain(|name| groups.get(name).is_some_and(has_slave));

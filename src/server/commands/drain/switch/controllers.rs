@@ -99,7 +99,7 @@ impl<'a> Controllers<'a> {
         })
     }
 
-    /// Finds the leader, and reads those of these groups that it knows.
+    /// Reads these groups from the leader. Groups that it does not know are left out.
     pub(super) fn groups(&self, names: &[&str]) -> Result<Groups, String> {
         let (all, first) = (self.switch.controllers, self.leader.get());
         let mut problems = Vec::new();

@@ -9,8 +9,7 @@ use super::pace::Obstacle;
 use super::times::longest_drain;
 use crate::server::commands::drain::survey::Survey;
 use crate::server::commands::drain::wait::seconds;
-use crate::server::commands::drain::{SHOWN, stranded, union};
-use crate::server::log::phrases;
+use crate::server::commands::drain::{first_of, stranded, union};
 
 /// Refuses, or prints each overridden guard once.
 pub(super) struct Guards<'a> {
@@ -128,8 +127,4 @@ impl<'a> Guards<'a> {
         }
         risks
     }
-}
-
-pub(super) fn first_of(names: &BTreeSet<String>) -> String {
-    phrases::list(names.iter().take(SHOWN), names.len())
 }

@@ -5,13 +5,14 @@ use std::time::Instant;
 
 use super::Switch;
 use super::controllers::{Controllers, Election};
-use super::guards::{Guards, first_of};
+use super::guards::Guards;
 use super::marks::Marks;
 use super::member::{self, Offsets};
 use super::pace::{Obstacle, Pace, require};
 use super::plan::{Plan, has_master, require_known};
 use super::polls::Polls;
 use super::times;
+use crate::server::commands::drain::first_of;
 use crate::server::commands::drain::wait::seconds;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::read_info;

@@ -28,7 +28,7 @@ pub(super) fn retries_timeout(switch: &Switch<'_>) -> Duration {
     RETRY_REPORTED.saturating_add(switch.timeout)
 }
 
-/// If every wait until the election reaches its timeout.
+/// How long the drain lasts if every wait before the election reaches its timeout.
 pub(super) fn longest_drain(switch: &Switch<'_>) -> Duration {
     let waits = [retries_timeout(switch), switch.timeout, switch.timeout];
     (waits.into_iter()).fold(clients_leave(switch), Duration::saturating_add)
