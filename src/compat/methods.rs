@@ -13,6 +13,7 @@ use crate::route::table::Table;
 use crate::route::topics::entry::{Mapping, Shape, Topic};
 use crate::session::upstream::UpstreamReply;
 use crate::session::{Env, Next, Session};
+use crate::settings::limits::Limits;
 use crate::wire::frame::SerializeType;
 use crate::wire::pace::Pace;
 use crate::wire::reply::Output;
@@ -21,6 +22,32 @@ impl Live {
     #[deprecated = "use `add_grace`"]
     pub fn forgive(&self, late_ms: u64, now_ms: u64) {
         self.add_grace(late_ms, now_ms);
+    }
+}
+
+impl Limits {
+    /// Reduces the memory budgets, so that at least half of the memory is left for the tables, and
+    /// the number of TLS connections, so that strangers cannot use up that half with idle ones.
+    #[deprecated = "the server goes by the memory in use"]
+    #[must_use]
+    pub fn fit_into(mut self, memory_bytes: Option<u64>) -> Self {
+        const TLS_CONNECTION_BYTES: usize = 20 << 10;
+        let budgets = [
+            &mut self.large_frames_total_bytes,
+            &mut self.commands_total_bytes,
+            &mut self.changes_waiting_bytes,
+            &mut self.kept_total_bytes,
+        ];
+        let total: usize = budgets.iter().map(|bytes| **bytes).sum();
+        let available = memory_bytes.map_or(usize::MAX, |bytes| bytes as usize / 2);
+        let tls_connections = available / TLS_CONNECTION_BYTES;
+        self.tls_connections = self.tls_connections.min(tls_connections);
+        if available < total {
+            for bytes in budgets {
+                *bytes = (*bytes as u128 * available as u128 / total as u128) as usize;
+            }
+        }
+        self
     }
 }
 
@@ -130,5 +157,27 @@ impl<T> crate::server::shared::mailbox::Mailbox<T> {
     #[deprecated = "use `queue.is_empty`"]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
+    }
+}
+
+#[cfg(test)]
+#[expect(deprecated, reason = "the method must keep working")]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn budgets_fit_into_half_of_the_memory() {
+        let ample = Limits::default();
+        let unlimited = Limits::default().fit_into(Some(64 << 30));
+        assert_eq!(unlimited.kept_total_bytes, ample.kept_total_bytes);
+        let small = Limits::default().fit_into(Some(512 << 20));
+        let total = small.large_frames_total_bytes
+            + small.commands_total_bytes
+            + small.changes_waiting_bytes
+            + small.kept_total_bytes;
+        assert!((250 * MIB..=256 * MIB).contains(&total), "{total}");
+        assert_eq!(small.commands_total_bytes, small.large_frames_total_bytes);
     }
 }

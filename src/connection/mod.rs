@@ -23,7 +23,7 @@ mod step;
 
 use std::net::IpAddr;
 
-use crate::route::command::{Envelope, Origin, Outcome};
+use crate::route::command::{Envelope, Origin, Outcome, Submission};
 use crate::session::jobs::Done;
 use crate::session::upstream::UpstreamReply;
 use crate::session::{Env, FrameStart, Next, SHORT_RESPONSE_BYTES, Session};
@@ -244,6 +244,17 @@ impl Connection {
     /// Reads nothing more. The connection ends once the earlier requests have their responses.
     pub fn fail(&mut self, reason: EndReason) {
         self.failure.get_or_insert(reason);
+    }
+
+    /// Longer responses wait for a turn, or are refused. `None` allows any.
+    #[inline]
+    pub fn limit_responses(&mut self, bytes: Option<usize>) {
+        self.session.limit_responses(bytes);
+    }
+
+    /// Completes the envelope of the last [`Action::Submit`] for the writer.
+    pub fn submission(&mut self, envelope: Envelope) -> Submission {
+        self.session.submission(envelope)
     }
 
     /// The writer's queue had no room for a command from [`Action::Submit`].

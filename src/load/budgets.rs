@@ -7,7 +7,7 @@ use super::Load;
 use super::memory::Need;
 use super::tuning::UNCOUNTED_BYTES;
 use crate::connection::memory::Budget;
-use crate::route::command::Command;
+use crate::route::command::{Command, Submission};
 use crate::settings::limits::Limits;
 
 /// The memory of a waiting command beside its content: its names, its log record and its outcome.
@@ -33,10 +33,10 @@ pub(crate) struct CommandCost {
 }
 
 impl CommandCost {
-    pub(crate) fn of(command: &Command) -> Self {
+    pub(crate) fn of(submission: &Submission) -> Self {
         Self {
-            is_registration: matches!(command, Command::Register(_)),
-            size_bytes: command.size_bytes(),
+            is_registration: matches!(submission.envelope.command, Command::Register(_)),
+            size_bytes: submission.size_bytes(),
         }
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::Name;
 use super::liveness::Live;
 use crate::wire::model::QueueShape;
-use crate::wire::register::RegisterBody;
+use crate::wire::register::{OrderedTopics, RegisterBody};
 
 pub use crate::compat::paths::command::*;
 
@@ -30,17 +30,54 @@ pub struct Origin {
     pub oneway: bool,
 }
 
-impl Origin {
-    /// The `code` of a [`Command::Gone`] if this server may have caused the close, so that the close
-    /// does not prove the end of a broker.
-    pub(crate) const EXCUSED_CLOSE: i32 = -1;
-}
-
 /// A command with its origin.
 #[derive(Debug)]
 pub struct Envelope {
     pub origin: Origin,
     pub command: Command,
+}
+
+/// A command as it waits for the writer, with the facts for which the released types have no field.
+#[derive(Debug)]
+pub struct Submission {
+    pub envelope: Envelope,
+    /// Boxed, because few commands have one, and the writer's queue has thousands of slots.
+    detail: Option<Box<Detail>>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Detail {
+    /// Of a [`Command::Register`].
+    OrderedTopics(OrderedTopics),
+    /// Of a [`Command::Gone`]: this server may have caused the close, so it does not prove the end of a
+    /// broker.
+    ExcusedClose,
+}
+
+impl Submission {
+    pub(crate) fn new(envelope: Envelope, detail: Option<Detail>) -> Self {
+        let detail = detail.map(Box::new);
+        Self { envelope, detail }
+    }
+
+    pub(crate) fn into_parts(self) -> (Envelope, Option<Detail>) {
+        (self.envelope, self.detail.map(|detail| *detail))
+    }
+
+    /// Memory that the submission uses while it waits.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let detail_bytes = match self.detail.as_deref() {
+            Some(Detail::OrderedTopics(topics)) => topics.size_bytes(),
+            Some(Detail::ExcusedClose) | None => 0,
+        };
+        self.envelope.command.size_bytes() + detail_bytes
+    }
+}
+
+impl From<Envelope> for Submission {
+    fn from(envelope: Envelope) -> Self {
+        Self::new(envelope, None)
+    }
 }
 
 /// A change of the tables.

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use super::dispatch::room::ResponseRoom;
 use super::reply::Reply;
 use super::{Body, Env, Next, Session};
 use crate::route::command::{Change, Command, KvChange};
@@ -83,14 +84,20 @@ fn kv_change(header: &Header<'_>) -> Option<KvChange> {
 }
 
 /// GET_KV_CONFIG (101)
-pub(super) fn get_kv(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
+pub(super) fn get_kv(
+    header: &Header<'_>,
+    room: ResponseRoom,
+    env: &Env<'_>,
+    reply: Reply<'_>,
+    out: &mut Output,
+) {
     let (namespace, key) = (header.ext.get("namespace"), header.ext.get("key"));
     let value = namespace
         .zip(key)
         .and_then(|(ns, key)| env.snapshot.kv.get(ns, key));
     // A remark repeats the names. `mqadmin updateTopic` takes a refusal for an empty value, and overwrites it.
     let names_bytes = || [namespace, key].into_iter().flatten().map(str::len).sum();
-    if !env.has_room_for(value.map_or_else(names_bytes, |it| it.len())) {
+    if !room.holds(value.map_or_else(names_bytes, |it| it.len())) {
         return reply.busy(out);
     }
     match value {

@@ -2,10 +2,13 @@
 //! for the writer or a job, or is refused (`DefaultRequestProcessor`, `ClientRequestProcessor`).
 
 mod deferred;
+pub(super) mod room;
 
 use bytes::Bytes;
 
 use super::access::needed_role;
+use room::ResponseRoom;
+
 use super::admin::{get_config, get_kv, kv_list};
 use super::audience::wants_raw_tables;
 use super::inventory::{list_namespaces, list_times, list_unconfirmed, wants_times};
@@ -99,12 +102,12 @@ impl Session {
             request::GET_BROKER_MEMBER_GROUP
                 if header.ext.boolean("listUnconfirmed") == Some(true) =>
             {
-                match env.is_short_of_memory() {
+                match self.room.is_scarce() {
                     true => reply.busy(out),
                     false => list_unconfirmed(header, env, reply, out),
                 }
             }
-            request::GET_BROKER_MEMBER_GROUP => member_group(header, env, reply, out),
+            request::GET_BROKER_MEMBER_GROUP => member_group(header, self.room, env, reply, out),
             request::WIPE_WRITE_PERM_OF_BROKER | request::ADD_WRITE_PERM_OF_BROKER => {
                 let broker_name = header.ext.get("brokerName").unwrap_or_default().to_owned();
                 let add = header.code == request::ADD_WRITE_PERM_OF_BROKER;
@@ -112,11 +115,11 @@ impl Session {
             }
             request::PUT_KV_CONFIG => return self.put_kv(header, reply, out),
             request::GET_KVLIST_BY_NAMESPACE | request::GET_NAMESRV_CONFIG
-                if env.is_short_of_memory() =>
+                if self.room.is_scarce() =>
             {
                 reply.busy(out);
             }
-            request::GET_KV_CONFIG => get_kv(header, env, reply, out),
+            request::GET_KV_CONFIG => get_kv(header, self.room, env, reply, out),
             request::DELETE_KV_CONFIG => return self.delete_kv(header, reply, out),
             request::GET_KVLIST_BY_NAMESPACE
                 if header.ext.boolean("listNamespaces") == Some(true) =>
@@ -178,7 +181,7 @@ impl Session {
                 return Some(next);
             }
             // The remark repeats the name.
-            match env.has_room_for(name.map_or(0, str::len)) {
+            match self.room.holds(name.map_or(0, str::len)) {
                 true => no_route(reply, name, out),
                 false => reply.busy(out),
             }
@@ -198,7 +201,7 @@ impl Session {
         let routes = &env.snapshot.shared_routes;
         let shared = key.filter(|_| routes.may_have(id));
         let shared = shared.and_then(|key| routes.read(key, env.now.mono_ms));
-        if let Some(room_bytes) = env.room_bytes()
+        if let Some(room_bytes) = self.room.0
             && self.defer_if_wide(header, (topic, id), query, shared.as_ref(), room_bytes, env)
         {
             return None;
@@ -336,10 +339,16 @@ fn zone<'a>(ext: &'a ExtFields<'_>) -> Option<&'a str> {
 }
 
 /// GET_BROKER_MEMBER_GROUP (901): the response has the same leftover error text as in Java.
-fn member_group(header: &Header<'_>, env: &Env<'_>, reply: Reply<'_>, out: &mut Output) {
+fn member_group(
+    header: &Header<'_>,
+    room: ResponseRoom,
+    env: &Env<'_>,
+    reply: Reply<'_>,
+    out: &mut Output,
+) {
     let (cluster, broker) = (header.ext.get("clusterName"), header.ext.get("brokerName"));
     let group = lists::member_group(env.snapshot, cluster, broker, requested_format(header));
-    if !env.has_room_for(group.len()) {
+    if !room.holds(group.len()) {
         return reply.busy(out);
     }
     let remark = Some(remark::STALE_DEFAULT);

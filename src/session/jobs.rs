@@ -25,7 +25,7 @@ use crate::wire::codes::{remark, request};
 use crate::wire::frame::MAX_LENGTH;
 use crate::wire::header::ExtFields;
 use crate::wire::pace::{Pace, SLICE_UNITS};
-use crate::wire::register::{self, BodyLimits, RegisterBody, RegisterInput};
+use crate::wire::register::{self, BodyLimits, OrderedTopics, RegisterBody, RegisterInput};
 use crate::wire::reply::{Output, ReplyExt};
 
 /// Ext field of a request for the topic list (206) that asks for the whole tables, in the form of
@@ -78,6 +78,8 @@ pub struct RegisterJob {
     pub(super) format: BodyFormat,
     /// The registration, without its body until that is parsed.
     pub(super) registration: Registration,
+    /// Empty until the body is parsed.
+    pub(super) ordered_topics: OrderedTopics,
     pub(super) compressed: bool,
     pub(super) body_crc32: i32,
     pub(super) ext_digest: u128,
@@ -174,7 +176,7 @@ impl Job {
                 });
                 Done::Digested(job)
             }
-            Self::Parse(job) => {
+            Self::Parse(mut job) => {
                 let parsed = job.parse(limits, wall_ms, pace).await;
                 Done::Parsed(job, parsed)
             }
@@ -192,7 +194,7 @@ impl RegisterJob {
     }
 
     async fn parse(
-        &self,
+        &mut self,
         limits: &Limits,
         now_ms: i64,
         pace: &Pace,
@@ -216,9 +218,10 @@ impl RegisterJob {
             topics: limits.topics_in_registration,
             list_entries: limits.list_entries,
         };
-        register::parse_with_order(&input, &limits, pace)
-            .await
-            .map_err(|error| error.to_string())
+        let parsed = register::parse_with_order(&input, &limits, pace).await;
+        let (body, ordered_topics) = parsed.map_err(|error| error.to_string())?;
+        self.ordered_topics = ordered_topics;
+        Ok(body)
     }
 }
 

@@ -49,19 +49,21 @@ use bytes::Bytes;
 
 use crate::route::Now;
 use crate::route::command::{
-    Accepted, Change, Command, Envelope, Identity, Origin, Outcome, Refusal,
+    Accepted, Change, Command, Detail, Envelope, Identity, Origin, Outcome, Refusal, Submission,
 };
 use crate::route::snapshot::Snapshot;
 use crate::settings::limits::Limits;
 use crate::wire::codes::{remark, response};
 use crate::wire::frame::{self, Frame, FrameError};
 use crate::wire::header::{Header, HeaderError};
+use crate::wire::register::OrderedTopics;
 use crate::wire::reply::{Output, ReplyExt};
 
 pub use crate::compat::paths::session::*;
 
 use access::needed_role;
 use audit::{Subject, setting_names};
+use dispatch::room::ResponseRoom;
 use in_flight::{InFlight, may_overtake};
 use jobs::{DigestKeys, Job};
 use peer::Peer;
@@ -102,23 +104,6 @@ impl Env<'_> {
         if let Some(entry) = self.snapshot.live(&broker.cluster, &broker.broker_addr) {
             entry.live.touch(self.now.mono_ms);
         }
-    }
-
-    #[inline]
-    fn room_bytes(&self) -> Option<usize> {
-        self.tally?.room_bytes.get()
-    }
-
-    fn has_room_for(&self, response_bytes: usize) -> bool {
-        self.room_bytes().is_none_or(|room| response_bytes <= room)
-    }
-
-    fn fit_to_room(&self, response_bytes: usize) -> usize {
-        response_bytes.min(self.room_bytes().unwrap_or(usize::MAX))
-    }
-
-    fn is_short_of_memory(&self) -> bool {
-        !self.has_room_for(SHORT_RESPONSE_BYTES + 1)
     }
 
     fn count_registration(&self, result: RegistrationResult) {
@@ -231,6 +216,9 @@ pub struct Session {
     in_flight: InFlight,
     /// See [`Session::queue_polls`].
     queues_polls: bool,
+    room: ResponseRoom,
+    /// Of the registration in the last [`Next::Submit`], until [`Session::submission`] takes them.
+    ordered_topics: OrderedTopics,
 }
 
 impl Session {
@@ -245,7 +233,22 @@ impl Session {
             poller: None,
             in_flight: InFlight::default(),
             queues_polls: false,
+            room: ResponseRoom::default(),
+            ordered_topics: OrderedTopics::default(),
         }
+    }
+
+    /// Longer responses wait for a turn, or are refused. `None` allows any.
+    #[inline]
+    pub(crate) fn limit_responses(&mut self, bytes: Option<usize>) {
+        self.room = ResponseRoom(bytes);
+    }
+
+    /// Completes the envelope of the last [`Next::Submit`] for the writer.
+    pub(crate) fn submission(&mut self, envelope: Envelope) -> Submission {
+        let ordered = std::mem::take(&mut self.ordered_topics);
+        let detail = (!ordered.is_empty()).then_some(Detail::OrderedTopics(ordered));
+        Submission::new(envelope, detail)
     }
 
     /// Sets the address from which the requests come.

@@ -42,7 +42,7 @@ impl Session {
         }
         if self.queues_polls
             && (env.refuses_polls
-                || env.is_short_of_memory()
+                || self.room.is_scarce()
                 || env.snapshot.counts().1 >= LONG_LIST_NAMES)
         {
             self.in_flight.queue_poll(poll);

@@ -14,7 +14,7 @@ use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::wire::codes::{remark, response, version};
 use crate::wire::header::{ExtFields, Header};
 use crate::wire::pace::{Pace, SLICE_UNITS, run_to_end};
-use crate::wire::register::{OVER_LIMIT_PREFIX, RegisterBody};
+use crate::wire::register::{OVER_LIMIT_PREFIX, OrderedTopics, RegisterBody};
 use crate::wire::reply::{Output, ReplyExt};
 
 /// Larger bodies are digested by a job. This size takes about 100 µs.
@@ -105,6 +105,7 @@ impl Session {
         match body {
             Ok(body) => {
                 self.registered = true;
+                self.ordered_topics = job.ordered_topics;
                 let registration = Registration {
                     body,
                     ..job.registration
@@ -176,6 +177,7 @@ impl Session {
                 body: RegisterBody::default(),
                 digest: None,
             },
+            ordered_topics: OrderedTopics::default(),
             compressed: ext.boolean("compressed") == Some(true),
             body_crc32: ext.int32(BODY_CRC32).unwrap_or(0),
             ext_digest,

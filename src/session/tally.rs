@@ -27,8 +27,6 @@ pub struct Tally {
     audit: RefCell<Vec<Audited>>,
     pub(super) counter: Counter,
     pub(crate) demand: Demand,
-    /// The longest response for which the core has memory now. `None` allows any.
-    pub(super) room_bytes: Cell<Option<usize>>,
     pub(super) recent_routes: RecentRoutes,
     /// A buffer for the remark of "no route", so that this response needs no allocation.
     pub(super) spare_remark: RefCell<String>,
@@ -130,12 +128,6 @@ pub(crate) enum AdminAction {
 }
 
 impl Tally {
-    /// Longer responses wait for a turn, or are refused. `None` allows any.
-    #[inline]
-    pub fn limit_responses(&self, bytes: Option<usize>) {
-        self.room_bytes.set(bytes);
-    }
-
     #[cfg(feature = "server")]
     pub(crate) fn with_counter(counter: Counter) -> Self {
         Self {

@@ -33,6 +33,26 @@ pub(crate) enum Program {
     ControllerAlone,
 }
 
+/// The controller's part of [`super::options::Options`].
+#[derive(Debug)]
+pub(crate) struct ControllerSettings {
+    pub(crate) is_enabled: bool,
+    /// The process serves no routes.
+    pub(crate) is_alone: bool,
+    /// The error names the key and says what to do.
+    pub(crate) members: Result<Members, String>,
+    pub(crate) has_jraft_keys: bool,
+    pub(crate) store_path: String,
+    pub(crate) mapped_file_bytes: u64,
+    pub(crate) queue_capacity: usize,
+    pub(crate) are_elections_paused: bool,
+    pub(crate) may_elect_unclean_master: bool,
+    pub(crate) should_notify_of_roles: bool,
+    pub(crate) secret: Option<String>,
+    /// Further addresses from which other controllers may connect.
+    pub(crate) allowed_peers: AddressRanges,
+}
+
 /// An entry of `controllerDLegerPeers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
@@ -128,6 +148,23 @@ fn is_loopback(host: &str) -> bool {
 }
 
 impl Settings {
+    pub(super) fn controller_settings(&self) -> ControllerSettings {
+        ControllerSettings {
+            is_enabled: self.has_controller(),
+            is_alone: self.is_controller_alone(),
+            members: self.controller_members(),
+            has_jraft_keys: self.has_jraft_keys(),
+            store_path: self.controller_store_path(),
+            mapped_file_bytes: self.controller_value("mappedFileSize"),
+            queue_capacity: self.controller_value("controllerRequestThreadPoolQueueCapacity"),
+            are_elections_paused: self.controller_value::<i32>("electMasterMaxRetryCount") <= 0,
+            may_elect_unclean_master: self.controller_value("enableElectUncleanMaster"),
+            should_notify_of_roles: self.controller_value("notifyBrokerRoleChanged"),
+            secret: self.controller_secret().map(str::to_owned),
+            allowed_peers: self.controller_allow(),
+        }
+    }
+
     /// The value of a key without a field.
     pub(super) fn stored<T: FromStr>(&self, name: &str) -> Option<T> {
         self.inert.get(name)?.parse().ok()
@@ -147,16 +184,15 @@ impl Settings {
         self.inert.insert(ALONE, String::new());
     }
 
-    pub(crate) fn is_controller_alone(&self) -> bool {
+    pub(super) fn is_controller_alone(&self) -> bool {
         self.inert.contains_key(ALONE)
     }
 
-    pub(crate) fn has_controller(&self) -> bool {
+    pub(super) fn has_controller(&self) -> bool {
         self.is_controller_alone() || self.stored(ENABLE_CONTROLLER) == Some(true)
     }
 
-    /// The error names the key and says what to do.
-    pub(crate) fn controller_members(&self) -> Result<Members, String> {
+    pub(super) fn controller_members(&self) -> Result<Members, String> {
         if self.has_jraft_keys() {
             return self.jraft_members();
         }
@@ -176,7 +212,7 @@ impl Settings {
         Ok(Members { group, own, all })
     }
 
-    pub(crate) fn has_jraft_keys(&self) -> bool {
+    pub(super) fn has_jraft_keys(&self) -> bool {
         self.has_controller() && self.controller_value::<String>("controllerType") == "jRaft"
     }
 
@@ -234,7 +270,7 @@ impl Settings {
         })
     }
 
-    pub(crate) fn controller_store_path(&self) -> String {
+    fn controller_store_path(&self) -> String {
         let kind = if self.has_jraft_keys() {
             "jRaft"
         } else {
@@ -242,10 +278,6 @@ impl Settings {
         };
         let default = || format!("{}/{kind}Controller", self.surroundings.user_home);
         self.stored("controllerStorePath").unwrap_or_else(default)
-    }
-
-    pub(crate) fn are_elections_paused(&self) -> bool {
-        self.controller_value::<i32>("electMasterMaxRetryCount") <= 0
     }
 
     fn has_exporter(&self, kind: &str) -> bool {
@@ -280,28 +312,12 @@ impl Settings {
         Some(format!("metricsExporterType has no effect: {reason}"))
     }
 
-    pub(crate) fn may_elect_unclean_master(&self) -> bool {
-        self.controller_value("enableElectUncleanMaster")
-    }
-
-    pub(crate) fn should_notify_of_roles(&self) -> bool {
-        self.controller_value("notifyBrokerRoleChanged")
-    }
-
-    pub(crate) fn controller_queue_capacity(&self) -> usize {
-        self.controller_value("controllerRequestThreadPoolQueueCapacity")
-    }
-
-    pub(crate) fn mapped_file_bytes(&self) -> u64 {
-        self.controller_value("mappedFileSize")
-    }
-
-    pub(crate) fn controller_secret(&self) -> Option<&str> {
+    pub(super) fn controller_secret(&self) -> Option<&str> {
         let secret = self.inert.get("namesrv.controllerSecret");
         secret.map(String::as_str)
     }
 
-    pub(crate) fn controller_allow(&self) -> AddressRanges {
+    pub(super) fn controller_allow(&self) -> AddressRanges {
         self.stored("namesrv.controllerAllow").unwrap_or_default()
     }
 

@@ -7,8 +7,6 @@
 //! have an effect, which are only in [`Settings::default_with`].
 
 mod controller;
-pub(crate) mod queue_order;
-pub(super) mod silence;
 mod table;
 
 use super::{Settings, Surroundings};

@@ -19,9 +19,6 @@ pub const MAX_FRAME_BYTES: usize = 192 * MIB;
 /// Memory of the shared bodies of all wide routes.
 pub(crate) const MAX_SHARED_ROUTE_BYTES: usize = 32 * MIB;
 
-/// Most memory that an idle TLS connection takes.
-const TLS_CONNECTION_BYTES: usize = 20 * KIB;
-
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Open connections. The number of file descriptors and the free memory may reduce this.
@@ -141,29 +138,6 @@ impl Limits {
         self.large_frames_total_bytes = self.large_frames_total_bytes.max(share);
         self
     }
-
-    /// Reduces the memory budgets, so that at least half of the memory is left for the tables, and
-    /// the number of TLS connections, so that strangers cannot use up that half with idle ones.
-    /// The server itself goes by the memory in use instead: see `docs/reference/overload.md`.
-    #[must_use]
-    pub fn fit_into(mut self, memory_bytes: Option<u64>) -> Self {
-        let budgets = [
-            &mut self.large_frames_total_bytes,
-            &mut self.commands_total_bytes,
-            &mut self.changes_waiting_bytes,
-            &mut self.kept_total_bytes,
-        ];
-        let total: usize = budgets.iter().map(|bytes| **bytes).sum();
-        let available = memory_bytes.map_or(usize::MAX, |bytes| bytes as usize / 2);
-        let tls_connections = available / TLS_CONNECTION_BYTES;
-        self.tls_connections = self.tls_connections.min(tls_connections);
-        if available < total {
-            for bytes in budgets {
-                *bytes = (*bytes as u128 * available as u128 / total as u128) as usize;
-            }
-        }
-        self
-    }
 }
 
 /// The share of a memory limit that the tables get (`route::memory` says what counts).
@@ -230,19 +204,5 @@ mod tests {
         let grown = |gib: u64| Limits::default().grow_into(gib << 30);
         let mib = [0, 4, 8, 16, 512].map(|gib| grown(gib).large_frames_total_bytes / MIB);
         assert_eq!(mib, [256, 256, 512, 1024, 1024]);
-    }
-
-    #[test]
-    fn budgets_fit_into_half_of_the_memory() {
-        let ample = Limits::default();
-        let unlimited = Limits::default().fit_into(Some(64 << 30));
-        assert_eq!(unlimited.kept_total_bytes, ample.kept_total_bytes);
-        let small = Limits::default().fit_into(Some(512 << 20));
-        let total = small.large_frames_total_bytes
-            + small.commands_total_bytes
-            + small.changes_waiting_bytes
-            + small.kept_total_bytes;
-        assert!((250 * MIB..=256 * MIB).contains(&total), "{total}");
-        assert_eq!(small.commands_total_bytes, small.large_frames_total_bytes);
     }
 }

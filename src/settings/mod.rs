@@ -15,7 +15,6 @@
 //! `NettySystemConfig`, `TlsSystemConfig` of 5.3.3.
 
 pub mod accounts;
-pub(crate) mod broker_lists;
 #[cfg_attr(
     not(feature = "controller"),
     allow(dead_code, reason = "only the controller reads most of its settings")
@@ -27,6 +26,7 @@ pub(crate) mod launch;
 pub mod limits;
 pub mod listing;
 pub mod load;
+pub(crate) mod options;
 pub mod print;
 pub mod properties;
 pub(crate) mod protection;
@@ -164,9 +164,8 @@ pub struct Settings {
     pub trusted_proxies: AddressRanges,
     pub warm_from: Servers,
 
-    /// Keys without a field that were set, with their values in Java's format: those without effect
-    /// here, the controller's, `tls.protocols`, `tls.ciphers`, `namesrv.pinThreads`, `namesrv.queueOrder`,
-    /// those of broker lists and silent brokers, and `namesrv.views` with the content of its file.
+    /// The keys without a field that were set, with their values in Java's format. Read them with
+    /// [`keys::Key::value`]. Those that have an effect reach the server as typed options.
     pub inert: BTreeMap<&'static str, String>,
     /// Keys of the file that have no field here, but that the settings listing (319) shows: unknown
     /// ones, and known ones that are not fields of Java's classes. Values are not trimmed, as in
@@ -227,18 +226,15 @@ pub struct ClientTls {
 }
 
 impl Settings {
-    /// `tls.protocols`: Java's names of the allowed TLS versions. Empty means all.
-    pub(crate) fn tls_protocols(&self) -> Vec<&str> {
+    fn tls_protocols(&self) -> Vec<&str> {
         self.names("tls.protocols")
     }
 
-    /// `tls.ciphers`: names of the allowed cipher suites. Empty means all.
-    pub(crate) fn tls_ciphers(&self) -> Vec<&str> {
+    fn tls_ciphers(&self) -> Vec<&str> {
         self.names("tls.ciphers")
     }
 
-    /// `namesrv.pinThreads`: whether a thread may be bound to one CPU.
-    pub(crate) fn pins_threads(&self) -> bool {
+    fn pins_threads(&self) -> bool {
         self.stored(PIN_THREADS).unwrap_or(true)
     }
 

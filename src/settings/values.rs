@@ -130,29 +130,39 @@ pub enum Io {
     Epoll,
 }
 
-/// [`Io`] is released and cannot grow, so the fourth value is [`Io::IoUring`] with a mark beside it.
-impl Settings {
-    /// The value of `namesrv.io` with which io_uring only reports readiness.
-    pub(crate) const IO_URING_READINESS: &str = "io_uring_readiness";
+/// All values of `namesrv.io`. The released [`Io`] lacks one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IoMode {
+    Auto,
+    IoUring,
+    /// io_uring only reports readiness.
+    IoUringReadiness,
+    Epoll,
+}
 
-    pub(crate) fn wants_readiness(&self) -> bool {
-        self.io == Io::IoUring && self.inert.contains_key(Self::IO_URING_READINESS)
+pub(super) const IO_KEY: &str = "namesrv.io";
+pub(crate) const IO_URING_READINESS: &str = "io_uring_readiness";
+
+/// For the value that [`Io`] lacks, the field has [`Io::IoUring`], and the key's text is kept too.
+impl Settings {
+    pub(super) fn wants_readiness(&self) -> bool {
+        self.io == Io::IoUring && self.inert.contains_key(IO_KEY)
     }
 
     pub(super) fn io_name(&self) -> String {
         match self.wants_readiness() {
-            true => Self::IO_URING_READINESS.to_owned(),
+            true => IO_URING_READINESS.to_owned(),
             false => self.io.to_string(),
         }
     }
 
     pub(super) fn set_io(&mut self, name: &str) -> Option<()> {
-        if name == Self::IO_URING_READINESS {
+        if name == IO_URING_READINESS {
             self.io = Io::IoUring;
-            self.inert.insert(Self::IO_URING_READINESS, String::new());
+            self.inert.insert(IO_KEY, name.to_owned());
         } else {
             self.io = name.parse().ok()?;
-            self.inert.remove(Self::IO_URING_READINESS);
+            self.inert.remove(IO_KEY);
         }
         Some(())
     }

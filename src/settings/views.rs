@@ -109,8 +109,7 @@ pub(crate) fn choose(views: &[View], port: Option<u16>, client: Option<IpAddr>) 
 }
 
 impl Settings {
-    /// `namesrv.views`: file of the views.
-    pub(crate) fn views_path(&self) -> Option<&str> {
+    pub(super) fn views_path(&self) -> Option<&str> {
         self.inert.get(KEY).map(String::as_str)
     }
 
@@ -147,18 +146,13 @@ impl Settings {
     }
 
     /// Two settings have the same views if they have the same text.
-    pub(crate) fn views_text(&self) -> &str {
+    pub(super) fn views_text(&self) -> &str {
         self.inert.get(CONTENT).map_or("", String::as_str)
     }
 
     /// Parses the views, in the order of their file.
-    pub(crate) fn views(&self) -> Vec<View> {
+    pub(super) fn views(&self) -> Vec<View> {
         file::parse(self.views_text()).unwrap_or_default()
-    }
-
-    /// The further ports on which a server with these settings listens.
-    pub(crate) fn view_ports(&self) -> Vec<u16> {
-        self.views().iter().filter_map(|view| view.port).collect()
     }
 
     pub(super) fn copy_views(&mut self, from: &Self) {

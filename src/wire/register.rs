@@ -12,6 +12,9 @@ mod json_body;
 mod tests;
 mod unread;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -62,17 +65,31 @@ pub struct TopicConfig {
     pub shape: QueueShape,
 }
 
-/// The fields of [`TopicConfig`] are released, and none is for the order. So within the server, a key that
-/// repeats the name stands for `order=true` or one of the [`ORDERED_TYPES`]. [`parse`] never returns such a key.
-impl TopicConfig {
-    #[inline]
-    pub(crate) fn is_ordered(&self) -> bool {
-        self.key.as_ref().is_some_and(|key| *key == self.name)
+/// The names of the topics in a registration that have `order=true` or one of the [`ORDERED_TYPES`].
+#[derive(Debug, Default)]
+pub(crate) struct OrderedTopics {
+    names: BTreeSet<Box<str>>,
+    name_bytes: usize,
+}
+
+impl OrderedTopics {
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.names.contains(name)
     }
 
-    #[inline]
-    pub(crate) fn has_other_key(&self) -> bool {
-        self.key.as_ref().is_some_and(|key| *key != self.name)
+    pub(crate) fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    /// The nodes of the set are at least half full.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.name_bytes + 2 * self.names.len() * size_of::<Box<str>>()
+    }
+
+    fn insert(&mut self, name: &str) {
+        if self.names.insert(name.into()) {
+            self.name_bytes += name.len();
+        }
     }
 }
 
@@ -203,21 +220,29 @@ pub async fn parse(
     limits: &BodyLimits,
     pace: &Pace,
 ) -> Result<RegisterBody, BodyError> {
-    let mut body = parse_with_order(input, limits, pace).await?;
-    for some in body.topics.chunks_mut(256) {
-        for topic in some.iter_mut().filter(|topic| topic.is_ordered()) {
-            topic.key = None;
-        }
-        pace.step(some.len()).await;
-    }
+    let (body, _) = parse_with_order(input, limits, pace).await?;
     Ok(body)
 }
 
-/// Like [`parse`], but [`TopicConfig::is_ordered`] works on the result.
+/// Like [`parse`], and also finds the ordered topics.
 pub(crate) async fn parse_with_order(
     input: &RegisterInput<'_>,
     limits: &BodyLimits,
     pace: &Pace,
+) -> Result<(RegisterBody, OrderedTopics), BodyError> {
+    let source = json_body::Source {
+        now_ms: input.now_ms,
+        limits,
+        pace,
+        ordered: RefCell::default(),
+    };
+    let body = parse_format(input, &source).await?;
+    Ok((body, source.ordered.into_inner()))
+}
+
+async fn parse_format(
+    input: &RegisterInput<'_>,
+    source: &json_body::Source<'_>,
 ) -> Result<RegisterBody, BodyError> {
     if input.version < 0 {
         return Err(BodyError::NegativeVersion(input.version));
@@ -236,16 +261,11 @@ pub(crate) async fn parse_with_order(
             ..RegisterBody::default()
         });
     };
-    let source = json_body::Source {
-        now_ms: input.now_ms,
-        limits,
-        pace,
-    };
     if only_topics {
         return source.topics_only(input.body).await;
     }
     if input.compressed || *first == ZLIB_FIRST_BYTE {
-        return compressed::parse(input.body, input.version >= V5_0_0, &source).await;
+        return compressed::parse(input.body, input.version >= V5_0_0, source).await;
     }
     source.broker_body(input.body).await
 }

@@ -12,7 +12,7 @@ use std::mem;
 
 use crate::route::snapshot::Snapshot;
 use crate::route::topics::entry::QueueEntry;
-use crate::settings::keys::queue_order::QueueOrder;
+use crate::settings::options::queue_order::QueueOrder;
 
 /// The smallest table of a `HashMap`.
 const MIN_BUCKETS: usize = 16;
@@ -55,7 +55,7 @@ impl Buckets {
         snapshot: &Snapshot,
         entries: &(impl Iterator<Item = QueueEntry> + Clone),
     ) {
-        (self.order, self.bucket_count) = (snapshot.queue_order, 0);
+        (self.order, self.bucket_count) = (snapshot.options.queue_order, 0);
         let name_of = snapshot.route_names.by_group();
         let (room, mut places) = (self.by_name.len(), self.by_name.iter_mut());
         let missing = (entries.clone()).fold(0, |missing, entry| match places.next() {

@@ -79,7 +79,7 @@ async fn is_same_route(both: [&Snapshot; 2], key: RouteKey, pace: &Pace) -> bool
         Some((
             topic,
             snapshot.settings.support_acting_master,
-            snapshot.queue_order,
+            snapshot.options.queue_order,
             order_conf.filter(|_| key.has_order_conf),
             snapshot.mappings(topic).map(|all| Arc::as_ptr(all).addr()),
         ))

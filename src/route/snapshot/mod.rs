@@ -27,7 +27,7 @@ use super::topics::set::TopicSet;
 use super::topics::{Entries, Topics};
 use super::{Name, PerFormat};
 use crate::settings::Settings;
-use crate::settings::keys::queue_order::QueueOrder;
+use crate::settings::options::Options;
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;
 use broker_list::BrokerList;
@@ -54,8 +54,8 @@ pub struct Snapshot {
     pub settings: Arc<Settings>,
     /// Changes with the settings. No value is used twice.
     pub settings_epoch: u64,
-    /// A copy of the setting, which is slow to look up.
-    pub(super) queue_order: QueueOrder,
+    /// Parsed from `settings`.
+    pub(crate) options: Arc<Options>,
     pub kv: Arc<Kv>,
     /// The broker list (106) in one piece; until it is made, responses use the parts of
     /// `broker_list`. Replaced when members, clusters, acting-master flags or zones change.
@@ -144,7 +144,7 @@ impl LiveEntry {
 impl Snapshot {
     pub(super) fn new(hasher: RandomState, settings: Arc<Settings>, kv: Arc<Kv>) -> Self {
         Self {
-            queue_order: settings.queue_order(),
+            options: Arc::new(settings.parse_options()),
             settings,
             settings_epoch: 0,
             kv,

@@ -15,7 +15,7 @@ use crate::route::collections::chunked_text::{Chunks, Listing};
 use crate::route::collections::index::Slots;
 use crate::route::kv::Kv;
 use crate::route::kv::drain::{self, Drain};
-use crate::settings::Settings;
+use crate::settings::options::Options;
 use crate::settings::views::View;
 use crate::wire::model::MASTER_ID;
 
@@ -103,9 +103,9 @@ impl OverlayWriter {
         self.has_changed = true;
     }
 
-    fn derive_silence(&mut self, settings: &Settings) -> Option<Arc<Silence>> {
+    fn derive_silence(&mut self, options: &Options) -> Option<Arc<Silence>> {
         let last = *self.silent.last_key_value()?.0 as usize;
-        if settings.silent_broker_ms().is_none() {
+        if options.silent_broker_ms.is_none() {
             self.silent.clear();
             return None;
         }
@@ -114,11 +114,10 @@ impl OverlayWriter {
         for id in self.silent.keys() {
             drains[*id as usize].get_or_insert(Drain::ReadOnly);
         }
-        let exempt = settings.silence_exempt_topics().into_iter();
         Some(Arc::new(Silence {
             groups: self.silent.keys().copied().collect(),
             drains,
-            exempt_topics: exempt.map(str::to_owned).collect(),
+            exempt_topics: options.silence_exempt_topics.clone(),
         }))
     }
 
@@ -133,14 +132,9 @@ impl OverlayWriter {
     }
 
     /// If the views differ, maps all groups again, without a pause.
-    pub(in crate::route) fn update_views(
-        &mut self,
-        old: &Settings,
-        new: &Settings,
-        groups: &Slots<Group>,
-    ) {
-        if old.views_text() != new.views_text() {
-            self.set_views(new);
+    pub(in crate::route) fn update_views(&mut self, options: &Options, groups: &Slots<Group>) {
+        if self.next.views != options.views {
+            self.set_views(options);
             for (id, group) in groups.iter() {
                 self.map_group(id, Some(group));
             }
@@ -148,11 +142,11 @@ impl OverlayWriter {
     }
 
     /// Starts with these views and no groups.
-    pub(in crate::route) fn set_views(&mut self, settings: &Settings) {
-        let views = settings.views();
+    pub(in crate::route) fn set_views(&mut self, options: &Options) {
+        let views = &options.views;
         self.listings = views.iter().map(|_| Listing::default()).collect();
         self.next.mapped = vec![MappedGroups::default(); views.len()];
-        self.next.views = views.into();
+        self.next.views = Arc::clone(views);
         self.bytes = 0;
         self.has_changed = true;
     }
@@ -165,7 +159,7 @@ impl OverlayWriter {
     pub(in crate::route) fn settle(
         &mut self,
         overlay: &mut Option<Arc<Overlay>>,
-        settings: &Settings,
+        options: &Options,
     ) {
         if !std::mem::take(&mut self.has_changed) {
             return;
@@ -175,7 +169,7 @@ impl OverlayWriter {
         }
         self.next.has_hidden = self.next.drains.contains(&Some(Drain::Hidden));
         if self.next.silence.is_none() {
-            self.next.silence = self.derive_silence(settings);
+            self.next.silence = self.derive_silence(options);
         }
         let has_effect = self.next.silence.is_some()
             || !self.next.views.is_empty()

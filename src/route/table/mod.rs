@@ -29,7 +29,7 @@ use std::sync::Arc;
 use ahash::RandomState;
 
 use super::collections::index::IdPool;
-use super::command::{Command, Effects, Envelope, Outcome};
+use super::command::{Command, Detail, Effects, Envelope, Outcome, Submission};
 use super::kv::Kv;
 use super::snapshot::Snapshot;
 use super::snapshot::broker_list::BrokerListWriter;
@@ -40,6 +40,7 @@ use crate::settings::Settings;
 use crate::settings::limits::Limits;
 use crate::wire::codes::response::SYSTEM_ERROR;
 use crate::wire::pace::Pace;
+use crate::wire::register::OrderedTopics;
 use groups::Membership;
 use journal::Journal;
 use stall::Stalls;
@@ -90,8 +91,8 @@ impl Table {
     pub fn new(hasher: RandomState, settings: Arc<Settings>, kv: Arc<Kv>, limits: &Limits) -> Self {
         let mut next = Snapshot::new(hasher.clone(), settings, kv);
         let mut overlay = OverlayWriter::default();
-        overlay.set_views(&next.settings);
-        overlay.settle(&mut next.overlay, &next.settings);
+        overlay.set_views(&next.options);
+        overlay.settle(&mut next.overlay, &next.options);
         Self {
             next,
             overlay,
@@ -124,15 +125,33 @@ impl Table {
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
+        self.apply_submission(now, envelope.into(), effects, pace)
+            .await
+    }
+
+    pub(crate) async fn apply_submission(
+        &mut self,
+        now: Now,
+        submission: Submission,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> Outcome {
+        let (envelope, detail) = submission.into_parts();
+        let conn = envelope.origin.conn;
         self.journal.note_command(&envelope.command, &self.next);
         let outcome = match envelope.command {
             Command::Register(r) => {
-                self.register(now, *r, envelope.origin.conn, effects, pace)
+                let ordered_topics = match detail {
+                    Some(Detail::OrderedTopics(topics)) => topics,
+                    _ => OrderedTopics::default(),
+                };
+                self.register(now, *r, &ordered_topics, conn, effects, pace)
                     .await
             }
             Command::Unregister(u) => self.unregister(&u, effects, pace).await,
             Command::Gone => {
-                self.connection_gone(now, envelope.origin, effects, pace)
+                let is_excused = matches!(detail, Some(Detail::ExcusedClose));
+                self.connection_gone(now, conn, is_excused, effects, pace)
                     .await
             }
             Command::DeleteTopic { topic, cluster } => {
@@ -161,7 +180,7 @@ impl Table {
         self.journal.end_command();
         self.next.size.bytes = self.estimated_bytes();
         self.overlay
-            .settle(&mut self.next.overlay, &self.next.settings);
+            .settle(&mut self.next.overlay, &self.next.options);
         if let Some(list) = self.broker_list.take_changed() {
             self.next.broker_list = list;
             self.next.cluster_info = PerFormat::default();
@@ -175,7 +194,7 @@ impl Table {
         std::mem::take(&mut self.dirty).then(|| self.next.clone())
     }
 
-    /// The tables as they are, for the start.
+    /// The first snapshot to publish.
     pub fn snapshot(&self) -> Snapshot {
         self.next.clone()
     }
@@ -196,10 +215,10 @@ impl Table {
     /// Replaces the settings. The next registration of each broker then goes to the writer even if
     /// it is unchanged.
     pub fn set_settings(&mut self, settings: Arc<Settings>) {
+        self.next.options = Arc::new(settings.parse_options());
         self.overlay
-            .update_views(&self.next.settings, &settings, &self.next.groups);
+            .update_views(&self.next.options, &self.next.groups);
         self.overlay.outdate_silence();
-        self.next.queue_order = settings.queue_order();
         self.next.settings = settings;
         self.next.settings_epoch = self.new_epoch();
         self.settle();

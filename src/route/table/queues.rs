@@ -18,7 +18,7 @@ use crate::wire::pace::Pace;
 
 /// Topics of a request that are sorted by page together, without a pause.
 const SORTED_TOPICS: usize = 4096;
-/// Names or rows whose memory is loaded together.
+/// Entries to prefetch in one batch.
 const PREFETCHED: usize = 32;
 
 /// How a request changes the entries that exist.

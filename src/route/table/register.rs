@@ -19,7 +19,7 @@ use crate::route::snapshot::group::{Group, Member, names_bytes};
 use crate::route::{Name, Now};
 use crate::wire::model::{DataVersion, MASTER_ID};
 use crate::wire::pace::Pace;
-use crate::wire::register::FilterServers;
+use crate::wire::register::{FilterServers, OrderedTopics};
 
 /// Heartbeat timeout if a registration does not set one, as in Java.
 const DEFAULT_TIMEOUT_MS: i64 = 120_000;
@@ -29,6 +29,7 @@ impl Table {
         &mut self,
         now: Now,
         mut r: Registration,
+        ordered: &OrderedTopics,
         conn: u64,
         effects: &mut Effects,
         pace: &Pace,
@@ -59,7 +60,7 @@ impl Table {
             effects.events.push(event);
             return Outcome::Conflict(r.identity);
         }
-        self.accept(now, r, conn, effects, pace).await
+        self.accept(now, r, ordered, conn, effects, pace).await
     }
 
     /// A conflict: another address holds the broker id, is alive in the request's cluster, and has
@@ -135,6 +136,7 @@ impl Table {
         &mut self,
         now: Now,
         r: Registration,
+        ordered: &OrderedTopics,
         conn: u64,
         effects: &mut Effects,
         pace: &Pace,
@@ -174,7 +176,8 @@ impl Table {
             false if before.as_ref().is_some_and(is_unknown) => Version::Unknown,
             _ => Version::New,
         };
-        self.merge_topics(now, &r, group, version, pace).await;
+        self.merge_topics(now, &r, ordered, group, version, pace)
+            .await;
 
         let addr = self.member_addr(group, id.broker_id);
         // A registration may have waited on a connection that the broker has already replaced.
@@ -243,7 +246,7 @@ impl Table {
             return false;
         }
         if self.next.settings.delete_topic_with_broker_registration
-            && r.body.topics.iter().any(|topic| topic.has_other_key())
+            && r.body.topics.iter().any(|topic| topic.key.is_some())
         {
             return false;
         }

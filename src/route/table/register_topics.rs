@@ -12,7 +12,7 @@ use crate::route::topics::entry::mapping_entries;
 use crate::route::topics::records::{Mask, bit_of, ids_of, page_of};
 use crate::wire::model::{MASTER_ID, PERM_WRITE, QueueShape};
 use crate::wire::pace::Pace;
-use crate::wire::register::TopicConfig;
+use crate::wire::register::{OrderedTopics, TopicConfig};
 
 /// [`Pace`] units for rendering one queue of a static mapping.
 const MAPPED_QUEUE_UNITS: usize = 16;
@@ -47,6 +47,7 @@ impl Table {
         &mut self,
         now: Now,
         r: &'r Registration,
+        ordered: &OrderedTopics,
         group: u32,
         version: Version,
         pace: &Pace,
@@ -89,10 +90,8 @@ impl Table {
         };
         self.register_queues(group, &r.body.topics, entry_of, update, pace)
             .await;
-        if self.next.ordered_topics.get(group).is_some()
-            || r.body.topics.iter().any(TopicConfig::is_ordered)
-        {
-            self.note_order(group, &r.body.topics, pace).await;
+        if self.next.ordered_topics.get(group).is_some() || !ordered.is_empty() {
+            self.note_order(group, &r.body.topics, ordered, pace).await;
         }
         self.start_grace_period(group, now);
         for (topic, mapping) in &r.body.mappings {
@@ -104,17 +103,24 @@ impl Table {
             .await;
     }
 
-    async fn note_order(&mut self, group: u32, topics: &[TopicConfig], pace: &Pace) {
+    async fn note_order(
+        &mut self,
+        group: u32,
+        topics: &[TopicConfig],
+        ordered: &OrderedTopics,
+        pace: &Pace,
+    ) {
         for topic in topics {
             pace.step(STEP_UNITS).await;
-            let differs = |id: &u32| self.next.is_ordered_at(group, *id) != topic.is_ordered();
+            let is_ordered = ordered.contains(&topic.name);
+            let differs = |id: &u32| self.next.is_ordered_at(group, *id) != is_ordered;
             let Some(id) = self.next.topic_id(&topic.name).filter(differs) else {
                 continue;
             };
-            if !topic.is_ordered() {
+            if !is_ordered {
                 self.forget_order(group, page_of(id), bit_of(id));
-            } else if let Some(ordered) = self.next.ordered_topics.get_mut(group) {
-                ordered.insert(page_of(id), bit_of(id));
+            } else if let Some(of_group) = self.next.ordered_topics.get_mut(group) {
+                of_group.insert(page_of(id), bit_of(id));
             } else {
                 self.next
                     .ordered_topics

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::row::Row;
 use super::{CHANGE_UNITS, Table};
 use crate::route::command::{
-    Effects, Event, Identity, MinBrokerIdNotice, Origin, Outcome, RemovalReason, Unregistration,
+    Effects, Event, Identity, MinBrokerIdNotice, Outcome, RemovalReason, Unregistration,
 };
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::Member;
@@ -54,12 +54,12 @@ impl Table {
     pub(super) async fn connection_gone(
         &mut self,
         now: Now,
-        origin: Origin,
+        conn: u64,
+        is_excused: bool,
         effects: &mut Effects,
         pace: &Pace,
     ) -> Outcome {
-        let conn = origin.conn;
-        let is_excused = origin.code == Origin::EXCUSED_CLOSE || self.stalls.excuses_close(now);
+        let is_excused = is_excused || self.stalls.excuses_close(now);
         for (cluster, addr) in self.brokers.close_spare(conn) {
             if let Some(entry) = self.next.live(&cluster, &addr).cloned() {
                 self.unconfirm_topics_of(&entry, pace).await;

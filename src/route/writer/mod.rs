@@ -11,7 +11,7 @@ pub mod staging;
 use std::mem::take;
 use std::sync::{Arc, Weak};
 
-use super::command::{Command, Effects, Envelope, Origin, Outcome};
+use super::command::{Command, Effects, Envelope, Origin, Outcome, Submission};
 use super::recovery::compare::Corrections;
 use super::snapshot::Snapshot;
 use super::table::Table;
@@ -106,23 +106,38 @@ impl Writer {
 
     /// Adds a command to the current batch.
     pub async fn apply(&mut self, envelope: Envelope, now: Now, phase: Phase, pace: &Pace) {
+        self.apply_submission(envelope.into(), now, phase, pace)
+            .await;
+    }
+
+    /// Like [`Self::apply`], with everything that the command's connection knows.
+    pub async fn apply_submission(
+        &mut self,
+        submission: Submission,
+        now: Now,
+        phase: Phase,
+        pace: &Pace,
+    ) {
         self.batch
             .get_or_insert(Batch {
                 commands: 0,
                 began_ms: now.mono_ms,
             })
             .commands += 1;
-        let origin = envelope.origin;
-        let outcome = match envelope.command {
+        let origin = submission.envelope.origin;
+        let outcome = match submission.envelope.command {
             Command::Persist(change) => {
                 let time = self.table.time_of_request(now);
                 self.persist.push(origin, change, time, &self.table.limits)
             }
             Command::Gone if phase == Phase::Stopping => None,
             _ => {
-                let is_request = !matches!(envelope.command, Command::Gone);
+                let is_request = !matches!(submission.envelope.command, Command::Gone);
                 let effects = self.effects.get_or_insert_default();
-                let outcome = self.table.apply(now, envelope, effects, pace).await;
+                let outcome = self
+                    .table
+                    .apply_submission(now, submission, effects, pace)
+                    .await;
                 is_request.then_some(outcome)
             }
         };

@@ -35,9 +35,9 @@ pub(super) async fn tick(node: &Node) {
 
 fn update_rules(node: &Node) {
     let (mut rules, now_ms) = (node.rules.borrow_mut(), node.now_ms());
-    let (settings, queue) = (node.shared.settings(), node.queue.borrow());
+    let queue = node.queue.borrow();
     rules.set_options(options(&node.shared));
-    rules.pause_elections(settings.are_elections_paused());
+    rules.pause_elections(node.shared.options().controller.are_elections_paused);
     for (connection, waited_ms) in queue.waits(now_ms).take_while(|(_, ms)| *ms >= PAUSE_MS) {
         rules.connection_waited(connection, waited_ms, now_ms);
     }

@@ -86,7 +86,8 @@ fn check_sender(
             role, address, header, body, &settings,
         )?);
     }
-    if !node.peers.admits(address, &settings) {
+    let options = &node.shared.options().controller;
+    if !node.peers.admits(address, options) {
         node.peers.look_up_soon();
         return Err(format!(
             "{address} is not the address of another controller in controllerDLegerPeers; behind a \
@@ -99,7 +100,7 @@ fn check_sender(
         nonce,
         &header.ext,
         body,
-        &settings,
+        options,
     )?)
 }
 
@@ -214,7 +215,12 @@ fn pass_to_replica(
             Err(refusal) => return node.respond(caller, refusal),
         };
         drop((message, memory));
-        let signature = peers::sign(Direction::Response, &nonce, &body, &node.shared.settings());
+        let signature = peers::sign(
+            Direction::Response,
+            &nonce,
+            &body,
+            &node.shared.options().controller,
+        );
         let ext = signature
             .as_deref()
             .map(|signature| [(SIGNATURE, signature)]);
@@ -301,7 +307,7 @@ async fn submit_settings(node: &Node, body: Bytes) -> Response {
     }
     if shared
         .writer_inbox
-        .submit(shared.clock.mono_us(), envelope)
+        .submit(shared.clock.mono_us(), envelope.into())
         .is_err()
     {
         shared.load.budgets.release_command(size_bytes);

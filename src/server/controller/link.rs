@@ -20,8 +20,8 @@ use crate::server::outgoing::{ClientTls, late};
 use crate::server::remote::client::remark_of;
 use crate::session::access::SIGNATURE;
 use crate::session::controller::PEER_MESSAGE;
-use crate::settings::Settings;
 use crate::settings::controller::Members;
+use crate::settings::options::Options;
 use crate::wire::codes::{response, version};
 use crate::wire::frame::FrameLimits;
 use crate::wire::header::HeaderFields;
@@ -37,7 +37,7 @@ pub(super) const PEER_FRAMES: FrameLimits = FrameLimits {
 };
 
 /// The secret can change while the server runs.
-pub(super) type CurrentSettings = Arc<dyn Fn() -> Arc<Settings> + Send + Sync>;
+pub(super) type CurrentOptions = Arc<dyn Fn() -> Arc<Options> + Send + Sync>;
 
 pub(super) struct TcpLink(BTreeMap<String, Arc<Pool>>);
 
@@ -46,7 +46,7 @@ struct Pool {
     id: String,
     addresses: Arc<PeerAddresses>,
     tls: Option<ClientTls>,
-    settings: CurrentSettings,
+    options: CurrentOptions,
     calls: Arc<Semaphore>,
     idle: Mutex<Vec<Channel>>,
 }
@@ -61,14 +61,14 @@ impl TcpLink {
         members: &Members,
         addresses: &Arc<PeerAddresses>,
         tls: Option<&ClientTls>,
-        settings: &CurrentSettings,
+        options: &CurrentOptions,
     ) -> Self {
         let pools = members.all.iter().map(|peer| {
             let pool = Pool {
                 id: peer.id.clone(),
                 addresses: Arc::clone(addresses),
                 tls: tls.cloned(),
-                settings: Arc::clone(settings),
+                options: Arc::clone(options),
                 calls: Arc::new(Semaphore::new(CALLS_TO_PEER)),
                 idle: Mutex::default(),
             };
@@ -134,9 +134,9 @@ impl Pool {
         mut channel: Channel,
         message: &[u8],
     ) -> io::Result<io::Result<Vec<u8>>> {
-        let settings = (self.settings)();
+        let options = (self.options)();
         let nonce = peers::new_nonce().map_err(|error| io::Error::other(error.to_string()))?;
-        let signature = peers::sign(Direction::Request, &nonce, message, &settings);
+        let signature = peers::sign(Direction::Request, &nonce, message, &options.controller);
         let mut ext = vec![(NONCE, &*nonce)];
         ext.extend(signature.as_deref().map(|signature| (SIGNATURE, signature)));
         let fields = HeaderFields {
@@ -166,7 +166,7 @@ impl Pool {
                 &nonce,
                 &header.ext,
                 frame.body,
-                &settings,
+                &options.controller,
             )
             .map(|()| frame.body.to_vec())
             .map_err(|reason| io::Error::new(io::ErrorKind::PermissionDenied, reason)),
@@ -211,6 +211,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::settings::Settings;
     use crate::settings::controller::Peer;
     use crate::wire::codes::FLAG_RESPONSE;
 
@@ -226,12 +227,9 @@ mod tests {
         };
         let (group, all) = (None, vec![own.clone()]);
         let members = Members { group, own, all };
-        let settings: CurrentSettings = Arc::new(Arc::default);
+        let options: CurrentOptions = Arc::new(|| Arc::new(Settings::default().parse_options()));
         let addresses = PeerAddresses::start(&members);
-        (
-            TcpLink::new(&members, &addresses, None, &settings),
-            listener,
-        )
+        (TcpLink::new(&members, &addresses, None, &options), listener)
     }
 
     /// Responds to one message with that message.

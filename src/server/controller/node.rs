@@ -51,14 +51,14 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(shared: SharedRef, state: ControllerRef, members: Members) -> Self {
-        let (settings, budgets) = (shared.settings(), Budgets::within(shared.first_limit_bytes));
+        let budgets = Budgets::within(shared.first_limit_bytes);
         Self {
             peers: PeerAddresses::start(&members),
             replica: OnceCell::new(),
             start_problem: RefCell::default(),
             rules: RefCell::new(Rules::new(options(&shared), shared.clock.mono_ms())),
             queue: RefCell::new(Queue::new(
-                settings.controller_queue_capacity(),
+                shared.options().controller.queue_capacity,
                 budgets.queued_bytes,
             )),
             has_work: Notify::new(),
@@ -105,7 +105,8 @@ impl Node {
     }
 
     pub(super) fn is_peer(&self, address: IpAddr) -> bool {
-        self.peers.admits(address, &self.shared.settings())
+        self.peers
+            .admits(address, &self.shared.options().controller)
     }
 
     /// The memory for large frames from and to this address.
@@ -190,10 +191,10 @@ impl Node {
 }
 
 pub(super) fn options(shared: &SharedRef) -> Options {
-    let settings = shared.settings();
+    let controller = &shared.options().controller;
     Options {
-        elect_unclean_master: settings.may_elect_unclean_master(),
-        notify_brokers: settings.should_notify_of_roles(),
+        elect_unclean_master: controller.may_elect_unclean_master,
+        notify_brokers: controller.should_notify_of_roles,
         limits: limits::of_rules(shared),
     }
 }

@@ -11,8 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::session::access::{SIGNATURE, is_signature_of, sign_with_body};
-use crate::settings::Settings;
-use crate::settings::controller::{Members, Peer};
+use crate::settings::controller::{ControllerSettings, Members, Peer};
 use crate::wire::header::ExtFields;
 
 /// Time between two lookups of a peer's host name. A container gets a new address with each start.
@@ -81,10 +80,10 @@ impl PeerAddresses {
     }
 
     /// Whether another controller may send from this address.
-    pub(super) fn admits(&self, address: IpAddr, settings: &Settings) -> bool {
+    pub(super) fn admits(&self, address: IpAddr, options: &ControllerSettings) -> bool {
         let mut others = self.peers.iter().filter(|(peer, _)| peer.id != self.own_id);
         others.any(|(_, known)| known.load().contains(&address.to_canonical()))
-            || settings.controller_allow().contains(address)
+            || options.allowed_peers.contains(address)
     }
 
     pub(super) fn of(&self, id: &str) -> Vec<SocketAddr> {
@@ -129,10 +128,10 @@ pub(super) fn sign(
     direction: Direction,
     nonce: &str,
     body: &[u8],
-    settings: &Settings,
+    options: &ControllerSettings,
 ) -> Option<String> {
     let fields = signed_fields(direction, nonce);
-    Some(sign_with_body(&fields, body, settings.controller_secret()?))
+    Some(sign_with_body(&fields, body, options.secret.as_deref()?))
 }
 
 /// Without `namesrv.controllerSecret`, every message passes.
@@ -141,9 +140,9 @@ pub(super) fn verify(
     nonce: &str,
     ext: &ExtFields<'_>,
     body: &[u8],
-    settings: &Settings,
+    options: &ControllerSettings,
 ) -> Result<(), &'static str> {
-    let Some(secret) = settings.controller_secret() else {
+    let Some(secret) = options.secret.as_deref() else {
         return Ok(());
     };
     let Some(signature) = ext.get(SIGNATURE) else {

@@ -117,7 +117,7 @@ pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
             Voting::InNewGroup => node.rules.borrow().report(&node.groups()).is_empty(),
             Voting::AwaitsPeers | Voting::Yes => true,
         }),
-        are_elections_paused: node.shared.settings().are_elections_paused(),
+        are_elections_paused: node.shared.options().controller.are_elections_paused,
         term: status.term,
         ..report
     }

@@ -15,7 +15,7 @@ use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
 use super::limits::{Budgets, NAME_LOOKUPS};
-use super::link::{CurrentSettings, TcpLink};
+use super::link::{CurrentOptions, TcpLink};
 use super::node::Node;
 use super::notices::Notifier;
 use super::replica::{Replica, ReplicaOptions, TIME_UNIT};
@@ -80,7 +80,7 @@ impl Controller {
             stop: Arc::clone(&stop),
         };
         let listener = match listen(launch.addr, shared) {
-            Err(problem) if shared.settings().is_controller_alone() => return Err(problem),
+            Err(problem) if shared.options().controller.is_alone => return Err(problem),
             listener => listener,
         };
         let thread = threads::spawn("namesrv-control", move || launch.run(listener))
@@ -145,7 +145,7 @@ impl Launch {
 
     fn report_failure(&self, error: &io::Error) {
         let advice = format!("The controller has ended, because {error}. Restart this server.");
-        if self.shared.settings().is_controller_alone() {
+        if self.shared.options().controller.is_alone {
             threads::fail(&advice);
         }
         tracing::error!("{advice}");
@@ -218,19 +218,19 @@ impl Launch {
     }
 
     fn start_replica(&self, node: &Node) -> Replica {
-        let (settings, members) = (self.shared.settings(), &self.members);
+        let (controller, members) = (&self.shared.options().controller, &self.members);
         let options = ReplicaOptions {
             group: members.group.clone().unwrap_or_default(),
             self_id: members.own.id.clone(),
             peers: members.all.iter().map(|peer| peer.id.clone()).collect(),
-            store_path: settings.controller_store_path().into(),
-            mapped_file_size: settings.mapped_file_bytes(),
+            store_path: controller.store_path.as_str().into(),
+            mapped_file_size: controller.mapped_file_bytes,
             cache_bytes: Budgets::within(self.shared.first_limit_bytes).cache_bytes,
             time_unit: TIME_UNIT,
         };
         let shared = Arc::clone(&self.shared);
-        let settings: CurrentSettings = Arc::new(move || shared.settings());
-        let link = TcpLink::new(members, &node.peers, self.tls.as_ref(), &settings);
+        let current: CurrentOptions = Arc::new(move || shared.options());
+        let link = TcpLink::new(members, &node.peers, self.tls.as_ref(), &current);
         Replica::start(options, Arc::new(link))
     }
 }

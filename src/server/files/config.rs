@@ -159,12 +159,13 @@ pub(crate) fn excerpt(text: &str) -> &str {
 
 /// Returns a warning for each file that cannot be written.
 pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
+    let controller = settings.parse_options().controller;
     let files = [
         ("kvConfigPath", &settings.kv_config_path),
         ("configStorePath", &settings.config_store_path),
     ];
     let problem = |(key, path): (&str, &String)| {
-        let is_used = key != "kvConfigPath" || !settings.is_controller_alone();
+        let is_used = key != "kvConfigPath" || !controller.is_alone;
         let problem = atomic::check_writable(Path::new(path))
             .err()
             .filter(|_| is_used)?;
@@ -173,9 +174,9 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
              {problem}"
         ))
     };
-    let of_controller = settings
-        .has_controller()
-        .then(|| controller_warning(settings));
+    let of_controller = controller
+        .is_enabled
+        .then(|| controller_warning(&controller.store_path));
     files
         .into_iter()
         .filter_map(problem)
@@ -183,9 +184,8 @@ pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
         .collect()
 }
 
-fn controller_warning(settings: &Settings) -> Option<String> {
-    let path = settings.controller_store_path();
-    let problem = atomic::check_writable(&Path::new(&path).join("file")).err()?;
+fn controller_warning(path: &str) -> Option<String> {
+    let problem = atomic::check_writable(&Path::new(path).join("file")).err()?;
     Some(format!(
         "controllerStorePath={path} cannot be written, so the controller cannot work: {problem}"
     ))

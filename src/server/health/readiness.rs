@@ -18,7 +18,7 @@ pub(crate) fn not_ready(shared: &Shared) -> Option<&'static str> {
     let is_recent = |since_ms: u64| now_ms < since_ms + REGISTRATION_PERIOD_MS;
     if shared.lifecycle.is_leaving() {
         Some("the server is shutting down")
-    } else if snapshot.settings.is_controller_alone() {
+    } else if snapshot.options.controller.is_alone {
         // Not the leader's election: behind a Kubernetes service, peers reach only ready servers.
         let has_failed =
             |controller: &ControllerRef| controller.report.load().node.state == NodeState::Failed;
@@ -48,8 +48,9 @@ pub(crate) fn ask(settings: &Settings) -> Result<String, String> {
             "0.0.0.0" | "::" => "127.0.0.1",
             host => host,
         };
-        let port = match settings.is_controller_alone() {
-            true => settings.controller_members()?.own.port,
+        let controller = settings.parse_options().controller;
+        let port = match controller.is_alone {
+            true => controller.members?.own.port,
             false => settings.listen_port,
         };
         let found = (host, port).to_socket_addrs();

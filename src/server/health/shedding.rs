@@ -2,10 +2,10 @@
 
 use crate::load::overload::Resource;
 use crate::server::shared::Shared;
-use crate::settings::broker_lists::BrokerLists;
+use crate::settings::options::broker_lists::BrokerLists;
 
 pub(crate) fn warning(shared: &Shared, resource: Resource) -> String {
-    let or_lists = match shared.settings().broker_lists() {
+    let or_lists = match shared.options().broker_lists {
         BrokerLists::Changes => "",
         BrokerLists::Auto | BrokerLists::Full => ", or set namesrv.brokerLists=changes",
     };

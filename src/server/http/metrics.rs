@@ -35,7 +35,7 @@ const JAVA_FIRST_BOUND_US: u64 = 1_000;
 /// The whole page.
 pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
     let mut page = Page::default();
-    if !present.snapshot.settings.is_controller_alone() {
+    if !present.snapshot.options.controller.is_alone {
         page.requests(&shared);
         page.broker_lists(&shared);
         page.connections(&shared);

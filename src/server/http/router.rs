@@ -50,7 +50,7 @@ pub(super) fn all(
     history: Arc<Mutex<History>>,
     recorder: &Arc<Recorder>,
 ) -> Router {
-    let of_tables = match shared.settings().is_controller_alone() {
+    let of_tables = match shared.options().controller.is_alone {
         true => Router::new(),
         false => tables(),
     };

@@ -33,7 +33,7 @@ use crate::server::shared::SharedRef;
 const MAX_CONNECTIONS: usize = 64;
 /// Under a memory limit, one connection is allowed for each so many bytes of it, but at least the six
 /// of a browser and two for probes.
-const LIMIT_BYTES_PER_CONNECTION: usize = 8 << 20;
+const MEMORY_FOR_ONE_MORE_CONNECTION: usize = 8 << 20;
 const MIN_CONNECTIONS: usize = 8;
 /// Unsent bytes in a socket. Without a limit, the kernel would keep megabytes for a slow reader.
 const UNSENT_BYTES: u32 = 32 * 1024;
@@ -85,7 +85,7 @@ pub(crate) fn start(
     let shared = Arc::clone(shared);
     threads::spawn("namesrv-http", move || {
         let evictions = evict::on_request(Arc::clone(&shared));
-        let connections = shared.fit_to_memory(MAX_CONNECTIONS, LIMIT_BYTES_PER_CONNECTION);
+        let connections = shared.fit_to_memory(MAX_CONNECTIONS, MEMORY_FOR_ONE_MORE_CONNECTION);
         run(sites, connections.max(MIN_CONNECTIONS), async move {
             join(sample_history(shared, history), evictions).await;
         });

@@ -23,7 +23,7 @@ use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
 use crate::session::census::OldClients;
-use crate::settings::broker_lists::BrokerLists;
+use crate::settings::options::broker_lists::BrokerLists;
 use crate::wire::pace::Pace;
 
 /// From this share of a limit on, the page warns.
@@ -87,7 +87,7 @@ pub(super) async fn status<'a>(
     let controller = Summary::of(shared).map(|(summary, _)| summary);
     let of_controller = controller.iter().flat_map(|summary| &summary.problems);
     linked.extend(of_controller.map(|text| (text.clone(), "#controller")));
-    let is_controller_alone = settings.is_controller_alone();
+    let is_controller_alone = snapshot.options.controller.is_alone;
     let address = match controller.as_ref().filter(|_| is_controller_alone) {
         Some(summary) => summary.node.address.clone(),
         None => format!("{}:{}", settings.bind_address, settings.listen_port),
@@ -96,7 +96,7 @@ pub(super) async fn status<'a>(
     let mut notices = notices(snapshot);
     notices.extend(gaps_in_probes(&findings));
     notices.extend(old_clients(shared, snapshot).await);
-    notices.extend(costly_lists(settings.broker_lists(), &report));
+    notices.extend(costly_lists(snapshot.options.broker_lists, &report));
     Status {
         version: env!("CARGO_PKG_VERSION"),
         io: shared

@@ -16,7 +16,7 @@ use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::load::tuning::IDLE_MS;
 use crate::load::{Order, Pressure, Reservation};
 use crate::route::Now;
-use crate::route::command::{Command, Envelope, Origin};
+use crate::route::command::{Command, Detail, Envelope, Submission};
 use crate::rt::{self, Queue, Stream};
 use crate::server::health::memory;
 use crate::server::log::events;
@@ -143,11 +143,9 @@ impl Task {
         if core.admission.close(&self.link.meter, self.now.mono_ms) {
             core.shared.wake_cores();
         }
-        let mut end_command = self.connection.end_command();
-        if let Some(envelope) = end_command.as_mut().filter(|_| is_excused) {
-            envelope.origin.code = Origin::EXCUSED_CLOSE;
-        }
-        core.remove(self.link.id, end_command);
+        let detail = is_excused.then_some(Detail::ExcusedClose);
+        let end = (self.connection.end_command()).map(|envelope| Submission::new(envelope, detail));
+        core.remove(self.link.id, end);
     }
 
     /// Does what is possible now. Returns `Ready(None)` if there may be more to do, and `Pending`
@@ -449,8 +447,8 @@ impl Task {
                 upstream::ask(&core.shared, core.upstream.as_ref(), query)
             }
             Some(Action::Submit(envelope)) => {
-                if let Err(envelope) = core.submit(envelope) {
-                    self.refuse_command(&envelope);
+                if let Err(refused) = core.submit(self.connection.submission(envelope)) {
+                    self.refuse_command(&refused.envelope);
                 }
             }
         }
@@ -471,7 +469,7 @@ impl Task {
     fn call<T>(&mut self, call: impl FnOnce(&mut Connection, &Env<'_>) -> T) -> T {
         let shared = &self.core.shared;
         let response_bytes = shared.load.response_bytes(self.pressure);
-        self.core.tally.limit_responses(response_bytes);
+        self.connection.limit_responses(response_bytes);
         self.core.with_snapshot(|snapshot| {
             let env = Env {
                 snapshot,

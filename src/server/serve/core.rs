@@ -21,7 +21,7 @@ use crate::connection::EndReason;
 use crate::load::budgets::CommandCost;
 use crate::load::{Admission, Meters};
 use crate::route::Now;
-use crate::route::command::{Command, Envelope};
+use crate::route::command::{Command, Submission};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::stall::CLOSING_STALL_MS;
 use crate::rt;
@@ -95,7 +95,7 @@ pub(crate) struct Core {
     line_limits: [LineLimit; 2],
     /// Closed connections that the writer does not know about yet, because its queue was full. They
     /// are sent before any other command.
-    pub(crate) gone: RefCell<VecDeque<Envelope>>,
+    pub(crate) gone: RefCell<VecDeque<Submission>>,
 }
 
 impl Core {
@@ -193,34 +193,34 @@ impl Core {
     }
 
     /// Sends a command to the writer, after the waiting ends of connections.
-    pub(crate) fn submit(&self, envelope: Envelope) -> Result<(), Envelope> {
+    pub(crate) fn submit(&self, submission: Submission) -> Result<(), Submission> {
         let has_room = self.commands_in_flight.get() < self.shared.writer_inbox.command_capacity();
-        let cost = CommandCost::of(&envelope.command);
+        let cost = CommandCost::of(&submission);
         if !self.flush_gone() || !has_room || !self.shared.load.try_reserve(cost) {
-            return Err(envelope);
+            return Err(submission);
         }
-        if matches!(envelope.command, Command::Persist(_)) {
+        if matches!(submission.envelope.command, Command::Persist(_)) {
             // The writer must know of a stall before it gives this key-value change a timestamp.
             self.report_stall();
         }
-        self.send_to_writer(envelope)
+        self.send_to_writer(submission)
             .inspect_err(|_| self.shared.load.budgets.release(cost))?;
         self.commands_in_flight.update(|commands| commands + 1);
         Ok(())
     }
 
-    fn send_to_writer(&self, envelope: Envelope) -> Result<(), Envelope> {
+    fn send_to_writer(&self, submission: Submission) -> Result<(), Submission> {
         let now_us = self.shared.clock.mono_us();
-        self.shared.writer_inbox.submit(now_us, envelope)
+        self.shared.writer_inbox.submit(now_us, submission)
     }
 
     /// Removes a connection that has ended. `end_command` tells the writer about it.
-    pub(crate) fn remove(&self, conn: u64, end_command: Option<Envelope>) {
+    pub(crate) fn remove(&self, conn: u64, end_command: Option<Submission>) {
         self.links.borrow_mut().remove(&conn);
-        if let Some(envelope) = end_command {
+        if let Some(end) = end_command {
             // After a stall, connections may run before the task that sweeps.
             self.report_stall();
-            self.gone.borrow_mut().push_back(envelope);
+            self.gone.borrow_mut().push_back(end);
             self.flush_gone();
         }
     }
@@ -243,9 +243,9 @@ impl Core {
     /// Sends the waiting ends of connections to the writer. Returns true if none is left.
     pub(crate) fn flush_gone(&self) -> bool {
         let mut gone = self.gone.borrow_mut();
-        while let Some(envelope) = gone.pop_front() {
-            if let Err(envelope) = self.send_to_writer(envelope) {
-                gone.push_front(envelope);
+        while let Some(end) = gone.pop_front() {
+            if let Err(end) = self.send_to_writer(end) {
+                gone.push_front(end);
                 return false;
             }
         }

@@ -11,8 +11,7 @@ use super::counters::NamedCounters;
 use super::mailbox::Mailbox;
 use crate::controller::GroupReport;
 use crate::route::command::Outcome;
-use crate::settings::Settings;
-use crate::settings::controller::Members;
+use crate::settings::controller::{ControllerSettings, Members};
 use crate::settings::keys::{self, Effect, Key};
 use crate::settings::limits::memory::controller_connections;
 
@@ -53,12 +52,12 @@ pub(crate) enum SettingsUpdate {
 impl ControllerShared {
     /// `None` if the settings ask for no controller.
     pub(crate) fn new(
-        settings: &Settings,
+        options: &ControllerSettings,
         descriptors: Descriptors,
         now_ms: u64,
     ) -> Option<ControllerRef> {
-        let members = settings.controller_members().ok();
-        let members = members.filter(|_| settings.has_controller())?;
+        let members = options.members.clone().ok();
+        let members = members.filter(|_| options.is_enabled)?;
         let report = Report {
             made_ms: now_ms,
             node: NodeReport::starting(&members),
@@ -113,16 +112,16 @@ impl Descriptors {
     /// Each broker connects to both ports, so the controller gets up to half of `available`.
     pub(crate) fn share_of(
         available: usize,
-        settings: &Settings,
+        options: &ControllerSettings,
         limit_bytes: Option<usize>,
     ) -> Self {
-        let share = match (settings.has_controller(), settings.is_controller_alone()) {
+        let share = match (options.is_enabled, options.is_alone) {
             (false, _) => 0,
             (true, false) => available / 2,
             (true, true) => available,
         };
         let in_memory = limit_bytes.map_or(usize::MAX, |bytes| {
-            controller_connections(bytes, settings.is_controller_alone())
+            controller_connections(bytes, options.is_alone)
         });
         let notices = (share.min(in_memory) / 8).min(MAX_NOTICE_CONNECTIONS);
         Self {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::mailbox::Mailbox;
 use super::reload_gate::Reloads;
 use crate::route::Name;
-use crate::route::command::Envelope;
+use crate::route::command::Submission;
 use crate::route::kv::copy::KvCopy;
 use crate::route::recovery::compare::Corrections;
 use crate::route::writer::Reload;
@@ -23,7 +23,7 @@ const BEHIND_COMMANDS: usize = 128;
 const BEHIND_CHECK: Duration = Duration::from_millis(10);
 
 /// A command for the writer, and when it was sent (monotonic clock, microseconds).
-pub(crate) type Submitted = (u64, Envelope);
+pub(crate) type Submitted = (u64, Submission);
 
 pub(crate) enum Message {
     Reload(Reload),
@@ -59,9 +59,9 @@ impl WriterInbox {
     }
 
     /// Returns the command if the queue is full.
-    pub(crate) fn submit(&self, now_us: u64, envelope: Envelope) -> Result<(), Envelope> {
-        let sent = self.commands.push((now_us, envelope));
-        sent.map_err(|(_, envelope)| envelope)
+    pub(crate) fn submit(&self, now_us: u64, submission: Submission) -> Result<(), Submission> {
+        let sent = self.commands.push((now_us, submission));
+        sent.map_err(|(_, submission)| submission)
     }
 
     /// Returns false, and drops the corrections, if too many wait already.
@@ -151,7 +151,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::route::command::{Command, Origin};
+    use crate::route::command::{Command, Envelope, Origin};
 
     fn inbox_with(commands: usize) -> WriterInbox {
         let inbox = WriterInbox::new(commands);
@@ -164,7 +164,7 @@ mod tests {
                 oneway: true,
             };
             let command = Command::Gone;
-            assert!(inbox.submit(0, Envelope { origin, command }).is_ok());
+            assert!(inbox.submit(0, Envelope { origin, command }.into()).is_ok());
         }
         inbox
     }

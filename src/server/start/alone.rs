@@ -41,7 +41,11 @@ pub(super) fn check(plan: &Plan) -> Result<Checked, Problems> {
     match (addr, tls) {
         (Some(addr), Ok(tls)) if others.is_empty() => Ok(Checked {
             ip: addr.ip(),
-            descriptors: Descriptors::share_of(available, &plan.settings, plan.limit_bytes),
+            descriptors: Descriptors::share_of(
+                available,
+                &plan.options.controller,
+                plan.limit_bytes,
+            ),
             tls,
         }),
         _ => Err(Problems {

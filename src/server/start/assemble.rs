@@ -31,7 +31,7 @@ use crate::server::tls::Tls;
 use crate::server::writer::retired::RetiredSnapshots;
 use crate::server::writer::task::WriterTask;
 use crate::session::jobs::DigestKeys;
-use crate::settings::values::Io;
+use crate::settings::values::IoMode;
 
 #[derive(Clone, Copy)]
 pub(super) struct Capacity {
@@ -78,7 +78,11 @@ pub(super) fn share(
         keys: DigestKeys::new(random_words()?),
         hasher,
         limits: limits.clone(),
-        controller: ControllerShared::new(settings, capacity.controller, clock.mono_ms()),
+        controller: ControllerShared::new(
+            &plan.options.controller,
+            capacity.controller,
+            clock.mono_ms(),
+        ),
     });
     memory::sample(&shared);
     Ok(shared)
@@ -127,11 +131,11 @@ pub(super) fn spawn_writer(writer: WriterTask) {
     });
 }
 
-pub(super) fn engine(io: Io) -> Engine {
+pub(super) fn engine(io: IoMode) -> Engine {
     match io {
-        Io::Auto => Engine::Auto,
-        Io::IoUring => Engine::IoUring,
-        Io::Epoll => Engine::Epoll,
+        IoMode::Auto => Engine::Auto,
+        IoMode::IoUring | IoMode::IoUringReadiness => Engine::IoUring,
+        IoMode::Epoll => Engine::Epoll,
     }
 }
 

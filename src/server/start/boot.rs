@@ -118,8 +118,8 @@ fn check(options: &Cli) -> i32 {
                         TableMemory::within(bytes).serving_bytes >> 20,
                     )
                 }));
-                let controller_port = checks::controller_port_problem(&plan.settings);
-                let is_alone = plan.settings.is_controller_alone();
+                let controller_port = checks::controller_port_problem(&plan);
+                let is_alone = plan.options.controller.is_alone;
                 is_port_in_use = is_alone && controller_port.is_some();
                 plan.warnings.extend(controller_port);
                 let found = match is_alone {
@@ -177,7 +177,7 @@ fn start(options: &Cli, inherited: Inherited) -> Result<i32, Vec<String>> {
         warnings.for_each(|warning| complain(&warning));
     }
     let reload = |current: &_| rereader.reload(current);
-    match plan.settings.is_controller_alone() {
+    match plan.options.controller.is_alone {
         true => alone::run(&plan, reload),
         false => Ok(run::run(&plan, inherited, reload)),
     }
@@ -201,13 +201,14 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
         ..
     } = inputs.review(&content);
     warnings.extend(options.warnings());
-    problems.extend(jraft_problem(&settings));
+    let parsed = Arc::new(settings.parse_options());
+    problems.extend(jraft_problem(&settings, &parsed.controller));
     let mut limits = Limits::with_settings(&settings).grow_into(rt::usable_memory_bytes());
     let limit_bytes = memory::limit_bytes();
     // The writer takes these out of the budget for commands before their file is written.
     let for_changes = limit_bytes.unwrap_or(usize::MAX) / 16;
     limits.changes_waiting_bytes = limits.changes_waiting_bytes.min(for_changes);
-    match (!settings.is_controller_alone()).then(|| load_kv(&settings, &limits)) {
+    match (!parsed.controller.is_alone).then(|| load_kv(&settings, &limits)) {
         Some(Ok((_, warning))) => warnings.extend(warning),
         Some(Err(problem)) => problems.push(problem),
         None => {}
@@ -218,12 +219,13 @@ fn prepare(options: &Cli) -> Result<Prepared, Vec<String>> {
         launch: launch.clone(),
         store_path: settings.config_store_path.clone(),
         had_content: !is_empty(&content),
-        view_ports: settings.view_ports(),
+        view_ports: parsed.view_ports(),
     };
     let for_requests = rereader.clone();
     let vet = Arc::new(move |old: &[u8], new: &[u8]| for_requests.vet(old, new));
     let plan = Plan {
         settings,
+        options: parsed,
         limit_bytes,
         limits,
         launch,

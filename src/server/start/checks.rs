@@ -19,6 +19,7 @@ use crate::settings::Settings;
 use crate::settings::launch::Launch;
 use crate::settings::limits::Limits;
 use crate::settings::limits::memory::affordable_cores;
+use crate::settings::options::Options;
 use crate::settings::values::{Cores, WriterCore};
 
 /// Largest number of cores with `namesrv.cores=auto`. One core is enough for 5,000 brokers and
@@ -43,6 +44,7 @@ pub(crate) const STOP_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) settings: Settings,
+    pub(crate) options: Arc<Options>,
     pub(crate) limits: Limits,
     pub(crate) limit_bytes: Option<usize>,
     pub(crate) launch: Launch,
@@ -131,7 +133,7 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     let mut port_in_use = None;
     let (cpus, max_connections) = check_machine(plan, &mut problems);
     let addr = resolve(&plan.settings, &mut problems);
-    let view_ports = plan.settings.view_ports();
+    let view_ports = plan.options.view_ports();
     let at_port = |port| Some(SocketAddr::new(addr?.ip(), port));
     let addrs = addr
         .into_iter()
@@ -143,7 +145,7 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
     let spare = |(_, kept): &(_, Inherited)| kept.len().saturating_sub(cpus.serving.len());
     let max_connections = max_connections.saturating_sub(wanted.iter().map(spare).sum());
     let controller_descriptors =
-        Descriptors::share_of(max_connections, &plan.settings, plan.limit_bytes);
+        Descriptors::share_of(max_connections, &plan.options.controller, plan.limit_bytes);
     let mut ports = wanted.into_iter().map(|(addr, mut inherited)| {
         let reserved = reserve_port(addr, &mut inherited).map_err(|error| {
             let problem = cannot_listen(addr, &plan.settings, &error);
@@ -179,9 +181,9 @@ pub(super) fn check_with(plan: &Plan, mut inherited: Inherited) -> Result<Checke
 
 /// Returns the CPUs, and the number of connections that there are descriptors for.
 pub(super) fn check_machine(plan: &Plan, problems: &mut Vec<String>) -> (Cpus, usize) {
-    let cpus = assign_cpus(&plan.settings, problems);
+    let cpus = assign_cpus(plan, problems);
     // A view's port has a listener on each core, and two sockets that reserve it.
-    let of_views = plan.settings.view_ports().len() * (cpus.serving.len() + 2);
+    let of_views = plan.options.view_ports().len() * (cpus.serving.len() + 2);
     let own = OTHER_DESCRIPTORS + CORE_DESCRIPTORS * cpus.serving.len() + of_views;
     let max_connections = check_descriptors(plan.limits.connections, own, problems);
     (cpus, max_connections)
@@ -204,11 +206,13 @@ pub(super) fn check_address(settings: &Settings, problems: &mut Vec<String>) {
 }
 
 /// Why the controller could not open its port now.
-pub(super) fn controller_port_problem(settings: &Settings) -> Option<String> {
-    let members = settings
-        .controller_members()
+pub(super) fn controller_port_problem(plan: &Plan) -> Option<String> {
+    let (settings, controller) = (&plan.settings, &plan.options.controller);
+    let members = controller
+        .members
+        .as_ref()
         .ok()
-        .filter(|_| settings.has_controller())?;
+        .filter(|_| controller.is_enabled)?;
     let addr = SocketAddr::new(resolve(settings, &mut Vec::new())?.ip(), members.own.port);
     let error = rt::listen_alone(addr).err()?;
     Some(format!(
@@ -255,7 +259,8 @@ fn reserve_port(addr: SocketAddr, inherited: &mut Inherited) -> io::Result<Port>
     }
 }
 
-fn assign_cpus(settings: &Settings, problems: &mut Vec<String>) -> Cpus {
+fn assign_cpus(plan: &Plan, problems: &mut Vec<String>) -> Cpus {
+    let settings = &plan.settings;
     let usable = rt::usable_cpus().unwrap_or_else(|error| {
         problems.push(format!("cannot find out which CPUs are usable: {error}"));
         Vec::new()
@@ -282,7 +287,7 @@ fn assign_cpus(settings: &Settings, problems: &mut Vec<String>) -> Cpus {
         Cores::List(cpus) => cpus.iter().map(|cpu| usize::from(*cpu)).collect(),
     };
     let owns_cpus = granted >= usable.len() || matches!(settings.cores, Cores::List(_));
-    let are_fixed = owns_cpus && settings.pins_threads();
+    let are_fixed = owns_cpus && plan.options.pins_threads;
     let cpus = Cpus::assign(wanted, settings.writer_core, are_fixed);
     let named: BTreeSet<_> = cpus.serving.iter().chain(&cpus.writer).collect();
     for cpu in named {

@@ -13,6 +13,7 @@ use crate::server::commands::controller;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
 use crate::settings::Settings;
+use crate::settings::controller::ControllerSettings;
 
 #[derive(Debug, Args)]
 #[command(subcommand_precedence_over_arg = true)]
@@ -98,16 +99,15 @@ impl ControllerOptions {
             return Err(vec![problem.to_owned()]);
         }
         let settings = review.with_credentials().into_settings()?;
-        let members = settings
-            .controller_members()
-            .map_err(|problem| vec![problem])?;
+        let controller = settings.parse_options().controller;
+        let members = controller.members.map_err(|problem| vec![problem])?;
         let identity = identity(&settings).map_err(|problem| vec![problem])?;
         Ok(match &self.command {
             Some(ControllerCommand::Health { .. }) => controller::voting(&members.own, &identity),
             Some(ControllerCommand::Export) => {
                 let status = controller::export(&members, &identity);
-                if status == 0 && settings.has_jraft_keys() {
-                    controller::print_dledger_keys(&members, &settings.controller_store_path());
+                if status == 0 && controller.has_jraft_keys {
+                    controller::print_dledger_keys(&members, &controller.store_path);
                 }
                 status
             }
@@ -156,12 +156,13 @@ pub(super) fn add_operator_variables(options: &mut Cli) {
 
 /// Only a new cluster can run from the jRaft keys. The start must fail, because a rollout that probes
 /// only the port would otherwise replace all of Java's nodes.
-pub(super) fn jraft_problem(settings: &Settings) -> Option<String> {
-    let members = settings
-        .controller_members()
+pub(super) fn jraft_problem(settings: &Settings, options: &ControllerSettings) -> Option<String> {
+    let members = options
+        .members
+        .as_ref()
         .ok()
-        .filter(|_| settings.has_jraft_keys())?;
-    let path = settings.controller_store_path();
+        .filter(|_| options.has_jraft_keys)?;
+    let path = &options.store_path;
     let holds = |name: &str| Path::new(&path).join(name).exists();
     let found = if holds("raft_meta") {
         format!("{path} holds a jRaft store")
@@ -169,7 +170,7 @@ pub(super) fn jraft_problem(settings: &Settings) -> Option<String> {
         // This node has had state of its own, and may have to export it.
         return None;
     } else {
-        let peer = controller::find_java(&members, &identity(settings).ok()?)?;
+        let peer = controller::find_java(members, &identity(settings).ok()?)?;
         format!("{} still runs Java's controller", peer.address)
     };
     Some(format!(

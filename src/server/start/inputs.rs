@@ -158,7 +158,7 @@ impl Review {
     }
 
     fn read_views(&mut self) {
-        let Some(path) = self.settings.views_path().map(str::to_owned) else {
+        let Some(path) = self.settings.parse_options().views_path else {
             return;
         };
         let name = |text: String| format!("namesrv.views {path:?}: {text}");

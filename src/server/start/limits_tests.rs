@@ -39,6 +39,7 @@ impl Running {
             ..Settings::default()
         };
         let plan = Plan {
+            options: settings.parse_options().into(),
             settings,
             limits,
             limit_bytes: None,

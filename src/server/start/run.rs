@@ -39,6 +39,7 @@ use crate::server::shared::{Shared, SharedRef};
 use crate::server::{complain, say};
 use crate::settings::Settings;
 use crate::settings::limits::TableMemory;
+use crate::settings::values::{IO_URING_READINESS, IoMode};
 
 /// Exit status after a failed start, as in Java.
 pub(crate) const FAILED: i32 = 255;
@@ -208,7 +209,7 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     if !checked.addr.ip().is_loopback() {
         events::open_access(&plan.settings);
     }
-    for view in plan.settings.views() {
+    for view in plan.options.views.iter() {
         if let Some(port) = view.port {
             let addr = SocketAddr::new(checked.addr.ip(), port);
             tracing::info!("view {} listens on {addr}", view.name);
@@ -361,7 +362,7 @@ fn report_io_paths(shared: &Shared, handles: &[CoreHandle]) {
     for (core, handle) in shared.cores.iter().zip(handles) {
         let (name, reason) = match handle.io_path() {
             IoPath::Completions => ("io_uring", None),
-            IoPath::Readiness(reason) => (Settings::IO_URING_READINESS, reason.clone()),
+            IoPath::Readiness(reason) => (IO_URING_READINESS, reason.clone()),
             IoPath::Epoll(reason) => ("epoll", reason.as_ref().map(ToString::to_string)),
         };
         core.io.get_or_init(|| name);
@@ -408,7 +409,7 @@ fn start_cores(
         && let Some(writer) = writer.take()
     {
         let cpu = cpus.are_fixed.then_some(cpu);
-        start_writer_core(cpu, engine(plan.settings.io), writer)?;
+        start_writer_core(cpu, engine(plan.options.io), writer)?;
     }
     let mut handles = Vec::new();
     let addr = checked.addr;
@@ -430,8 +431,8 @@ fn start_cores(
         let started = threads::spawn_core(
             &format!("namesrv-{index}"),
             cpus.are_fixed.then_some(*cpu),
-            engine(plan.settings.io),
-            !plan.settings.wants_readiness(),
+            engine(plan.options.io),
+            plan.options.io != IoMode::IoUringReadiness,
             main,
         );
         handles.push(started.map_err(|e| format!("core {index} cannot start: {e}"))?);

@@ -78,10 +78,11 @@ impl Tls {
 }
 
 fn opens_connections(settings: &Settings) -> bool {
+    let options = settings.parse_options();
     settings.notify_min_broker_id_changed
-        || settings.silent_broker_ms().is_some()
+        || options.silent_broker_ms.is_some()
         || settings.cluster_test
-        || settings.has_controller()
+        || options.controller.is_enabled
         || !settings.warm_from.0.is_empty()
 }
 

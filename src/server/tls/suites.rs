@@ -32,9 +32,10 @@ impl Suites {
     pub(super) fn allowed(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, String> {
         let mut provider = Arc::unwrap_or_clone(Self::all().provider);
         let all = provider.cipher_suites.clone();
+        let options = settings.parse_options();
         let lists: [(_, _, Names); 2] = [
-            ("tls.protocols", settings.tls_protocols(), version_names),
-            ("tls.ciphers", settings.tls_ciphers(), suite_names),
+            ("tls.protocols", options.tls_protocols, version_names),
+            ("tls.ciphers", options.tls_ciphers, suite_names),
         ];
         for (key, words, names) in lists {
             if words.is_empty() {

@@ -180,16 +180,18 @@ impl WriterTask {
         let (clock, pace) = (self.shared.clock, Pace::default());
         let waited_ms = clock.mono_us().saturating_sub(first.0) / 1000;
         let mut next = Some(first);
-        while let Some((at_us, envelope)) = next.take() {
+        while let Some((at_us, submission)) = next.take() {
+            let command = &submission.envelope.command;
             // Changes that must first be written to a file are published later, so they are not
             // timed here.
             self.submitted_us
-                .extend((!matches!(envelope.command, Command::Persist(_))).then_some(at_us));
+                .extend((!matches!(command, Command::Persist(_))).then_some(at_us));
             // The end of a connection must never be refused, so it has reserved nothing.
-            let cost = (!matches!(envelope.command, Command::Gone))
-                .then(|| CommandCost::of(&envelope.command));
+            let cost = (!matches!(command, Command::Gone)).then(|| CommandCost::of(&submission));
             let (now, _) = self.read_clock(0);
-            let work = self.writer.apply(envelope, now, self.phase(), &pace);
+            let work = self
+                .writer
+                .apply_submission(submission, now, self.phase(), &pace);
             self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;
             if let Some(cost) = cost {
                 self.shared.load.budgets.release(cost);

@@ -94,7 +94,7 @@ impl Session {
         let Some(id) = snapshot.topic_id(topic) else {
             return no_route(reply, Some(topic), out);
         };
-        if env.refuses_polls && !env.has_room_for(route.bytes) {
+        if env.refuses_polls && !self.room.holds(route.bytes) {
             return reply.busy(out);
         }
         let query = RouteQuery {

@@ -16,7 +16,7 @@ use crate::session::in_flight::Poll;
 use crate::session::reply::Reply;
 use crate::session::tally::ListKind;
 use crate::session::{Env, Session};
-use crate::settings::broker_lists::BrokerLists;
+use crate::settings::options::broker_lists::BrokerLists;
 use crate::wire::codes::response;
 use crate::wire::frame::Frame;
 use crate::wire::header::Header;
@@ -66,7 +66,7 @@ impl Session {
         reply: Reply<'_>,
         out: &mut Output,
     ) -> bool {
-        let most_bytes = reply.env.fit_to_room(SHORT_LIST_BYTES);
+        let most_bytes = self.room.clamp(SHORT_LIST_BYTES);
         self.try_changes_within(most_bytes, poll, reply, out)
     }
 
@@ -83,14 +83,12 @@ impl Session {
         out: &mut Output,
     ) -> bool {
         let (env, log) = (reply.env, &reply.env.snapshot.change_log);
+        let room = self.room;
         let Some(poller) = self.receiver_of_changes(poll, env) else {
             return false;
         };
         let (limit_bytes, rotation_bytes) = match env.refuses_polls {
-            true => (
-                env.fit_to_room(OVERLOAD_LIST_BYTES),
-                OVERLOAD_ROTATION_BYTES,
-            ),
+            true => (room.clamp(OVERLOAD_LIST_BYTES), OVERLOAD_ROTATION_BYTES),
             false => (PARTIAL_LIST_BYTES, PARTIAL_LIST_BYTES),
         };
         let position = poller.position.clone();
@@ -112,8 +110,8 @@ impl Session {
 
     /// Views never apply to a connection with a registration, so the log has the right addresses.
     fn receiver_of_changes(&mut self, poll: Poll, env: &Env<'_>) -> Option<&mut Poller> {
-        let settings = &env.snapshot.settings;
-        let is_wanted = match settings.broker_lists() {
+        let options = &env.snapshot.options;
+        let is_wanted = match options.broker_lists {
             BrokerLists::Auto => env.refuses_polls,
             BrokerLists::Changes => true,
             BrokerLists::Full => false,
@@ -121,7 +119,8 @@ impl Session {
         let is_broker =
             !self.accepted.is_empty() && !poll.is_raw && poll.format == JsonFormat::Legacy;
         let poller = self.poller.as_deref_mut()?;
-        (is_wanted && is_broker && settings.merges_lists(poller.java_version?)).then_some(poller)
+        (is_wanted && is_broker && options.merging_releases.contains(poller.java_version?))
+            .then_some(poller)
     }
 
     /// Responds with the full list that `write` appends. `source` is its snapshot, or `None` for a

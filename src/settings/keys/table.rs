@@ -2,11 +2,11 @@
 //! order of `-p`.
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
-use super::{queue_order, silence};
 use crate::settings::limits::MAX_FRAME_BYTES;
-use crate::settings::values::{AdminAddress, name_list};
+use crate::settings::options::{broker_lists, queue_order, silence};
+use crate::settings::values::{AdminAddress, IO_KEY, name_list};
 use crate::settings::views;
-use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings, broker_lists};
+use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings};
 
 use Effect::{AtOnce, AtRestart, Never};
 use Group::{Jvm, Namesrv, NettyClient, NettyServer, Own};
@@ -326,7 +326,7 @@ pub static KEYS: &[Key] = &[
             set: |s, pins| drop(s.inert.insert(PIN_THREADS, pins.to_string())),
         }),
         AtRestart, "bind each core to its CPU; false lets the kernel move threads, for shared hosts"),
-    key("namesrv.io", Own,
+    key(IO_KEY, Own,
         Kind::Formatted {
             form: "auto, io_uring, io_uring_readiness or epoll",
             get: Settings::io_name,

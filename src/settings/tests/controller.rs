@@ -16,11 +16,12 @@ fn file_of_java_starts_a_controller_with_its_defaults() {
     let own = settings.controller_members().unwrap().own;
     assert_eq!((&*own.id, &*own.host, own.port), ("n0", "ns-0.mq", 9878));
     assert_eq!(
-        settings.controller_store_path(),
+        settings.controller_settings().store_path,
         "/home/mq/DLedgerController"
     );
-    assert!(settings.should_notify_of_roles() && !settings.may_elect_unclean_master());
-    assert_eq!(settings.controller_queue_capacity(), 50_000);
+    let options = settings.controller_settings();
+    assert!(options.should_notify_of_roles && !options.may_elect_unclean_master);
+    assert_eq!(options.queue_capacity, 50_000);
     assert!(print::all(&settings).contains("\ncontrollerType=DLedger\n"));
 }
 
@@ -96,7 +97,12 @@ fn requests_and_reloads_change_the_rules_but_not_the_store() {
     let changed = update(&settings, b"enableElectUncleanMaster=true").unwrap();
     let read = loaded(&format!("{ONE_NODE}enableElectUncleanMaster=true"));
     assert_eq!(changed.settings, read);
-    assert!(reload(&settings, &read).settings.may_elect_unclean_master());
+    assert!(
+        reload(&settings, &read)
+            .settings
+            .controller_settings()
+            .may_elect_unclean_master
+    );
     for key in [
         "controllerStorePath",
         "controllerDLegerPeers",

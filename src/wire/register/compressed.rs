@@ -64,8 +64,11 @@ impl Blocks<'_> {
         let mut topics = Vec::new();
         for _ in 0..self.count().await? {
             let source = self.source;
-            let topic = topic(self.block().await?).ok_or(Malformed::TopicText)?;
+            let (topic, is_ordered) = topic(self.block().await?).ok_or(Malformed::TopicText)?;
             source.check_name(&topic.name)?;
+            if is_ordered {
+                source.note_ordered(&topic.name)?;
+            }
             topics.push(topic);
         }
         Ok(topics)
@@ -138,8 +141,9 @@ fn refusal(error: InflateError, source: &Source<'_>) -> BodyError {
 }
 
 /// Parses a topic as `TopicConfig.decode` of 5.x does: five parts separated by single blanks, and
-/// then the attributes as JSON. As in Java, invalid UTF-8 is replaced.
-fn topic(text: &[u8]) -> Option<TopicConfig> {
+/// then the attributes as JSON. As in Java, invalid UTF-8 is replaced. Also returns whether the topic is
+/// ordered.
+fn topic(text: &[u8]) -> Option<(TopicConfig, bool)> {
     let mut parts = text.splitn(6, |&byte| byte == b' ');
     let name = String::from_utf8_lossy(parts.next()?).into_owned();
     let mut number = || i32::from_str(str::from_utf8(parts.next()?).ok()?).ok();
@@ -161,9 +165,6 @@ fn topic(text: &[u8]) -> Option<TopicConfig> {
                     .any(|kind| value == Some(kind.as_bytes()))
             })
     });
-    Some(TopicConfig {
-        key: is_ordered.then(|| name.clone()),
-        name,
-        shape,
-    })
+    let key = None;
+    Some((TopicConfig { key, name, shape }, is_ordered))
 }

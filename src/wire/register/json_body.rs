@@ -7,11 +7,12 @@
 mod reader;
 mod usual;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::{
-    BodyError, BodyLimits, FilterServers, MESSAGE_TYPE, Malformed, ORDERED_TYPES, RegisterBody,
-    TopicConfig, TopicQueueMappingInfo,
+    BodyError, BodyLimits, FilterServers, MESSAGE_TYPE, Malformed, ORDERED_TYPES, OrderedTopics,
+    RegisterBody, TopicConfig, TopicQueueMappingInfo,
 };
 use crate::wire::json::{self, JsonError, Kind, Value};
 use crate::wire::model::{DataVersion, QueueShape};
@@ -42,6 +43,7 @@ pub(super) struct Source<'a> {
     pub(super) now_ms: i64,
     pub(super) limits: &'a BodyLimits,
     pub(super) pace: &'a Pace,
+    pub(super) ordered: RefCell<OrderedTopics>,
 }
 
 /// A data version, and whether its timestamp was missing and replaced by the current time.
@@ -112,6 +114,14 @@ impl Source<'_> {
         let mapping = reader.mapping().await?;
         reader.end().await?;
         Ok(mapping)
+    }
+
+    /// Entries that replace each other can have more names than the result has topics, so this has its
+    /// own check of the limit.
+    pub(super) fn note_ordered(&self, name: &str) -> Result<(), BodyError> {
+        let mut ordered = self.ordered.borrow_mut();
+        ordered.insert(name);
+        check_room(ordered.names.len() - 1, self.limits.topics)
     }
 
     pub(super) fn check_name(&self, name: &str) -> Result<(), BodyError> {
@@ -196,7 +206,7 @@ impl Reader<'_, '_> {
         let mut topics: Vec<TopicConfig> = Vec::new();
         let mut renamed = false;
         while let Some(topic) = self.next_topic().await? {
-            renamed |= topic.has_other_key();
+            renamed |= topic.key.is_some();
             if topics
                 .last()
                 .is_some_and(|last| map_key(last) == map_key(&topic))
@@ -225,9 +235,7 @@ impl Reader<'_, '_> {
         };
         let mut topic = self.topic().await?;
         if !key.is(&topic.name) {
-            topic.key = Some(self.name(key)?)
-                .filter(|key| *key != topic.name)
-                .or(topic.key);
+            topic.key = Some(self.name(key)?).filter(|key| *key != topic.name);
         }
         Ok(Some(topic))
     }
@@ -236,9 +244,12 @@ impl Reader<'_, '_> {
         let text = self.lexer.next_member()?;
         let entry = parse_standard_entry(&text[..text.len().min(USUAL_BYTES)])?;
         self.source.check_name(entry.name).ok()?;
+        if entry.is_ordered {
+            self.source.note_ordered(entry.name).ok()?;
+        }
         self.pass_member(&text[entry.bytes..]).await;
         Some(TopicConfig {
-            key: entry.is_ordered.then(|| entry.name.to_owned()),
+            key: None,
             name: entry.name.to_owned(),
             shape: entry.shape,
         })
@@ -273,9 +284,13 @@ impl Reader<'_, '_> {
                 _ => self.skip().await?,
             }
         }
+        let name = name.ok_or(Malformed::Null("topicName"))?;
+        if is_ordered {
+            self.source.note_ordered(&name)?;
+        }
         Ok(TopicConfig {
-            key: name.as_ref().filter(|_| is_ordered).cloned(),
-            name: name.ok_or(Malformed::Null("topicName"))?,
+            key: None,
+            name,
             shape,
         })
     }

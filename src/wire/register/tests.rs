@@ -277,7 +277,7 @@ fn size_grows_with_what_is_held() {
 }
 
 #[test]
-fn every_form_notes_ordered_topics_but_only_for_the_server() {
+fn every_form_notes_ordered_topics() {
     ["FIFO", "LITE"].into_iter().for_each(check_ordered_type);
 }
 
@@ -303,17 +303,9 @@ fn check_ordered_type(kind: &str) {
             now_ms: NOW_MS,
         };
         let (limits, pace) = (BodyLimits::default(), Pace::default());
-        let noted = run_to_end(parse_with_order(&input, &limits, &pace)).unwrap();
-        assert!(
-            noted
-                .topics
-                .iter()
-                .map(TopicConfig::is_ordered)
-                .eq([true, false])
-        );
-        assert_eq!(
-            decode(479, false, body).unwrap().topics,
-            two_topics().topics
-        );
+        let (parsed, ordered) = run_to_end(parse_with_order(&input, &limits, &pace)).unwrap();
+        assert_eq!(parsed.topics, two_topics().topics);
+        let found = parsed.topics.iter().map(|t| ordered.contains(&t.name));
+        assert!(found.eq([true, false]));
     }
 }

@@ -25,21 +25,24 @@ impl SimServer {
             _ => self.phase,
         };
         for _ in 0..most {
-            let Some(envelope) = self
+            let Some(submission) = self
                 .mailbox
                 .pop_front_if(|_| self.writer.has_room(self.now_ms))
             else {
                 break;
             };
+            let envelope = &submission.envelope;
             match &envelope.command {
                 Command::Persist(change) => self.disk.expect(envelope.origin, change),
                 Command::Gone if self.phase == Phase::Stopping => {}
                 command => self.note_applied(envelope.origin, matches!(command, Command::Gone)),
             }
-            run_to_end(
-                self.writer
-                    .apply(envelope, self.now(), phase, &Pace::default()),
-            );
+            run_to_end(self.writer.apply_submission(
+                submission,
+                self.now(),
+                phase,
+                &Pace::default(),
+            ));
         }
         self.collect_actions();
     }
@@ -73,11 +76,11 @@ impl SimServer {
 
     pub(super) fn flush_gone(&mut self, core: usize) {
         while self.mailbox.len() < self.setup.mailbox
-            && let Some(envelope) = self.cores[core].gone.pop_front()
+            && let Some(end) = self.cores[core].gone.pop_front()
         {
             match self.setup.fault {
-                Some(Fault::GoneOvertakes) => self.mailbox.push_front(envelope),
-                _ => self.mailbox.push_back(envelope),
+                Some(Fault::GoneOvertakes) => self.mailbox.push_front(end),
+                _ => self.mailbox.push_back(end),
             }
             self.wants.push(Want::Apply);
         }

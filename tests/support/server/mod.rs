@@ -30,7 +30,7 @@ use bytes::Bytes;
 use namesrv::connection::{Connection, EndReason, Events};
 use namesrv::load::{Admission, Load, Meter, Meters, Pressure, Turn, WantedTurn};
 use namesrv::route::Now;
-use namesrv::route::command::{Envelope, Event, MinBrokerIdNotice, Origin, Outcome};
+use namesrv::route::command::{Event, MinBrokerIdNotice, Origin, Outcome, Submission};
 use namesrv::route::recovery::file::FileTracker;
 use namesrv::route::snapshot::Snapshot;
 use namesrv::route::table::Table;
@@ -82,7 +82,7 @@ pub struct SimServer {
     /// An empty output buffer, lent to the connection that is running.
     spare: Output,
     questions: VecDeque<UpstreamQuery>,
-    mailbox: VecDeque<Envelope>,
+    mailbox: VecDeque<Submission>,
     /// Actions of the writer that are not performed yet.
     actions: VecDeque<Action>,
 }
@@ -94,7 +94,7 @@ struct Core {
     half_turn: Option<(u64, Vec<u8>)>,
     inbox: VecDeque<(Origin, Outcome)>,
     /// Ends of connections that the writer's queue had no room for.
-    gone: VecDeque<Envelope>,
+    gone: VecDeque<Submission>,
     admission: Admission,
     meters: Meters<Meter>,
     /// The connections that wait for a turn, oldest first.

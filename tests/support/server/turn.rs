@@ -175,13 +175,14 @@ impl SimServer {
 
     fn submit(&mut self, conn: u64, envelope: Envelope) {
         let (core, origin) = (self.conn(conn).core, envelope.origin);
+        let submission = self.conn(conn).connection.submission(envelope);
         self.flush_gone(core);
         let is_refused =
             self.mailbox.len() >= self.setup.mailbox || !self.cores[core].gone.is_empty();
         if is_refused {
             self.call(conn, |c, env| c.command_refused(origin, env));
         } else {
-            self.mailbox.push_back(envelope);
+            self.mailbox.push_back(submission);
             self.wants.push(Want::Apply);
         }
         self.facts.push(Fact::Submitted { origin, is_refused });
@@ -211,7 +212,7 @@ impl SimServer {
         core.half_turn.take_if(|(of, _)| *of == conn);
         self.facts.push(Fact::Ended { conn, reason });
         if let Some(end_command) = c.connection.end_command() {
-            core.gone.push_back(end_command);
+            core.gone.push_back(end_command.into());
             if self.setup.fault == Some(Fault::GoneDropped)
                 && self.mailbox.len() >= self.setup.mailbox
             {
@@ -242,9 +243,8 @@ impl SimServer {
         let now = self.now();
         let c = self.conns.get_mut(&conn).expect("the connection is open");
         let core = &self.cores[c.core];
-        if let Some(tally) = &core.tally {
-            tally.limit_responses(self.load.response_bytes(c.turn.pressure));
-        }
+        c.connection
+            .limit_responses(self.load.response_bytes(c.turn.pressure));
         let env = Env {
             snapshot: &core.snapshot.0,
             limits: self.load.limits(c.turn.pressure),

@@ -12,22 +12,21 @@ pub(crate) const EXEMPT_KEY: &str = "namesrv.silentBrokerExemptTopics";
 const LIMITS_MS: RangeInclusive<u64> = 1000..=3_600_000;
 
 impl Settings {
-    /// `None` if masters are not probed.
-    pub(crate) fn silent_broker_ms(&self) -> Option<u64> {
+    pub(in crate::settings) fn silent_broker_ms(&self) -> Option<u64> {
         self.stored(KEY).filter(|ms| *ms > 0)
     }
 
-    pub(super) fn set_silent_broker_ms(&mut self, text: &str) -> Option<()> {
+    pub(in crate::settings) fn set_silent_broker_ms(&mut self, text: &str) -> Option<()> {
         let ms: u64 = text.parse().ok()?;
         (ms == 0 || LIMITS_MS.contains(&ms)).then(|| drop(self.inert.insert(KEY, ms.to_string())))
     }
 
-    pub(crate) fn silence_exempt_topics(&self) -> Vec<&str> {
+    pub(in crate::settings) fn silence_exempt_topics(&self) -> Vec<&str> {
         self.names(EXEMPT_KEY)
     }
 
     /// Takes only the characters of `TopicValidator`, so a pattern is refused instead of matching nothing.
-    pub(super) fn set_silence_exempt_topics(&mut self, text: &str) -> Option<()> {
+    pub(in crate::settings) fn set_silence_exempt_topics(&mut self, text: &str) -> Option<()> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "%|_-".contains(c);
         let names: Vec<_> = list_items(text).collect();
         let are_valid = names.iter().all(|name| name.chars().all(is_allowed));

@@ -4,7 +4,7 @@ use strum::{Display, EnumString};
 
 use crate::settings::Settings;
 
-pub(super) const KEY: &str = "namesrv.queueOrder";
+pub(in crate::settings) const KEY: &str = "namesrv.queueOrder";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Display, EnumString)]
 #[strum(serialize_all = "lowercase")]
@@ -16,11 +16,11 @@ pub(crate) enum QueueOrder {
 }
 
 impl Settings {
-    pub(crate) fn queue_order(&self) -> QueueOrder {
+    pub(in crate::settings) fn queue_order(&self) -> QueueOrder {
         self.stored(KEY).unwrap_or_default()
     }
 
-    pub(super) fn set_queue_order(&mut self, text: &str) -> Option<()> {
+    pub(in crate::settings) fn set_queue_order(&mut self, text: &str) -> Option<()> {
         let order: QueueOrder = text.parse().ok()?;
         self.inert.insert(KEY, order.to_string());
         Some(())

@@ -2,12 +2,12 @@
 
 use strum::{Display, EnumString};
 
-use super::Settings;
-use super::text::list_items;
+use crate::settings::Settings;
+use crate::settings::text::list_items;
 use crate::wire::codes::version::V5_0_0;
 
-pub(super) const KEY: &str = "namesrv.brokerLists";
-pub(super) const RELEASES_KEY: &str = "namesrv.brokerListReleases";
+pub(in crate::settings) const KEY: &str = "namesrv.brokerLists";
+pub(in crate::settings) const RELEASES_KEY: &str = "namesrv.brokerListReleases";
 
 /// Minor and patch numbers of the 5.x releases whose brokers are known to merge lists.
 /// `docs/reference/broker-lists.md` says what to check before adding one.
@@ -32,30 +32,40 @@ pub(crate) enum BrokerLists {
     Full,
 }
 
+/// The releases whose Java brokers merge each list into their table, as numbers of `MQVersion`.
+#[derive(Debug)]
+pub(crate) struct MergingReleases(Vec<i32>);
+
+impl MergingReleases {
+    pub(super) fn with_vouched(list: &str) -> Self {
+        let vouched = list_items(list).filter_map(parse_release);
+        let releases = CHECKED_RELEASES.into_iter().chain(vouched);
+        // In `MQVersion`, each release follows its snapshot.
+        let version = |(minor, patch): (u8, u8)| V5_0_0 + 2 * i32::from(10 * minor + patch);
+        Self(releases.map(version).collect())
+    }
+
+    pub(crate) fn contains(&self, version: i32) -> bool {
+        self.0.contains(&version)
+    }
+}
+
 impl Settings {
-    pub(crate) fn broker_lists(&self) -> BrokerLists {
+    pub(in crate::settings) fn broker_lists(&self) -> BrokerLists {
         self.stored(KEY).unwrap_or_default()
     }
 
-    pub(super) fn set_broker_lists(&mut self, text: &str) -> Option<()> {
+    pub(in crate::settings) fn set_broker_lists(&mut self, text: &str) -> Option<()> {
         let lists: BrokerLists = text.parse().ok()?;
         self.inert.insert(KEY, lists.to_string());
         Some(())
     }
 
-    /// Whether a Java broker with this number of `MQVersion` merges each list into its table.
-    pub(crate) fn merges_lists(&self, version: i32) -> bool {
-        let vouched = list_items(self.vouched_releases()).filter_map(parse_release);
-        let mut releases = CHECKED_RELEASES.into_iter().chain(vouched);
-        // In `MQVersion`, each release follows its snapshot.
-        releases.any(|(minor, patch)| version == V5_0_0 + 2 * i32::from(10 * minor + patch))
-    }
-
-    pub(super) fn vouched_releases(&self) -> &str {
+    pub(in crate::settings) fn vouched_releases(&self) -> &str {
         self.inert.get(RELEASES_KEY).map_or("", String::as_str)
     }
 
-    pub(super) fn set_vouched_releases(&mut self, text: &str) -> Option<()> {
+    pub(in crate::settings) fn set_vouched_releases(&mut self, text: &str) -> Option<()> {
         let names = list_items(text).map(|name| parse_release(name).map(|_| name));
         let names: Vec<_> = names.collect::<Option<_>>()?;
         self.inert.insert(RELEASES_KEY, names.join(","));

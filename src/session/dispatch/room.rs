@@ -1,0 +1,22 @@
+//! The memory that a core has for one response.
+
+use crate::session::SHORT_RESPONSE_BYTES;
+
+/// The longest response that a session may make without a turn. `None` allows any.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::session) struct ResponseRoom(pub(in crate::session) Option<usize>);
+
+impl ResponseRoom {
+    pub(in crate::session) fn holds(self, response_bytes: usize) -> bool {
+        self.0.is_none_or(|room| response_bytes <= room)
+    }
+
+    pub(in crate::session) fn clamp(self, response_bytes: usize) -> usize {
+        response_bytes.min(self.0.unwrap_or(usize::MAX))
+    }
+
+    /// Whether only short responses fit.
+    pub(in crate::session) fn is_scarce(self) -> bool {
+        !self.holds(SHORT_RESPONSE_BYTES + 1)
+    }
+}
