@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
-use super::dispatch::room::ResponseRoom;
 use super::reply::Reply;
+use super::reply::room::ResponseRoom;
 use super::{Body, Env, Next, Session};
 use crate::route::command::{Change, Command, KvChange};
 use crate::route::kv::drain;

@@ -2,18 +2,16 @@
 //! for the writer or a job, or is refused (`DefaultRequestProcessor`, `ClientRequestProcessor`).
 
 mod deferred;
-pub(super) mod room;
 
 use bytes::Bytes;
 
 use super::access::needed_role;
-use room::ResponseRoom;
-
 use super::admin::{get_config, get_kv, kv_list};
 use super::audience::wants_raw_tables;
 use super::inventory::{list_namespaces, list_times, list_unconfirmed, wants_times};
 use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job, OLD_CLIENTS_OF};
 use super::reply::Reply;
+use super::reply::room::ResponseRoom;
 use super::upstream::no_route;
 use super::{Body, Env, Next, SHORT_RESPONSE_BYTES, Session};
 use crate::route::JsonFormat;

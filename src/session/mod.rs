@@ -63,11 +63,11 @@ pub use crate::compat::paths::session::*;
 
 use access::needed_role;
 use audit::{Subject, setting_names};
-use dispatch::room::ResponseRoom;
 use in_flight::{InFlight, may_overtake};
 use jobs::{DigestKeys, Job};
 use peer::Peer;
 use reply::Reply;
+use reply::room::ResponseRoom;
 use tally::{Audited, RegistrationResult, Tally};
 use upstream::UpstreamQuery;
 

@@ -1,5 +1,7 @@
 //! Writes, counts and logs responses.
 
+pub(super) mod room;
+
 use bytes::Bytes;
 
 use super::Env;
@@ -106,6 +108,7 @@ impl<'a> Reply<'a> {
         }
     }
 
+    #[inline]
     pub(super) fn write(
         self,
         out: &mut Output,

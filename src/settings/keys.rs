@@ -6,7 +6,10 @@
 //! [`Key::set`] accepts what [`Key::value`] returns. Deliberately absent: the defaults of keys that
 //! have an effect, which are only in [`Settings::default_with`].
 
+pub(crate) mod broker_lists;
 mod controller;
+pub(crate) mod queue_order;
+pub(super) mod silence;
 mod table;
 
 use super::{Settings, Surroundings};

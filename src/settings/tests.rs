@@ -100,10 +100,10 @@ fn bad(key: &keys::Key) -> Vec<String> {
         Kind::Ignored(JavaType::Int, _) => owned(&["", "a", "2147483648", "1L"]),
         Kind::Ignored(JavaType::Long, _) => owned(&["", "a", "9223372036854775808"]),
         Kind::Formatted { .. } if key.name == "namesrv.log" => owned(&["", "a\\nb"]),
-        Kind::Formatted { .. } if key.name == options::silence::KEY => {
+        Kind::Formatted { .. } if key.name == keys::silence::KEY => {
             owned(&["", "10", "10s", "-1", "3600001"])
         }
-        Kind::Formatted { .. } if key.name == options::silence::EXEMPT_KEY => owned(&["orders*"]),
+        Kind::Formatted { .. } if key.name == keys::silence::EXEMPT_KEY => owned(&["orders*"]),
         Kind::Formatted { .. } => owned(&["a\\nb", "%", "-1"]),
         Kind::NonEmpty(_) => owned(&["", "  "]),
         Kind::DefaultOf(names) => bad(find(names[0]).unwrap()),

@@ -12,7 +12,7 @@ use std::mem;
 
 use crate::route::snapshot::Snapshot;
 use crate::route::topics::entry::QueueEntry;
-use crate::settings::options::queue_order::QueueOrder;
+use crate::settings::keys::queue_order::QueueOrder;
 
 /// The smallest table of a `HashMap`.
 const MIN_BUCKETS: usize = 16;

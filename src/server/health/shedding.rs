@@ -2,7 +2,7 @@
 
 use crate::load::overload::Resource;
 use crate::server::shared::Shared;
-use crate::settings::options::broker_lists::BrokerLists;
+use crate::settings::keys::broker_lists::BrokerLists;
 
 pub(crate) fn warning(shared: &Shared, resource: Resource) -> String {
     let or_lists = match shared.options().broker_lists {

@@ -23,7 +23,7 @@ use crate::server::log::phrases::{count, few};
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
 use crate::session::census::OldClients;
-use crate::settings::options::broker_lists::BrokerLists;
+use crate::settings::keys::broker_lists::BrokerLists;
 use crate::wire::pace::Pace;
 
 /// From this share of a limit on, the page warns.

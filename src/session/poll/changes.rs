@@ -16,7 +16,7 @@ use crate::session::in_flight::Poll;
 use crate::session::reply::Reply;
 use crate::session::tally::ListKind;
 use crate::session::{Env, Session};
-use crate::settings::options::broker_lists::BrokerLists;
+use crate::settings::keys::broker_lists::BrokerLists;
 use crate::wire::codes::response;
 use crate::wire::frame::Frame;
 use crate::wire::header::Header;

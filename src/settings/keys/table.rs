@@ -2,8 +2,8 @@
 //! order of `-p`.
 
 use super::{Effect, Group, JavaType, Key, Kind, Place};
+use super::{broker_lists, queue_order, silence};
 use crate::settings::limits::MAX_FRAME_BYTES;
-use crate::settings::options::{broker_lists, queue_order, silence};
 use crate::settings::values::{AdminAddress, IO_KEY, name_list};
 use crate::settings::views;
 use crate::settings::{ENABLE_CONTROLLER, PIN_THREADS, Settings};

@@ -4,19 +4,15 @@
 //! every key on it. So it carries these values as checked text, which only this layer can read.
 //! The layers above use [`Options`], and a running server has them in its snapshot.
 
-pub(crate) mod broker_lists;
-pub(crate) mod queue_order;
-pub(crate) mod silence;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Settings;
 use super::controller::ControllerSettings;
+use super::keys::broker_lists::{BrokerLists, MergingReleases};
+use super::keys::queue_order::QueueOrder;
 use super::values::{Io, IoMode};
 use super::views::View;
-use broker_lists::{BrokerLists, MergingReleases};
-use queue_order::QueueOrder;
 
 #[derive(Debug)]
 #[cfg_attr(

@@ -37,7 +37,7 @@ pub(crate) enum BrokerLists {
 pub(crate) struct MergingReleases(Vec<i32>);
 
 impl MergingReleases {
-    pub(super) fn with_vouched(list: &str) -> Self {
+    pub(in crate::settings) fn with_vouched(list: &str) -> Self {
         let vouched = list_items(list).filter_map(parse_release);
         let releases = CHECKED_RELEASES.into_iter().chain(vouched);
         // In `MQVersion`, each release follows its snapshot.
