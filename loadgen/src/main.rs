@@ -199,7 +199,10 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                 Some(target) => {
                     let server = server_to_start(is_given("server").then_some(&options.server))?;
                     let like = Like::read(target, &options)?;
-                    let derived = parse_with_defaults(like.words());
+                    let mut words = like.words();
+                    // It would override the width that the user has given.
+                    words.retain(|word| word != "--same-topics" || !is_typed("--route-width"));
+                    let derived = parse_with_defaults(words);
                     extra.route_width = derived.extra.route_width;
                     options = Options {
                         server,
@@ -248,7 +251,7 @@ fn draw(
 
 fn run_once(
     mut options: Options,
-    extra: ExtraOptions,
+    mut extra: ExtraOptions,
     output: &Output,
     baseline: Option<RunResult>,
     hlog: Option<&Path>,
@@ -265,8 +268,10 @@ fn run_once(
     let has_fixed_size = baseline.is_some() || is_typed("--brokers") || is_typed("--like");
     if !has_fixed_size && let Some(brokers) = target.fewer_brokers(&options) {
         let wanted = std::mem::replace(&mut options.brokers, brokers);
+        let multiple = extra.fit_overload(brokers, wanted);
         println!(
-            "With --brokers {brokers}, because this machine cannot read the lists of {wanted}."
+            "With --brokers {brokers} --overload {multiple}, because this machine may not keep up with the \
+             lists of {wanted}."
         );
     }
     let extended = target.run_extended(options, extra, output.quiet, hlog)?;

@@ -289,6 +289,18 @@ impl ExtraOptions {
     pub(crate) fn overload_multiple(&self) -> f64 {
         self.overload.unwrap_or(3.0)
     }
+
+    /// Adapts the default multiple to fewer brokers than `wanted`, and returns the multiple in force.
+    ///
+    /// Lists shrink with the square of the cluster, but the server's other work only in proportion. With
+    /// the same multiple, that work would no longer fit into the server's CPU time.
+    pub fn fit_overload(&mut self, brokers: u32, wanted: u32) -> f64 {
+        let fitted = self.overload_multiple() * f64::from(brokers) / f64::from(wanted);
+        // Lists must still need more than the server can get.
+        *self
+            .overload
+            .get_or_insert(((10.0 * fitted).round() / 10.0).max(1.2))
+    }
 }
 
 fn parse_multiple(text: &str) -> Result<f64, &'static str> {

@@ -1,6 +1,7 @@
 //! Controls one run: finds the server, starts the cores, and leaves the server empty.
 
 mod collect;
+mod memory;
 
 use std::error::Error;
 use std::path::Path;

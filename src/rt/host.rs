@@ -9,8 +9,9 @@ use rustix::thread::{
     CpuSet, disable_transparent_huge_pages, sched_getaffinity, sched_setaffinity,
 };
 
+use super::cgroup::memory_limit_bytes;
 #[cfg(feature = "server")]
-use super::{cgroup::memory_limit_bytes, kernel::page_bytes};
+use super::kernel::page_bytes;
 
 /// The CPUs that this process may run on, ascending (`sched_getaffinity`: containers and
 /// `taskset` narrow it).
@@ -51,8 +52,7 @@ pub(crate) fn reduce_share() {
 }
 
 /// The machine's memory, capped by its control groups and by `RLIMIT_AS`.
-#[cfg(feature = "server")]
-pub(crate) fn usable_memory_bytes() -> u64 {
+pub fn usable_memory_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
     let machine_bytes = machine.totalram as u64 * u64::from(machine.mem_unit);
     let limits = [memory_limit_bytes(), getrlimit(Resource::As).current];

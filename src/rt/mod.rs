@@ -62,11 +62,12 @@ pub use cgroup::memory_limit_bytes;
 pub use engine::{Engine, NoIoUring};
 pub use host::{
     avoid_huge_pages, lower_priority, memlock_limit_bytes, raise_descriptor_limit, usable_cpus,
+    usable_memory_bytes,
 };
 #[cfg(feature = "server")]
 pub(crate) use host::{
     boot_time_us, map_pages, reduce_share, reserve_descriptors, return_free_memory,
-    return_free_memory_soon, usable_memory_bytes,
+    return_free_memory_soon,
 };
 pub use idle::IdleThread;
 #[cfg(feature = "server")]

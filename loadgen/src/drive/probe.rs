@@ -51,10 +51,12 @@ pub fn exchange(
     stream.write_all(requests)?;
     let (mut inbound, mut received) = (Inbound::default(), vec![0; 256 << 10]);
     while count > 0 {
-        let bytes = stream.read(&mut received)?;
-        if bytes == 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
+        let bytes = match stream.read(&mut received) {
+            // With a timeout on the socket, a read ends so when the process is stopped and continued.
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            read => read?,
+        };
         let mut input = &received[..bytes];
         let mut next = || inbound.next(&mut input, |_| None).map_err(io::Error::other);
         while let Some(answer) = next()? {

@@ -3,6 +3,7 @@
 //! Lag never makes a server look good. It only turns a verdict against the server into none.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use serde::Serialize;
@@ -19,8 +20,8 @@ const BEHIND: Nanos = SECOND;
 /// Shared by all cores.
 #[derive(Debug, Default)]
 pub(crate) struct ToolLag {
-    /// Lag during the setup does not count.
-    has_begun: AtomicBool,
+    /// The end of the setup. Lag before it does not count.
+    begun_at: OnceLock<Nanos>,
     longest: AtomicU64,
     /// The periods in which the tool was behind.
     backlogs: Stalls,
@@ -30,16 +31,16 @@ pub(crate) struct ToolLag {
 }
 
 impl ToolLag {
-    pub(crate) fn begin(&self) {
-        self.has_begun.store(true, Relaxed);
+    pub(crate) fn begin(&self, now: Nanos) {
+        self.begun_at.get_or_init(|| now);
     }
 
     /// Notes that received bytes stayed unread, or a due request unsent, during this time.
     pub(crate) fn note(&self, from: Nanos, until: Nanos) {
-        let lag = until.saturating_sub(from);
-        if !self.has_begun.load(Relaxed) {
+        let Some(from) = self.begun_at.get().map(|begun_at| from.max(*begun_at)) else {
             return;
-        }
+        };
+        let lag = until.saturating_sub(from);
         if lag > self.longest.load(Relaxed) {
             self.longest.fetch_max(lag, Relaxed);
         }
@@ -170,7 +171,7 @@ mod tests {
     fn remaining(lag: Nanos, found: &[Fault], proven: Option<Fault>) -> Vec<Fault> {
         let tool = ToolLag::default();
         tool.note(0, 10 * BEHIND);
-        tool.begin();
+        tool.begin(0);
         tool.note(0, lag);
         if found.contains(&Closed) {
             tool.note_lost_connection();
@@ -188,6 +189,16 @@ mod tests {
         assert_eq!(remaining(BEHIND, &all, None), [Ghost, Wrong]);
         assert_eq!(remaining(BEHIND, &all, Some(Lost)), [Lost, Ghost, Wrong]);
         assert_eq!(remaining(BEHIND, &[Unanswered], None), [Unanswered]);
+    }
+
+    #[test]
+    fn a_wait_that_began_in_the_setup_counts_only_from_its_end() {
+        let tool = ToolLag::default();
+        tool.begin(5 * BEHIND);
+        tool.note(3 * BEHIND, 5 * BEHIND + BEHIND / 2);
+        assert!(!tool.has_been_behind());
+        tool.note(3 * BEHIND, 6 * BEHIND);
+        assert!(tool.has_been_behind());
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl Run {
     /// Makes the plan start on all cores in a moment. Returns the time of that start.
     pub fn begin(&self) -> Nanos {
         let start = host::now() + LEAD;
-        self.lag.begin();
+        self.lag.begin(start);
         self.start.store(start, SeqCst);
         start
     }

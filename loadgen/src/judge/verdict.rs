@@ -147,7 +147,7 @@ pub(crate) fn decide_with(
         let worst = worst.map(|(op, _)| op.title()).unwrap_or_default();
         let slow = format!(
             "{:.1} % of the {kind} failed or took longer than {limits}, although neither the machine nor \
-             the tool stood still; most often: {worst}",
+             the tool stood still meanwhile; most often: {worst}",
             (of.slow - of.doubtful) as f64 * 100.0 / of.with_stalls.0.len() as f64,
         );
         reasons.push((Verdict::Slow, slow));

@@ -11,6 +11,7 @@ use crate::drive::server::own_target;
 use crate::options::Options;
 use crate::plan::topology::SYSTEM_TOPICS;
 use crate::report::result::RunResult;
+use crate::units::Time;
 
 /// If the average topic is on this share of a cluster's groups, they all count as having the same topics.
 const SAME_TOPICS_SHARE: f64 = 0.95;
@@ -80,15 +81,33 @@ impl Like {
             Some(rate) if rate > 0.0 => format!("{rate} times a second in total"),
             _ => format!("every {poll}"),
         };
+        let found = [
+            (brokers, "broker"),
+            (groups, "group"),
+            (clusters, "cluster"),
+            (user_topics, "topic"),
+        ];
+        let [brokers, groups, clusters, user_topics] = found.map(|(count, noun)| match count {
+            1 => format!("1 {noun}"),
+            _ => format!("{count} {noun}s"),
+        });
+        let timeout = match options.acting_master {
+            true => format!(
+                "Assumed      the brokers' heartbeat timeout is {}, which a NameServer does not show\n",
+                Time(options.broker_timeout())
+            ),
+            false => String::new(),
+        };
         format!(
-            "Found        {brokers} brokers in {groups} groups and {clusters} clusters, and {user_topics} topics \
+            "Found        {brokers} in {groups} and {clusters}, and {user_topics} \
              besides the system's; read the routes of {} of them\n\
-             Options      {}\n\
+             Derived      {}\n\
              Assumed      {clients} clients, which read {client_topics} routes each {reads}. A NameServer does \
              not list its clients, so give --clients and --client-topics\n\
              Assumed      each broker registers every {register}, and reads the broker list every {cluster_poll} \
              (for brokers of 4.x, give --cluster-poll=0)\n\
-             Assumed      all groups, clusters and routes have the average size, and no topic spans clusters\n",
+             Assumed      all groups, clusters and routes have the average size, and no topic spans clusters\n\
+             {timeout}",
             widths.len(),
             self.words().join(" "),
         )

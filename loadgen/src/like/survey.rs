@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -86,7 +87,12 @@ impl Reader<'_> {
         encode_request(&mut frame, SerializeType::Json, &fields, &[])?;
         thread::sleep(self.pause);
         let began = Instant::now();
-        exchange(&mut self.stream, &frame, 1, |first| answer = Some(first))?;
+        match exchange(&mut self.stream, &frame, 1, |first| answer = Some(first)) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Err(format!("request {code} has timed out").into());
+            }
+            exchanged => exchanged?,
+        }
         self.pause = began.elapsed().max(PAUSE);
         let answer = answer.ok_or("no response")?;
         match answer.code {
@@ -104,11 +110,15 @@ impl Reader<'_> {
 
 impl Survey {
     pub(super) fn take(addr: SocketAddr, access: &Access) -> Outcome<Self> {
-        // This names the options that a protected server needs.
-        if list_brokers_with(addr, access)?.is_empty() {
-            return Err(format!("the NameServer at {addr} has no brokers").into());
+        let survey = Self::read(addr, access).or_else(|error| -> Outcome<Self> {
+            // This names the options that a protected server needs.
+            list_brokers_with(addr, access)?;
+            Err(format!("cannot read {addr}: {error}").into())
+        })?;
+        match survey.brokers {
+            0 => Err(format!("the NameServer at {addr} has no brokers").into()),
+            _ => Ok(survey),
         }
-        Self::read(addr, access).map_err(|error| format!("cannot read {addr}: {error}").into())
     }
 
     fn read(addr: SocketAddr, access: &Access) -> Outcome<Self> {

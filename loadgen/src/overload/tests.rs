@@ -132,11 +132,40 @@ fn a_broker_that_the_tool_may_have_lost_gives_no_verdict() {
 }
 
 #[test]
-fn a_server_is_not_slow_if_its_other_work_alone_exceeds_its_cpu_time() {
+fn a_server_is_not_slow_if_its_other_work_alone_fills_its_cpu_time() {
     expect(Verdict::Unclear, "without lists", |run| {
-        run.overload.cpu.get_or_insert_default().others_share = 0.1;
+        let cpu = run.overload.cpu.get_or_insert_default();
+        (cpu.others_share, cpu.granted_share) = (0.071, 0.086);
         run.read(1, 11, 101);
     });
+    expect(Verdict::Slow, "during the overload", |run| {
+        let cpu = run.overload.cpu.get_or_insert_default();
+        (cpu.others_share, cpu.granted_share) = (0.071, 0.1);
+        run.read(1, 11, 101);
+    });
+}
+
+#[test]
+fn a_smaller_cluster_gets_a_lower_multiple_unless_one_is_given() {
+    let fitted = |overload, brokers| {
+        let mut extra = crate::options::ExtraOptions {
+            overload,
+            ..Default::default()
+        };
+        assert_eq!(
+            extra.fit_overload(brokers, 10_000),
+            extra.overload_multiple()
+        );
+        extra.overload_multiple()
+    };
+    assert_eq!(
+        [7000, 2000].map(|brokers| fitted(None, brokers)),
+        [2.1, 1.2]
+    );
+    assert_eq!(
+        [0.0, 3.0].map(|given| fitted(Some(given), 7000)),
+        [0.0, 3.0]
+    );
 }
 
 #[test]

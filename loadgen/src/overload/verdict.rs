@@ -16,6 +16,9 @@ use crate::units::{SECOND, Time, latency_text, meaning};
 const LEAST_REACHED_SHARE: f64 = 0.8;
 /// If the host and other programs take more CPU time than this, they may have caused a delay.
 const MOST_TAKEN_SHARE: f64 = 0.1;
+/// If the work without lists fills more of the server's CPU time, reads must queue up, because the
+/// server must also read each poll and refuse it.
+const MOST_OTHERS_SHARE: f64 = 0.8;
 
 pub(crate) fn figures(run: &Run, cpu: Option<ScarceCpu>) -> Overload {
     let deaths = || (0..run.plan.topology.groups).filter_map(|group| run.plan.death(group));
@@ -167,8 +170,8 @@ impl Evidence<'_> {
             ));
         }
         let cpu = self.overload.cpu.as_ref()?;
-        (cpu.others_share > cpu.granted_share).then(|| {
-            "the server got less CPU time than it needs without lists: use more --brokers, or a lower \
+        (cpu.others_share > MOST_OTHERS_SHARE * cpu.granted_share).then(|| {
+            "the server needs nearly all of its CPU time without lists: use more --brokers, or a lower \
              --overload"
                 .to_owned()
         })

@@ -140,7 +140,10 @@ impl ExtendedResult {
     /// The report that a run prints.
     pub fn summary(&self) -> String {
         let lag = format!("Lag          {}", self.lag.text());
-        let limits = format!("Limits       a request is slow above {}", self.limits);
+        let limits = match self.result.options.closed {
+            true => "Limits       none: the responses of a closed loop are as slow as the load makes them".to_owned(),
+            false => format!("Limits       a request is slow above {}", self.limits),
+        };
         let mut lines = vec![self.traffic.line(), lag, limits];
         lines.extend(self.overload.iter().flat_map(Overload::lines));
         summary_with(&self.result, lines)

@@ -8,6 +8,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use namesrv::rt::usable_memory_bytes;
+
+use super::memory;
 use crate::drive::capacity::drivable_brokers;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap};
@@ -149,7 +152,9 @@ impl<'a> Collector<'a> {
         // When to take a sample, or to restart the server.
         let mut due: VecDeque<(Nanos, Option<Restart>)> = VecDeque::new();
         let (mut progress_at, mut has_shown_wrong) = (host::now(), false);
+        let usable_bytes = usable_memory_bytes();
         while ended < cores {
+            memory::check(&self.run, usable_bytes)?;
             if let Some(why) = self.run.abort_reason() {
                 return Err(why.into());
             }

@@ -57,11 +57,13 @@ fn serve_cluster(words: &str) -> (SocketAddr, Receiver<i64>) {
 }
 
 /// Returns the output and the result file.
-fn run_like(cluster: &str) -> (String, Value) {
+fn run_like(cluster: &str, more: &[&str]) -> (String, Value) {
     let ((addr, codes), home) = (serve_cluster(cluster), Home::new());
     let words = "--clients=2 --poll=100ms --warmup=0 --duration=100ms --slow=60s --timeout=60s --json=run.json";
     let mut tool = loadgen();
-    tool.current_dir(home.path("")).args(words.split(' '));
+    tool.current_dir(home.path(""))
+        .args(words.split(' '))
+        .args(more);
     let (code, text) = output(tool.args(["--like", &addr.to_string(), "--server", binary()]));
     assert_eq!(code, 0, "{text}");
     assert_eq!(
@@ -75,10 +77,11 @@ fn run_like(cluster: &str) -> (String, Value) {
 fn the_options_of_a_simulated_cluster_are_recovered_by_reading_alone() {
     let cluster =
         "--brokers=12 --replicas=3 --clusters=2 --topics=20 --same-topics --acting-master";
-    let (text, result) = run_like(cluster);
+    let (text, result) = run_like(cluster, &[]);
     for part in [
         cluster,
         "Assumed      2 clients",
+        "Assumed      the brokers' heartbeat timeout is 10s",
         "a memory limit of at least",
     ] {
         assert!(text.contains(part), "{part} is missing in\n{text}");
@@ -91,12 +94,20 @@ fn narrow_routes_keep_their_average_width() {
     let cluster = "--brokers=20 --replicas=1 --clusters=1 --topics=17";
     let topology = Plan::new(Options::parse(cluster.split(' ')).unwrap()).topology;
     let width = format!("{:.1}", 20.0 * 4.0 / topology.user_topics().len() as f64);
-    let (text, result) = run_like(cluster);
+    let (text, result) = run_like(cluster, &[]);
     assert!(
         text.contains(&format!("{cluster} --route-width={width}\n")),
         "{text}"
     );
     assert_eq!(result["route_width"].as_f64(), width.parse().ok());
+}
+
+#[test]
+fn a_given_width_wins_over_derived_equal_topics() {
+    let cluster = "--brokers=4 --replicas=1 --clusters=1 --topics=15 --same-topics";
+    let (text, result) = run_like(cluster, &["--route-width=2"]);
+    assert_eq!(result["route_width"], 2.0, "{text}");
+    assert_ne!(result["options"]["same-topics"], true, "{text}");
 }
 
 #[test]

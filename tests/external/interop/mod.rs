@@ -9,6 +9,7 @@
 //! - peers that sign their requests, and a server that refuses all others (`signed.rs`);
 //! - two of our servers that restart while brokers and clients work (`restarts.rs`);
 //! - a remapped static topic, while brokers get only the changes of the list (`static_topic.rs`);
+//! - `loadgen --like` against Java's NameServer (`like.rs`);
 //! - TLS with certificates on both sides (`secure.rs`);
 //! - the queues that a producer chooses, compared with `why` (`drain/choice.rs`);
 //! - the order of routes, and what clients do with it, compared with Java's NameServer (`behaviour`);
@@ -47,6 +48,7 @@ mod day;
 mod drain;
 mod files;
 pub(crate) mod languages;
+mod like;
 mod network;
 pub(crate) mod peers;
 pub(crate) mod probe;
@@ -95,6 +97,12 @@ fn a_cluster_of_real_peers_lives() {
 #[ignore = "java: runs the Java NameServer"]
 fn files_go_from_java_to_us_and_back() {
     with_ours(files::run);
+}
+
+#[test]
+#[ignore = "java: runs the Java NameServer and real brokers"]
+fn loadgen_models_a_cluster_of_javas() {
+    with_ours(|_, peers, directory| like::run(peers, directory));
 }
 
 #[test]

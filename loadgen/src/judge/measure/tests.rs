@@ -189,7 +189,7 @@ fn the_server_is_blamed_only_for_the_time_in_which_the_tool_waited_for_it() {
 fn a_refusal_counts_unless_the_tool_was_behind_at_that_time() {
     let of = |behind_from: Nanos| {
         let tool = ToolLag::default();
-        tool.begin();
+        tool.begin(0);
         tool.note(behind_from, behind_from + 2 * SECOND);
         list(tool, 5, 0, End::Refused)
     };

@@ -1,0 +1,57 @@
+//! Ends a run before the kernel kills the tool. A tool that is far behind has begun to read thousands of
+//! long lists, and each of them holds a buffer.
+
+use std::process;
+
+use crate::host::ProcessSample;
+use crate::judge::lag::LagReport;
+use crate::judge::run::Run;
+use crate::options::Options;
+
+/// The buffers can grow by a gigabyte in a second, and the server may need memory too.
+const MOST_SHARE: f64 = 0.8;
+
+/// `usable_bytes` is the memory of the machine or of the container.
+pub(super) fn check(run: &Run, usable_bytes: u64) -> Result<(), String> {
+    let own = run
+        .lag
+        .has_been_behind()
+        .then(|| ProcessSample::take(process::id().cast_signed()));
+    own.flatten().map_or(Ok(()), |own| {
+        check_use(own.memory_bytes, usable_bytes, &run.plan.options)
+    })
+}
+
+fn check_use(used_bytes: u64, usable_bytes: u64, options: &Options) -> Result<(), String> {
+    if (used_bytes as f64) < MOST_SHARE * usable_bytes as f64 {
+        return Ok(());
+    }
+    Err(format!(
+        "the tool cannot keep up, and half-read responses have filled {} of its {} MiB of memory. This \
+         says nothing about the server. Add --first-lists, or {}",
+        used_bytes >> 20,
+        usable_bytes >> 20,
+        LagReport::default().smaller_cluster(options)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
+    use super::*;
+    use crate::plan::Plan;
+    use crate::units::SECOND;
+
+    #[test]
+    fn only_a_tool_that_is_behind_and_nearly_out_of_memory_gives_up() {
+        let options = Options::parse(["--brokers=40", "--clients=1"]).unwrap();
+        let run = Run::new(Plan::new(options), ([127, 0, 0, 1], 1).into());
+        let start = run.begin();
+        assert_eq!(check(&run, 1 << 20), Ok(()));
+        run.lag.note(start, start + SECOND);
+        assert_eq!(check(&run, 1 << 40), Ok(()));
+        let error = check(&run, 1 << 20).unwrap_err();
+        assert!(error.ends_with("loadgen --brokers 20"), "{error}");
+    }
+}
