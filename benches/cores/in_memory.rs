@@ -1,8 +1,6 @@
 //! Cores without sockets: threads that feed requests to sessions, and share what the server's cores share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::thread;
 
 use arc_swap::{ArcSwap, Cache};
 use namesrv::connection::{Action, Connection};
@@ -123,22 +121,12 @@ impl Tables {
             shared,
             changes,
         } = self;
-        let (shared, batches, is_over) =
-            (&*shared, &cluster::read_batches(), &AtomicBool::new(false));
+        let (shared, batches) = (&*shared, &cluster::read_batches());
         let versions = [0, 1].map(|version| cluster::register(0, version));
-        thread::scope(|scope| {
-            let writer = scope.spawn(move || {
-                pin(cpus);
-                cluster::change_until(is_over, || {
-                    *changes += 1;
-                    shared.register(table, 0, &versions[*changes % 2]);
-                })
-            });
-            let start = |cpu: &usize| {
-                let cpu = *cpu;
-                scope.spawn(move || shared.read(cpu, batches, window))
-            };
-            Rates::collect(cpus.iter().map(start).collect(), writer, is_over)
+        let reader = |cpu| move || shared.read(cpu, batches, window);
+        Rates::of(cpus.iter().copied().map(reader), cpus, || {
+            *changes += 1;
+            shared.register(table, 0, &versions[*changes % 2]);
         })
     }
 }

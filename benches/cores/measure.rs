@@ -1,10 +1,12 @@
 //! Counts the work of several threads or processes during the same time.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread::ScopedJoinHandle;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::thread::{CpuSet, sched_setaffinity};
+
+use crate::cluster;
 
 /// Threads start and warm their caches for this long.
 const WARM_UP: Duration = Duration::from_millis(200);
@@ -47,19 +49,28 @@ pub(crate) struct Rates {
 }
 
 impl Rates {
-    /// Waits for the readers, and then stops the writer.
-    pub(crate) fn collect(
-        readers: Vec<ScopedJoinHandle<'_, f64>>,
-        writer: ScopedJoinHandle<'_, f64>,
-        is_over: &AtomicBool,
+    /// Runs each reader on a thread, while another thread makes changes on `writer_cpus`. A reader returns
+    /// its reads per second.
+    pub(crate) fn of(
+        readers: impl Iterator<Item = impl FnOnce() -> f64 + Send>,
+        writer_cpus: &[usize],
+        change: impl FnMut() + Send,
     ) -> Self {
-        let reads: Result<f64, _> = readers.into_iter().map(ScopedJoinHandle::join).sum();
-        // Also after a reader has panicked, or the scope would wait for the writer for ever.
-        is_over.store(true, Relaxed);
-        Self {
-            reads_per_s: reads.unwrap(),
-            changes_per_s: writer.join().unwrap(),
-        }
+        let (readers, is_over) = (Vec::from_iter(readers), &AtomicBool::new(false));
+        thread::scope(|scope| {
+            let writer = scope.spawn(move || {
+                pin(writer_cpus);
+                cluster::change_until(is_over, change)
+            });
+            let readers = Vec::from_iter(readers.into_iter().map(|read| scope.spawn(read)));
+            let reads: Result<f64, _> = readers.into_iter().map(ScopedJoinHandle::join).sum();
+            // Also after a reader has panicked, or the scope would wait for the writer for ever.
+            is_over.store(true, Relaxed);
+            Self {
+                reads_per_s: reads.unwrap(),
+                changes_per_s: writer.join().unwrap(),
+            }
+        })
     }
 }
 

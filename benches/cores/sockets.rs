@@ -3,8 +3,6 @@
 use std::fs;
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
-use std::sync::atomic::AtomicBool;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use testkit::harness::{Server, need_descriptors};
@@ -105,25 +103,18 @@ impl Bench {
             cores,
             changes,
         } = self;
-        let (server, batches, is_over) =
-            (&*server, &cluster::read_batches(), &AtomicBool::new(false));
+        let (server, batches) = (&*server, &cluster::read_batches());
         let versions = [0, 1].map(|version| cluster::register(0, version));
         let (began, cpu_before) = (Instant::now(), cpu_of(server, is_core));
-        let rates = thread::scope(|scope| {
-            let writer = scope.spawn(move || {
-                pin(load_cpus);
-                cluster::change_until(is_over, || {
-                    *changes += 1;
-                    brokers.send(&versions[*changes % 2]);
-                    brokers.expect_success();
-                })
-            });
-            let start = |cpu: &usize| {
-                let clients = (0..CONNECTIONS_PER_THREAD).map(|_| Client::connect(server));
-                let (cpu, clients) = (*cpu, clients.collect());
-                scope.spawn(move || read(cpu, clients, batches, window))
-            };
-            Rates::collect(load_cpus.iter().map(start).collect(), writer, is_over)
+        let reader = |cpu| {
+            let clients = (0..CONNECTIONS_PER_THREAD).map(|_| Client::connect(server));
+            let clients = clients.collect();
+            move || read(cpu, clients, batches, window)
+        };
+        let rates = Rates::of(load_cpus.iter().copied().map(reader), load_cpus, || {
+            *changes += 1;
+            brokers.send(&versions[*changes % 2]);
+            brokers.expect_success();
         });
         let busy = (cpu_of(server, is_core) - cpu_before).div_duration_f64(began.elapsed());
         (rates, busy / *cores as f64)
