@@ -1,16 +1,23 @@
 //! What users of the releases rely on still works. The stored files in this folder were written by 34c2380,
-//! `missing-1` by 431775d, and those in `0.2.0` by e8b3b44. The lists of flags, keys and pages were recorded
-//! from 34c2380 and e8b3b44. A later release may add lines to them, but never remove one.
+//! `missing-1` by 431775d, those in `0.2.0` by e8b3b44, and those in `0.3.0` by dcd4bad. The lists of flags, keys and
+//! pages were recorded from these releases. A later release may add lines to them, but never remove one.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Instant;
 
+use namesrv::route::Now;
+use namesrv::route::liveness::Source;
+use namesrv::route::recovery::file::read_file;
+use namesrv::route::table::Table;
+use namesrv::settings::limits::Limits;
 use serde_json::Value;
 
 use super::site::{Site, url_in_log};
+use crate::controller::{Node, free_addresses, home_of, leader_of};
 use testkit::harness::{Home, PATIENCE, Server, binary, target, wait_until};
 use testkit::ports::free_ports;
 use testkit::requests::{
@@ -75,6 +82,62 @@ fn files_of_0_2_0_open_whole() {
             "{times}"
         );
     }
+}
+
+#[test]
+fn files_of_0_3_0_open_whole() {
+    let home = Home::new();
+    home.write_settings(&[]);
+    fs::create_dir_all(home.path("kv")).unwrap();
+    let write = |name: &str, bytes: &[u8]| fs::write(home.path("kv").join(name), bytes).unwrap();
+    write("kvConfig.json", include_bytes!("0.3.0/kvConfig.json"));
+    write(
+        "kvConfig.json.times",
+        include_bytes!("0.3.0/kvConfig.json.times"),
+    );
+    let server = Server::in_home(home);
+    let mut peer = server.connect();
+    assert_eq!(peer.ask(&get_kv("n", "k")), value("väl"));
+    let drained = peer.ask(&get_kv("NAMESRV_DRAIN", "broker-1"));
+    assert_eq!(drained, value("readonly"));
+}
+
+/// A server ignores tables that are older than ten minutes, so this test brings a clock of its own.
+#[test]
+fn tables_of_0_3_0_open_whole() {
+    let now = Now {
+        mono_ms: 1_000_000,
+        wall_ms: 1_798_674_360_000,
+    };
+    let saved = read_file(include_bytes!("0.3.0/tables"), now.wall_ms, usize::MAX, now).unwrap();
+    let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
+    let mut table = Table::new(hasher, Arc::default(), Arc::default(), &Limits::default());
+    table.import(&saved, Source::Restored, now).unwrap();
+    let snapshot = table.snapshot();
+    assert_eq!(snapshot.counts(), (2, 2, 2));
+    assert_eq!(
+        ["orders", "payments"].map(|topic| snapshot.queues_of(topic).count()),
+        [2, 2]
+    );
+    assert!(snapshot.live("c", "192.0.2.1:10001").is_some());
+}
+
+/// Both groups have the master 1 and the slave 2. In `held`, broker 3 has reported the epoch 3.
+#[test]
+fn controller_store_of_0_3_0_keeps_its_groups_and_its_hold() {
+    let home = home_of(0, &free_addresses::<1>(), &[]);
+    fs::create_dir_all(home.path("controller/namesrv-n0")).unwrap();
+    let mut store = fs::File::create(home.path("controller/namesrv-n0/raft.redb")).unwrap();
+    let mut unzip = flate2::read::GzDecoder::new(&include_bytes!("0.3.0/raft.redb.gz")[..]);
+    std::io::copy(&mut unzip, &mut store).unwrap();
+    // Its seal would show that this is a copy, so a test beside the seal's code reads that file.
+    let node = Node::in_home(home);
+    leader_of(&[&node]);
+    assert_eq!(node.master_of("free"), (Some(1), 1));
+    wait_until("the hold is reported", PATIENCE, || {
+        let status = node.command(&["status"]).stdout;
+        status.contains("1 broker name: held. Broker 3 at 127.0.0.1:4 is ahead")
+    });
 }
 
 #[test]

@@ -107,3 +107,25 @@ async fn sync_on_request(file: Arc<File>, mut requests: mpsc::Receiver<()>) {
         let _ = tokio::task::spawn_blocking(move || file.sync_data()).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn seal_of_0_3_0_is_understood() {
+        let folder = tempfile::tempdir().unwrap();
+        let database = folder.path().join("raft.redb");
+        std::fs::write(&database, []).unwrap();
+        let bytes = include_bytes!("../../../../../tests/server/observe/released/0.3.0/seal");
+        std::fs::write(folder.path().join(SEAL_FILE), bytes).unwrap();
+        let seal = Seal::open(&database).unwrap();
+        assert_eq!(seal.doubt(14), Some(Doubt::Reverted));
+        assert_eq!(seal.doubt(15), seal.created.map(|_| Doubt::Copied));
+        let (raft_id, position) = seal.content.committed.unwrap();
+        assert_eq!(
+            (position.term, position.leader, position.index),
+            (1, raft_id, 11)
+        );
+    }
+}
