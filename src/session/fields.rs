@@ -15,6 +15,7 @@ impl ExtFields<'_> {
     }
 
     /// `Boolean`: "true" in any case is true, everything else false.
+    #[inline]
     pub fn boolean(&self, key: &str) -> Option<bool> {
         self.get(key).map(|text| text.eq_ignore_ascii_case("true"))
     }

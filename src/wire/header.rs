@@ -76,6 +76,7 @@ pub struct ExtFields<'a> {
 
 impl ExtFields<'_> {
     /// The value of `key`. Upper and lower case differ.
+    #[inline]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.fields
             .iter()

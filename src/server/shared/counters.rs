@@ -129,6 +129,7 @@ impl CoreNumbers {
     }
 
     /// Counts `count` requests that took `latency_us` each.
+    #[inline]
     pub(crate) fn add_answered(&self, kind: Answered, count: u64, latency_us: u64) {
         self.latencies[index(kind)].add(latency_us, count);
     }
