@@ -26,11 +26,13 @@ jobs:
       - run: cargo fmt --all --check
       - run: cargo clippy --workspace --all-targets --locked -- -D warnings
       - run: cargo test --workspace --locked
-      - run: ".ci/group waits --test server -- --skip observe::page::"
+      - run: ".ci/group waits -- --skip observe::page::"
       - name: The tests of the ring
-        run: .ci/group tools --test rt
-      - name: Every ignored test belongs to a group
-        run: .ci/group list
+        run: |
+          .ci/group tools --test rt
+          .ci/group tools --lib -- rt::
+      - name: Something runs every ignored test
+        run: .ci/unrun
 
   dependencies:
     runs-on: ubuntu-24.04

@@ -31,6 +31,14 @@ jobs:
       - run: cargo bench --locked --profile release --bench cores -- --sockets | tee -a "$GITHUB_STEP_SUMMARY"
       - run: cargo bench --locked --profile release --bench cores | tee -a "$GITHUB_STEP_SUMMARY"
 
+  sanitizer:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: .ci/sanitize
+
   real-brokers:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -41,7 +49,30 @@ jobs:
           distribution: temurin
           java-version: 17
       - run: rustup toolchain install
-      - run: "cargo test --locked --test external -- --ignored versions:: a_static_topic_follows"
+      - run: ".ci/group manual --test external -- versions:: a_static_topic_follows"
+
+  real-clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      INTEROP: all
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
+      - run: rustup toolchain install
+      - run: |
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test external -- interop:: --skip a_day --skip a_static_topic --skip silent::
+
+  slow:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: ".ci/group manual --test external -- release::"
+      - run: |
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test server -- million_absent_topics recovery::
 
   controller:
     runs-on: ubuntu-24.04
@@ -50,7 +81,7 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
       FAULTS_SEED: ${{ github.run_number }}
-      RELEASE: e8b3b44 # 0.2.0
+      RELEASE: dcd4bad # 0.3.0
       RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
     steps:
       - uses: actions/checkout@v4
