@@ -14,16 +14,16 @@ use testkit::ports::free_ports;
 pub(crate) fn run(peers: &[Peers], directory: &Path) {
     let [port, first, second] = free_ports();
     let java = Server::start(Kind::Java(V5_3_3), peers, &directory.join("java"), port);
-    let start = |name: &str, port| {
-        let mut broker = Broker::new(&peers[0], &directory.join(name), port, java.address());
-        broker.configure(&[&format!("brokerName={name}")]);
+    let start = |peers: &Peers, port| {
+        let home = directory.join(peers.release.number);
+        let mut broker = Broker::new(peers, &home, port, java.address());
         broker.store_topics(&["orders", "payments", "refunds"]);
-        broker.start(&peers[0]);
+        broker.start(peers);
         broker
     };
     let _brokers = thread::scope(|scope| {
-        let other = scope.spawn(|| start("b", second));
-        [start("a", first), other.join().unwrap()]
+        let other = scope.spawn(|| start(&peers[1], second));
+        [start(&peers[0], first), other.join().unwrap()]
     });
     let list = || java.probe().ask(GET_CLUSTER_INFO, STANDARD, &[]).body;
     wait_until("both brokers have registered", PATIENCE, || {
