@@ -297,9 +297,8 @@ impl ExtraOptions {
     pub fn fit_overload(&mut self, brokers: u32, wanted: u32) -> f64 {
         let fitted = self.overload_multiple() * f64::from(brokers) / f64::from(wanted);
         // Lists must still need more than the server can get.
-        *self
-            .overload
-            .get_or_insert(((10.0 * fitted).round() / 10.0).max(1.2))
+        let fitted = ((10.0 * fitted).round() / 10.0).max(1.2);
+        *self.overload.get_or_insert(fitted)
     }
 }
 

@@ -110,6 +110,8 @@ async fn sync_on_request(file: Arc<File>, mut requests: mpsc::Receiver<()>) {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
     use super::*;
 
     #[tokio::test]
