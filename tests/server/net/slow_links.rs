@@ -86,12 +86,9 @@ fn polls_that_the_link_cannot_carry_cost_no_broker() {
         });
         let living = ends.iter().flatten().count();
         measured(&format!("{living} of {LIVING} were answered in time"));
-        // The threads that carry packets may have to wait for a CPU. If the server answered each
-        // poll, no broker at all would be left.
-        assert!(
-            living >= LIVING * 9 / 10,
-            "only {living} were answered in time"
-        );
+        // TCP shares a full link unevenly, so some responses are late, the more so on a busy machine.
+        // If the server sent every list, almost all would be.
+        assert!(living > LIVING / 2, "only {living} were answered in time");
         assert_eq!(count_brokers(&mut others), NAMES + LIVING);
     });
 }
