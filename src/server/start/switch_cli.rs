@@ -13,10 +13,6 @@ use crate::server::remote::client::Identity;
 use crate::settings::Settings;
 use crate::settings::controller::Peer;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// A restarted broker may have much to copy.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(300);
-
 #[derive(Debug, Args)]
 pub(super) struct SwitchOptions {
     /// The brokerName of a master and its slaves, unless you give --away-from
@@ -45,10 +41,12 @@ pub(super) struct SwitchOptions {
     /// Without allAckInSyncStateSet=true, the drained master must store nothing for this time
     #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "15s")]
     quiet_time: Duration,
-    /// The limit of each wait after the client poll, such as 90s or 10m. By default 60s, and 5m for the
-    /// slaves that --away-from waits for
-    #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
-    timeout: Option<Duration>,
+    /// The limit of each wait after the client poll, such as 90s or 10m
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = "60s")]
+    timeout: Duration,
+    /// How long --away-from waits for slaves to be in sync. A restarted broker may have much to copy
+    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "5m", requires = "away_from")]
+    sync_timeout: Duration,
     /// Let the sends to these topics fail or lose their order: they may have no other group, or be
     /// ordered or static
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
@@ -95,8 +93,8 @@ impl SwitchOptions {
             accepted: &Vec::from_iter(self.accept.iter().map(|topic| topic.trim().to_owned())),
             client_poll: self.client_poll,
             quiet_time: self.quiet_time,
-            timeout: self.timeout.unwrap_or(TIMEOUT),
-            sync_timeout: self.timeout.unwrap_or(SYNC_TIMEOUT),
+            timeout: self.timeout,
+            sync_timeout: self.sync_timeout,
             servers: &servers,
             controllers,
             identity,

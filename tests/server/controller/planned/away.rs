@@ -100,7 +100,10 @@ fn a_slave_in_sync_elsewhere_is_awaited_without_a_drain() {
     scene
         .start(&format!("{AWAY} --dry-run"))
         .ends(0, &["would wait", state]);
-    scene.assert_refuses(AWAY, &format!("timed out after 1 s: {state}"));
+    scene.assert_refuses(
+        &format!("{AWAY} --sync-timeout 2s"),
+        &format!("timed out after 2 s: {state}"),
+    );
     let mut run = scene.start(AWAY);
     run.wait_for(state);
     scene.assert_state(1, ["", ""]);
