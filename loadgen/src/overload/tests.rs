@@ -187,3 +187,18 @@ fn a_run_must_outlast_the_recovery() {
     assert!(checked("--duration=50s").unwrap_err().ends_with("=51s"));
     assert!(checked("--closed").unwrap_err().ends_with("--closed"));
 }
+
+#[test]
+fn a_baseline_supplies_its_multiple_unless_one_is_given() {
+    let baseline = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&baseline, r#"{"overload": {"wanted_multiple": 2.1}}"#).unwrap();
+    let inherited = |overload| {
+        let mut extra = crate::options::ExtraOptions {
+            overload,
+            ..Default::default()
+        };
+        extra.inherit(baseline.path()).unwrap();
+        extra.overload
+    };
+    assert_eq!([None, Some(0.0)].map(inherited), [Some(2.1), Some(0.0)]);
+}

@@ -160,6 +160,8 @@ impl ExtraOptions {
         let limits = &file["limits"];
         self.has_given_slow |= limits.is_object() && limits["route"] == limits["background"];
         self.route_width = self.route_width.or_else(|| file["route_width"].as_f64());
+        let multiple = file["overload"]["wanted_multiple"].as_f64();
+        self.overload = self.overload.or(multiple);
         Ok(())
     }
 }
