@@ -1,8 +1,8 @@
-//! The settings for which [`Settings`] has no field, parsed once.
+//! The settings for which [`Settings`] has no field, as typed values.
 //!
 //! [`Settings`] is released and cannot get new fields, yet released functions must be able to set
-//! every key on it. So it carries these values as checked text, which only this layer can read.
-//! The layers above use [`Options`], and a running server has them in its snapshot.
+//! every key on it. So it carries these values as checked text in `inert`.
+//! The layers above do not read that text. They use [`Options`], and a running server has them in its snapshot.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

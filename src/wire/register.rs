@@ -66,6 +66,7 @@ pub struct TopicConfig {
 }
 
 /// The names of the topics in a registration that have `order=true` or one of the [`ORDERED_TYPES`].
+/// If a name is listed twice, one such entry is enough.
 #[derive(Debug, Default)]
 pub(crate) struct OrderedTopics {
     names: BTreeSet<Box<str>>,

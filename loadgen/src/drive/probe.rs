@@ -52,7 +52,7 @@ pub fn exchange(
     let (mut inbound, mut received) = (Inbound::default(), vec![0; 256 << 10]);
     while count > 0 {
         let bytes = match stream.read(&mut received) {
-            // With a timeout on the socket, a read ends so when the process is stopped and continued.
+            // With a timeout on the socket, SIGSTOP and SIGCONT interrupt a read.
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
             read => read?,

@@ -6,23 +6,17 @@ use std::process;
 use crate::host::ProcessSample;
 use crate::judge::lag::LagReport;
 use crate::judge::run::Run;
-use crate::options::Options;
 
 /// The buffers can grow by a gigabyte in a second, and the server may need memory too.
 const MOST_SHARE: f64 = 0.8;
 
 /// `usable_bytes` is the memory of the machine or of the container.
 pub(super) fn check(run: &Run, usable_bytes: u64) -> Result<(), String> {
-    let own = run
-        .lag
-        .has_been_behind()
-        .then(|| ProcessSample::take(process::id().cast_signed()));
-    own.flatten().map_or(Ok(()), |own| {
-        check_use(own.memory_bytes, usable_bytes, &run.plan.options)
-    })
-}
-
-fn check_use(used_bytes: u64, usable_bytes: u64, options: &Options) -> Result<(), String> {
+    if !run.lag.has_been_behind() {
+        return Ok(());
+    }
+    let own = ProcessSample::take(process::id().cast_signed());
+    let used_bytes = own.map_or(0, |own| own.memory_bytes);
     if (used_bytes as f64) < MOST_SHARE * usable_bytes as f64 {
         return Ok(());
     }
@@ -31,7 +25,7 @@ fn check_use(used_bytes: u64, usable_bytes: u64, options: &Options) -> Result<()
          says nothing about the server. Add --first-lists, or {}",
         used_bytes >> 20,
         usable_bytes >> 20,
-        LagReport::default().smaller_cluster(options)
+        LagReport::default().smaller_cluster(&run.plan.options)
     ))
 }
 
@@ -40,6 +34,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use super::*;
+    use crate::options::Options;
     use crate::plan::Plan;
     use crate::units::SECOND;
 

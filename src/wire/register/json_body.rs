@@ -116,8 +116,8 @@ impl Source<'_> {
         Ok(mapping)
     }
 
-    /// Entries that replace each other can have more names than the result has topics, so this has its
-    /// own check of the limit.
+    /// The limit on topics applies here too, because entries with the same key count as one topic but can
+    /// have different names.
     pub(super) fn note_ordered(&self, name: &str) -> Result<(), BodyError> {
         let mut ordered = self.ordered.borrow_mut();
         ordered.insert(name);

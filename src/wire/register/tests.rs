@@ -219,6 +219,11 @@ fn limits_refuse_with_a_reason() {
         Err(BodyError::NameTooLong(5))
     );
     for (body, error) in [
+        (
+            "{topicConfigSerializeWrapper:{topicConfigTable:{k:{order:true,topicName:'a'},\
+             k:{order:true,topicName:'b'},k:{order:true,topicName:'c'}}}}",
+            BodyError::TooManyEntries(2),
+        ),
         ("{filterServerList:['abcdef']}", BodyError::NameTooLong(5)),
         ("{filterServerList:[1234567]}", BodyError::NameTooLong(5)),
         ("{filterServerList:[1,2,3]}", BodyError::TooManyEntries(2)),

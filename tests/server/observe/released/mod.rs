@@ -102,7 +102,7 @@ fn files_of_0_3_0_open_whole() {
     assert_eq!(drained, value("readonly"));
 }
 
-/// A server ignores tables that are older than ten minutes, so this test brings a clock of its own.
+/// A server ignores tables that are older than ten minutes, so this test loads them at a fixed time.
 #[test]
 fn tables_of_0_3_0_open_whole() {
     let now = Now {
