@@ -192,8 +192,10 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                         .into(),
                 );
             }
-            if let Some(path) = &cli.baseline {
-                extra.inherit(path)?;
+            if let Some(path) = &cli.baseline
+                && let Some(remark) = extra.inherit(path)?
+            {
+                println!("{remark}");
             }
             match &cli.like {
                 Some(target) => {

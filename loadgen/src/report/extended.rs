@@ -152,17 +152,21 @@ impl ExtendedResult {
 
 impl ExtraOptions {
     /// Takes from a baseline the options that lie beside its [`RunResult`], unless they are given.
+    /// Returns a remark for the user if the baseline was judged by other limits.
     ///
     /// # Errors
     /// The file cannot be read, or is no JSON.
-    pub fn inherit(&mut self, baseline: &Path) -> Result<(), Box<dyn Error>> {
+    pub fn inherit(&mut self, baseline: &Path) -> Result<Option<&'static str>, Box<dyn Error>> {
         let file: Value = serde_json::from_str(&read_text(baseline, decode_strictly)?)?;
         let limits = &file["limits"];
         self.has_given_slow |= limits.is_object() && limits["route"] == limits["background"];
         self.route_width = self.route_width.or_else(|| file["route_width"].as_f64());
         let multiple = file["overload"]["wanted_multiple"].as_f64();
         self.overload = self.overload.or(multiple);
-        Ok(())
+        Ok((!limits.is_object() && !self.has_given_slow).then_some(
+            "The baseline is from a release before 0.4.0, which judged all requests by one limit. Its \
+             latencies are comparable, but its verdict and answers.slow_share are not.",
+        ))
     }
 }
 

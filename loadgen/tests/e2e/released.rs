@@ -95,6 +95,7 @@ fn an_old_baseline_supplies_its_options() {
         &format!("--addr {addr} --baseline 3.json --brokers 7"),
     );
     assert!(refused.contains("different options"), "{refused}");
+    assert!(refused.contains("a release before 0.4.0"), "{refused}");
 }
 
 #[test]
