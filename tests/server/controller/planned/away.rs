@@ -86,7 +86,7 @@ fn a_host_without_brokers_or_with_uncontrolled_ones_is_refused() {
     }
     scene
         .start("--away-from 127.0.0.9")
-        .ends(0, &["may be stopped"]);
+        .ends(0, &["are drained: bb. Their unread", "may be stopped"]);
     assert_eq!(scene.values(MARKS, "bb"), ["readonly"; 2]);
 }
 

@@ -108,8 +108,7 @@ impl Away<'_> {
     /// The controller's groups that have a member on the host, whether or not that runs.
     fn find_groups(&self) -> Result<Vec<String>, String> {
         let (switch, host) = (self.switch, self.host);
-        let (mut all, mut undrained, mut is_registered) = (BTreeSet::new(), BTreeSet::new(), false);
-        let mut hosts = BTreeSet::new();
+        let [mut all, mut on_host, mut undrained, mut hosts] = [const { BTreeSet::new() }; 4];
         for server in switch.servers {
             let read = switch.ask(server, |client| {
                 require_drains(client)?;
@@ -118,7 +117,7 @@ impl Away<'_> {
             let (list, marks) = read.map_err(|error| unreadable_server(&error))?;
             for (name, group) in list.brokers {
                 if group.addrs.values().any(|addr| host.has(addr)) {
-                    is_registered = true;
+                    on_host.insert(name.clone());
                     undrained.extend((!marks.contains_key(&name)).then(|| name.clone()));
                 }
                 hosts.extend(group.addrs.values().map(|addr| host_of(addr).to_owned()));
@@ -127,8 +126,10 @@ impl Away<'_> {
         }
         let mut groups = self.read_groups(&Vec::from_iter(all))?;
         undrained.retain(|name| !groups.contains_key(name));
+        let mut drained = &on_host - &undrained;
+        drained.retain(|name| !groups.contains_key(name));
         groups.retain(|_, group| group.members().any(|member| host.has(&member.addr)));
-        if groups.is_empty() && !is_registered {
+        if groups.is_empty() && on_host.is_empty() {
             return Err(format!(
                 "no broker is on {host}; the brokers are on {}",
                 first_of(&hosts)
@@ -142,6 +143,13 @@ impl Away<'_> {
             )
         });
         (Guards::new(switch).pass(risk)).map_err(Obstacle::into_reason)?;
+        if !drained.is_empty() {
+            switch.warn(&format!(
+                "these groups have no controller, and are drained: {}. Their unread messages wait \
+                 while they are stopped; namesrv drain --wait shows whether there are any",
+                first_of(&drained)
+            ));
+        }
         Ok(groups.into_keys().collect())
     }
 
