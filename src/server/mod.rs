@@ -27,6 +27,9 @@ use std::io::{self, Write};
 #[cfg(not(feature = "controller"))]
 use no_controller as controller;
 
+use crate::settings::Settings;
+use crate::settings::values::LogTarget;
+
 pub use crate::compat::paths::server::*;
 pub use start::{cli, main};
 
@@ -39,4 +42,11 @@ fn say(line: &str) {
 /// Writes a line to standard error in the same way.
 fn complain(line: &str) {
     let _ = writeln!(io::stderr(), "namesrv: {line}");
+}
+
+/// Shows a warning of the start to whoever watches it, unless the log already goes there.
+fn warn_on_console(settings: &Settings, warning: &str) {
+    if settings.log != LogTarget::Stderr {
+        complain(&format!("warning: {warning}"));
+    }
 }

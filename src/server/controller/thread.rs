@@ -27,6 +27,7 @@ use crate::server::shared::SharedRef;
 use crate::server::shared::controller::{
     ControllerRef, Descriptors, NodeReport, NodeState, Report,
 };
+use crate::server::warn_on_console;
 use crate::settings::controller::Members;
 use crate::settings::limits::memory::CONTROLLER_SOCKET_BYTES;
 
@@ -83,6 +84,9 @@ impl Controller {
             Err(problem) if shared.options().controller.is_alone => return Err(problem),
             listener => listener,
         };
+        if let Err(problem) = &listener {
+            warn_on_console(&shared.published.load().settings, problem);
+        }
         let thread = threads::spawn("namesrv-control", move || launch.run(listener))
             .map_err(|error| format!("cannot start the thread of the controller: {error}"))?;
         Ok(Some(Self { thread, stop }))

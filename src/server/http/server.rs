@@ -27,6 +27,8 @@ use crate::server::files::tables_path::TablesPath;
 use crate::server::health::recorder::Recorder;
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
+use crate::server::warn_on_console;
+use crate::settings::Settings;
 
 /// Open connections to one address. One more closes the oldest, so that a flood cannot keep out the
 /// probes of Kubernetes.
@@ -73,11 +75,11 @@ pub(crate) fn start(
         if address.starts_with("localhost:") || address.parse().is_ok_and(is_loopback) {
             router = router.layer(middleware::from_fn(router::refuse_other_names));
         }
-        Site::new("status page", address, router)
+        Site::new("status page", address, router, settings)
     });
     let metrics = settings.metrics_host_port().map(|address| {
         let router = router::health_and_metrics(Arc::clone(shared), &recorder);
-        Site::new("health and metrics", address, router)
+        Site::new("health and metrics", address, router, settings)
     });
     let listener = admin.as_ref().and_then(|site| site.listener.as_ref());
     let page = listener.and_then(|listener| listener.local_addr().ok());
@@ -125,7 +127,7 @@ async fn sample_history(shared: SharedRef, history: Arc<Mutex<History>>) {
 }
 
 impl Site {
-    fn new(name: &'static str, address: String, router: Router) -> Self {
+    fn new(name: &'static str, address: String, router: Router, settings: &Settings) -> Self {
         let mut site = Self {
             name,
             address,
@@ -134,7 +136,9 @@ impl Site {
         };
         if let Err(error) = site.listen() {
             let (name, address, retry_s) = (site.name, &site.address, RETRY.as_secs());
-            warn!(%error, retry_s, "{name}: cannot listen on {address} yet");
+            let problem = format!("{name}: cannot listen on {address} yet");
+            warn!(%error, retry_s, "{problem}");
+            warn_on_console(settings, &format!("{problem}: {error}"));
         }
         site
     }

@@ -22,12 +22,11 @@ use crate::server::health::readiness;
 use crate::server::log::events;
 use crate::server::remote::client::Identity;
 use crate::server::tls::client_tls;
-use crate::server::{complain, say};
+use crate::server::{complain, say, warn_on_console};
 use crate::settings::controller::{NO_PEERS, Program};
 use crate::settings::launch::Launch;
 use crate::settings::limits::{Limits, TableMemory};
 use crate::settings::print;
-use crate::settings::values::LogTarget;
 
 /// Java's log lines, and so the lines of `-p`, are in the time zone GMT+8.
 const JAVA_LOG_UTC_OFFSET_HOURS: i64 = 8;
@@ -132,6 +131,11 @@ fn check(options: &Cli) -> i32 {
                     plan.warnings.extend(found.port_in_use);
                     problems = found.others;
                 }
+                // Otherwise it is the running server that has these ports too.
+                if !is_port_in_use {
+                    let http_ports = checks::http_port_problems(&plan.settings);
+                    plan.warnings.extend(http_ports);
+                }
             }
             (plan.warnings, problems)
         }
@@ -160,21 +164,17 @@ fn start(options: &Cli, inherited: Inherited) -> Result<i32, Vec<String>> {
         rereader,
         mut problems,
     } = prepare(options)?;
-    let warnings = plan
-        .warnings
-        .iter()
-        .map(|warning| format!("warning: {warning}"));
     if !problems.is_empty() {
         // A warning can explain a problem, for example how a path was read.
-        problems.extend(warnings);
+        problems.extend(plan.warnings.iter().map(|text| format!("warning: {text}")));
         return Err(problems);
     }
     if let Some(path) = &options.config_file {
         say(&format!("load config properties file OK, {path}"));
     }
     // The log gets the warnings too.
-    if plan.settings.log != LogTarget::Stderr {
-        warnings.for_each(|warning| complain(&warning));
+    for warning in &plan.warnings {
+        warn_on_console(&plan.settings, warning);
     }
     let reload = |current: &_| rereader.reload(current);
     match plan.options.controller.is_alone {

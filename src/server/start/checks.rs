@@ -194,15 +194,36 @@ pub(super) fn check_address(settings: &Settings, problems: &mut Vec<String>) {
     let Some(addr) = resolve(settings, problems) else {
         return;
     };
-    let bound = Socket::new(Domain::for_address(addr), Type::STREAM, None).and_then(|socket| {
-        socket.set_reuse_address(true)?;
-        socket.bind(&addr.into())
-    });
-    if let Err(error) = bound
+    if let Err(error) = try_bind(addr)
         && error.kind() != io::ErrorKind::AddrInUse
     {
         problems.push(cannot_listen(addr, settings, &error));
     }
+}
+
+/// Does not listen, so it disturbs no server that starts meanwhile.
+fn try_bind(addr: SocketAddr) -> io::Result<()> {
+    let socket = Socket::new(Domain::for_address(addr), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&addr.into())
+}
+
+/// Why the status page or the metrics could not open their ports now.
+pub(super) fn http_port_problems(settings: &Settings) -> Vec<String> {
+    let problem = |address: String| {
+        // The server takes the first of the name's addresses that works.
+        let error = match address.to_socket_addrs() {
+            Ok(all) => all.map(try_bind).reduce(Result::or)?.err()?,
+            Err(error) => error,
+        };
+        Some(format!("HTTP cannot be served on {address} now: {error}"))
+    };
+    let addresses = [settings.admin_host_port(), settings.metrics_host_port()];
+    addresses
+        .into_iter()
+        .flatten()
+        .filter_map(problem)
+        .collect()
 }
 
 /// Why the controller could not open its port now.

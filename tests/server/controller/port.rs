@@ -110,6 +110,8 @@ fn port_in_use_stops_no_route_and_leaves_the_store_alone() {
     let node = Node::in_home(home_of(0, &addresses, &[]));
     node.server
         .wait_for_log(&["The controller cannot listen on"]);
+    let console = node.server.home.read("stderr");
+    assert!(console.contains("warning: The controller cannot listen"));
     assert_eq!(node.server.connect().ask(&route("t")), no_route("t"));
     assert!(!node.server.home.path("controller").exists());
     drop(other);

@@ -108,6 +108,14 @@ fn port_that_is_taken_is_used_once_it_is_free() {
     let address = taken.local_addr().unwrap().to_string();
     let server = Server::with(&[("namesrv.adminAddress", &address)]);
     server.wait_for_log(&["WARN", "status page: cannot listen on", &address]);
+    let checked = server.home.run(&["--check", "-c", "namesrv.properties"]);
+    let warning = format!("warning: HTTP cannot be served on {address} now");
+    assert!(
+        checked.code == Some(0) && checked.stdout.contains(&warning),
+        "{checked:?}"
+    );
+    let console = server.home.read("stderr");
+    assert!(console.contains("warning: status page: cannot listen on"));
     drop(taken);
     assert_eq!(
         url_in_log(&server, "status page: http"),
