@@ -253,7 +253,7 @@ fn draw(
 
 fn run_once(
     mut options: Options,
-    mut extra: ExtraOptions,
+    extra: ExtraOptions,
     output: &Output,
     baseline: Option<RunResult>,
     hlog: Option<&Path>,
@@ -270,10 +270,8 @@ fn run_once(
     let has_fixed_size = baseline.is_some() || is_typed("--brokers") || is_typed("--like");
     if !has_fixed_size && let Some(brokers) = target.fewer_brokers(&options) {
         let wanted = std::mem::replace(&mut options.brokers, brokers);
-        let multiple = extra.fit_overload(brokers, wanted);
         println!(
-            "With --brokers {brokers} --overload {multiple}, because this machine may not keep up with the \
-             lists of {wanted}."
+            "With --brokers {brokers}, because this machine may not keep up with the lists of {wanted}."
         );
     }
     let extended = target.run_extended(options, extra, output.quiet, hlog)?;

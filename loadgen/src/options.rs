@@ -266,7 +266,7 @@ pub struct Options {
 #[non_exhaustive]
 pub struct ExtraOptions {
     /// In the scenario overload, broker lists need this multiple of the CPU time that the server can
-    /// get; 0 leaves the server alone [default: 3]
+    /// get; 0 leaves the server alone [default: 3, or less if the server's other work would not fit]
     #[arg(long, value_name = "MULTIPLE", value_parser = parse_multiple)]
     pub overload: Option<f64>,
     /// The warm-up begins only when every broker has its first broker list. They fetch it a few at a time
@@ -286,19 +286,8 @@ pub struct ExtraOptions {
 }
 
 impl ExtraOptions {
-    pub(crate) fn overload_multiple(&self) -> f64 {
-        self.overload.unwrap_or(3.0)
-    }
-
-    /// Adapts the default multiple to fewer brokers than `wanted`, and returns the multiple in force.
-    ///
-    /// Lists shrink with the square of the cluster, but the server's other work only in proportion. With
-    /// the same multiple, that work would no longer fit into the server's CPU time.
-    pub fn fit_overload(&mut self, brokers: u32, wanted: u32) -> f64 {
-        let fitted = self.overload_multiple() * f64::from(brokers) / f64::from(wanted);
-        // Lists must still need more than the server can get.
-        let fitted = ((10.0 * fitted).round() / 10.0).max(1.2);
-        *self.overload.get_or_insert(fitted)
+    pub(crate) fn should_throttle(&self) -> bool {
+        self.overload != Some(0.0)
     }
 }
 

@@ -123,7 +123,7 @@ impl Target {
         if extra.overload.is_some() && !options.has_overload() {
             return Err("--overload needs --scenario=overload".into());
         }
-        if options.has_overload() && extra.overload_multiple() > 0.0 && !self.server.is_ours() {
+        if options.has_overload() && extra.should_throttle() && !self.server.is_ours() {
             return Err(
                 "overload throttles only a --server that the tool starts. For another one, \
                         give --overload=0 and limit its CPU time yourself"

@@ -146,26 +146,25 @@ fn a_server_is_not_slow_if_its_other_work_alone_fills_its_cpu_time() {
 }
 
 #[test]
-fn a_smaller_cluster_gets_a_lower_multiple_unless_one_is_given() {
-    let fitted = |overload, brokers| {
-        let mut extra = crate::options::ExtraOptions {
-            overload,
-            ..Default::default()
-        };
-        assert_eq!(
-            extra.fit_overload(brokers, 10_000),
-            extra.overload_multiple()
-        );
-        extra.overload_multiple()
-    };
-    assert_eq!(
-        [7000, 2000].map(|brokers| fitted(None, brokers)),
-        [2.1, 1.2]
-    );
-    assert_eq!(
-        [0.0, 3.0].map(|given| fitted(Some(given), 7000)),
-        [0.0, 3.0]
-    );
+fn reads_that_stalls_or_lag_explain_neither_accuse_nor_acquit_the_server() {
+    fn read_slowly(run: &mut Outcome, count: u32) {
+        run.read(1, count, 101);
+        let reads = run.total.ops.get_mut(&Op::Route).unwrap();
+        (reads.slow_by_stalls, reads.slow_by_tool) = (4, 6);
+    }
+    expect(Verdict::Ok, "", |run| read_slowly(run, 10));
+    expect(Verdict::Unclear, "explain 10", |run| read_slowly(run, 20));
+    expect(Verdict::Slow, "overload, 21", |run| read_slowly(run, 21));
+    expect(Verdict::Saturated, "10s after", |run| {
+        read_slowly(run, 20);
+        run.overload.after.timeouts = 1;
+    });
+}
+
+#[test]
+fn the_default_multiple_leaves_room_for_the_work_without_lists() {
+    let multiples = [0.0, 0.05, 0.11, 0.4].map(|others| fitting_multiple(0.53, others));
+    assert_eq!(multiples, [3.0, 3.0, 1.9, 1.2]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The verdict of the scenario `overload`. The server may refuse requests for a while, so the usual
 //! limits on slow and refused requests do not apply.
 
+use super::{DEFAULT_MULTIPLE, fitting_multiple};
 use crate::judge::lag::LagReport;
 use crate::judge::measure::{Findings, Interval, Latencies, Milestone};
 use crate::judge::run::Run;
@@ -23,8 +24,9 @@ const MOST_OTHERS_SHARE: f64 = 0.8;
 pub(crate) fn figures(run: &Run, cpu: Option<ScarceCpu>) -> Overload {
     let deaths = || (0..run.plan.topology.groups).filter_map(|group| run.plan.death(group));
     let [before, during, recovering, after] = run.tally.failed.each_ref().map(Failures::of);
+    let fitting = (cpu.as_ref()).map(|cpu| fitting_multiple(cpu.lists_share, cpu.others_share));
     Overload {
-        wanted_multiple: run.extra.overload_multiple(),
+        wanted_multiple: run.extra.overload.or(fitting).unwrap_or(DEFAULT_MULTIPLE),
         cpu,
         dead_masters: deaths().count() as u64,
         new_masters: deaths().filter(|death| *death == Death::Replaced).count() as u64,
@@ -67,13 +69,14 @@ impl Evidence<'_> {
         let is_right = reasons.is_empty();
         let misses = [
             (Verdict::Saturated, self.late_failures()),
-            (Verdict::Slow, self.slow_reads()),
+            (Verdict::Slow, self.slow_reads(self.explained_reads())),
             (Verdict::Slow, self.late_masters()),
         ];
         if misses.iter().any(|(_, why)| why.is_some()) {
             reasons.extend(self.other_cause().map(|why| (Verdict::Unclear, why)));
         }
         let gaps = [
+            (Verdict::Unclear, self.doubtful_reads()),
             (Verdict::Unclear, self.mild_overload()),
             (Verdict::Unclear, self.remaining_dead().filter(|_| is_right)),
         ];
@@ -92,15 +95,32 @@ impl Evidence<'_> {
         })
     }
 
+    /// The number of slow route reads that stalls or the tool's lag may explain.
+    fn explained_reads(&self) -> u64 {
+        let reads = self.total.ops.get(&Op::Route);
+        reads.map_or(0, |of| of.slow_by_stalls + of.slow_by_tool + of.doubtful)
+    }
+
+    /// The limit on slow reads, if it is missed only with the explained ones.
+    fn doubtful_reads(&self) -> Option<String> {
+        let (miss, explained) = (self.slow_reads(0)?, self.explained_reads());
+        self.slow_reads(explained).is_none().then(|| {
+            format!(
+                "{miss}, but stalls or the tool's lag may explain {explained}: use a quieter machine, or {}",
+                self.lag.smaller_cluster(self.options)
+            )
+        })
+    }
+
     /// The overload is also judged alone, so that a long run cannot dilute it.
-    fn slow_reads(&self) -> Option<String> {
+    fn slow_reads(&self, excused: u64) -> Option<String> {
         let limit = self.options.slow;
         let judge = |when: &str, reads: &Latencies, refused: u64| {
             let times = reads.0.iter_recorded();
             let slow = times.filter(|time| time.value_iterated_to() * 1000 >= limit.0);
             let slow: u64 = slow.map(|time| time.count_at_value()).sum();
             let all = reads.0.len();
-            ((slow + refused) * 100 > all).then(|| {
+            ((slow.saturating_sub(excused) + refused) * 100 > all).then(|| {
                 format!(
                     "of {all} route reads {when}, {slow} took {limit} or longer and {refused} were \
                      refused; the limit is 1 %"

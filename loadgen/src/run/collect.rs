@@ -135,13 +135,13 @@ impl<'a> Collector<'a> {
     }
 
     fn start_throttle(&self) -> Option<JoinHandle<Option<ScarceCpu>>> {
-        let (run, multiple) = (Arc::clone(&self.run), self.run.extra.overload_multiple());
+        let run = Arc::clone(&self.run);
         let server = Started {
             group: self.server.group()?,
             pid: self.machine.server_pid?,
         };
-        (run.plan.options.has_overload() && multiple > 0.0)
-            .then(|| thread::spawn(move || make_cpu_scarce(&run, server, multiple)))
+        (run.plan.options.has_overload() && run.extra.should_throttle())
+            .then(|| thread::spawn(move || make_cpu_scarce(&run, server)))
     }
 
     /// Collects until the cores have ended.
