@@ -63,6 +63,7 @@ pub mod settings;
 #[doc(hidden)]
 pub mod transport;
 
+mod collect;
 mod compat;
 #[cfg(all(test, feature = "server"))]
 mod manual;

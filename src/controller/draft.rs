@@ -12,6 +12,7 @@ use super::options::Options;
 use super::report::Trouble;
 use super::request::Request;
 use super::response::{self, Notice, Response};
+use crate::collect::CollectTree as _;
 use crate::wire::codes::controller::response as code;
 use crate::wire::codes::response::SYSTEM_BUSY;
 
@@ -513,9 +514,9 @@ impl<'a> Draft<'a> {
         }
         // Other ids have no effect, and would only fill the log.
         let is_known = |id: &_| group.members.contains_key(id) || group.sync_state_set.contains(id);
-        let mut known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect();
+        let mut known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect_tree();
         let holders = ballot.holders().map(|holder| holder.id);
-        let unclaimed: BTreeSet<_> = holders.filter(|id| *id >= group.next_id()).collect();
+        let unclaimed: BTreeSet<_> = holders.filter(|id| *id >= group.next_id()).collect_tree();
         if let Some(&id) = unclaimed.intersection(ids).last() {
             if let Some(other) = unclaimed.range(..id).find(|other| !ids.contains(other)) {
                 let remark =

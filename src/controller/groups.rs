@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::event::{self, Batch, BrokerId, Event, FormatError};
+use crate::collect::CollectTree as _;
 
 /// The id of a group's first broker.
 pub const FIRST_ID: BrokerId = 1;
@@ -315,7 +316,7 @@ impl Group {
             .rev()
             .filter(is_free)
             .take((self.claims as usize).saturating_sub(self.members.len()))
-            .collect();
+            .collect_tree();
 
         let mut events = Vec::new();
         for (id, member) in &self.members {

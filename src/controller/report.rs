@@ -9,6 +9,7 @@ use super::event::BrokerId;
 use super::groups::Group;
 use super::hold::Holder;
 use super::liveness::{Health, Watch};
+use crate::collect::CollectTree as _;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupReport {
@@ -199,7 +200,7 @@ impl GroupReport {
                 max_offset: sender.map(|sender| sender.max_offset),
             }
         });
-        let mut members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
+        let mut members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect_tree();
         for Holder { id, epoch, address } in ballot.holders() {
             let living = ballot.watch.living(group, id, ballot.clock);
             let member = members.entry(id).or_insert_with(|| MemberReport {

@@ -13,6 +13,7 @@ use super::options::Options;
 use super::report::GroupReport;
 use super::request::{Heartbeat, Request};
 use super::response::Response;
+use crate::collect::CollectTree as _;
 use crate::wire::codes::response::SYSTEM_ERROR;
 
 /// How often all groups are checked for a master whose heartbeats have stopped.
@@ -111,7 +112,7 @@ impl Rules {
         let due = groups
             .iter()
             .filter(|(name, group)| self.needs_decision(groups, name, group));
-        self.suspects = due.map(|(name, _)| Arc::from(name)).collect();
+        self.suspects = due.map(|(name, _)| Arc::from(name)).collect_tree();
     }
 
     /// Reports how long a request on this connection has been waiting. Call it with each tick, and with

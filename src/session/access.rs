@@ -15,6 +15,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 
 use super::{Body, Env, Session};
+use crate::collect::CollectTree as _;
 use crate::settings::Settings;
 use crate::settings::accounts::{Accounts, Role};
 use crate::wire::codes::request;
@@ -182,7 +183,7 @@ fn authenticate<'a>(
     let mac = Hmac::new_from_slice(secret_key.as_bytes());
     let mut mac: Hmac<Sha1> = mac.expect("a key can have any length");
     // For equal names the last field counts, as everywhere.
-    for value in fields.collect::<BTreeMap<_, _>>().into_values() {
+    for value in fields.collect_tree::<BTreeMap<_, _>>().into_values() {
         mac.update(value.as_bytes());
     }
     mac

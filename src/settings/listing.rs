@@ -11,6 +11,7 @@ use std::fmt::Write;
 use super::Settings;
 use super::keys::{self, Group, KEYS, Key, is_control};
 use super::properties::write_entry;
+use crate::collect::CollectTree as _;
 
 /// Makes the body. If the file has a key with the same name as a Java field, the field wins.
 /// `mqadmin` parses the body as a properties text, so it has escapes. Java writes none.
@@ -45,7 +46,7 @@ fn list(settings: &Settings, fields: impl Iterator<Item = &'static Key>) -> Stri
         .extra
         .iter()
         .map(|(key, value)| (key.as_str(), value.clone()))
-        .collect();
+        .collect_tree();
     for key in fields {
         if let Some(value) = key.value(settings) {
             lines.insert(key.name, value);

@@ -24,6 +24,7 @@ use super::protection::{self, is_protective};
 use super::text::{is_blank, list_items};
 use super::values::TlsMode;
 use super::{ENABLE_CONTROLLER, Settings, Surroundings};
+use crate::collect::CollectTree as _;
 
 pub(super) use together::Conflicts;
 
@@ -333,7 +334,7 @@ impl Loaded {
             .iter()
             .enumerate()
             .map(|(index, entry)| (entry.key.clone(), index))
-            .collect();
+            .collect_tree();
         let origins: Vec<Origin> = given.iter().map(|entry| entry.origin).collect();
         let mut counting = Vec::with_capacity(last.len());
         for (index, entry) in given.into_iter().enumerate() {

@@ -19,6 +19,7 @@ use std::ops::Range;
 use thiserror::Error;
 
 use super::text;
+use crate::collect::CollectTree as _;
 
 pub(crate) use saved::update_file;
 pub(super) use saved::{Line, read_file};
@@ -96,7 +97,7 @@ fn replace(
     changes: &[(String, String)],
     line_end: &str,
 ) -> Vec<u8> {
-    let changes: BTreeMap<&str, &str> = changes.iter().map(|(k, v)| (&**k, &**v)).collect();
+    let changes: BTreeMap<&str, &str> = changes.iter().map(|(k, v)| (&**k, &**v)).collect_tree();
     let mut new = changes.clone();
     let mut out = Vec::with_capacity(text.len() + 64);
     let mut copied = 0;

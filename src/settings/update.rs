@@ -19,6 +19,7 @@ use super::keys::{self, Group, is_plain_text};
 use super::load::{Conflicts, bad_value, unknown_key};
 use super::properties;
 use super::protection::{hidden_key, is_black_listed, meant_key};
+use crate::collect::CollectTree as _;
 use crate::wire::codes::response::{NO_PERMISSION, SYSTEM_ERROR};
 
 /// Largest number of problems in one response. Checking stops after them, because the search for
@@ -94,7 +95,7 @@ pub(crate) fn update_with_remark(
     let wished: BTreeMap<String, String> = entries
         .into_iter()
         .map(|entry| (entry.key, entry.value))
-        .collect();
+        .collect_tree();
     for (key, value) in wished {
         if problems.len() > SHOWN_PROBLEMS {
             break;

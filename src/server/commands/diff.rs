@@ -12,6 +12,7 @@ use std::io::{self, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::collect::CollectTree as _;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::read::purpose::Purpose;
 use crate::server::complain;
@@ -128,9 +129,9 @@ struct Comparison {
 fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String> {
     let mut views = ask_all(servers, identity, None)?;
     let items = views.iter().flat_map(|view| view.texts.keys());
-    let items = items.collect::<BTreeSet<_>>().len();
+    let items = items.collect_tree::<BTreeSet<_>>().len();
     let mut differences = different(&views);
-    let mut reordered: BTreeSet<_> = with_another_order(&views).collect();
+    let mut reordered: BTreeSet<_> = with_another_order(&views).collect_tree();
     for _ in 1..COMPARISONS {
         if differences.is_empty() {
             break;
@@ -141,7 +142,7 @@ fn compare(servers: &[String], identity: &Identity) -> Result<Comparison, String
         differences = differences
             .intersection(&different(&views))
             .cloned()
-            .collect();
+            .collect_tree();
     }
     Ok(Comparison {
         items,
@@ -172,7 +173,7 @@ fn different(views: &[View]) -> BTreeSet<Item> {
         let differs = |view: &View| view.faults.contains(*item) || view.texts.get(*item) != first;
         views.iter().any(differs)
     };
-    items.filter(differs).cloned().collect()
+    items.filter(differs).cloned().collect_tree()
 }
 
 /// Asks all servers at the same time: for everything, or only for the topics among `items`.

@@ -15,6 +15,7 @@ use super::limits::{CALLS_TO_PEER, SMALL_FRAME_BYTES};
 use super::peers::{self, Direction, NONCE, PeerAddresses};
 use super::replica::{MAX_PEER_MESSAGE_BYTES, PeerLink};
 use super::transport::{self, Reader, Writer};
+use crate::collect::CollectTree as _;
 use crate::connection::EndReason;
 use crate::server::outgoing::{ClientTls, late};
 use crate::server::remote::client::remark_of;
@@ -74,7 +75,7 @@ impl TcpLink {
             };
             (peer.id.clone(), Arc::new(pool))
         });
-        Self(pools.collect())
+        Self(pools.collect_tree())
     }
 }
 

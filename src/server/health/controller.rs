@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble};
 use crate::server::log::phrases::{count, few};
 use crate::server::shared::Shared;
@@ -102,7 +103,7 @@ impl Summary {
             groups: by_health
                 .iter()
                 .map(|(health, groups)| (*health, groups.len()))
-                .collect(),
+                .collect_tree(),
             problems: node_problem(&node)
                 .into_iter()
                 .chain(own_problems(&node))

@@ -8,6 +8,7 @@ use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{BrokerRow, Window, broker_row, in_pieces};
 use super::slots::Slot;
+use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::Broker;
 use crate::route::snapshot::{LiveEntry, Snapshot};
@@ -105,7 +106,7 @@ impl Item<'_> {
         };
         let views = snapshot.views().iter();
         let addrs = views.map(|view| (&*view.name, view.advertised(&broker.member.addr)));
-        addrs.collect()
+        addrs.collect_tree()
     }
 }
 

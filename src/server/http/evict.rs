@@ -1,7 +1,7 @@
 //! Drops the responses in progress when the writer needs the memory of their snapshots.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 
 use futures_util::future::{Either, select};
 use tokio::sync::Notify;
@@ -19,10 +19,14 @@ pub(super) async fn on_request(shared: SharedRef) {
 }
 
 /// Runs `work`, which holds a snapshot. An eviction after this call drops it, and gives `None`.
-pub(super) fn evictable<T>(work: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
+///
+/// The box spares the build a copy of tokio's task code for each page.
+pub(super) fn evictable<T>(
+    work: Pin<Box<dyn Future<Output = T>>>,
+) -> impl Future<Output = Option<T>> {
     let eviction = EVICTION.notified();
     async move {
-        match select(pin!(eviction), pin!(work)).await {
+        match select(pin!(eviction), work).await {
             Either::Left(_) => {
                 tracing::warn!(
                     "dropped an HTTP response, because the tables need the memory of its snapshot; \

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::evict::evictable;
 use super::slots::Slot;
+use crate::collect::CollectTree as _;
 use crate::load::tuning::HOARDING_MS;
 use crate::route::JsonFormat;
 use crate::route::read::overview::Broker;
@@ -231,12 +232,12 @@ pub(super) fn in_pieces(
         slot,
     };
     let mut task = JoinSet::new();
-    task.spawn_local(evictable(async move {
+    task.spawn_local(evictable(Box::pin(async move {
         pieces.slot.acquire().await;
         // `None` means that the reader has closed the connection, or has given way.
         write(&mut pieces).await?;
         pieces.send().await
-    }));
+    })));
     // The stream owns the task, so both end together with the connection.
     let stream = futures_util::stream::poll_fn(move |cx| {
         if let Some(piece) = ready!(receiver.poll_recv(cx)) {
@@ -272,7 +273,7 @@ impl Pieces {
             let rows = count(&filter);
             (filter, rows)
         });
-        let counts = serde_json::to_string(&BTreeMap::from_iter(counts)).ok()?;
+        let counts = serde_json::to_string(&counts.collect_tree::<BTreeMap<_, _>>()).ok()?;
         self.counts = format!("\"counts\":{counts},");
         Some(())
     }

@@ -143,7 +143,7 @@ fn local(
     response: impl Future<Output = Response> + 'static,
 ) -> impl Future<Output = Response> + Send {
     let mut tasks = JoinSet::new();
-    tasks.spawn_local(evictable(response));
+    tasks.spawn_local(evictable(Box::pin(response)));
     async move {
         match tasks.join_next().await {
             Some(Ok(Some(response))) => response,

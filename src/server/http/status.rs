@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::brokers::{self, AbsentRow};
 use super::history::Report;
+use crate::collect::CollectTree as _;
 use crate::load::overload::Resource;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::ClusterSize;
@@ -103,12 +104,12 @@ pub(super) async fn status<'a>(
             .cores
             .iter()
             .filter_map(|core| core.io.get().copied())
-            .collect(),
+            .collect_tree(),
         address,
         uptime_seconds: shared.clock.up_ms() / 1000,
         problems,
         notices: notices.iter().map(|(text, _)| text.clone()).collect(),
-        links: linked.into_iter().chain(notices).collect(),
+        links: linked.into_iter().chain(notices).collect_tree(),
         lost: outage
             .missing_brokers
             .iter()

@@ -12,6 +12,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
+use crate::collect::CollectTree as _;
 use crate::session::tally::AdminAction;
 
 /// Target of log lines that the status page does not show: they list existing entries, or repeat
@@ -58,7 +59,7 @@ pub(crate) fn add(
         time,
         is_warning: false,
         message: message.to_owned(),
-        fields: fields.into_iter().collect(),
+        fields: fields.into_iter().collect_tree(),
         sent_action: None,
     });
 }
@@ -73,7 +74,7 @@ pub(super) fn add_action(
         time: Utc::now().timestamp_millis(),
         is_warning: false,
         message: message.to_owned(),
-        fields: fields.into_iter().collect(),
+        fields: fields.into_iter().collect_tree(),
         sent_action: Some(sent_action),
     });
 }

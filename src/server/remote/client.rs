@@ -7,6 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::collect::CollectTree as _;
 use crate::route::recovery::file::is_format_2;
 use crate::server::outgoing::{ClientTls, Outgoing, late, left};
 use crate::server::process::threads;
@@ -164,9 +165,9 @@ impl Client {
     pub(crate) fn ask_all(
         &mut self,
         requests: &[Request<'_>],
-        take: impl FnMut(usize, Response<'_>) -> io::Result<()>,
+        mut take: impl FnMut(usize, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        self.ask_all_with_body(requests, &[], take)
+        self.ask_all_with_body(requests, &[], &mut take)
     }
 
     /// Like [`Client::ask_all`], with this body in each request.
@@ -174,7 +175,7 @@ impl Client {
         &mut self,
         requests: &[Request<'_>],
         body: &[u8],
-        mut take: impl FnMut(usize, Response<'_>) -> io::Result<()>,
+        take: &mut dyn FnMut(usize, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
         self.stream.set_deadline(self.until);
         let mut open: Vec<usize> = (0..requests.len()).collect();
@@ -189,7 +190,7 @@ impl Client {
             };
             for batch in open.chunks(BATCH) {
                 self.send(requests, body, batch)?;
-                let mut waiting = batch.iter().copied().collect();
+                let mut waiting = batch.iter().copied().collect_tree();
                 while !BTreeSet::is_empty(&waiting) {
                     self.receive()?;
                     self.take_responses(requests, &mut waiting, &mut take)?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use socket2::{Domain, Socket, Type};
 
 use super::port::{Inherited, Port, SocketBuffers};
+use crate::collect::CollectTree as _;
 use crate::rt;
 use crate::server::health::memory;
 use crate::server::shared::controller::Descriptors;
@@ -94,7 +95,7 @@ impl Cpus {
         let writer = match writer {
             WriterCore::Cpu(cpu) => Some(usize::from(cpu)),
             WriterCore::Auto => {
-                let different: BTreeSet<_> = cpus.iter().collect();
+                let different: BTreeSet<_> = cpus.iter().collect_tree();
                 (different.len() >= CPUS_FOR_A_WRITER).then(|| cpus[0])
             }
         };
@@ -310,7 +311,7 @@ fn assign_cpus(plan: &Plan, problems: &mut Vec<String>) -> Cpus {
     let owns_cpus = granted >= usable.len() || matches!(settings.cores, Cores::List(_));
     let are_fixed = owns_cpus && plan.options.pins_threads;
     let cpus = Cpus::assign(wanted, settings.writer_core, are_fixed);
-    let named: BTreeSet<_> = cpus.serving.iter().chain(&cpus.writer).collect();
+    let named: BTreeSet<_> = cpus.serving.iter().chain(&cpus.writer).collect_tree();
     for cpu in named {
         if !usable.contains(cpu) {
             problems.push(format!(

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
+use crate::collect::CollectTree as _;
 use crate::rt::{self, ListenOptions, PortProbe};
 use crate::server::process::{systemd, threads};
 
@@ -45,7 +46,7 @@ impl Inherited {
     /// Makes this process their only owner. Call it before anything can fail or open a file.
     pub(super) fn take() -> Self {
         let listeners = rt::take_inherited(NAME_PREFIX);
-        let names: BTreeSet<_> = listeners.iter().map(|(name, _)| name).collect();
+        let names: BTreeSet<_> = listeners.iter().map(|(name, _)| name).collect_tree();
         names.into_iter().for_each(|name| systemd::unstore(name));
         Self(listeners)
     }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use super::Census;
 use super::identity::release_name;
 use super::report::{Program, topic_key, topic_of};
+use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -58,7 +59,7 @@ impl OldClients {
                 program.address,
             ))
         });
-        Self(old.collect())
+        Self(old.collect_tree())
     }
 
     /// Those that have read the route of an application's topic on one of these brokers. Every
@@ -117,7 +118,7 @@ impl OldClients {
             }
         }
         let named = |(version, hosts)| Some((release_name(version)?, hosts));
-        by_version.into_iter().filter_map(named).collect()
+        by_version.into_iter().filter_map(named).collect_tree()
     }
 
     pub(crate) fn erlang_hosts(&self) -> usize {

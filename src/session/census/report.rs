@@ -10,6 +10,7 @@ use super::Census;
 use super::clients::Record;
 use super::identity::release_name;
 use super::table::{Entry, Table};
+use crate::collect::CollectTree as _;
 use crate::route::snapshot::Snapshot;
 
 /// A list of all that was active within [`RETENTION_MS`](super::RETENTION_MS), the busiest first.
@@ -103,7 +104,7 @@ impl<'a> Report<'a> {
     pub(crate) fn new(cores: impl IntoIterator<Item = &'a Census>, now_ms: u64) -> Self {
         let with_records = |census: &'a Census| {
             let records = census.clients.all().map(|record| (record.id, record));
-            (census, records.collect())
+            (census, records.collect_tree())
         };
         Self {
             cores: cores.into_iter().map(with_records).collect(),
@@ -153,7 +154,7 @@ impl<'a> Report<'a> {
     /// The program behind each connection that has sent a registration, by `LiveEntry::conn`.
     pub(crate) fn brokers(&self) -> BTreeMap<u64, Program> {
         let broker = |record: &Record| Some((record.identity.broker_conn?, Program::of(record)));
-        self.records().filter_map(broker).collect()
+        self.records().filter_map(broker).collect_tree()
     }
 
     /// The clients that got the route of `topic`.

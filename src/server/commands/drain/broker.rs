@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
+use crate::collect::CollectTree as _;
 use crate::server::remote::client::{Client, Request};
 use crate::wire::answers;
 use crate::wire::codes::response;
@@ -67,7 +68,10 @@ pub(super) fn backlog(
     let mut offsets = offsets.ok_or_else(|| unreadable("its consumer offsets"))?;
     offsets.retain(|read| !read.group.starts_with(SYSTEM_GROUP_PREFIX));
     add_unread_retries(&mut offsets, has_topic);
-    let mut stored = queues(broker, offsets.iter().map(|read| &*read.topic).collect())?;
+    let mut stored = queues(
+        broker,
+        offsets.iter().map(|read| &*read.topic).collect_tree(),
+    )?;
     add_unlisted_queues(broker, &offsets, &mut stored)?;
     let mut backlog = Backlog::new();
     for read in &offsets {
@@ -83,7 +87,7 @@ pub(super) fn backlog(
 /// A group must also read its retries, even if it has no offset for them yet.
 fn add_unread_retries(offsets: &mut Vec<Progress>, has_topic: impl Fn(&str) -> bool) {
     let retries = |read: &Progress| (format!("%RETRY%{}", read.group), read.group.clone());
-    let mut unread: BTreeSet<_> = offsets.iter().map(retries).collect();
+    let mut unread: BTreeSet<_> = offsets.iter().map(retries).collect_tree();
     for read in &*offsets {
         unread.remove(&(read.topic.clone(), read.group.clone()));
     }
@@ -136,7 +140,7 @@ pub(super) fn stored_messages<'a>(
 ) -> io::Result<BTreeMap<&'a str, u64>> {
     let stored = queues(broker, topics)?.into_iter();
     let count = |(topic, queues)| (topic, unread(&queues, &BTreeMap::new()));
-    Ok(stored.map(count).collect())
+    Ok(stored.map(count).collect_tree())
 }
 
 pub(super) fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {

@@ -7,6 +7,7 @@ use std::time::Instant;
 use super::owner::{Owner, read_owners};
 use super::survey::{Marks, read_marks, require_drains};
 use super::{INCOMPLETE, RESPONSE_LIMIT, describe, print};
+use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, read_info};
@@ -37,7 +38,11 @@ pub(crate) fn run(servers: &[String], identity: &Identity) -> i32 {
             }
         }
     }
-    let distinct: BTreeSet<_> = results.iter().flatten().map(|(marks, ..)| marks).collect();
+    let distinct: BTreeSet<_> = results
+        .iter()
+        .flatten()
+        .map(|(marks, ..)| marks)
+        .collect_tree();
     if distinct.len() > 1 {
         print("warning: the servers differ; repeat the last drain or undrain with all of them");
     }

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use self::owner::Owner;
 use self::survey::{Survey, TopicSet, Topics, check_drained};
 use self::wait::{Wait, Waiter};
+use crate::collect::CollectTree as _;
 use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
@@ -116,7 +117,7 @@ fn refusal(order: Order<'_>, surveys: &[&Survey]) -> Option<String> {
     let names = surveys
         .iter()
         .flat_map(|s| s.cluster.brokers.keys().chain(s.marks.keys()));
-    let names: BTreeSet<_> = names.map(String::as_str).collect();
+    let names: BTreeSet<_> = names.map(String::as_str).collect_tree();
     if !names.contains(broker) {
         let distance = |name: &&str| strsim::osa_distance(name, broker);
         let nearest = names.into_iter().min_by_key(distance);
@@ -153,7 +154,7 @@ fn stranded(order: Order<'_>, surveys: &[&Survey], state: &str) -> Vec<String> {
     let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
     let silent: BTreeSet<_> = topics
         .flat_map(|topics| topics.silent_alternatives.clone())
-        .collect();
+        .collect_tree();
     let cause = (!silent.is_empty())
         .then(|| format!("silent masters cannot take over: {}", first_of(&silent)));
     for_all.into_iter().chain(in_zone).chain(cause).collect()
@@ -211,7 +212,7 @@ fn erlang_clients(surveys: &[&Survey]) -> usize {
 /// These topics of all servers.
 fn union(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> TopicSet {
     let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
-    topics.flat_map(of).cloned().collect()
+    topics.flat_map(of).cloned().collect_tree()
 }
 
 /// The first of these topics of all servers, as text; `None` if there are none.

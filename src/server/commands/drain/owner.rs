@@ -6,6 +6,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use super::survey::read_marks;
+use crate::collect::CollectTree as _;
 use crate::route::kv::drain::{self, Drain};
 use crate::server::remote::client::{Client, Request};
 use crate::server::remote::kv;
@@ -41,7 +42,7 @@ pub(super) fn read_records(client: &mut Client) -> io::Result<BTreeMap<String, O
     let mut tables = kv::read(client, &[NAMESPACE.to_owned()].into())?;
     let records = tables.remove(NAMESPACE).into_iter().flatten();
     let parse = |(broker, text): (_, String)| Some((broker, serde_json::from_str(&text).ok()?));
-    Ok(records.filter_map(parse).collect())
+    Ok(records.filter_map(parse).collect_tree())
 }
 
 /// The records whose drains exist. A switch writes its mark before its record, so a later mark is an

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::{Order, RESPONSE_LIMIT};
+use crate::collect::CollectTree as _;
 use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::route::read::purpose::Purpose;
 use crate::server::commands::diff::order_in_route;
@@ -209,7 +210,7 @@ impl Survey {
             for zone in BTreeSet::from([None, self.zone_of(order.broker)]) {
                 let targets = before.choice(zone).targets.into_iter();
                 let writable = targets.filter(|(_, target)| target.writable > 0);
-                let names: BTreeSet<_> = writable.map(|(name, _)| name.to_owned()).collect();
+                let names: BTreeSet<_> = writable.map(|(name, _)| name.to_owned()).collect_tree();
                 if names.len() > 1 && names.iter().all(|name| order.companions.contains(name)) {
                     (topics.shared_by_companions).insert((topic.to_owned(), names));
                 }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use super::broker::{self, Backlog, Status, sum};
 use super::survey::{TopicSet, read_marks};
 use super::{RESPONSE_LIMIT, SHOWN, print};
+use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::server::complain;
 use crate::server::log::phrases::{self, count};
@@ -278,12 +279,12 @@ impl Waiter<'_> {
 
     /// Warns of stored messages in topics for which no group has an offset.
     fn without_consumers(&self, round: &mut Round) -> io::Result<Option<String>> {
-        let consumed: BTreeSet<_> = round.backlog.values().flat_map(|t| t.keys()).collect();
+        let consumed: BTreeSet<_> = round.backlog.values().flat_map(|t| t.keys()).collect_tree();
         let unconsumed = self.topics.iter().filter(|(purpose, topic)| {
             let is_for_users = *purpose == Purpose::Application || topic.starts_with('%');
             is_for_users && !consumed.contains(topic)
         });
-        let unconsumed = unconsumed.map(|(_, topic)| &**topic).collect();
+        let unconsumed = unconsumed.map(|(_, topic)| &**topic).collect_tree();
         let stored = broker::stored_messages(&mut round.client, unconsumed)?;
         let topics = with_counts(stored.into_iter());
         Ok(topics

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::types::{Applied, Command, Entry, LogId, Types, Vote, invalid};
+use crate::collect::CollectTree as _;
 use crate::controller::Groups;
 
 /// The first byte of each stored value and of each message.
@@ -108,7 +109,7 @@ impl PlainMembership {
         let nodes = membership.nodes().map(|(id, name)| (*id, name.clone()));
         Self {
             voters: membership.get_joint_config().clone(),
-            nodes: nodes.collect(),
+            nodes: nodes.collect_tree(),
         }
     }
 

@@ -27,6 +27,7 @@ use super::status::{State, Voting};
 use super::store::{Disk, FolderLock, Machine};
 use super::trouble::Trouble;
 use super::types::{Applied, Membership, invalid};
+use crate::collect::CollectTree as _;
 use crate::controller::Groups;
 use crate::server::controller::java_store::{self, JavaStore, StoreError};
 
@@ -247,7 +248,7 @@ impl Node<'_> {
                 Forming::Wait(advice) => self.wait(advice).await,
                 Forming::Prepare => unreachable!("the node is ready"),
                 Forming::Found(voters) => {
-                    let ids = voters.keys().copied().collect();
+                    let ids = voters.keys().copied().collect_tree();
                     let membership = Membership::new(vec![ids], voters).map_err(invalid)?;
                     let log_id = Some(Position::default().into());
                     let start = Applied {

@@ -22,6 +22,7 @@ use super::record::Generation;
 use super::status::{CommitError, NotLeader};
 use super::store::{Disk, Log, Machine};
 use super::types::{Command, Membership, Outcome, Types, invalid};
+use crate::collect::CollectTree as _;
 use crate::controller::Groups;
 
 /// The log holds at most about this many entries beyond the snapshot.
@@ -196,7 +197,7 @@ impl Member {
             // An earlier leader stopped halfway through a change.
             return Some(ChangeMembers::ReplaceAllVoters(goal.clone()));
         }
-        let voters: BTreeSet<_> = membership.voter_ids().collect();
+        let voters: BTreeSet<_> = membership.voter_ids().collect_tree();
         poll.iter().find_map(|(peer, standing)| {
             let standing = standing.as_ref().ok().filter(|it| it.doubt().is_none())?;
             let id = standing.raft_id;
@@ -226,7 +227,7 @@ impl Member {
             return Err(NotLeader.to_string());
         }
         let membership = self.membership();
-        let voters: BTreeSet<_> = membership.voter_ids().collect();
+        let voters: BTreeSet<_> = membership.voter_ids().collect_tree();
         let known = ids_of(&membership, peer);
         if !known.is_subset(&voters) {
             let learners = ChangeMembers::RemoveNodes(&known - &voters);
@@ -253,7 +254,7 @@ impl Member {
 /// The Raft ids of one node. It has two while a new store replaces a lost one.
 pub(super) fn ids_of(membership: &Membership, peer: &str) -> BTreeSet<u64> {
     let nodes = membership.nodes().filter(|(_, name)| *name == peer);
-    nodes.map(|(id, _)| *id).collect()
+    nodes.map(|(id, _)| *id).collect_tree()
 }
 
 fn config(options: &ReplicaOptions) -> Config {

@@ -20,6 +20,7 @@ use super::messages::{Envelope, RaftCall, Request, Response, Standing};
 use super::options::{PeerLink, ReplicaOptions};
 use super::store::Machine;
 use super::types::{Applied, Snapshot, Types, Vote, invalid};
+use crate::collect::CollectTree as _;
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
 
@@ -108,7 +109,7 @@ impl Peers {
             };
             (id.clone(), standing)
         });
-        join_all(calls).await.into_iter().collect()
+        join_all(calls).await.into_iter().collect_tree()
     }
 }
 

@@ -13,6 +13,7 @@ use super::options::ReplicaOptions;
 use super::record::{Generation, Offer};
 use super::status::Voting;
 use super::types::Membership;
+use crate::collect::CollectTree as _;
 
 const DROP_PEER: &str = "`namesrv controller drop-peer ID`";
 
@@ -71,7 +72,7 @@ impl View<'_> {
 
     fn ids_where(&self, test: impl Fn(&Standing) -> bool) -> BTreeSet<&String> {
         let found = self.nodes().filter(|(_, standing)| test(standing));
-        found.map(|(id, _)| id).collect()
+        found.map(|(id, _)| id).collect_tree()
     }
 
     /// Why a peer that runs does not say what state it has.
@@ -86,7 +87,7 @@ impl View<'_> {
 
     pub(super) fn ended(&self) -> BTreeSet<u64> {
         let ended = self.nodes().flat_map(|(_, node)| &node.ended);
-        ended.copied().collect()
+        ended.copied().collect_tree()
     }
 
     /// The generation of a node, unless it is known to have ended.
@@ -181,7 +182,7 @@ impl View<'_> {
         let founder = best.map_or(&self.options.self_id, |(id, _)| id);
         if unready.is_empty() && *founder == self.options.self_id {
             let voters = self.nodes().map(|(id, node)| (node.raft_id, id.clone()));
-            return Ok(Forming::Found(voters.collect()));
+            return Ok(Forming::Found(voters.collect_tree()));
         }
         Ok(Forming::Wait(format!(
             "The group is forming from the state of {founder}. If that takes more than a few \
@@ -373,7 +374,9 @@ impl View<'_> {
     /// The nodes that do not respond, or no longer have the store with which they voted.
     pub(super) fn missing_voters<'m>(&self, membership: &'m Membership) -> BTreeSet<&'m String> {
         let missing = membership.voter_ids().filter(|id| !self.is_present(*id));
-        missing.filter_map(|id| membership.get_node(&id)).collect()
+        missing
+            .filter_map(|id| membership.get_node(&id))
+            .collect_tree()
     }
 
     pub(super) fn has_majority(&self, membership: &Membership) -> bool {

@@ -16,6 +16,7 @@ use super::record::{Export, Phase, Record};
 use super::status::{PeerStatus, Role, State, Status, Voting};
 use super::store::{Disk, Machine};
 use super::types::Membership;
+use crate::collect::CollectTree as _;
 
 const OPENING: &str = "The controller is opening its store. If that takes more than a few \
                        seconds, check the disk of controllerStorePath.";
@@ -133,7 +134,7 @@ impl Shared {
         current.standing = Some(Standing {
             raft_id: record.raft_id,
             stage,
-            peers: self.options().peers.iter().cloned().collect(),
+            peers: self.options().peers.iter().cloned().collect_tree(),
             ended: record.ended.clone(),
             exported: export.as_ref().map(|export| export.generation),
             gone: BTreeSet::new(),
@@ -239,7 +240,9 @@ fn peer_statuses(options: &ReplicaOptions, poll: &Poll, members: &Membership) ->
     let old_voters = members.get_joint_config().first();
     let voters = old_voters.cloned().unwrap_or_default();
     let names = voters.iter().filter_map(|id| members.get_node(id));
-    let unlisted: BTreeSet<_> = names.filter(|id| !options.peers.contains(id)).collect();
+    let unlisted: BTreeSet<_> = names
+        .filter(|id| !options.peers.contains(id))
+        .collect_tree();
     let status = |id: &String| {
         let standing = poll.get(id).and_then(|standing| standing.as_ref().ok());
         let mut ids = ids_of(members, id);

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
 use crate::route::read::route::eq_ignoring_case;
 use crate::wire::model::{PERM_WRITE, QueueShape};
@@ -173,13 +174,13 @@ impl<'a> Route<'a> {
         };
         Choice {
             rule: Rule::Permissions,
-            targets: self.holders.iter().map(target).collect(),
+            targets: self.holders.iter().map(target).collect_tree(),
         }
     }
 
     /// Producers take the listed queues, whatever their permissions.
     fn choose_listed(&self, rule: Rule, listed: &[Listed<'a>], zone: Option<&str>) -> Choice<'a> {
-        let holders: BTreeMap<_, _> = self.holders.iter().map(|h| (h.name, h)).collect();
+        let holders: BTreeMap<_, _> = self.holders.iter().map(|h| (h.name, h)).collect_tree();
         let mut targets = BTreeMap::<_, Target>::new();
         for &(name, chosen) in listed.iter().filter(|(_, chosen)| *chosen > 0) {
             let target = targets.entry(name).or_default();

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::collect::CollectTree as _;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::server::log::phrases::{few, time};
@@ -100,7 +101,7 @@ pub(super) fn departed_brokers(present: &Present, choice: &Choice<'_>) -> Vec<St
         .targets
         .keys()
         .filter_map(|n| snapshot.group_named(n));
-    let clusters: BTreeSet<_> = groups.map(|group| &group.cluster).collect();
+    let clusters: BTreeSet<_> = groups.map(|group| &group.cluster).collect_tree();
     let absent = present.absent.brokers.ledger.iter().filter(|broker| {
         let is_gone = broker.id == MASTER_ID && snapshot.group_named(&broker.name).is_none();
         is_gone && clusters.contains(&broker.cluster)

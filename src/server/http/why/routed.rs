@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::causes::{departed_brokers, obstacles};
 use super::{Explanation, Query, Queues, Verdict, doubts};
+use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -41,7 +42,11 @@ pub(super) fn explain<'a>(
             .filter(|_| obstacle != Some(Obstacle::Hidden));
         Queues {
             broker_name: &group.name,
-            broker_addrs: group.members.iter().map(|m| (m.id, &*m.addr)).collect(),
+            broker_addrs: group
+                .members
+                .iter()
+                .map(|m| (m.id, &*m.addr))
+                .collect_tree(),
             zone_name: group.zone_name.as_deref(),
             perm: shape.queues.perm,
             read_queues: shape.queues.read_queues,
@@ -66,7 +71,7 @@ pub(super) fn explain<'a>(
     }
     explanation.reasons = doubts.reasons;
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
-    let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect();
+    let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect_tree();
     let is_in_zone = |name: &str| !elsewhere.contains(name);
     let reasons = &mut explanation.reasons;
     reasons.extend(obstacles(present, &route, &choice, is_in_zone, events));
@@ -86,7 +91,7 @@ pub(super) fn explain<'a>(
     rows.truncate(limit);
     explanation.queues = rows;
     let chosen = choice.targets.into_iter().filter(|(_, t)| t.chosen > 0);
-    explanation.targets = chosen.take(limit).collect();
+    explanation.targets = chosen.take(limit).collect_tree();
     explanation
 }
 
@@ -94,7 +99,7 @@ pub(super) fn explain<'a>(
 fn names_in_route(snapshot: &Snapshot, topic: &str, zone: &str) -> BTreeSet<String> {
     let body = json::route(snapshot, topic, Some(zone)).unwrap_or_default();
     let route = RouteData::parse(&String::from_utf8_lossy(&body)).unwrap_or_default();
-    route.queues.into_keys().collect()
+    route.queues.into_keys().collect_tree()
 }
 
 impl Queues<'_> {
@@ -252,7 +257,7 @@ fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
         return (!hidden.is_empty()).then(|| format!("Hidden in zone {zone}: {}.", few(&hidden)));
     }
     let writable = rows.iter().filter(|row| row.is_writable());
-    let zones: BTreeSet<_> = writable.filter_map(|row| row.zone_name).collect();
+    let zones: BTreeSet<_> = writable.filter_map(|row| row.zone_name).collect_tree();
     (!zones.is_empty()).then(|| {
         format!(
             "A client in zone mode can write to it only in these zones: {}.",

@@ -10,6 +10,7 @@ use super::pace::{Obstacle, Pace, require};
 use super::plan::{Plan, has_master, unreadable_server};
 use super::{DRAIN_LEFT, NOT_SWITCHED, Stop, Switch, UNCONFIRMED};
 use super::{fail, left, member, servers, times};
+use crate::collect::CollectTree as _;
 use crate::server::commands::drain::owner::read_owners;
 use crate::server::commands::drain::survey::{read_marks, require_drains};
 use crate::server::commands::drain::wait::seconds;
@@ -247,7 +248,7 @@ impl Away<'_> {
         let surveys = plans.iter().flat_map(|plan| &plan.surveys);
         let topics = surveys.filter_map(|survey| survey.topics.as_ref());
         let conflicts = topics.flat_map(|topics| &topics.shared_by_companions);
-        let batches = divide(masters, &conflicts.map(|(_, groups)| groups).collect());
+        let batches = divide(masters, &conflicts.map(|(_, groups)| groups).collect_tree());
         for (index, batch) in batches.iter().enumerate() {
             let (number, names) = (index + 1, batch.join(", "));
             print(&format!("drain {number} of {}: {names}", batches.len()));

@@ -126,11 +126,15 @@ impl<'a> Controllers<'a> {
         let (code, mut groups) = (request::GET_SYNC_STATE_DATA, Groups::new());
         for names in names.chunks(NAMES_PER_REQUEST) {
             let names = serde_json::to_vec(names)?;
-            client.ask_all_with_body(&[Request { code, ext: &[] }], &names, |_, response| {
-                let body: Body = serde_json::from_str(response.success()?)?;
-                groups.extend(body.replicas_info_table);
-                Ok(())
-            })?;
+            client.ask_all_with_body(
+                &[Request { code, ext: &[] }],
+                &names,
+                &mut |_, response| {
+                    let body: Body = serde_json::from_str(response.success()?)?;
+                    groups.extend(body.replicas_info_table);
+                    Ok(())
+                },
+            )?;
         }
         Ok(groups)
     }

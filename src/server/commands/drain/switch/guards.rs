@@ -7,6 +7,7 @@ use super::controllers::Replica;
 use super::member::{self, Config, Topics};
 use super::pace::Obstacle;
 use super::times::longest_drain;
+use crate::collect::CollectTree as _;
 use crate::server::commands::drain::survey::Survey;
 use crate::server::commands::drain::wait::seconds;
 use crate::server::commands::drain::{first_of, stranded, union};
@@ -71,7 +72,7 @@ impl<'a> Guards<'a> {
             let drained = topics
                 .clone()
                 .flat_map(|it| it.drained_alternatives.clone());
-            let drained: BTreeSet<_> = drained.collect();
+            let drained: BTreeSet<_> = drained.collect_tree();
             if !drained.is_empty() {
                 risks.push(format!(
                     "other groups could take over, but are drained: {} (see namesrv drain --list)",
@@ -83,7 +84,11 @@ impl<'a> Guards<'a> {
                 let mut held = topics.clone().flat_map(|topics| &topics.held);
                 of_master.contains_key(name) || held.any(|(_, topic)| topic == name)
             };
-            let unknown: BTreeSet<_> = accepted.iter().filter(|it| !is_held(it)).cloned().collect();
+            let unknown: BTreeSet<_> = accepted
+                .iter()
+                .filter(|it| !is_held(it))
+                .cloned()
+                .collect_tree();
             if !unknown.is_empty() {
                 risks.push(format!(
                     "the group lacks these accepted topics: {}",

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use std::{fmt, io};
 
+use crate::collect::CollectTree as _;
 use crate::server::commands::drain::broker::{
     GET_ALL_CONSUMER_OFFSET, Progress, ask, consumer_offsets, members, unreadable,
 };
@@ -32,7 +33,10 @@ pub(super) struct Config {
 pub(super) fn config(broker: &mut Client) -> io::Result<Config> {
     // Unlike a properties file, these lines have no escapes.
     let text = ask(broker, GET_BROKER_CONFIG)?;
-    let values: BTreeMap<_, _> = text.lines().filter_map(|l| l.split_once('=')).collect();
+    let values: BTreeMap<_, _> = text
+        .lines()
+        .filter_map(|l| l.split_once('='))
+        .collect_tree();
     let value = |key| values.get(key).map_or("", |value| value.trim());
     let count = |key| value(key).parse().unwrap_or(1_usize);
     let waits_for_slaves = value("allAckInSyncStateSet").eq_ignore_ascii_case("true");

@@ -10,6 +10,7 @@ use super::controllers::{Controllers, Group, Replica};
 use super::guards::Guards;
 use super::member::{self, Config, Topics};
 use super::pace::Obstacle;
+use crate::collect::CollectTree as _;
 use crate::server::commands::drain::owner::read_owners;
 use crate::server::commands::drain::survey::{Marks, Survey, read_marks};
 use crate::server::commands::drain::{SHOWN, erlang_clients, old_clients, print};
@@ -160,7 +161,7 @@ pub(super) fn unreadable_server(error: &str) -> String {
 
 fn cluster_of(name: &str, surveys: &[Survey]) -> Result<String, String> {
     let groups = surveys.iter().flat_map(|survey| &survey.cluster.brokers);
-    let groups: BTreeMap<_, _> = groups.map(|(name, group)| (&**name, group)).collect();
+    let groups: BTreeMap<_, _> = groups.map(|(name, group)| (&**name, group)).collect_tree();
     let cluster = groups.get(name).map(|group| group.cluster.clone());
     cluster.ok_or_else(|| {
         let nearest = groups.keys().min_by_key(|n| strsim::osa_distance(n, name));

@@ -194,6 +194,8 @@ impl Disk {
                 let _ = inner.first_error.set((error.kind(), error.to_string()));
             })
         };
+        // The box spares the build a copy of tokio's task code for each caller.
+        let run: Box<dyn FnOnce() -> io::Result<T> + Send> = Box::new(run);
         tokio::task::spawn_blocking(run).await?
     }
 
