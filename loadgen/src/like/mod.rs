@@ -13,6 +13,8 @@ use crate::plan::topology::SYSTEM_TOPICS;
 use crate::report::result::RunResult;
 use crate::units::Time;
 
+const MIB: u64 = 1 << 20;
+
 /// If the average topic is on this share of a cluster's groups, they all count as having the same topics.
 const SAME_TOPICS_SHARE: f64 = 0.95;
 const MOST_REPLICAS: usize = 64;
@@ -130,20 +132,50 @@ pub fn server_to_start(given: Option<&str>) -> Result<String, String> {
     }
 }
 
-/// The memory limit for this cluster. namesrv behaves as without a limit while it uses less than half of it.
+/// The memory limit for this cluster.
 pub fn memory_advice(result: &RunResult) -> Option<String> {
-    let peak_mib = result.server.as_ref()?.peak_memory_bytes?.div_ceil(1 << 20);
+    let peak_mib = result.server.as_ref()?.peak_memory_bytes?.div_ceil(MIB);
+    let least_mib = least_limit_mib(&result.options, peak_mib);
     Some(format!(
         "Memory       the server used {peak_mib} MiB at most. For namesrv, choose a memory limit of at least \
-         {} MiB, or {} MiB to leave room for growth",
-        2 * peak_mib,
-        3 * peak_mib
+         {least_mib} MiB, or {} MiB to leave room for growth. Distant brokers and an embedded controller \
+         need more: see docs/capacity.md",
+        least_mib * 3 / 2
     ))
+}
+
+/// The largest of three needs that `docs/capacity.md` explains: the usual use, a burst of registrations,
+/// and the tables.
+fn least_limit_mib(options: &Options, peak_mib: u64) -> u64 {
+    const FULL_SOCKET_BYTES: u64 = 200 * 1024;
+    const TOPICS_OF_FULL_SOCKET: u64 = 650;
+    const QUEUE_ENTRY_BYTES: u64 = 40;
+    const RESERVE_MIB: u64 = 16;
+    let [brokers, replicas, topics] =
+        [options.brokers, options.replicas, options.topics].map(u64::from);
+    let socket_bytes =
+        FULL_SOCKET_BYTES * topics.min(TOPICS_OF_FULL_SOCKET) / TOPICS_OF_FULL_SOCKET;
+    let table_bytes = brokers.div_ceil(replicas) * topics * QUEUE_ENTRY_BYTES;
+    let burst_mib = peak_mib + (brokers * socket_bytes).div_ceil(MIB);
+    let tables_mib = (2 * table_bytes).div_ceil(MIB) + RESERVE_MIB;
+    (2 * peak_mib).max(burst_mib).max(tables_mib)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_memory_limit_covers_the_use_a_burst_and_the_tables() {
+        for (words, expected_mib) in [
+            (["--brokers=20", "--topics=200"], 82),
+            (["--brokers=1800", "--topics=650"], 393),
+            (["--brokers=200", "--topics=30000"], 245),
+        ] {
+            let options = Options::parse(words).expect("valid options");
+            assert_eq!(least_limit_mib(&options, 41), expected_mib, "{words:?}");
+        }
+    }
 
     #[test]
     fn the_options_keep_the_number_of_queue_entries() {

@@ -210,8 +210,8 @@ impl Evidence<'_> {
             }),
             Some(cpu) => (cpu.reached_multiple < LEAST_REACHED_SHARE * wanted).then(|| {
                 format!(
-                    "the run reached only {:.2} of --overload={wanted}: use more --brokers, or run \
-                     the tool with the right to real-time priority",
+                    "full lists needed only {:.2} times the server's CPU time, instead of {wanted} times: \
+                     use more --brokers or a quieter machine, or give the tool real-time priority",
                     cpu.reached_multiple
                 )
             }),
