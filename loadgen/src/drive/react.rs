@@ -19,7 +19,12 @@ use crate::judge::{Case, Fault, Finding, herd};
 use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer};
 use crate::plan::topology::{broker_addr, parse_addr};
-use crate::units::Nanos;
+use crate::units::{MILLISECOND, Nanos};
+
+/// Real clients reconnect by their own clocks. With one delay for all, a restart would make them a herd.
+const fn reconnect_delay(slot: usize) -> Nanos {
+    RECONNECT_AFTER + slot as Nanos * MILLISECOND % RECONNECT_AFTER
+}
 
 impl Core {
     pub(super) fn answered(&mut self, slot: usize, answer: Answer) {
@@ -199,7 +204,8 @@ impl Core {
             self.peer_ready(slot);
         }
         let in_flight = self.conns[slot].close();
-        let retry = |action| vec![Effect::ReportClosed, Effect::Retry(action, RECONNECT_AFTER)];
+        let delay = reconnect_delay(slot);
+        let retry = |action| vec![Effect::ReportClosed, Effect::Retry(action, delay)];
         let effects = match peer {
             Peer::SlowReader(_) => {
                 self.recorder.now.slow_closed += 1;
@@ -297,5 +303,18 @@ impl Core {
             }
         }
         self.flush(slot);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_that_are_cut_off_together_reconnect_over_a_second() {
+        let mut delays: Vec<_> = (5300..6300).map(reconnect_delay).collect();
+        delays.sort_unstable();
+        let expected = (1000..2000).map(|ms| ms * MILLISECOND);
+        assert!(delays.into_iter().eq(expected));
     }
 }
