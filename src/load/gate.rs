@@ -192,6 +192,20 @@ impl Admission {
         self.broker_lists.next_batch_us.set(now_us + pause_us);
     }
 
+    /// Whether the next batch of refusals should yield to `pending_work` again, after `yields` yields. `last`
+    /// is the request that was refused last.
+    ///
+    /// A refusal costs as much CPU time as a route read, but is less urgent. Once requests have waited for
+    /// [`PERMIT_TIMEOUT_MS`], refusals stop yielding, because brokers would soon close their connections.
+    pub(crate) fn should_delay_refusals(
+        last: WantedTurn,
+        yields: usize,
+        pending_work: Rivals,
+        now_ms: u64,
+    ) -> bool {
+        pending_work.has_tasks && yields < MAX_YIELDS && now_ms < last.since_ms + PERMIT_TIMEOUT_MS
+    }
+
     /// Records how long a task's yield took. A slow yield suggests CPU starvation, so admission of list
     /// requests pauses. The pause applies to all cores, because they may share a CPU or a CPU quota.
     pub(crate) fn note_yield(&self, began_ms: u64, now_ms: u64) {

@@ -92,6 +92,18 @@ fn a_burst_may_wait_but_a_standing_queue_may_not() {
 }
 
 #[test]
+fn refusals_yield_to_reads_until_a_list_has_waited_a_second() {
+    let last = WantedTurn::new(Class::BrokerList, 0, 0);
+    let yields = |pending_work, now_ms| {
+        (1..ENDLESS)
+            .find(|count| !Admission::should_delay_refusals(last, *count, pending_work, now_ms))
+    };
+    assert_eq!(yields(TASKS, 999), Some(8));
+    assert_eq!(yields(TASKS, 1000), Some(1));
+    assert_eq!(yields(Rivals::default(), 100), Some(1));
+}
+
+#[test]
 fn a_refusal_names_what_the_list_has_waited_for() {
     let core = core();
     (0..3).for_each(|_| core.load.backlog.update(0, 0, 1 << 20));

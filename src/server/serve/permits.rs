@@ -1,5 +1,5 @@
 //! Tasks that issue permits for large responses. A connection must get a permit from
-//! [`Admission`](crate::load::Admission) before it builds such a response. The tasks yield between permits to
+//! [`Admission`] before it builds such a response. The tasks yield between permits to
 //! give small requests priority.
 
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use super::core::Core;
 use super::link::Mail;
 use super::tuning::RETRY;
 use crate::load::tuning::PERMITS_PER_BATCH;
-use crate::load::{Class, Decision, Reservation, Rivals, WantedTurn};
+use crate::load::{Admission, Class, Decision, Reservation, Rivals, WantedTurn};
 use crate::rt::{self, Queue};
 
 impl Core {
@@ -59,15 +59,28 @@ impl Core {
         for count in (0..PERMITS_PER_BATCH).cycle() {
             let (connection, wanted) = self.jobs.broker_lists.next().await;
             let memory = self.admit(wanted).await;
-            let must_yield = memory.is_some() || count == 0;
+            let is_granted = memory.is_some();
             let now_us = self.shared.clock.mono_us();
             let is_batch = self.admission.is_batch_due(self.pending_work(), now_us);
             connection.send(Mail::Permit(memory));
             if is_batch {
                 self.finish_batch().await;
                 (self.admission).end_batch(now_us, self.shared.clock.mono_us());
-            } else if must_yield {
+            } else if is_granted {
                 self.yield_to_reads().await;
+            } else if count == 0 {
+                self.yield_after_refusals(wanted).await;
+            }
+        }
+    }
+
+    /// Lets route reads and heartbeats overtake the next batch of refusals.
+    async fn yield_after_refusals(&self, last: WantedTurn) {
+        for yields in 1.. {
+            self.yield_to_reads().await;
+            let now_ms = self.shared.clock.mono_ms();
+            if !Admission::should_delay_refusals(last, yields, self.pending_work(), now_ms) {
+                break;
             }
         }
     }
