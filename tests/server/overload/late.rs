@@ -1,9 +1,10 @@
 //! A broker that waits for the server is neither silent nor gone.
 
+use std::net::Shutdown;
 use std::thread::sleep;
 use std::time::Duration;
 
-use testkit::harness::{Server, TEST_TIMEOUT, cores, wait_until};
+use testkit::harness::{Server, TEST_TIMEOUT, cores, need_descriptors, wait_until};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{BROKER, SECOND_BROKER, accepted, busy, oneway, put_kv, route};
@@ -11,6 +12,7 @@ use testkit::requests::{BROKER, SECOND_BROKER, accepted, busy, oneway, put_kv, r
 use super::crowd::Limited;
 use super::{StuckDisk, filled};
 use crate::memory::{connect_with_small_buffer, register_large_route};
+use crate::observe::site::Site;
 
 const FAST_SCAN: (&str, &str) = ("scanNotActiveBrokerInterval", "100");
 
@@ -105,6 +107,61 @@ fn only_a_close_after_a_late_response_keeps_the_broker() {
         assert_eq!(other.ask(&Request::new(216).with("topic", "none")).code, 0);
         assert_eq!(is_routed(&server), is_kept, "{bytes} bytes, {wait_ms} ms");
     }
+}
+
+/// Stops the server for over a second while it works through a long accept queue.
+fn delay_accepts(site: &Site) {
+    let server = &site.server;
+    let reads = route("x").json_frame().repeat(20);
+    wait_until("the server notices the delay", TEST_TIMEOUT, || {
+        server.signal("STOP");
+        let mut queued: Vec<_> = (0..900).map(|_| server.connect()).collect();
+        queued.iter_mut().for_each(|peer| peer.send(&reads));
+        server.signal("CONT");
+        queued[0].wait_for_bytes();
+        server.signal("STOP");
+        sleep(Duration::from_millis(1200));
+        server.signal("CONT");
+        queued.iter().for_each(Peer::wait_for_bytes);
+        site.metric("rocketmq_nameserver_shedding_load", &[("resource", "cpu")]) > 0.0
+    });
+}
+
+#[test]
+#[ignore = "waits: until the grace period of a stall has ended"]
+fn a_broker_that_timed_out_in_the_accept_queue_stays() {
+    need_descriptors(2000);
+    let site = Site::with(&[("namesrv.cores", "1")]);
+    let (server, registration) = (&site.server, SECOND_BROKER.register(1, &["v", "w"]));
+    let give_up = |mut broker: Peer| {
+        server.signal("STOP");
+        broker.send(&registration.json_frame());
+        broker.stream.shutdown(Shutdown::Both).unwrap();
+        server.signal("CONT");
+    };
+    // While the server keeps up, the broker has no reason to time out.
+    give_up(server.connect());
+    server.wait_for_log(&["broker removed"]);
+
+    delay_accepts(&site);
+    let mut established = server.connect();
+    assert_eq!(established.ask(&registration), accepted());
+    sleep(Duration::from_secs(6));
+    give_up(established);
+    wait_until(
+        "the close of an old connection removes it",
+        TEST_TIMEOUT,
+        || !is_routed(server),
+    );
+
+    // After the queue has overflowed, TCP's retransmissions deliver such connections seconds later.
+    give_up(server.connect());
+    sleep(Duration::from_secs(1));
+    wait_until("the broker has a route", TEST_TIMEOUT, || is_routed(server));
+
+    // A broker that has received all of its responses has not timed out.
+    assert_eq!(server.connect().ask(&registration), accepted());
+    wait_until("it leaves", TEST_TIMEOUT, || !is_routed(server));
 }
 
 #[test]
