@@ -7,8 +7,10 @@ Here the servers alternate on one CPU within each period of 40 ms. Needs real-ti
 import argparse
 import os
 import re
+import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from contextlib import ExitStack
@@ -25,9 +27,9 @@ class Run:
 
     def __init__(self, stack: ExitStack, command: list[str], server: str) -> None:
         self.server = server
-        output = stack.enter_context(tempfile.NamedTemporaryFile())
-        self.output = Path(output.name)
-        self.loadgen = subprocess.Popen([*command, "--server", server], stdout=output, stderr=output)
+        self.output = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "output"
+        with self.output.open("w") as output:
+            self.loadgen = subprocess.Popen([*command, "--server", server], stdout=output, stderr=output)
         stack.callback(self.loadgen.wait)
         stack.callback(self.loadgen.terminate)
 
@@ -57,7 +59,7 @@ class Run:
 
 def throttle(runs: list[Run], share: float) -> None:
     """Lets each server run for `share` of the time, while all runs are in their overload phase."""
-    while not all(run.has_reached(OVERLOAD_FROM_S) for run in runs):
+    while sum(run.has_reached(OVERLOAD_FROM_S) for run in runs) < len(runs):
         time.sleep(PERIOD_S)
     groups = [run.server_group() for run in runs]
     with ExitStack() as stack:
@@ -74,7 +76,7 @@ def throttle(runs: list[Run], share: float) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, usage="%(prog)s SERVER SERVER [options]")
     parser.add_argument("servers", nargs=2, metavar="SERVER", help="a binary or a command, as for loadgen --server")
     parser.add_argument("--loadgen", default="target/release/loadgen")
     parser.add_argument("--brokers", type=int, default=7000)
@@ -82,6 +84,11 @@ def main() -> None:
     args = parser.parse_args()
     if not all(0 < percent < 50 for percent in args.percent):
         parser.error("--percent must be above 0 and below 50")
+    if not shutil.which(args.loadgen):
+        parser.error(f"{args.loadgen} is missing: build it, or give --loadgen")
+    for stop in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        # Exit with an exception, so that no server stays paused.
+        signal.signal(stop, lambda number, _frame: sys.exit(128 + number))
     try:
         os.sched_setscheduler(0, os.SCHED_FIFO | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     except PermissionError:
