@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::bodies::HeldBodies;
 use super::overload::Resource;
-use super::tuning::{ACCEPT_RETRY_MS, CLOSE_NOTIFY_BYTES, UNTRACKED_BYTES, UNTRACKED_SEND_BYTES};
+use super::tuning::{CLOSE_NOTIFY_BYTES, UNTRACKED_BYTES, UNTRACKED_SEND_BYTES};
 use super::window::Window;
 use super::{Load, Pressure};
 use crate::connection::{Connection, EndReason};
@@ -83,9 +83,9 @@ pub struct Meter {
     /// so we use the start of the pause.
     last_request_ms: Cell<u64>,
     /// Last time that the server kept this peer waiting for too long. A disconnect soon afterwards
-    /// is blamed on the server, because the peer may have timed out.
+    /// is blamed on the server, because the peer may have timed out. After an accept backlog, this is the
+    /// end of the grace period, and can be in the future.
     late_ms: Cell<u64>,
-    accepted_ms: Cell<u64>,
 }
 
 /// Buffered bytes that only the peer can free, by reading responses or by completing a request.
@@ -106,10 +106,6 @@ impl AsRef<Self> for Meter {
 impl Meter {
     pub fn set_address(&self, address: Option<IpAddr>) {
         self.address.set(address);
-    }
-
-    pub(crate) fn note_accepted(&self, now_ms: u64) {
-        self.accepted_ms.set(now_ms);
     }
 
     pub(super) fn is_evictable(&self) -> bool {
@@ -203,7 +199,15 @@ impl Meter {
         if has_waited(self.delayed_since_ms.get(), CLOSING_STALL_MS)
             || has_waited(oldest_ms, CLOSE_GRACE_MS)
         {
-            self.late_ms.set(now_ms);
+            self.late_ms.update(|late_ms| late_ms.max(now_ms));
+        }
+    }
+
+    /// Records that the connection was accepted. After an accept backlog, its peer may have timed out.
+    /// The server handles the close only after the requests before it, which can take seconds.
+    pub(crate) fn note_accepted(&self, load: &Load, now_ms: u64) {
+        if let Some(until_ms) = load.overload.accept_grace_until_ms(now_ms) {
+            self.late_ms.set(until_ms);
         }
     }
 
@@ -249,15 +253,11 @@ impl Meter {
         // its last request arrived long ago, or if the network was recently congested.
         let may_be_late_in_network = now_ms >= self.last_request_ms.get() + CLOSING_STALL_MS
             || is_recent(load.overload.last_short_ms(Resource::Network));
-        // A new connection may have spent the peer's whole timeout in the kernel, waiting to be accepted.
-        let may_be_accepted_late = is_recent(self.accepted_ms.get())
-            && now_ms < load.overload.last_behind_ms() + ACCEPT_RETRY_MS;
         match reason {
             EndReason::Memory | EndReason::StalledFrame => true,
             EndReason::Closed | EndReason::Broken => {
                 is_recent(self.late_ms.get().max(core_late_ms))
-                    || (may_be_late_in_network || may_be_accepted_late)
-                        && socket.unacknowledged_bytes() > CLOSE_NOTIFY_BYTES
+                    || may_be_late_in_network && socket.unacknowledged_bytes() > CLOSE_NOTIFY_BYTES
             }
             _ => false,
         }

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use super::tuning::MAX_ACCEPT_GRACE_MS;
+
 /// A shortage is reported for this long after it was last seen, so that a metrics scrape cannot miss it.
 const REPORTED_MS: u64 = 30_000;
 
@@ -33,6 +35,7 @@ impl Resource {
 pub(crate) struct Overload {
     short_ms: [AtomicU64; Resource::ALL.len()],
     behind_ms: AtomicU64,
+    accept_grace_until_ms: AtomicU64,
     permits_paused_until_ms: AtomicU64,
 }
 
@@ -47,6 +50,20 @@ impl Overload {
     pub(crate) fn note_behind(&self, resource: Resource, now_ms: u64) {
         self.note_shed(resource, now_ms);
         self.behind_ms.fetch_max(now_ms, Relaxed);
+    }
+
+    /// Records that an accept queue has had a backlog since `since_ms`, and starts a grace period of the same
+    /// length. A full queue drops packets. TCP retransmits them with exponential backoff, so a peer's next
+    /// attempt can take as long again.
+    pub(crate) fn note_accept_backlog(&self, since_ms: u64, now_ms: u64) {
+        self.note_behind(Resource::Cpu, now_ms);
+        let until_ms = now_ms + (now_ms - since_ms).min(MAX_ACCEPT_GRACE_MS);
+        self.accept_grace_until_ms.fetch_max(until_ms, Relaxed);
+    }
+
+    /// Returns the end of the grace period after an accept backlog, or `None` outside of one.
+    pub(crate) fn accept_grace_until_ms(&self, now_ms: u64) -> Option<u64> {
+        Some(self.accept_grace_until_ms.load(Relaxed)).filter(|until_ms| now_ms < *until_ms)
     }
 
     /// Makes requests for broker lists and topic lists wait until `until_ms`, on all cores.
@@ -77,6 +94,18 @@ impl Overload {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_grace_period_lasts_as_long_as_the_accept_backlog_up_to_a_limit() {
+        for (backlog_ms, grace_ms) in [(1500, 1500), (600_000, 30_000)] {
+            let (overload, end_ms) = (Overload::default(), 1_000_000);
+            assert_eq!(overload.accept_grace_until_ms(end_ms), None);
+            overload.note_accept_backlog(end_ms - backlog_ms, end_ms);
+            let until_ms = end_ms + grace_ms;
+            assert_eq!(overload.accept_grace_until_ms(end_ms), Some(until_ms));
+            assert_eq!(overload.accept_grace_until_ms(until_ms), None);
+        }
+    }
 
     #[test]
     fn a_shortage_is_reported_for_its_resource_and_ends() {

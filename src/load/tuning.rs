@@ -45,9 +45,8 @@ pub(super) const MAX_PAUSE_MS: u64 = 100;
 /// Threshold for detecting an undelivered response. If a closed connection has more unacknowledged bytes than
 /// this, we assume that the peer missed a response. Fewer bytes may be just a TLS close_notify.
 pub(super) const CLOSE_NOTIFY_BYTES: usize = 32;
-/// How long after an overload delayed connections can still arrive. A full accept queue drops their packets,
-/// and TCP retransmits them with exponential backoff for about a minute.
-pub(super) const ACCEPT_RETRY_MS: u64 = 60_000;
+/// Maximum grace period after a backlog in the accept queue. Every live broker registers within this time.
+pub(super) const MAX_ACCEPT_GRACE_MS: u64 = 30_000;
 
 // Memory. Test with `tests/pure/policy` and `tests/server/overload`.
 

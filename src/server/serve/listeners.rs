@@ -17,7 +17,6 @@ use super::tuning::{
 };
 use crate::connection::EndReason;
 use crate::load::Pressure;
-use crate::load::overload::Resource;
 use crate::route::table::stall::STALL_MS;
 use crate::rt::{self, ACCEPTED_AHEAD, Acceptor, Queue};
 use crate::server::log::events;
@@ -108,10 +107,11 @@ impl Core {
             if batch_weight >= ACCEPT_BATCH_WEIGHT {
                 batch_weight = 0;
                 let now_ms = self.shared.clock.mono_ms();
-                if now_ms > *busy_since_ms.get_or_insert(now_ms) + STALL_MS {
+                let since_ms = *busy_since_ms.get_or_insert(now_ms);
+                if now_ms > since_ms + STALL_MS {
                     // The accept queue has been backed up for a long time. Reconnecting brokers may be stuck
                     // in it with their heartbeats. Report overload, to postpone their expiry.
-                    self.shared.load.overload.note_behind(Resource::Cpu, now_ms);
+                    load.overload.note_accept_backlog(since_ms, now_ms);
                 }
                 rt::yield_now().await;
             }

@@ -163,7 +163,7 @@ impl Core {
             connection.stop();
         }
         let link = Rc::new(Link::new(conn, self.admission.open(conn)));
-        link.meter.note_accepted(now_ms);
+        link.meter.note_accepted(&self.shared.load, now_ms);
         self.deadlines.set(&link, connection.deadline_ms(now_ms));
         self.links.borrow_mut().insert(conn, Rc::clone(&link));
         self.sweeper.take().into_iter().for_each(Waker::wake);

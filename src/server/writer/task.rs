@@ -206,11 +206,13 @@ impl WriterTask {
     async fn tick(&mut self, now: Now) {
         // A core that does not run cannot report that it is behind.
         let is_stalled = |core: &CoreShared| core.stalled_ms(now.mono_ms) > STALL_MS;
-        self.writer
-            .note_behind(match self.shared.cores.iter().any(is_stalled) {
-                true => now.mono_ms,
-                false => self.shared.load.overload.last_behind_ms(),
-            });
+        let overload = &self.shared.load.overload;
+        let is_behind = self.shared.cores.iter().any(is_stalled)
+            || overload.accept_grace_until_ms(now.mono_ms).is_some();
+        self.writer.note_behind(match is_behind {
+            true => now.mono_ms,
+            false => overload.last_behind_ms(),
+        });
         let (clock, pace) = (self.shared.clock, Pace::default());
         let work = self.writer.tick(now, 0, self.phase(), &pace);
         self.busy_ms += busy_ms(|| clock.mono_ms(), in_slices(work)).await;

@@ -1,6 +1,5 @@
 //! A broker that waits for the server is neither silent nor gone.
 
-use std::net::Shutdown;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -12,7 +11,6 @@ use testkit::requests::{BROKER, SECOND_BROKER, accepted, busy, oneway, put_kv, r
 use super::crowd::Limited;
 use super::{StuckDisk, filled};
 use crate::memory::{connect_with_small_buffer, register_large_route};
-use crate::observe::site::Site;
 
 const FAST_SCAN: (&str, &str) = ("scanNotActiveBrokerInterval", "100");
 
@@ -109,59 +107,60 @@ fn only_a_close_after_a_late_response_keeps_the_broker() {
     }
 }
 
-/// Stops the server for over a second while it works through a long accept queue.
-fn delay_accepts(site: &Site) {
-    let server = &site.server;
+/// Stops the server for 15 seconds in the middle of a long accept queue. Returns when the grace period of that
+/// stall has ended.
+fn server_after_an_accept_backlog() -> Server {
+    need_descriptors(4000);
+    let server = Server::with(&[FAST_SCAN, ("namesrv.cores", "1")]);
     let reads = route("x").json_frame().repeat(20);
-    wait_until("the server notices the delay", TEST_TIMEOUT, || {
+    wait_until("the server stops amid the queue", TEST_TIMEOUT, || {
         server.signal("STOP");
         let mut queued: Vec<_> = (0..900).map(|_| server.connect()).collect();
         queued.iter_mut().for_each(|peer| peer.send(&reads));
         server.signal("CONT");
-        queued[0].wait_for_bytes();
+        queued[100].wait_for_bytes();
         server.signal("STOP");
-        sleep(Duration::from_millis(1200));
+        let has_backlog = rustix::io::ioctl_fionread(&queued[700].stream) == Ok(0);
+        if has_backlog {
+            sleep(Duration::from_secs(15));
+        }
         server.signal("CONT");
         queued.iter().for_each(Peer::wait_for_bytes);
-        site.metric("rocketmq_nameserver_shedding_load", &[("resource", "cpu")]) > 0.0
+        has_backlog
+    });
+    sleep(Duration::from_secs(6));
+    server
+}
+
+#[test]
+#[ignore = "waits: for an accept backlog and its grace period"]
+fn a_broker_that_timed_out_in_the_accept_queue_stays() {
+    let server = server_after_an_accept_backlog();
+    let registration = SECOND_BROKER.register(1, &["v", "w"]);
+    let stays_after_a_close = |open_secs| {
+        let mut broker = server.connect();
+        assert_eq!(broker.ask(&registration), accepted());
+        sleep(Duration::from_secs(open_secs));
+        drop(broker);
+        sleep(Duration::from_secs(1));
+        is_routed(&server)
+    };
+    // A registration that waits in the server can hide the close for seconds.
+    assert!(stays_after_a_close(6));
+    wait_until("a close counts again", TEST_TIMEOUT, || {
+        !stays_after_a_close(0)
     });
 }
 
 #[test]
-#[ignore = "waits: until the grace period of a stall has ended"]
-fn a_broker_that_timed_out_in_the_accept_queue_stays() {
-    need_descriptors(2000);
-    let site = Site::with(&[("namesrv.cores", "1")]);
-    let (server, registration) = (&site.server, SECOND_BROKER.register(1, &["v", "w"]));
-    let give_up = |mut broker: Peer| {
-        server.signal("STOP");
-        broker.send(&registration.json_frame());
-        broker.stream.shutdown(Shutdown::Both).unwrap();
-        server.signal("CONT");
-    };
-    // While the server keeps up, the broker has no reason to time out.
-    give_up(server.connect());
-    server.wait_for_log(&["broker removed"]);
-
-    delay_accepts(&site);
-    let mut established = server.connect();
-    assert_eq!(established.ask(&registration), accepted());
-    sleep(Duration::from_secs(6));
-    give_up(established);
-    wait_until(
-        "the close of an old connection removes it",
-        TEST_TIMEOUT,
-        || !is_routed(server),
-    );
-
-    // After the queue has overflowed, TCP's retransmissions deliver such connections seconds later.
-    give_up(server.connect());
-    sleep(Duration::from_secs(1));
-    wait_until("the broker has a route", TEST_TIMEOUT, || is_routed(server));
-
-    // A broker that has received all of its responses has not timed out.
-    assert_eq!(server.connect().ask(&registration), accepted());
-    wait_until("it leaves", TEST_TIMEOUT, || !is_routed(server));
+#[ignore = "waits: for an accept backlog and its grace period"]
+fn a_broker_gets_time_to_reconnect_after_an_accept_backlog() {
+    let server = server_after_an_accept_backlog();
+    let mut broker = server.connect();
+    assert_eq!(broker.ask(&registration(1)), accepted());
+    sleep(Duration::from_secs(3));
+    assert!(is_routed(&server));
+    wait_until("real silence counts", TEST_TIMEOUT, || !is_routed(&server));
 }
 
 #[test]
