@@ -195,7 +195,7 @@ impl Admission {
     /// Whether the next batch of refusals should yield to `pending_work` again, after `yields` yields. `last`
     /// is the request that was refused last.
     ///
-    /// A refusal costs as much CPU time as a route read, but is less urgent. Once requests have waited for
+    /// Refusals compete with route reads for CPU time, but are less urgent. Once requests have waited for
     /// [`PERMIT_TIMEOUT_MS`], refusals stop yielding, because brokers would soon close their connections.
     pub(crate) fn should_delay_refusals(
         last: WantedTurn,

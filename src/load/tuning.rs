@@ -1,6 +1,8 @@
 //! Tuning constants of admission control. Each section names the loadgen scenarios or the tests to run after
 //! a change.
 
+use crate::route::liveness::REGISTRATION_PERIOD_MS;
+
 /// A numerator and a denominator.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ratio(pub(super) usize, pub(super) usize);
@@ -46,7 +48,7 @@ pub(super) const MAX_PAUSE_MS: u64 = 100;
 /// this, we assume that the peer missed a response. Fewer bytes may be just a TLS close_notify.
 pub(super) const CLOSE_NOTIFY_BYTES: usize = 32;
 /// Maximum grace period after a backlog in the accept queue. Every live broker registers within this time.
-pub(super) const MAX_ACCEPT_GRACE_MS: u64 = 30_000;
+pub(super) const MAX_ACCEPT_GRACE_MS: u64 = REGISTRATION_PERIOD_MS;
 
 // Memory. Test with `tests/pure/policy` and `tests/server/overload`.
 

@@ -107,8 +107,8 @@ fn only_a_close_after_a_late_response_keeps_the_broker() {
     }
 }
 
-/// Stops the server for 15 seconds in the middle of a long accept queue. Returns when the grace period of that
-/// stall has ended.
+/// Stops the server for 15 seconds in the middle of a long accept queue. Returns after the stall's short grace
+/// period, so that only the backlog's longer one can keep a broker.
 fn server_after_an_accept_backlog() -> Server {
     need_descriptors(4000);
     let server = Server::with(&[FAST_SCAN, ("namesrv.cores", "1")]);
