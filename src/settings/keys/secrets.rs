@@ -120,8 +120,79 @@ impl Settings {
         warnings
             .into_iter()
             .filter_map(|(applies, text)| applies.then_some(text))
+            .chain(secrets.accepted().filter_map(evident_mistake))
             .collect()
     }
+}
+
+/// Recognizes text that was not meant as a secret. It still counts as one, because a running group may
+/// sign with it.
+fn evident_mistake(secret: &str) -> Option<&'static str> {
+    let has_line_break = [r"\n", r"\r", "\n"].iter().any(|it| secret.contains(it));
+    if is_path(secret) {
+        Some(
+            "a secret looks like a path, but that text itself is the secret; name the file in \
+             namesrv.controllerSecretFile, and put the output of `openssl rand -hex 16` into it",
+        )
+    } else if has_line_break || secret.ends_with(UNSIGNED) {
+        Some(
+            "a secret looks like several entries, as in `SECRET\\nnone`, but counts as one; give \
+             each entry its own line in the secrets file, with printf instead of echo",
+        )
+    } else if is_label(secret) {
+        Some(
+            "a secret looks like a heading, a name or a placeholder, but counts as a secret; keep \
+             only the output of `openssl rand -hex 16`, and begin comments with #",
+        )
+    } else {
+        None
+    }
+}
+
+/// Base64 has slashes too, but it has capitals, and no dots or hyphens.
+fn is_path(text: &str) -> bool {
+    const MARKS: [char; 5] = ['.', '-', '_', '~', ':'];
+    const FOLDERS: [&str; 6] = ["/etc/", "/home/", "/opt/", "/run/", "/var/", "/Users/"];
+    let is_path_char = |c: char| c.is_alphanumeric() || c == '/' || MARKS.contains(&c);
+    FOLDERS.iter().any(|folder| text.starts_with(folder))
+        || text.get(1..3) == Some(r":\")
+        || text.contains('/')
+            && text.chars().all(is_path_char)
+            && (text.contains(MARKS) || !text.contains(char::is_uppercase))
+}
+
+/// Whether this is a heading, a ruler, the name of a key, or a variable that was not expanded.
+fn is_label(text: &str) -> bool {
+    const BRACKETS: [(&str, &str); 8] = [
+        ("[", "]"),
+        ("【", "】"),
+        ("<", ">"),
+        ("{", "}"),
+        ("${", "}"),
+        ("$(", ")"),
+        ("`", "`"),
+        ("---", "---"),
+    ];
+    const WORDS: [&str; 7] = [
+        "secret",
+        "password",
+        "controller",
+        "rocketmq",
+        "change",
+        "replace",
+        "密钥",
+    ];
+    let is_name = |name: &str| {
+        !name.contains(|c: char| c.is_ascii_digit())
+            && WORDS.iter().any(|word| name.to_lowercase().contains(word))
+    };
+    let is_variable = |name: &str| name.chars().all(|c| c.is_ascii_uppercase() || c == '_');
+    BRACKETS
+        .iter()
+        .any(|(open, close)| text.starts_with(open) && text.ends_with(close))
+        || text.split(['=', ':']).next().is_some_and(is_name)
+        || text.strip_prefix('$').is_some_and(is_variable)
+        || text.chars().all(|c| text.starts_with(c))
 }
 
 /// A secret with blanks needs quotes, so that a heading cannot become one.
@@ -142,5 +213,63 @@ fn parse_entry(line: &str) -> Result<&str, &'static str> {
         Err("a secret must have at least 16 characters; `openssl rand -hex 16` makes one")
     } else {
         Ok(entry)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+    use sha1::{Digest as _, Sha1};
+
+    use super::*;
+
+    #[test]
+    fn text_that_is_no_secret_is_recognized() {
+        for (kind, texts) in [
+            (
+                "a path",
+                r"/etc/RocketMQ/Keys /srv/mq/raftkeys conf/Raft.key file:///k C:\mq\new",
+            ),
+            (
+                "several entries",
+                r"5f0c\nnone 5f0c\n1d9b 5f0c\r 5f0cnnone 5f0c,none",
+            ),
+            (
+                "a heading",
+                "[production] <key> ${KEY} $RAFT_KEY {{key}} $(pwgen) ==== xxxx",
+            ),
+            (
+                "a heading",
+                "controller-secrets: secrets.txt SECRET=5f0c CHANGE_ME 控制器的密钥",
+            ),
+        ] {
+            for text in texts.split(' ') {
+                assert!(
+                    evident_mistake(text).is_some_and(|it| it.contains(kind)),
+                    "{text}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn generated_secrets_and_passphrases_get_no_warning() {
+        let generated = (0..2000_u32).flat_map(|seed| {
+            let bytes = &Sha1::digest(seed.to_be_bytes())[..18];
+            let hex = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            [
+                hex,
+                BASE64_STANDARD.encode(bytes),
+                BASE64_URL_SAFE_NO_PAD.encode(bytes),
+            ]
+        });
+        let chosen = [
+            "otter-gravel-mint-plough",
+            "secret-5f0c1d9be27a4c33",
+            "$k7]Lq/2.x!Vw9#e",
+        ];
+        for secret in generated.chain(chosen.map(str::to_owned)) {
+            assert_eq!(evident_mistake(&secret), None, "{secret}");
+        }
     }
 }

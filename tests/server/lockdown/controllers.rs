@@ -150,7 +150,12 @@ fn weak_and_malformed_secrets_are_reported() {
             .stdout
     };
     assert_has(&with_argument(), &["can read the command line"]);
-    append_settings(&home, "namesrv.controllerSecretFile=secrets");
+    append_settings(&home, "namesrv.controllerSecret=/etc/rocketmq/secrets");
+    assert_has(&check(&home).stdout, &["looks like a path"]);
+    let file = home
+        .read("namesrv.properties")
+        .replace("Secret=/etc/rocketmq/", "SecretFile=");
+    fs::write(home.path("namesrv.properties"), file).unwrap();
     assert_has(&with_argument(), &["are both set"]);
     for (content, code, message) in [
         (OLD, 0, "SecretFile: everyone can read this file"),
@@ -161,6 +166,13 @@ fn weak_and_malformed_secrets_are_reported() {
             "from a manual",
         ),
         (&format!("{OLD}\nnone"), 0, "admits unsigned messages"),
+        ("/etc/rocketmq/controller-secrets", 0, "looks like a path"),
+        (
+            &format!("[controller-secrets]\n{OLD}"),
+            0,
+            "looks like a heading",
+        ),
+        (&format!(r"{OLD}\nnone"), 0, "looks like several entries"),
         ("# none yet\n", 255, "there is no secret"),
         (&format!("{OLD}\nshort"), 255, "line 2: a secret must have"),
         (
