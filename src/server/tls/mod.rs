@@ -18,6 +18,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use pkcs8::EncodePrivateKey;
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
+use rustls::client::Resumption;
 use rustls::crypto::ring;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::server::NoServerSessionStorage;
@@ -190,6 +191,7 @@ fn server_config(
             "tls.ciphers allows no suite for the {kind:?} key of tls.server.keyPath"
         )]);
     }
+    let allows_resumption = trust.as_ref().is_none_or(Trust::allows_resumption);
     let verifier = trust.map(|trust| {
         Arc::new(Verifier {
             trust,
@@ -209,8 +211,10 @@ fn server_config(
         // Clients keep their sessions in tickets. A store here would make cores wait for each
         // other.
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.ticketer = ring::Ticketer::new()?;
-        config.send_tls13_tickets = 1;
+        config.send_tls13_tickets = allows_resumption.into();
+        if allows_resumption {
+            config.ticketer = ring::Ticketer::new()?;
+        }
         Ok(Arc::new(config))
     };
     let problem = |error: rustls::Error| vec![error.to_string()];
@@ -271,6 +275,7 @@ fn build_client(
     key: Option<CertifiedKey>,
     suites: &Suites,
 ) -> Result<Arc<ClientConfig>, Vec<String>> {
+    let allows_resumption = trust.allows_resumption();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&suites.provider))
         .with_protocol_versions(&suites.versions())
         .map_err(|error| vec![error.to_string()])?
@@ -280,10 +285,14 @@ fn build_client(
             is_optional: false,
             algorithms: suites.provider.signature_verification_algorithms,
         }));
-    Ok(Arc::new(match key {
+    let mut config = match key {
         None => builder.with_no_client_auth(),
         Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
-    }))
+    };
+    if !allows_resumption {
+        config.resumption = Resumption::disabled();
+    }
+    Ok(Arc::new(config))
 }
 
 /// A new certificate for `localhost`, as Java makes one (`tls.test.mode.enable`).
@@ -304,4 +313,58 @@ fn test_key(suites: &Suites) -> Result<CertifiedKey, Box<dyn Error>> {
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
     let key = suites.provider.key_provider.load_private_key(key.into())?;
     Ok(CertifiedKey::new(vec![certificate.der().clone()], key))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
+    use std::time::Duration;
+
+    use rustls::pki_types::UnixTime;
+    use rustls::time_provider::TimeProvider;
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct FixedTime(u64);
+
+    impl TimeProvider for FixedTime {
+        fn current_time(&self) -> Option<UnixTime> {
+            Some(UnixTime::since_unix_epoch(Duration::from_secs(self.0)))
+        }
+    }
+
+    #[test]
+    fn outgoing_session_does_not_outlive_the_certificate_of_its_server() {
+        let (key, params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(
+            &file,
+            key.serialize_pem() + &params.self_signed(&key).unwrap().pem(),
+        )
+        .unwrap();
+        let path = || Some(file.path().display().to_string());
+        let mut settings = Settings::default();
+        (settings.use_tls, settings.tls.test_mode) = (true, false);
+        (settings.tls.cert_path, settings.tls.key_path) = (path(), path());
+        (
+            settings.client_tls.auth_server,
+            settings.client_tls.trust_cert_path,
+        ) = (true, path());
+        let tls = Tls::load(&settings).unwrap();
+        let connect_at = |seconds| {
+            let mut client = ClientConfig::clone(&tls.client.as_ref().unwrap().load());
+            client.time_provider = Arc::new(FixedTime(seconds));
+            self_test::handshake(tls.server.as_ref().unwrap(), Arc::new(client))
+        };
+        let expiry = params.not_after.unix_timestamp() as u64;
+        connect_at(expiry - 1).unwrap();
+        assert!(
+            connect_at(expiry + 1)
+                .unwrap_err()
+                .to_string()
+                .contains("expired")
+        );
+    }
 }

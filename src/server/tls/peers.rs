@@ -27,6 +27,14 @@ pub(super) enum Trust {
     Nobody(String),
 }
 
+impl Trust {
+    /// A resumed session skips the verifier and yields a new ticket, so a peer could outlive its
+    /// certificate indefinitely.
+    pub(super) fn allows_resumption(&self) -> bool {
+        matches!(self, Self::Anyone)
+    }
+}
+
 /// The content of a trust file.
 #[derive(Debug)]
 pub(super) struct TrustedCas {

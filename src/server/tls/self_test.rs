@@ -39,7 +39,10 @@ fn describe(cause: &str) -> String {
     format!("a node with the same settings would reject this node's connections: {cause}")
 }
 
-fn handshake(server: &ServerConfigs, client: Arc<ClientConfig>) -> Result<(), Box<dyn Error>> {
+pub(super) fn handshake(
+    server: &ServerConfigs,
+    client: Arc<ClientConfig>,
+) -> Result<(), Box<dyn Error>> {
     let mut client = ClientConnection::new(client, "localhost".try_into()?)?.into();
     let mut server = ServerConnection::new(Arc::clone(&server.preferred))?.into();
     let blame = |sender, verifier, error| {

@@ -1,6 +1,7 @@
 //! TLS: which clients are accepted, with which certificates, and what happens to handshakes that
 //! are not finished.
 
+mod expiry;
 mod keys;
 mod outgoing;
 mod suites;

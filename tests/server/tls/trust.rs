@@ -11,6 +11,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     SigningKey, date_time_ymd,
 };
+use rustls::ClientConfig;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
@@ -19,21 +20,22 @@ use testkit::harness::{Home, Server};
 use testkit::requests::route;
 
 /// A key and its certificates, the own one first.
-struct Holder {
+pub(super) struct Holder {
     params: CertificateParams,
-    key: KeyPair,
+    pub(super) key: KeyPair,
     chain: Vec<Vec<u8>>,
 }
 
-type Trait = fn(&mut CertificateParams);
-const AUTHORITY: Trait = |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-const EXPIRED: Trait = |params| params.not_after = date_time_ymd(2001, 1, 1);
+pub(super) type Trait = fn(&mut CertificateParams);
+pub(super) const AUTHORITY: Trait =
+    |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+pub(super) const EXPIRED: Trait = |params| params.not_after = date_time_ymd(2001, 1, 1);
 const FUTURE: Trait = |params| params.not_before = date_time_ymd(3001, 1, 1);
 const SERVER_ONLY: Trait =
     |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
 
 impl Holder {
-    fn self_signed(name: &str, traits: &[Trait]) -> Self {
+    pub(super) fn self_signed(name: &str, traits: &[Trait]) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         traits.iter().for_each(|give| give(&mut params));
@@ -42,7 +44,7 @@ impl Holder {
         Self { params, key, chain }
     }
 
-    fn issue(&self, name: &str, traits: &[Trait]) -> Self {
+    pub(super) fn issue(&self, name: &str, traits: &[Trait]) -> Self {
         let mut new = Self::self_signed(name, traits);
         let issuer = Issuer::from_params(&self.params, &self.key);
         new.chain[0] = new
@@ -74,18 +76,22 @@ impl Holder {
         }
     }
 
-    fn pem(&self) -> String {
+    pub(super) fn pem(&self) -> String {
         let text = BASE64_STANDARD.encode(&self.chain[0]);
         format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
     }
 
-    fn is_served(&self, server: &Server, authority: &Authority) -> bool {
+    pub(super) fn client(&self, authority: &Authority) -> Arc<ClientConfig> {
         let key = any_supported_type(&self.key.serialize_der().try_into().unwrap()).unwrap();
         let chain = self.chain.iter().map(|der| der.clone().into()).collect();
         let mut config = Arc::unwrap_or_clone(authority.client(None));
         config.client_auth_cert_resolver =
             Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
-        let mut peer = SecurePeer::connect(server, &Arc::new(config));
+        Arc::new(config)
+    }
+
+    fn is_served(&self, server: &Server, authority: &Authority) -> bool {
+        let mut peer = SecurePeer::connect(server, &self.client(authority));
         peer.try_ask(&route("t")).is_ok()
     }
 }
