@@ -10,16 +10,25 @@ pub(crate) struct CertificateStatus {
 pub(crate) struct CertificateFile {
     /// The key that names the file.
     pub(crate) setting: &'static str,
-    /// A chain needs all its certificates, but a trust file only one.
+    /// A chain needs its whole path, but a trust file only one CA.
     pub(crate) is_chain: bool,
+    pub(crate) has_revocation_list: bool,
     pub(crate) certificates: Vec<Certificate>,
 }
+
+/// A distinguished name in DER.
+pub(crate) type Name = Vec<u8>;
 
 /// Times are milliseconds since 1970.
 #[derive(Clone)]
 pub(crate) struct Certificate {
     /// The common name; empty if the subject has none.
     pub(crate) subject: String,
+    pub(crate) subject_name: Name,
+    pub(crate) issuer_name: Name,
+    pub(crate) public_key: Vec<u8>,
+    /// Whether its expiry matters. A file may have certificates that verification does not use.
+    pub(crate) is_needed: bool,
     pub(crate) not_before_ms: i64,
     pub(crate) not_after_ms: i64,
 }
@@ -34,7 +43,10 @@ impl CertificateFile {
     /// A certificate that makes this file unusable at that time.
     pub(crate) fn invalid_at(&self, wall_ms: i64) -> Option<&Certificate> {
         let has_valid = self.certificates.iter().any(|it| it.is_valid_at(wall_ms));
-        let invalid = self.certificates.iter().find(|it| !it.is_valid_at(wall_ms));
+        let invalid = self
+            .certificates
+            .iter()
+            .find(|it| it.is_needed && !it.is_valid_at(wall_ms));
         invalid.filter(|_| self.is_chain || !has_valid)
     }
 }

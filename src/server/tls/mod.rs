@@ -3,6 +3,7 @@
 
 mod ec_key;
 mod encrypted;
+mod path;
 mod peers;
 mod pem;
 mod sections;
@@ -26,7 +27,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::server::outgoing::ClientTls;
-use crate::server::shared::certificates::CertificateFile;
+use crate::server::shared::certificates::{CertificateFile, Name};
 use crate::settings::values::{ClientAuth, TlsMode};
 use crate::settings::{self, Settings};
 use crate::transport::ServerConfigs;
@@ -74,14 +75,10 @@ impl Tls {
         };
         let (suites, (server, client)) =
             both(allowed, both(server, client)).map_err(|problems| problems.join("\n"))?;
-        let certificates = [files.server.inspect(), files.client.inspect()].concat();
+        let roots = files.roots();
+        let certificates = [files.server.inspect(&roots), files.client.inspect(&roots)].concat();
         // Peers that do not verify still connect, so an expired certificate never stops a start.
-        for file in &certificates {
-            let found = validity::invalid(file)
-                .into_iter()
-                .chain(validity::expiring(file));
-            warnings.extend(found.map(|text| format!("the certificate {text}; replace it")));
-        }
+        warnings.extend(certificates.iter().flat_map(validity::warnings));
         Ok(Self {
             certificates,
             files,
@@ -137,17 +134,35 @@ struct PemFiles {
 
 impl PemFiles {
     /// The certificates that connections use.
-    fn inspect(&self) -> Vec<CertificateFile> {
-        let trusted_cas = self
-            .trusted_cas
-            .inspect(false)
-            .filter(|_| self.verifies_peers);
-        let all = self.chain.inspect(true).into_iter().chain(trusted_cas);
-        all.filter(|_| self.is_used).collect()
+    fn inspect(&self, roots: &[Name]) -> Vec<CertificateFile> {
+        let mut files = Vec::new();
+        if self.is_used
+            && let Some(mut file) = self.chain.inspect(true)
+        {
+            path::mark_chain(&mut file.certificates, roots, validity::now_ms());
+            files.push(file);
+        }
+        if self.is_used
+            && self.verifies_peers
+            && let Some(mut file) = self.trusted_cas.inspect(false)
+        {
+            path::mark_trusted(&mut file.certificates);
+            files.push(file);
+        }
+        files
     }
 }
 
 impl Files {
+    /// The root CAs of both trust files. Peers are assumed to trust them too.
+    fn roots(&self) -> Vec<Name> {
+        [&self.server, &self.client]
+            .into_iter()
+            .filter_map(|files| files.trusted_cas.inspect(false))
+            .flat_map(|file| path::roots(&file.certificates, validity::now_ms()))
+            .collect()
+    }
+
     fn read(settings: &Settings) -> Self {
         let read = |key, path: &Option<String>| PemFile::read(key, path.as_deref());
         let (server, client) = (&settings.tls, &settings.client_tls);

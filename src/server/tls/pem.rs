@@ -49,9 +49,11 @@ impl PemFile {
     /// The validity of the file's certificates; `None` if it has none.
     pub(super) fn inspect(&self, is_chain: bool) -> Option<CertificateFile> {
         let found = self.parse(certificates).ok()?;
+        let has_list = self.parse(|all| Ok(all.iter().any(|it| it.label.ends_with("CRL"))));
         Some(CertificateFile {
             setting: self.setting,
             is_chain,
+            has_revocation_list: has_list.ok()?,
             certificates: found
                 .iter()
                 .filter_map(|der| validity::parse(der))

@@ -7,21 +7,29 @@ use pkcs8::der::{Any, Decode, Tag, Tagged};
 use crate::server::shared::certificates::{Certificate, CertificateFile};
 
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
-/// The alert `CertificateExpiresSoon` has the same period.
 const EXPIRY_NOTICE_MS: i64 = 14 * 24 * 3_600_000;
+/// The notice period is at most the lifetime divided by this. Automatic renewal usually happens when a
+/// third is left, and gets half of that time to succeed.
+const LIFETIME_DIVISOR: i64 = 6;
 
 /// Reads a certificate of any version (RFC 5280, 4.1). webpki does not expose these fields.
 pub(super) fn parse(der: &[u8]) -> Option<Certificate> {
     let content: Vec<Any> = Vec::<Any>::from_der(der).ok()?.first()?.decode_as().ok()?;
-    // The algorithm and the issuer come first.
+    // The algorithm comes first.
     let mut sequences = content
         .iter()
         .filter(|it| it.tag() == Tag::Sequence)
-        .skip(2);
+        .skip(1);
+    let issuer_name = sequences.next()?.value().to_vec();
     let validity: Vec<Any> = sequences.next()?.decode_as().ok()?;
-    let subject: Vec<Any> = sequences.next()?.decode_as().ok()?;
+    let subject_name = sequences.next()?;
+    let subject: Vec<Any> = subject_name.decode_as().ok()?;
     Some(Certificate {
         subject: subject.iter().find_map(common_name).unwrap_or_default(),
+        subject_name: subject_name.value().to_vec(),
+        issuer_name,
+        public_key: sequences.next()?.value().to_vec(),
+        is_needed: true,
         not_before_ms: unix_ms(validity.first()?).unwrap_or(0),
         not_after_ms: unix_ms(validity.get(1)?)?,
     })
@@ -43,7 +51,7 @@ fn unix_ms(time: &Any) -> Option<i64> {
     elapsed.as_millis().try_into().ok()
 }
 
-fn now_ms() -> i64 {
+pub(super) fn now_ms() -> i64 {
     chrono::Utc::now().timestamp_millis()
 }
 
@@ -62,17 +70,55 @@ pub(crate) fn describe(file: &CertificateFile, certificate: &Certificate) -> Str
 
 /// Describes the certificate that makes the file unusable now.
 pub(crate) fn invalid(file: &CertificateFile) -> Option<String> {
-    Some(describe(file, file.invalid_at(now_ms())?))
+    let invalid = file.invalid_at(now_ms())?;
+    let hint = match file.is_chain && invalid.subject_name != file.certificates[0].subject_name {
+        true => " (if peers trust this CA directly, remove it from the file)",
+        false => "",
+    };
+    Some(describe(file, invalid) + hint)
 }
 
-/// Describes the certificates that are still valid, but not for long.
-pub(crate) fn expiring(file: &CertificateFile) -> impl Iterator<Item = String> {
+/// Whether somebody must replace this certificate, because it expires soon or has made its file unusable.
+pub(crate) fn is_renewal_due(file: &CertificateFile, certificate: &Certificate) -> bool {
     let now_ms = now_ms();
-    let is_expiring = move |it: &&Certificate| {
-        it.is_valid_at(now_ms) && !it.is_valid_at(now_ms + EXPIRY_NOTICE_MS)
-    };
+    let lifetime_ms = certificate.not_after_ms - certificate.not_before_ms;
+    let notice_ms = EXPIRY_NOTICE_MS.min(lifetime_ms / LIFETIME_DIVISOR);
+    certificate.is_needed
+        && now_ms > certificate.not_after_ms - notice_ms
+        && (certificate.is_valid_at(now_ms) || file.invalid_at(now_ms).is_some())
+}
+
+/// Describes the certificates that are still valid, but due for renewal.
+pub(crate) fn expiring(file: &CertificateFile) -> impl Iterator<Item = String> {
     file.certificates
         .iter()
-        .filter(is_expiring)
+        .filter(|it| it.is_valid_at(now_ms()) && is_renewal_due(file, it))
         .map(|it| describe(file, it))
+}
+
+pub(crate) fn ignored_revocations(file: &CertificateFile) -> Option<String> {
+    file.has_revocation_list.then(|| {
+        format!(
+            "{} has a revocation list, which is ignored, so revoked certificates are accepted; \
+             rotate the CA to lock them out",
+            file.setting
+        )
+    })
+}
+
+/// The warnings for a file that is put into use.
+pub(super) fn warnings(file: &CertificateFile) -> impl Iterator<Item = String> {
+    let due = invalid(file).into_iter().chain(expiring(file));
+    let unneeded = file
+        .certificates
+        .iter()
+        .filter(|it| file.is_chain && !it.is_needed && !it.is_valid_at(now_ms()))
+        .map(|it| describe(file, it));
+    due.map(|text| format!("the certificate {text}; replace it"))
+        .chain(unneeded.map(|text| {
+            format!(
+                "the certificate {text}; peers that have a valid certificate of this CA ignore it"
+            )
+        }))
+        .chain(ignored_revocations(file))
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use super::{Files, PemFiles, Tls, client_config, self_test, server_config, validity};
+use super::{Files, PemFiles, Tls, client_config, path, self_test, server_config, validity};
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
-use crate::server::shared::certificates::CertificateStatus;
+use crate::server::shared::certificates::{CertificateStatus, Name};
 use crate::settings::Settings;
 
 /// Time between two checks of the files. New files are used once two checks in a row have found the
@@ -28,19 +28,25 @@ impl Tls {
         let mut incoming = Reloader::new(&self.files.server);
         let mut outgoing = Reloader::new(&self.files.client);
         let mut seen = self.files.clone();
+        let direct_issuers =
+            Vec::from_iter(self.certificates.iter().filter_map(path::direct_issuer));
+        let roots_of = move |files: &Files| [&files.roots()[..], &direct_issuers].concat();
+        let mut roots = roots_of(&seen);
         // Nodes may trust each other without trusting themselves. The test then says nothing.
         let accepted_itself = self.self_rejection(&settings).is_none();
         let poll = move || loop {
             thread::sleep(PERIOD);
             let files = Files::read(&settings);
             if files != seen {
+                roots = roots_of(&files);
                 seen = files;
                 continue;
             }
             let load_server = || server_config(&settings.tls, &files.server, &suites);
             let load_client = || client_config(&settings, &files.client, &suites);
-            let has_changed = incoming.update(&files.server, shared.tls.as_ref(), load_server)
-                | outgoing.update(&files.client, client.as_deref(), load_client);
+            let has_changed =
+                incoming.update(&files.server, &roots, shared.tls.as_ref(), load_server)
+                    | outgoing.update(&files.client, &roots, client.as_deref(), load_client);
             if !has_changed {
                 continue;
             }
@@ -58,7 +64,14 @@ impl Tls {
                 tracing::error!("{problem}");
                 problems.push(problem);
             }
-            let files = [incoming.in_use.inspect(), outgoing.in_use.inspect()].concat();
+            let files = [
+                incoming.in_use.inspect(&roots),
+                outgoing.in_use.inspect(&roots),
+            ]
+            .concat();
+            for warning in files.iter().flat_map(validity::warnings) {
+                tracing::warn!("{warning}");
+            }
             shared
                 .certificates
                 .store(Arc::new(CertificateStatus { files, problems }));
@@ -89,11 +102,12 @@ impl Reloader {
     fn update<T>(
         &mut self,
         files: &PemFiles,
+        roots: &[Name],
         config: Option<&ArcSwap<T>>,
         load: impl FnOnce() -> Result<Option<Arc<T>>, Vec<String>>,
     ) -> bool {
         // A certificate can become valid while its file stays the same.
-        let invalid = self.newly_invalid(files);
+        let invalid = self.newly_invalid(files, roots);
         if (files, &invalid) == (&self.attempted.0, &self.attempted.1) {
             return false;
         }
@@ -121,11 +135,11 @@ impl Reloader {
     }
 
     /// Describes the files that are outside their validity period, while those in use are not.
-    fn newly_invalid(&self, files: &PemFiles) -> Vec<String> {
+    fn newly_invalid(&self, files: &PemFiles, roots: &[Name]) -> Vec<String> {
         if *files == self.in_use {
             return Vec::new();
         }
-        let (old, mut new) = (self.in_use.inspect(), files.inspect());
+        let (old, mut new) = (self.in_use.inspect(roots), files.inspect(roots));
         new.retain(|new| {
             old.iter()
                 .any(|old| old.setting == new.setting && validity::invalid(old).is_none())

@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime};
 use rcgen::CertificateParams;
 use rustls::HandshakeKind;
 
-use super::trust::{AUTHORITY, Holder};
+use super::trust::{AUTHORITY, EXPIRED, Holder};
+use crate::observe::site::Site;
 use crate::secure::{Authority, SecurePeer};
-use testkit::harness::Home;
+use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
 use testkit::requests::{no_route, route};
 
 const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
@@ -71,5 +72,118 @@ fn sessions_resume_if_clients_are_not_verified() {
                 "{version}"
             );
         }
+    }
+}
+
+fn write_chain(home: &Home, own: &Holder, rest: &str) {
+    fs::write(
+        home.path("own.pem"),
+        own.key.serialize_pem() + &own.pem() + rest,
+    )
+    .unwrap();
+}
+
+/// Without `trusted`, the server has no trust file.
+fn home_with(own: &Holder, rest: &str, trusted: Option<&str>) -> Home {
+    let home = Home::new();
+    write_chain(&home, own, rest);
+    let mut settings = vec![
+        ("namesrv.adminAddress", "127.0.0.1:0"),
+        ("tls.test.mode.enable", "false"),
+        ("tls.server.certPath", "own.pem"),
+        ("tls.server.keyPath", "own.pem"),
+    ];
+    if let Some(trusted) = trusted {
+        fs::write(home.path("trusted.pem"), trusted).unwrap();
+        settings.extend(VERIFY_CLIENTS);
+    }
+    home.write_settings(&settings);
+    home
+}
+
+fn check(home: &Home) -> String {
+    let ended = home.run(&["--check", "-c", "namesrv.properties"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended.stdout
+}
+
+#[test]
+fn only_the_path_to_the_nearest_root_must_be_valid() {
+    let [old, root] = ["old", "root"].map(|name| Holder::self_signed(name, &[AUTHORITY]));
+    let middle = root.issue("middle", &[AUTHORITY]);
+    let (cross, stale) = (old.reissue(&root, EXPIRED), root.reissue(&middle, EXPIRED));
+    let cycle = middle.reissue(&root, AUTHORITY);
+    for (case, issuer, rest, trusted, is_valid) in [
+        ("cross-signed", &middle, middle.pem() + &cross, None, true),
+        (
+            "unordered",
+            &middle,
+            cross.clone() + &middle.pem(),
+            None,
+            true,
+        ),
+        (
+            "both roots",
+            &root,
+            cross.clone(),
+            Some(old.pem() + &root.pem()),
+            true,
+        ),
+        (
+            "old root",
+            &middle,
+            middle.pem() + &cross,
+            Some(old.pem()),
+            false,
+        ),
+        (
+            "copy of the root",
+            &root,
+            root.reissue(&root, EXPIRED),
+            None,
+            true,
+        ),
+        ("intermediate", &middle, stale.clone(), None, false),
+        ("renewed", &middle, middle.pem() + &stale, None, true),
+        ("cycle", &middle, middle.pem() + &cycle, None, true),
+    ] {
+        let text = check(&home_with(
+            &issuer.issue("own", &[]),
+            &rest,
+            trusted.as_deref(),
+        ));
+        assert_eq!(!text.contains("; replace it"), is_valid, "{case}: {text}");
+    }
+}
+
+#[test]
+#[ignore = "waits: the server checks its certificates once a second"]
+fn renewal_may_end_with_an_expired_cross_signed_root() {
+    let [old, root] = ["old", "root"].map(|name| Holder::self_signed(name, &[AUTHORITY]));
+    let middle = root.issue("middle", &[AUTHORITY]);
+    for (issuer, rest) in [(&middle, middle.pem()), (&root, String::new())] {
+        let site = Site::of(Server::in_home(home_with(
+            &issuer.issue("first", &[]),
+            &rest,
+            None,
+        )));
+        let home = &site.server.home;
+        write_chain(
+            home,
+            &middle.issue("broken", &[]),
+            &root.reissue(&middle, EXPIRED),
+        );
+        site.server
+            .wait_for_log(&["the old certificates stay in use", "middle"]);
+        write_chain(
+            home,
+            &issuer.issue("renewed", &[]),
+            &(rest + &old.reissue(&root, EXPIRED)),
+        );
+        wait_until("the renewal", TEST_TIMEOUT, || {
+            site.get("/metrics").1.contains("subject=\"renewed\"")
+        });
+        let problems = site.json("/status")["problems"].to_string();
+        assert!(!problems.contains("certificate"), "{problems}");
     }
 }

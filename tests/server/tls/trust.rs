@@ -57,6 +57,14 @@ impl Holder {
         new
     }
 
+    /// Another certificate for the name and key of `holder`, in PEM.
+    pub(super) fn reissue(&self, holder: &Self, change: Trait) -> String {
+        let mut params = holder.params.clone();
+        change(&mut params);
+        let issuer = Issuer::from_params(&self.params, &self.key);
+        params.signed_by(&holder.key, &issuer).unwrap().pem()
+    }
+
     /// Neither rcgen nor OpenSSL 3.2 signs requests as version 1.
     fn issue_version_1(&self, name: &str, traits: &[Trait]) -> Self {
         let mut new = self.issue(name, traits);
