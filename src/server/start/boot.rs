@@ -105,6 +105,9 @@ fn print_protection(settings: &Settings) {
                 tls::validity::describe(file, certificate)
             ));
         }
+        if let Some(line) = tls::validity::ignored_revocations(file) {
+            say(&format!("not in force: {line}"));
+        }
     }
     for line in settings.inactive_protection() {
         say(&format!("not in force: {line}"));

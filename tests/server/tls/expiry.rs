@@ -187,3 +187,19 @@ fn renewal_may_end_with_an_expired_cross_signed_root() {
         assert!(!problems.contains("certificate"), "{problems}");
     }
 }
+
+#[test]
+#[ignore = "waits: the server checks its certificates once a second"]
+fn revocation_list_is_reported_as_not_in_force() {
+    let root = Holder::self_signed("root", &[AUTHORITY]);
+    let server = Server::in_home(home_with(&root.issue("own", &[]), "", Some(&root.pem())));
+    let finding = "tls.server.trustCertPath has a revocation list";
+    assert!(!check(&server.home).contains(finding));
+    fs::write(
+        server.home.path("trusted.pem"),
+        root.pem() + &root.revocation_list(),
+    )
+    .unwrap();
+    assert!(check(&server.home).contains(&format!("not in force: {finding}")));
+    server.wait_for_log(&["WARN", finding]);
+}

@@ -65,6 +65,20 @@ impl Holder {
         params.signed_by(&holder.key, &issuer).unwrap().pem()
     }
 
+    /// An empty revocation list, in PEM.
+    pub(super) fn revocation_list(&self) -> String {
+        let params = rcgen::CertificateRevocationListParams {
+            this_update: self.params.not_before,
+            next_update: self.params.not_after,
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: Vec::new(),
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        let issuer = Issuer::from_params(&self.params, &self.key);
+        params.signed_by(&issuer).unwrap().pem().unwrap()
+    }
+
     /// Neither rcgen nor OpenSSL 3.2 signs requests as version 1.
     fn issue_version_1(&self, name: &str, traits: &[Trait]) -> Self {
         let mut new = self.issue(name, traits);
