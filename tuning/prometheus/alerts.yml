@@ -172,10 +172,12 @@ groups:
           description: "After a restart it would serve outdated routes or none. Its status page has the error; check the disk beside kvConfigPath."
 
       - alert: CertificateExpiresSoon
-        expr: rocketmq_nameserver_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          rocketmq_nameserver_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless rocketmq_nameserver_certificate_renewal_due == 0
         labels: { severity: warning }
         annotations:
-          summary: "The certificate {{ $labels.subject }} in {{ $labels.setting }} of {{ $labels.instance }} expires within two weeks, or has expired"
+          summary: "The certificate {{ $labels.subject }} in {{ $labels.setting }} of {{ $labels.instance }} expires soon, or has expired"
           description: "Replace it. The server loads the file without a restart."
 
       - alert: CertificateReloadFailed

@@ -344,6 +344,14 @@ tests:
         values: 1200000x8
       - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="b"}
         values: 1300000x8
+      - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="renewed"}
+        values: 86400x8
+      - series: rocketmq_nameserver_certificate_renewal_due{instance="renewed"}
+        values: 0x8
+      - series: rocketmq_nameserver_certificate_expiry_timestamp_seconds{instance="overdue"}
+        values: 3600x8
+      - series: rocketmq_nameserver_certificate_renewal_due{instance="overdue"}
+        values: 1x8
       - series: rocketmq_nameserver_certificate_reload_problems{instance="a"}
         values: 1x8
       - series: rocketmq_nameserver_certificate_reload_problems{instance="b"}
@@ -354,4 +362,5 @@ tests:
         exp_samples:
           - { labels: '{alertname="BrokersRejected", instance="a"}', value: 1 }
           - { labels: '{alertname="CertificateExpiresSoon", instance="a"}', value: 1 }
+          - { labels: '{alertname="CertificateExpiresSoon", instance="overdue"}', value: 1 }
           - { labels: '{alertname="CertificateReloadFailed", instance="a"}', value: 1 }

@@ -26,6 +26,7 @@ use crate::server::shared::counters::{
     self, CoreNumbers, LATENCY_BOUNDS_US, RequestCounts, request_counts,
 };
 use crate::server::shared::{Shared, SharedRef};
+use crate::server::tls::validity::is_renewal_due;
 use crate::session::tally::{ListKind, RegistrationResult};
 use crate::wire::pace::Pace;
 use families::Family;
@@ -209,7 +210,7 @@ impl Page {
             &families::CERTIFICATE_RELOAD_PROBLEMS,
             single(status.problems.len() as f64),
         );
-        let mut samples = Vec::new();
+        let (mut samples, mut due) = (Vec::new(), Vec::new());
         for file in &status.files {
             for (position, certificate) in (1_usize..).zip(&file.certificates) {
                 let mut metric = labelled(&[
@@ -218,12 +219,16 @@ impl Page {
                     ("subject", &certificate.subject),
                 ]);
                 let mut gauge = Gauge::default();
+                gauge.set_value(is_renewal_due(file, certificate).into());
+                metric.set_gauge(gauge.clone());
+                due.push(metric.clone());
                 gauge.set_value((certificate.not_after_ms / 1000) as f64);
                 metric.set_gauge(gauge);
                 samples.push(metric);
             }
         }
         self.add(&families::CERTIFICATE_EXPIRY, samples);
+        self.add(&families::CERTIFICATE_RENEWAL_DUE, due);
     }
 
     fn changes(&mut self, shared: &Shared) {

@@ -203,3 +203,43 @@ fn revocation_list_is_reported_as_not_in_force() {
     assert!(check(&server.home).contains(&format!("not in force: {finding}")));
     server.wait_for_log(&["WARN", finding]);
 }
+
+#[test]
+fn renewal_is_due_only_when_somebody_must_act() {
+    const HOUR: u64 = 3600;
+    const DAY: u64 = 24 * HOUR;
+    let ending = lives::<{ 77 * DAY }, { 13 * DAY }>;
+    let root = Holder::self_signed("root", &[AUTHORITY]);
+    let other = |name, lifetime| Holder::self_signed(name, &[AUTHORITY, lifetime]).pem();
+    let trusted = [
+        root.pem(),
+        root.reissue(&root, ending),
+        other("retired", EXPIRED),
+        other("yearly", lives::<{ 350 * DAY }, { 15 * DAY }>),
+        other("ending", ending),
+    ]
+    .concat();
+    for (own, due, notices) in [
+        (
+            root.issue("own", &[lives::<{ 17 * HOUR }, { 7 * HOUR }>]),
+            &["ending"][..],
+            1,
+        ),
+        (
+            root.issue("own", &[lives::<{ 21 * HOUR }, { 3 * HOUR }>]),
+            &["own", "ending"],
+            2,
+        ),
+        (root.issue("own", &[EXPIRED]), &["own", "ending"], 1),
+    ] {
+        let site = Site::of(Server::in_home(home_with(&own, "", Some(&trusted))));
+        let text = site.json("/status")["notices"].to_string();
+        assert_eq!(text.matches("expires at").count(), notices, "{text}");
+        let metrics = site.get("/metrics").1;
+        let subjects = metrics
+            .lines()
+            .filter(|line| line.starts_with("rocketmq_nameserver_certificate_renewal_due"))
+            .filter_map(|line| line.strip_suffix("\"} 1")?.rsplit('"').next());
+        assert_eq!(Vec::from_iter(subjects), due);
+    }
+}

@@ -132,6 +132,9 @@ families! {
     CERTIFICATE_EXPIRY: GAUGE, "rocketmq_nameserver_certificate_expiry_timestamp_seconds",
         &["setting", "position", "subject"],
         "When each certificate in use expires, by the key that names its file and its position there.";
+    CERTIFICATE_RENEWAL_DUE: GAUGE, "rocketmq_nameserver_certificate_renewal_due",
+        &["setting", "position", "subject"],
+        "1 if the certificate is needed, and expires soon for its lifetime or has expired, otherwise 0.";
     CERTIFICATE_RELOAD_PROBLEMS: GAUGE, "rocketmq_nameserver_certificate_reload_problems", &[],
         "Problems with certificate files that were replaced while the server runs.";
     UP: GAUGE, "rocketmq_nameserver_up", &[],
