@@ -1,7 +1,7 @@
 //! How the server was started, which decides how long a change by a request (318) lasts.
 
 use super::Settings;
-use super::keys::{self, Effect};
+use super::keys::{self, Effect, Key};
 
 /// The command line of the server. The default is a start with `-c` and without `-D`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,12 +39,20 @@ impl Launch {
     /// Copies into newly `read` settings what requests have changed and the files cannot show, so
     /// that a reload does not undo it.
     pub(crate) fn keep_requested(&self, current: &Settings, read: &mut Settings) {
-        let has_no_file = self.store == Store::NoFileIsRead;
-        for key in keys::in_use(current).filter(|key| !key.refused_by_update()) {
-            if has_no_file || self.defines(key.name) {
-                key.set(read, &key.value(current).unwrap_or_default());
-            }
+        for key in keys::in_use(current).filter(|key| self.is_kept(key)) {
+            key.set(read, &key.value(current).unwrap_or_default());
         }
+    }
+
+    /// Whether a reload keeps the current value of this key, instead of reading it.
+    pub(crate) fn is_kept(&self, key: &Key) -> bool {
+        !key.refused_by_update() && (self.store == Store::NoFileIsRead || self.defines(key.name))
+    }
+
+    /// Whether the next start reads the value that a request gives this key.
+    #[cfg(feature = "server")]
+    pub(crate) fn survives_restart(&self, key: &Key) -> bool {
+        self.store == Store::SameFile && !self.defines(key.name)
     }
 
     /// Tells the sender of a request which changes need a restart, and which will not survive one.

@@ -166,6 +166,17 @@ pub fn reload(current: &Settings, read: &Settings) -> Reload {
         changes.push((key.name.to_owned(), key.shown_value(read)));
     }
     settings.extra.clone_from(&read.extra);
+    // The listing (319) must not show a value that waits for a restart.
+    for key in keys::all().filter(|key| key.effect == keys::Effect::AtRestart) {
+        let is_listed = [current, read]
+            .iter()
+            .any(|it| it.extra.contains_key(key.name));
+        if is_listed && key.value(current) != key.value(read) {
+            settings
+                .extra
+                .insert(key.name.to_owned(), key.shown_value(current));
+        }
+    }
     settings.accounts.clone_from(&read.accounts);
     settings.copy_views(read);
     // A controller runs until the restart, even if the file no longer enables it.

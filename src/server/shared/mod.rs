@@ -10,6 +10,7 @@ pub(crate) mod controller;
 pub(super) mod counters;
 pub(super) mod lifecycle;
 pub mod mailbox;
+pub(super) mod pending_restart;
 pub(super) mod probes;
 pub(super) mod rejections;
 mod reload_gate;
@@ -45,6 +46,7 @@ use controller::ControllerRef;
 use counters::{CoreNumbers, Latencies, NamedCounters};
 use lifecycle::Lifecycle;
 use mailbox::Mailbox;
+use pending_restart::PendingRestart;
 use probes::Probes;
 use rejections::Rejections;
 use save_status::Saving;
@@ -78,6 +80,7 @@ pub(crate) struct Shared {
     pub(super) saving: Saving,
     /// For the status page, from a refused reload until one succeeds.
     pub(super) refused_reload: ArcSwapOption<String>,
+    pub(super) pending_restart: PendingRestart,
     /// The configuration of new TLS connections; `None` when TLS is disabled.
     pub(super) tls: Option<ArcSwap<ServerConfigs>>,
     pub(super) certificates: ArcSwap<CertificateStatus>,

@@ -24,6 +24,7 @@ use crate::server::shared::certificates::CertificateStatus;
 use crate::server::shared::controller::{ControllerShared, Descriptors};
 use crate::server::shared::lifecycle::Lifecycle;
 use crate::server::shared::mailbox::Mailbox;
+use crate::server::shared::pending_restart::PendingRestart;
 use crate::server::shared::probes::Probes;
 use crate::server::shared::rejections::Rejections;
 use crate::server::shared::reports::MAX_QUEUED_REPORTS;
@@ -71,6 +72,10 @@ pub(super) fn share(
         started_connections: AtomicU64::new(0),
         saving: Saving::default(),
         refused_reload: ArcSwapOption::empty(),
+        pending_restart: PendingRestart::new(
+            Arc::clone(&table.snapshot().settings),
+            plan.launch.clone(),
+        ),
         tls: tls.server.clone().map(ArcSwap::new),
         certificates: ArcSwap::from_pointee(CertificateStatus {
             files: tls.certificates.clone(),

@@ -158,6 +158,7 @@ fn read_again(
     match read_settings(&current) {
         Ok(read) => {
             shared.refused_reload.store(None);
+            shared.pending_restart.note_reload(&read);
             tracing::info!("received SIGHUP: reopened the log and read the settings again");
             Some(read)
         }

@@ -94,6 +94,7 @@ impl WriterTask {
                 Woken::Written((file, result)) => {
                     let result = result.as_ref().copied().map_err(String::as_str);
                     let changes = self.writer.written(file, result);
+                    self.shared.pending_restart.note_update(&changes);
                     self.act().await;
                     self.announce_settings(&changes);
                 }
