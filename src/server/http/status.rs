@@ -105,6 +105,12 @@ pub(super) async fn status<'a>(
     let problems = problems(shared, &linked, &report);
     let mut notices = notices(snapshot);
     notices.extend(gaps_in_probes(&findings));
+    notices.extend(
+        shared
+            .pending_restart
+            .notice()
+            .map(|text| (text, "#settings")),
+    );
     notices.extend(old_clients(shared, snapshot).await);
     notices.extend(costly_lists(snapshot.options.broker_lists, &report));
     let peers_at_risk = PeersAtRisk::count(&shared.client_stats().clients().items, snapshot);

@@ -9,6 +9,7 @@ use std::fs;
 
 use crate::observe::site::Site;
 use testkit::harness::{Ended, Home, Server, TEST_TIMEOUT, wait_until};
+use testkit::request::{Body, Request};
 
 const NO_PERMISSION: i32 = 16;
 const ACCOUNTS: &str = "ops key-a admin\nmq key-b broker\napp key-c client\n";
@@ -78,4 +79,36 @@ fn check_prints_who_may_do_what_and_what_is_not_in_force() {
         ],
     );
     assert!(!hardened.contains("not in force") && !hardened.contains("key-a"));
+}
+
+#[test]
+fn notice_names_each_setting_that_waits_for_a_restart() {
+    let site = site_with_accounts(&[]);
+    let (server, home) = (&site.server, &site.server.home);
+    let notices = || site.json("/status")["notices"].to_string();
+    let original = home.read("namesrv.properties");
+    append_settings(home, "tls.server.mode=enforcing\norderMessageEnable=true");
+    reload(server);
+    assert_has(&notices(), &["a restart: tls.server.mode, useTLS."]);
+    let listing = server.connect().ask(&Request::new(319)).body.unwrap();
+    assert_has(
+        &String::from_utf8_lossy(&listing),
+        &["tls.server.mode=permissive"],
+    );
+
+    for (value, names) in [
+        ("other", "restart: productEnvName, tls."),
+        ("center", "restart: tls."),
+    ] {
+        let mut update = Request::new(318);
+        update.body = Body::Raw(format!("productEnvName={value}").into());
+        assert_eq!(server.connect().ask(&update).code, 0);
+        assert_has(&notices(), &[names]);
+    }
+
+    fs::write(home.path("namesrv.properties"), original).unwrap();
+    server.signal("HUP");
+    wait_until("the notice ends", TEST_TIMEOUT, || {
+        !notices().contains("restart")
+    });
 }
