@@ -128,17 +128,21 @@ pub(crate) fn late() -> io::Error {
 
 #[derive(Debug, thiserror::Error)]
 #[error("TLS failed: {0}")]
-struct TlsError(rustls::Error);
+struct TlsError(String);
+
+pub(crate) fn tls_error(cause: &impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, TlsError(cause.to_string()))
+}
 
 /// Says that an error comes from TLS, which the messages of rustls do not.
 pub(crate) fn name_tls(error: io::Error) -> io::Error {
-    match error.downcast() {
-        Ok(cause) => io::Error::new(io::ErrorKind::InvalidData, TlsError(cause)),
+    match error.downcast::<rustls::Error>() {
+        Ok(cause) => tls_error(&cause),
         Err(other) => other,
     }
 }
 
-/// Whether [`name_tls`] has found a TLS error.
+/// Whether this is a [`tls_error`].
 #[cfg(feature = "controller")]
 pub(crate) fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<TlsError>())

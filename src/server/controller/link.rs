@@ -14,10 +14,11 @@ use super::frames::{self, FrameReader};
 use super::limits::{CALLS_TO_PEER, SMALL_FRAME_BYTES};
 use super::peers::{self, Direction, NONCE, PeerAddresses};
 use super::replica::{MAX_PEER_MESSAGE_BYTES, PeerLink};
+use super::tls_mismatch::TLS_REQUIRED;
 use super::transport::{self, Reader, Writer};
 use crate::collect::CollectTree as _;
 use crate::connection::EndReason;
-use crate::server::outgoing::{ClientTls, is_tls_error, late, name_tls};
+use crate::server::outgoing::{ClientTls, is_tls_error, late, name_tls, tls_error};
 use crate::server::remote::client::remark_of;
 use crate::session::access::SIGNATURE;
 use crate::session::controller::PEER_MESSAGE;
@@ -190,6 +191,9 @@ impl Pool {
                     _ => io::ErrorKind::Other,
                 };
                 let remark = remark_of(&frame).unwrap_or_default();
+                if remark == TLS_REQUIRED {
+                    return Err(tls_error(&remark));
+                }
                 Err(io::Error::new(kind, format!("it refuses: {remark:.400}")))
             }
         };

@@ -17,6 +17,7 @@ mod replica;
 mod report;
 mod socket;
 mod thread;
+mod tls_mismatch;
 mod transport;
 
 pub(super) use thread::Controller;

@@ -11,6 +11,7 @@ use super::outbox::Caller;
 use super::peers::PeerAddresses;
 use super::queue::Queue;
 use super::replica::{Replica, State, Status};
+use super::tls_mismatch::RejectedPeer;
 use crate::connection::EndReason;
 use crate::controller::{Groups, Options, Response, Rules};
 use crate::server::log::events;
@@ -30,6 +31,7 @@ pub(super) struct Node {
     pub(super) state: ControllerRef,
     pub(super) members: Members,
     pub(super) peers: Arc<PeerAddresses>,
+    pub(super) rejected_peer: RejectedPeer,
     /// Set once the controller listens on its port.
     pub(super) replica: OnceCell<Replica>,
     /// Why the last attempt to open the port has failed.
@@ -54,6 +56,7 @@ impl Node {
         let budgets = Budgets::within(shared.first_limit_bytes);
         Self {
             peers: PeerAddresses::start(&members),
+            rejected_peer: RejectedPeer::default(),
             replica: OnceCell::new(),
             start_problem: RefCell::default(),
             rules: RefCell::new(Rules::new(options(&shared), shared.clock.mono_ms())),

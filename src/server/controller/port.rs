@@ -96,10 +96,21 @@ impl Connection {
 
     async fn serve(self, stream: TcpStream, socket_peer: SocketAddr) {
         let node = &self.node;
+        let is_peer = |address| node.is_peer(address);
         // Boxed, so that a connection does not keep the memory of a handshake.
-        let accepted = match Box::pin(transport::accept(stream, socket_peer, &node.shared)).await {
+        let accept = Box::pin(transport::accept(
+            stream,
+            socket_peer,
+            &node.shared,
+            is_peer,
+        ));
+        let accepted = match accept.await {
             Ok(accepted) => accepted,
             Err(refused) => {
+                if is_peer(socket_peer.ip()) {
+                    node.rejected_peer
+                        .note(socket_peer.ip(), refused.reason, node.now_ms());
+                }
                 return node.log_end(
                     self.id,
                     socket_peer,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::node::Node;
-use super::replica::{Role, State, Status, Voting};
+use super::replica::{ELECTING, Role, State, Status, Voting};
 use crate::controller::{GroupReport, Trouble};
 use crate::server::health::controller::store_problem;
 use crate::server::log::phrases::few;
@@ -101,7 +101,6 @@ pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
             report.id
         )
     });
-    // A peer that requires TLS closes a plain connection silently, as if it were down.
     let isolation = status
         .leader
         .is_none()
@@ -110,6 +109,16 @@ pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
     let advice = match &isolation {
         Some(cause) if status.state != State::Failed => {
             Some(format!("Correct the TLS settings, because {cause}."))
+        }
+        // This node may reach the others, while their leader cannot reach it.
+        None if status.leader.is_none()
+            && let Some(rejection) = node.rejected_peer.advice(&report.id, node.now_ms()) =>
+        {
+            // The connection may have been a broker's, so specific advice stays.
+            Some(match status.advice.filter(|advice| advice != ELECTING) {
+                Some(advice) => format!("{rejection} {advice}"),
+                None => rejection,
+            })
         }
         _ => status.advice,
     };

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::socket::Socket;
+use super::tls_mismatch::refuse_plain;
 use crate::connection::EndReason;
 use crate::server::outgoing::{ClientTls, name_tls};
 use crate::server::shared::{Shared, SharedRef};
@@ -63,6 +64,7 @@ pub(super) async fn accept(
     mut stream: TcpStream,
     socket_peer: SocketAddr,
     shared: &SharedRef,
+    is_peer: impl Fn(IpAddr) -> bool,
 ) -> Result<Accepted, Refused> {
     let (protocol, named_client, received) = read_opening(&mut stream, shared).await?;
     let settings = shared.settings();
@@ -73,6 +75,9 @@ pub(super) async fn accept(
     let reader = Cursor::new(received).chain(reader);
     let (reader, writer, tls_slot): (Reader, Writer, _) = match (protocol, &shared.tls) {
         (Protocol::Frames, _) if settings.tls.mode == TlsMode::Enforcing => {
+            if is_peer(client.ip()) {
+                refuse_plain(reader, writer).await;
+            }
             return Err(Failure::TlsRequired.into());
         }
         (Protocol::Frames, _) => (Box::new(reader), Box::new(writer), None),

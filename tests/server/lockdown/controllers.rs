@@ -1,12 +1,13 @@
 //! The certificates, the secrets and the audit log of controllers.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::{ACCOUNTS, NO_PERMISSION, PAGE, append_settings, assert_has, check, reload};
 use crate::controller::protection::{NONCE, borrowed, mutual_tls, peer_message};
 use crate::controller::{
-    Member, Node, body_text, connect_from, free_addresses, home_of, with_body,
+    Member, Node, body_text, connect_from, free_addresses, home_of, leader_of, with_body,
 };
 use crate::observe::site::get;
 use crate::secure::Authority;
@@ -282,4 +283,59 @@ fn controller_logs_only_verified_accounts_and_reports_rejected_brokers() {
         &node.page("/status"),
         &["rejects the broker a (from 127.0.0.1)"],
     );
+}
+
+#[test]
+#[ignore = "waits: three controllers elect a leader"]
+fn controller_that_enforces_tls_too_early_is_named_on_both_sides() {
+    let mut nodes = Vec::from(Node::group::<3>(&[PAGE]));
+    let wait_for_group = |node: &Node| {
+        wait_until("all vote", TEST_TIMEOUT, || {
+            node.command(&["status"]).code == Some(0)
+        });
+    };
+    let restart = |node: Node, line| {
+        append_settings(&node.server.home, line);
+        // The old log has the address of the old status page.
+        fs::remove_file(node.server.home.path("namesrv.log")).unwrap();
+        Node::in_home(node.server.kill())
+    };
+    wait_for_group(&nodes[0]);
+    let follower = (leader_of(&Vec::from_iter(&nodes)) + 1) % 3;
+    let early = restart(nodes.remove(follower), "tls.server.mode=enforcing");
+    wait_until("its own advice", TEST_TIMEOUT, || {
+        let page = early.page("/status");
+        page.contains("until all controllers have useTLS=true") && !page.contains("disks")
+    });
+    for node in &nodes {
+        wait_until("the advice of the others", TEST_TIMEOUT, || {
+            node.page("/status")
+                .contains(&format!("no TLS connection to n{follower}"))
+        });
+    }
+    let repaired = restart(early, "tls.server.mode=permissive");
+    wait_for_group(&repaired);
+}
+
+#[test]
+#[ignore = "waits: an incomplete request times out"]
+fn enforcing_controller_explains_itself_only_to_a_short_message_of_a_peer() {
+    let home = home_of(
+        0,
+        &free_addresses::<2>(),
+        &[("tls.server.mode", "enforcing")],
+    );
+    let node = Node::in_home(home);
+    let message = |body: &str| peer_message("request", NONCE, body, OLD);
+    assert_eq!(node.ask(&message("")).code, NO_PERMISSION);
+    for (host, request) in [
+        (2, message("")),
+        (1, message(&"x".repeat(5000))),
+        (1, Request::new(1005)),
+    ] {
+        assert!(connect_from(host, node.address).try_ask(&request).is_err());
+    }
+    let mut stalled = node.connect().stream;
+    stalled.write_all(&message("").json_frame()[..20]).unwrap();
+    assert_eq!(stalled.peek(&mut [0]).unwrap(), 0);
 }

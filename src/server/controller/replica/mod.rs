@@ -31,6 +31,7 @@ use crate::controller::{Batch, Groups};
 use messages::{NodeState, Response};
 use network::Peers;
 pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
+pub(crate) use plan::ELECTING;
 use shared::Shared;
 pub(crate) use status::{CommitError, NotLeader, Role, State, Status, Voting};
 use types::Command;

@@ -18,8 +18,8 @@ use crate::collect::CollectTree as _;
 const DROP_PEER: &str = "`namesrv controller drop-peer ID`";
 
 /// Every start passes through this state, so it is not logged as a warning.
-pub(super) const ELECTING: &str = "The controllers are electing a leader. If that takes more than a \
-                                   few seconds, check their disks and the network between them.";
+pub(crate) const ELECTING: &str = "The controllers are electing a leader. If that takes more than a \
+                                   few seconds, check their disks, network and TLS settings.";
 
 /// The next step of a node that is in no generation.
 #[derive(Debug, PartialEq, Eq)]
@@ -199,9 +199,9 @@ impl View<'_> {
         let failures: Vec<_> = failures.collect();
         (!failures.is_empty()).then(|| {
             format!(
-                "The controller has no TLS connection to {}. Each node must trust the certificates that \
-                 the others have in tls.server.certPath and tls.client.certPath. Run `namesrv --check` \
-                 on both sides.",
+                "The controller has no TLS connection to {}. Each node needs useTLS=true before any \
+                 enforces TLS, and must trust the certificates that the others have in \
+                 tls.server.certPath and tls.client.certPath. Run `namesrv --check` on both sides.",
                 list(failures)
             )
         })
