@@ -107,23 +107,23 @@ impl ControllerOptions {
         print_account(&identity);
         Ok(match &self.command {
             Some(ControllerCommand::Health { .. }) => {
-                status::voting(&members.own, &identity, options.format)
+                status::voting(&members.own, &identity, options)
             }
             Some(ControllerCommand::Export) => {
-                let status = controller::export(&members, &identity);
+                let status = controller::export(&members, &identity, options);
                 if status == 0 && controller.has_jraft_keys {
                     controller::print_dledger_keys(&members, &controller.store_path);
                 }
                 status
             }
             Some(ControllerCommand::DropPeer { id }) => {
-                controller::drop_peer(id, &members, &identity)
+                controller::drop_peer(id, &members, &identity, options)
             }
             Some(ControllerCommand::Switch(switch)) => switch
                 .run(options, &settings, &members.all, &identity)
                 .map_err(|problem| vec![problem])?,
             _ => output::print(
-                &status::Controllers::read(&members, &identity),
+                &status::Controllers::read(&members, &identity, options),
                 options.format,
             ),
         })

@@ -2,9 +2,11 @@
 
 pub(super) mod args;
 pub(super) mod status;
+mod suggestions;
 
 use std::time::Duration;
 
+use super::args::Cli;
 use super::output::{DONE, NO_RESPONSE, PROBLEM};
 use crate::server::process::escape::printable;
 use crate::server::remote::client::{Identity, Request};
@@ -17,7 +19,7 @@ use crate::settings::controller::{Members, Peer};
 /// this must exceed the controller's own timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(crate) fn export(members: &Members, identity: &Identity) -> i32 {
+pub(crate) fn export(members: &Members, identity: &Identity, options: &Cli) -> i32 {
     change(
         &members.own,
         Request {
@@ -25,6 +27,7 @@ pub(crate) fn export(members: &Members, identity: &Identity) -> i32 {
             ext: &[],
         },
         identity,
+        options,
     )
 }
 
@@ -45,26 +48,27 @@ pub(crate) fn print_dledger_keys(members: &Members, store_path: &str) {
     ));
 }
 
-pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity) -> i32 {
+pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity, options: &Cli) -> i32 {
     let request = Request {
         code: DROP_PEER,
         ext: &[(PEER_ID, id)],
     };
-    change(&members.own, request, identity)
+    change(&members.own, request, identity, options)
 }
 
-fn change(peer: &Peer, request: Request<'_>, identity: &Identity) -> i32 {
+fn change(peer: &Peer, request: Request<'_>, identity: &Identity, options: &Cli) -> i32 {
+    let shown = |line: &str| printable(&suggestions::complete(line, options));
     match ask(peer, request, CHANGE_TIMEOUT, identity) {
         Ok(Ok(report)) => {
-            report.lines().for_each(|line| say(&printable(line)));
+            report.lines().for_each(|line| say(&shown(line)));
             DONE
         }
         Ok(Err(refusal)) => {
-            refusal.lines().for_each(|line| complain(&printable(line)));
+            refusal.lines().for_each(|line| complain(&shown(line)));
             PROBLEM
         }
         Err(error) => {
-            complain(&printable(&format!(
+            complain(&shown(&format!(
                 "{} {}: {error}. This command needs the running controller; `namesrv controller \
                  status` shows its state",
                 peer.id, peer.address

@@ -4,6 +4,8 @@ use std::{fmt, io};
 
 use serde_json::{Value, json};
 
+use super::suggestions::complete;
+use crate::cli::args::Cli;
 use crate::cli::output::{DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_json};
 use crate::server::health::controller::{GroupHealth, Summary, own_problems};
 use crate::server::process::escape::printable;
@@ -67,10 +69,14 @@ pub(super) struct Controllers {
 }
 
 impl Controllers {
-    pub(super) fn read(members: &Members, identity: &Identity) -> Self {
+    pub(super) fn read(members: &Members, identity: &Identity, options: &Cli) -> Self {
         let nodes = on_each(&members.all, |peer| Node::read(peer, identity));
         let mut problems = problems(&nodes);
         problems.extend(unlisted_leader(&nodes));
+        let problems = problems
+            .iter()
+            .map(|text| complete(text, options))
+            .collect();
         Self { nodes, problems }
     }
 }
@@ -165,7 +171,7 @@ pub(crate) fn problems(nodes: &[Node]) -> Vec<String> {
 
 /// Runs `health --voting`, which checks that the local controller votes in Raft. Queries the
 /// controller's own port, so it also works without a NameServer.
-pub(crate) fn voting(own: &Peer, identity: &Identity, format: Format) -> i32 {
+pub(crate) fn voting(own: &Peer, identity: &Identity, options: &Cli) -> i32 {
     let reason = match summary_of(own, identity) {
         Ok(summary) if summary.node.is_voting.is_none() => {
             Some("this release cannot tell; use `namesrv controller status`".to_owned())
@@ -173,8 +179,9 @@ pub(crate) fn voting(own: &Peer, identity: &Identity, format: Format) -> i32 {
         Ok(summary) => summary.not_voting(),
         Err(error) => Some(format!("no response from {}: {error}", own.address)),
     };
+    let reason = reason.map(|text| complete(&text, options));
     match &reason {
-        _ if format == Format::Json => {
+        _ if options.format == Format::Json => {
             print_json(&json!({"isVoting": reason.is_none(), "reason": reason}))
         }
         Some(reason) => complain(&printable(&format!("not voting: {reason}"))),

@@ -339,3 +339,32 @@ fn enforcing_controller_explains_itself_only_to_a_short_message_of_a_peer() {
     stalled.write_all(&message("").json_frame()[..20]).unwrap();
     assert_eq!(stalled.peek(&mut [0]).unwrap(), 0);
 }
+
+#[test]
+fn suggested_commands_keep_the_options_of_the_present_one() {
+    let addresses = free_addresses::<2>();
+    let home = home_of(0, &addresses, &[]);
+    let peers = format!(
+        "controllerDLegerPeers=n0-{};n1-{}",
+        addresses[0], addresses[1]
+    );
+    let password = format!("-Dtls.client.keyPassword={OLD}");
+    let ended = home.run(&[
+        "controller",
+        "export",
+        "-c",
+        "namesrv.properties",
+        "-D",
+        &peers,
+        &password,
+    ]);
+    let status = format!("`namesrv controller status -c namesrv.properties -D'{peers}'");
+    assert_has(&ended.stderr, &[&status]);
+    assert!(!ended.stderr.contains(OLD));
+    let node = Node::in_home(home);
+    wait_until("the advice", TEST_TIMEOUT, || {
+        node.command(&["status"])
+            .stdout
+            .contains("drop-peer ID -c namesrv.properties")
+    });
+}
