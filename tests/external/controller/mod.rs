@@ -5,6 +5,7 @@
 //! - failovers under kills and freezes (`failover.rs`);
 //! - the switch from Java and back, with its usual mistakes (`switch.rs`);
 //! - planned switches of a master under all kinds of sends (`planned`);
+//! - the verdict of `namesrv status` after random operations (`health`);
 //! - the lockdown and the rotations of `SECURITY.md` (`lockdown.rs`);
 //! - stores that one program writes and the other reads (`store.rs`);
 //! - the commands of mqadmin, and a controller without a NameServer (`admin.rs`).
@@ -21,6 +22,7 @@ mod admin;
 mod brokers;
 mod differential;
 mod failover;
+mod health;
 mod lockdown;
 mod nodes;
 mod planned;

@@ -159,10 +159,16 @@ impl Broker {
         fs::write(folder.join("topics.json"), topics.to_string()).unwrap();
     }
 
-    /// Copies the stored topics of another broker. Neither may run.
+    /// Copies the stored topics of another broker, before this one starts.
     pub(crate) fn copy_topics_of(&self, other: &Self) {
         let file = "store/config/topics.json";
+        fs::create_dir_all(self.home.join("store/config")).unwrap();
         fs::copy(other.home.join(file), self.home.join(file)).unwrap();
+    }
+
+    /// Gives a stopped broker an empty disk.
+    pub(crate) fn delete_store(&self) {
+        fs::remove_dir_all(self.home.join("store")).unwrap();
     }
 
     /// The entry of the broker in the tables while it is registered.
