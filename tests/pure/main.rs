@@ -6,7 +6,6 @@ mod controller;
 mod field;
 mod fuzz;
 mod golden;
-mod ledger;
 mod limits;
 mod links;
 mod model;

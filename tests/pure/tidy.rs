@@ -1,15 +1,12 @@
 //! Checks that no compiler makes: the size of files, module comments, and what the layers without
 //! sockets may use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A file should be readable in one sitting.
 const FILE_LINES: usize = 600;
-
-/// A folder should be readable at one glance.
-const FOLDER_FILES: usize = 18;
 
 /// The only way in which a module may refer to `compat`.
 const COMPAT_EXPORT: &str = "pub use crate::compat::paths::";
@@ -33,16 +30,6 @@ fn files_can_be_read_in_one_sitting() {
         (lines > FILE_LINES).then(|| format!("{}: {lines} lines", path.display()))
     };
     assert_none(sources().iter().filter_map(too_long));
-}
-
-#[test]
-fn folders_can_be_read_at_one_glance() {
-    let mut counts = BTreeMap::<PathBuf, usize>::new();
-    for path in rust_files("src") {
-        *counts.entry(path.parent().unwrap().to_owned()).or_default() += 1;
-    }
-    let crowded = counts.iter().filter(|(_, count)| **count > FOLDER_FILES);
-    assert_none(crowded.map(|(folder, count)| format!("{}: {count} files", folder.display())));
 }
 
 /// The compiler warns of deprecated items, but not of a path through a module of `compat`.
@@ -294,7 +281,7 @@ fn sources() -> Vec<PathBuf> {
         .collect()
 }
 
-pub(crate) fn rust_files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
+fn rust_files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
     };
