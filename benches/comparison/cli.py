@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 
 from . import chart, plan, tables
-from .load import REPOSITORY, Limits, run_benchmark
+from .load import REPOSITORY
 from .noise import CPUS
-from .plan import JAVA, OURS, RIVAL, Benchmark
-from .results import Run, Store
+from .plan import JAVA, OURS, RIVAL
+from .results import Store
 from .rounds import is_left_out, measure_rounds
 from .servers import Servers, SetupError, namesrv_jar
 
@@ -26,7 +26,7 @@ DESCRIPTORS = 20_000
 
 
 def parse(words: list[str]) -> argparse.Namespace:
-    optional = [name for name in [*plan.SECTIONS, *plan.BENCHMARK_SECTIONS] if name not in plan.PUBLISHED]
+    optional = [name for name in plan.SECTIONS if name not in plan.PUBLISHED]
     parser = argparse.ArgumentParser(
         prog="benches/figures",
         description="Compares this server with other NameServers, and writes OUT/figures.md and a chart. "
@@ -72,7 +72,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     add("--trial", action="store_true", help="use a tiny cluster and runs of seconds, to check the setup")
     options = parser.parse_args(words)
     options.only = [plan.ALIASES.get(name, name) for name in options.only.split(",")]
-    known = {*plan.SECTIONS, *plan.BENCHMARK_SECTIONS, *(case.name for case in plan.CASES)}
+    known = {*plan.SECTIONS, *(case.name for case in plan.CASES)}
     for name in set(options.only) - known:
         parser.error(f"--only: {name!r} is not among {', '.join(sorted(known))}")
     if options.rounds is not None and options.rounds < 1 or options.repeats < 0 or not options.max_noise >= 0:
@@ -98,7 +98,7 @@ def main(words: list[str]) -> int:
     (store.folder / "figures.md").write_text(tables.page(store), encoding="utf-8")
     (store.folder / tables.CHART_FILE).write_text(chart.draw(store), encoding="utf-8")
     print(f"wrote figures.md and {tables.CHART_FILE} to {options.out}", file=sys.stderr)
-    names = [case.name for case in plan.CASES] + [benchmark.name for benchmark in plan.BENCHMARKS]
+    names = [case.name for case in plan.CASES]
     measured = [(name, server) for name in names for server in plan.SERVERS if store.runs(name, server)]
     noisy = [(name, server) for name, server in measured if not store.quiet_runs(name, server)]
     for name, server in noisy:
@@ -124,15 +124,7 @@ def _measure(options: argparse.Namespace, store: Store) -> None:
             rounds = options.rounds or case.rounds
             measure, prepare = partial(servers.measure, case), partial(servers.prepare, case)
             measure_rounds(store, case.name, chosen, rounds, options.repeats, measure, prepare)
-    # These come last, because their build replaces target/release/namesrv by one with the features of the tests.
-    for benchmark in plan.BENCHMARKS:
-        if benchmark.section in options.only:
-            measure_rounds(store, benchmark.name, [OURS], 1, options.repeats, partial(_run_benchmark, benchmark))
     print(f"measured for {(time.monotonic() - began) / 60:.1f} minutes", file=sys.stderr)
-
-
-def _run_benchmark(benchmark: Benchmark, _server: str, log: Path) -> Run:
-    return run_benchmark(benchmark, f"{_commit()} {benchmark.arguments}", log, Limits())
 
 
 def _find_programs(options: argparse.Namespace) -> dict[str, Path]:

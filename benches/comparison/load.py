@@ -1,4 +1,4 @@
-"""Runs loadgen or a benchmark of cargo once, within a time limit, and measures the noise meanwhile."""
+"""Runs loadgen once, within a time limit, and measures the noise meanwhile."""
 
 import json
 import os
@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from .noise import CPUS, SERVER_CPU, Sample, take_sample
-from .plan import Benchmark, Case
+from .plan import Case
 from .results import Run
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -30,7 +30,6 @@ class Limits:
     # After the measured time, loadgen waits up to 24 s for responses, and then until the brokers are removed.
     drain_s: float = 30
     exit_s: float = 20
-    benchmark_s: float = 1800
 
 
 @contextmanager
@@ -133,21 +132,6 @@ def run_loadgen(
         return _finish(inputs, began, first, last, None, problem)
     result_path.unlink()
     return _finish(inputs, began, first, last, result)
-
-
-def run_benchmark(benchmark: Benchmark, inputs: str, log: Path, limits: Limits) -> Run:
-    cargo = ["cargo", "bench", "--quiet", "--profile", "release"]
-    subprocess.run([*cargo, "--no-run", *benchmark.arguments.split()[:2]], cwd=REPOSITORY, check=True)
-    first = take_sample()
-    with started(cargo + benchmark.arguments.split(), CPUS, cwd=REPOSITORY, stdout=subprocess.PIPE) as process:
-        output = _Output(process, log)
-        output.skip_until(time.monotonic() + limits.benchmark_s)
-        last = take_sample()
-        if not output.has_ended:
-            return _finish(inputs, first, first, last, None, f"it took more than {limits.benchmark_s:g} s")
-        if process.wait():
-            return _finish(inputs, first, first, last, None, f"it ended with exit code {process.returncode}")
-    return _finish(inputs, first, first, last, {"output": log.read_text()})
 
 
 def _finish(

@@ -240,34 +240,6 @@ PUBLISHED = ("many-clients", "steady-5000", "cold-start-5000", "growth")
 ALIASES = {"full-5000": "steady-5000"} | dict.fromkeys(("heaps", "heap-256", "heap-512", "heap-1024"), "many-clients")
 
 
-@dataclass(frozen=True)
-class Benchmark:
-    """A benchmark of cargo, which measures this server alone and prints its own table."""
-
-    name: str
-    section: str
-    arguments: str
-
-
-BENCHMARKS = (
-    Benchmark("change-list", "change", "--bench change -- --only list"),
-    Benchmark("change-same", "change", "--bench change -- --only same"),
-    Benchmark("change-gaps", "change", "--bench change -- --only gaps"),
-    # The larger case takes minutes for each round.
-    Benchmark("change-spread", "change", "--bench change -- --only spread --rounds 1"),
-    Benchmark("engines-paths", "engines", "--bench cpu -- --only paths"),
-    Benchmark("engines-connections", "engines", "--bench cpu -- --only engines --rounds 2"),
-    Benchmark("wide-routes", "wide", "--bench cpu -- --only wide"),
-    Benchmark("tls-cost", "tls", "--bench cpu -- --only TLS --rounds 2"),
-)
-BENCHMARK_SECTIONS = {
-    "change": "The cost of a change",
-    "engines": "io_uring or epoll",
-    "wide": "Wide routes",
-    "tls": "TLS",
-}
-
-
 def shrink(case: Case) -> Case:
     """Returns a case that takes the same path within seconds. Its figures mean nothing."""
     options = re.sub(r"(--lose-spread|--return-after)=\w+", r"\1=1s", case.options)

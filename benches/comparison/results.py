@@ -21,7 +21,7 @@ class Run:
     host_share: float
     others_share: float
     took_s: float
-    # loadgen's JSON, or {"output": TEXT} for a benchmark of cargo. Without one, `problem` says why.
+    # loadgen's JSON. Without one, `problem` says why.
     result: dict[str, Any] | None
     problem: str = ""
     # CPU time of a JVM's compiler threads during the measured time.

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from .cells import cell, explain, has_wrong_responses
-from .plan import BENCHMARK_SECTIONS, BENCHMARKS, CASES, OURS, SECTIONS, SERVERS, Case, Figure
+from .plan import CASES, OURS, SECTIONS, SERVERS, Case, Figure
 from .ratios import ratio
 from .results import NO_RESULT, SATURATED, WRONG, Store
 
@@ -37,9 +37,6 @@ def page(store: Store) -> str:
         if cases := [case for case in measured if case.section == section]:
             parts += [f"## {title}", _details(store, cases), _ratios(store, cases), _notes(store, cases)]
             parts.append(_commands(store, cases))
-    for section, title in BENCHMARK_SECTIONS.items():
-        if outputs := _benchmarks(store, section):
-            parts += [f"## {title}", *outputs]
     return "\n\n".join(part for part in parts if part) + "\n"
 
 
@@ -108,15 +105,3 @@ def _commands(store: Store, cases: list[Case]) -> str:
     firsts = [run for case in cases for run in store.runs(case.name, OURS)[:1]]
     lines = dict.fromkeys(f"loadgen {run.inputs.partition(' ')[2]}" for run in firsts)
     return "\n".join(["```sh", *lines, "```"]) if lines else ""
-
-
-def _benchmarks(store: Store, section: str) -> list[str]:
-    parts = []
-    for benchmark in BENCHMARKS:
-        if benchmark.section == section and store.runs(benchmark.name, OURS):
-            quiet = store.quiet_runs(benchmark.name, OURS)
-            text = "No run was quiet."
-            if quiet:
-                text = quiet[-1].get("output") or f"No result, because {quiet[-1].problem}."
-            parts += [f"`cargo bench --profile release {benchmark.arguments}`", text.strip()]
-    return parts

@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 
 from . import cli, noise, plan, servers
 from .cells import Cell, cell, number
-from .load import SETUP_DONE, Limits, run_benchmark, run_loadgen
+from .load import SETUP_DONE, Limits, run_loadgen
 from .plan import JAVA, OURS, RIVAL
 from .ratios import best_java, ratio
 from .results import Run, Store
@@ -297,13 +297,3 @@ class Programs(WithStore):
         killed = self.folder / "killed"
         body = f"echo {SETUP_DONE}; until [ -e {killed} ]; do sleep 0.01; done; echo '{{}}' >${{3#*=}}"
         self.assertEqual(self.load(body, Limits(drain_s=0), killed.touch).result, {})
-
-    def test_the_table_of_a_benchmark_is_shown_only_from_a_quiet_run(self) -> None:
-        self.script("cargo", 'case "$*" in *--no-run*) ;; *) echo "| table of $* |" ;; esac')
-        benchmark = plan.BENCHMARKS[-1]
-        with mock.patch.dict(os.environ, PATH=f"{self.folder}:{os.environ['PATH']}"):
-            done = run_benchmark(benchmark, "", self.folder / "log.txt", Limits())
-        self.store.add(benchmark.name, OURS, replace(done, host_share=0.5))
-        self.assertNotIn("table of", self.render(exit_code=3)[0])
-        self.store.add(benchmark.name, OURS, replace(done, host_share=0, others_share=0))
-        self.assertIn(f"| table of bench --quiet --profile release {benchmark.arguments} |", self.render()[0])

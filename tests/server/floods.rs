@@ -170,7 +170,7 @@ fn silent_handshakes() {
     assert!(growth_mib < SLACK_MIB + 200, "{growth_mib} MiB");
 }
 
-/// All on one core. `benches/cpu` measures how much they delay the reader.
+/// All on one core.
 #[test]
 #[ignore = "heavy: floods the server"]
 fn full_handshakes() {

@@ -21,7 +21,6 @@ pub mod no_io_uring;
 pub mod node;
 pub mod oracle;
 pub mod peer;
-pub mod pinned;
 pub mod ports;
 pub mod process;
 pub mod registration;

@@ -13,7 +13,7 @@ use loadgen::report::result::RunResult;
 use testkit::harness::{Server, binary};
 
 /// With the limits of `SMALL`, this leaves only wrong, refused and missing responses to fail a scenario.
-/// `benches/scenarios-all` checks the times.
+/// `docs/develop/benchmarks.md` says how to check the times.
 const NO_TIMEOUT: &str = "--timeout=60s";
 
 /// Runs a scenario, and checks that it passes.
