@@ -1,10 +1,8 @@
 //! Compares the bodies of responses with the simulated cluster.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::LazyLock;
 
 use namesrv::wire::codes::response;
-use regex::bytes::Regex;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
@@ -406,11 +404,35 @@ pub fn refused(code: i32) -> Finding {
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Finding> {
-    // Quote integer keys. Java's fastjson writes `{0:"10.0.0.1:10911"}`, which is not valid JSON. The regex
-    // cannot match inside a string, because no simulated name contains this pattern.
-    static KEY: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new("([{,])([0-9]+):").unwrap_or_else(|error| unreachable!("{error}"))
-    });
-    let body = KEY.replace_all(body, br#"$1"$2":"#);
-    serde_json::from_slice(&body).map_err(|error| Finding::new(Fault::Garbled, error.to_string()))
+    serde_json::from_slice(&quote_integer_keys(body))
+        .map_err(|error| Finding::new(Fault::Garbled, error.to_string()))
+}
+
+/// Turns fastjson's `{0:"a",-1:"b"}` into valid JSON. Strings stay unchanged.
+fn quote_integer_keys(body: &[u8]) -> Vec<u8> {
+    let mut json = Vec::with_capacity(body.len() + body.len() / 16);
+    let (mut at, mut copied, mut is_in_string) = (0, 0, false);
+    while at < body.len() {
+        match body[at] {
+            b'\\' => at += 1,
+            b'"' => is_in_string = !is_in_string,
+            b':' if !is_in_string => {
+                let mut start = at;
+                while start > copied && matches!(body[start - 1], b'-' | b'0'..=b'9') {
+                    start -= 1;
+                }
+                if start < at {
+                    for part in [&body[copied..start], &body[start..at]] {
+                        json.extend_from_slice(part);
+                        json.push(b'"');
+                    }
+                    copied = at;
+                }
+            }
+            _ => {}
+        }
+        at += 1;
+    }
+    json.extend_from_slice(&body[copied..]);
+    json
 }

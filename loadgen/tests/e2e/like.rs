@@ -19,7 +19,8 @@ use namesrv::wire::codes::response;
 use namesrv::wire::frame::SerializeType;
 use namesrv::wire::reply::{Output, ReplyExt};
 use serde_json::Value;
-use testkit::harness::{Home, binary};
+use testkit::harness::{Home, Server, binary};
+use testkit::requests::Broker;
 
 use crate::tool::{loadgen, output, server_behind};
 
@@ -122,6 +123,26 @@ fn the_options_of_a_simulated_cluster_are_recovered_by_reading_alone() {
     assert_eq!(result["options"]["brokers"], 12);
     let fits = |line: &str| line.len() <= 120 || line.contains(binary());
     assert!(text.lines().all(fits), "{text}");
+}
+
+/// A DLedger broker registers with the id -1 until it has a role.
+#[test]
+fn any_broker_id_and_name_is_read() {
+    let server = Server::start();
+    let mut peer = server.connect();
+    for (name, addr, id) in [
+        ("dledger", "127.0.0.1:1", "0"),
+        ("dledger", "127.0.0.1:2", "-1"),
+        ("dledger", "127.0.0.1:3", "-9223372036854775808"),
+        ("a,1:{2:\",3:é\\", "[::1]:4", "0"),
+    ] {
+        let request = Broker { name, addr }.register(1, &["orders", "t,1:"]);
+        assert_eq!(peer.ask(&request.with("brokerId", id)).code, 0);
+    }
+    let (text, _) = run_like_server(&server.address.to_string(), &[]);
+    assert!(text.contains("4 brokers in 2 groups"), "{text}");
+    assert!(text.contains("--topics=15 --same-topics"), "{text}");
+    assert!(!text.contains("Incomplete"), "{text}");
 }
 
 #[test]
