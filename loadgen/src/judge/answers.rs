@@ -6,7 +6,7 @@ use namesrv::wire::codes::response;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::judge::state::{ClusterState, Presence};
+use crate::judge::state::{ClusterState, Presence, Versions};
 use crate::judge::{Fault, Finding};
 use crate::plan::deaths::SUCCESSOR_ID;
 use crate::plan::topology::{
@@ -119,6 +119,14 @@ struct ClusterInfo {
 /// The brokers that a response shows, each identified by its index in the simulated cluster.
 pub type Shown = HashSet<u32>;
 
+/// What is known about a response in which no fault was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Freshness {
+    Verified,
+    /// The response may have been stale: loadgen no longer knows when its topic version was replaced.
+    Unknown,
+}
+
 /// Checks a response to GET_ROUTEINFO_BY_TOPIC.
 ///
 /// # Errors
@@ -141,14 +149,28 @@ pub(super) fn check_complete(truth: &Truth<'_>, topic: u32, shown: &Shown) -> Re
 /// # Errors
 /// The first fault in the response.
 pub fn read_route(truth: &Truth<'_>, topic: u32, code: i32, body: &[u8]) -> Result<Shown, Finding> {
+    Ok(inspect_route(truth, topic, code, body)?.0)
+}
+
+/// Like [`read_route`], but also says whether the topic's version could be verified.
+pub(super) fn inspect_route(
+    truth: &Truth<'_>,
+    topic: u32,
+    code: i32,
+    body: &[u8],
+) -> Result<(Shown, Freshness), Finding> {
     match code {
         response::SUCCESS => check_route_data(truth, topic, &parse(body)?),
-        response::TOPIC_NOT_EXIST => Ok(Shown::new()),
+        response::TOPIC_NOT_EXIST => Ok((Shown::new(), Freshness::Verified)),
         other => Err(refused(other)),
     }
 }
 
-fn check_route_data(truth: &Truth<'_>, topic: u32, route: &Route) -> Result<Shown, Finding> {
+fn check_route_data(
+    truth: &Truth<'_>,
+    topic: u32,
+    route: &Route,
+) -> Result<(Shown, Freshness), Finding> {
     if !route.filter_server_table.is_empty() {
         return Err(wrong("filter servers that nobody registered"));
     }
@@ -163,13 +185,18 @@ fn check_route_data(truth: &Truth<'_>, topic: u32, route: &Route) -> Result<Show
             )));
         }
     }
+    let mut freshness = Freshness::Verified;
     for data in &route.queue_datas {
-        with_queues.insert(check_queues(truth, topic, data)?);
+        let group = known_group(truth, &data.broker_name)?;
+        if check_queues(truth, topic, group, data)? == Freshness::Unknown {
+            freshness = Freshness::Unknown;
+        }
+        with_queues.insert(group);
     }
     if groups.is_empty() || groups != with_queues || groups.len() != route.queue_datas.len() {
         return Err(wrong("brokerDatas and queueDatas have different brokers"));
     }
-    Ok(shown)
+    Ok((shown, freshness))
 }
 
 /// Checks a response to GET_BROKER_CLUSTER_INFO.
@@ -355,10 +382,14 @@ pub fn check_missing(truth: &Truth<'_>, group: u32, shown: &Shown) -> Result<(),
     Ok(())
 }
 
-/// Checks the queue counts and permissions that a route shows for one group. Returns the group's index.
-fn check_queues(truth: &Truth<'_>, topic: u32, data: &QueueData) -> Result<u32, Finding> {
+/// Checks the queue counts and permissions that a route shows for one group.
+fn check_queues(
+    truth: &Truth<'_>,
+    topic: u32,
+    group: u32,
+    data: &QueueData,
+) -> Result<Freshness, Finding> {
     let name = &data.broker_name;
-    let group = known_group(truth, name)?;
     let shape = truth.topology.topic(topic).shape;
     let found = [
         data.perm,
@@ -373,11 +404,17 @@ fn check_queues(truth: &Truth<'_>, topic: u32, data: &QueueData) -> Result<u32, 
             || has_perm(shape.perm & !PERM_WRITE) && truth.may_have_acting_master(group)
     };
     let index = truth.topology.hot_index(group, topic);
-    let (oldest, newest) = index.map_or((0, 0), |index| {
-        truth.state.versions(group, index, truth.sent)
+    let Versions {
+        oldest,
+        oldest_certain,
+        newest,
+    } = index.map_or_else(Versions::default, |index| {
+        truth.state.allowed_versions(group, index, truth.sent)
     });
-    if (oldest..=newest).any(|version| is_version(&version)) {
-        return Ok(group);
+    match (oldest..=newest).rfind(is_version) {
+        Some(version) if version >= oldest_certain => return Ok(Freshness::Verified),
+        Some(_) => return Ok(Freshness::Unknown),
+        None => {}
     }
     let mut earlier = (oldest.saturating_sub(SHAPES_IN_TURN - 2)..oldest).rev();
     Err(match earlier.find(is_version) {

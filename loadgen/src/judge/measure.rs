@@ -203,7 +203,7 @@ pub struct Findings {
     pub read: u64,
     /// Responses that were identical to a verified one.
     pub equal: u64,
-    /// Responses whose body was not checked.
+    /// Responses whose body was not checked, or too late to tell whether it was stale.
     pub unread: u64,
     /// Number of faults of each kind during the whole run, including the warm-up.
     pub faults: BTreeMap<Fault, u64>,

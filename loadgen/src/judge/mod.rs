@@ -35,7 +35,7 @@ use rtrb::{Consumer, Producer, RingBuffer};
 use serde::{Deserialize, Serialize};
 
 use crate::host;
-use crate::judge::answers::{Truth, check_broker_list, check_complete, check_route, read_route};
+use crate::judge::answers::{Freshness, Truth, check_broker_list, check_complete, inspect_route};
 use crate::judge::lists::{KnownEntries, Listed};
 use crate::judge::measure::{Findings, Milestone, Sent};
 use crate::judge::run::Run;
@@ -346,20 +346,21 @@ impl Judge {
 
     pub fn judge(&mut self, case: &Case) {
         let run = Arc::clone(&self.run);
-        let must_read = case.is_watch();
-        if !must_read && self.known.accepts(&run, case) {
+        if !case.is_watch() && self.known.accepts(&run, case) {
             self.findings.equal += u64::from(case.sent.is_measured);
             self.reach(case);
             return;
         }
-        self.findings.read += u64::from(case.sent.is_measured);
         let epoch = self.known.epoch(&run, case);
         let truth = run.truth(case.sent.at, case.arrived);
         let checked = match case.sent.request {
-            Request::Route(topic) if must_read => self.check_watched_route(&truth, topic, case),
-            Request::Route(topic) => check_route(&truth, topic, case.code, &case.body),
-            _ => self.check_list(&truth, case),
+            Request::Route(topic) => self.check_route(&truth, topic, case),
+            _ => self.check_list(&truth, case).map(|()| Freshness::Verified),
         };
+        match checked {
+            Ok(Freshness::Unknown) => self.findings.unread += u64::from(case.sent.is_measured),
+            _ => self.findings.read += u64::from(case.sent.is_measured),
+        }
         if let Err(finding) = checked {
             run.has_unknown_entry
                 .fetch_or(finding.fault == Fault::Wrong, Relaxed);
@@ -383,15 +384,17 @@ impl Judge {
         }
     }
 
-    fn check_watched_route(
+    fn check_route(
         &mut self,
         truth: &Truth<'_>,
         topic: u32,
         case: &Case,
-    ) -> Result<(), Finding> {
-        let shown = read_route(truth, topic, case.code, &case.body)?;
-        self.record_listed(case, &Listed::new(truth.topology, &shown));
-        check_complete(truth, topic, &shown)
+    ) -> Result<Freshness, Finding> {
+        let (shown, freshness) = inspect_route(truth, topic, case.code, &case.body)?;
+        if case.is_watch() {
+            self.record_listed(case, &Listed::new(truth.topology, &shown));
+        }
+        check_complete(truth, topic, &shown).map(|()| freshness)
     }
 
     fn check_list(&mut self, truth: &Truth<'_>, case: &Case) -> Result<(), Finding> {

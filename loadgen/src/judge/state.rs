@@ -55,6 +55,16 @@ struct HotTopic {
     acked_at: [AtomicU64; REMEMBERED_VERSIONS as usize],
 }
 
+/// The versions of a topic that a response may show.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Versions {
+    pub(super) oldest: u32,
+    /// The oldest version that is certainly not stale. It exceeds `oldest` only if at least
+    /// [`REMEMBERED_VERSIONS`] changes have passed since the request.
+    pub(super) oldest_certain: u32,
+    pub(super) newest: u32,
+}
+
 /// Whether a response has to show a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
@@ -195,6 +205,11 @@ impl ClusterState {
     /// Returns the range of topic versions that a response may show, as (oldest, newest). `sent` is the
     /// request's send time. `index` is the topic's position in [`Topology::hot_topics`].
     pub fn versions(&self, group: u32, index: usize, sent: Nanos) -> (u32, u32) {
+        let versions = self.allowed_versions(group, index, sent);
+        (versions.oldest, versions.newest)
+    }
+
+    pub(super) fn allowed_versions(&self, group: u32, index: usize, sent: Nanos) -> Versions {
         let hot = &self.groups[group as usize][index];
         let acked = hot.acked.load(SeqCst);
         let is_older = |version: &u32| {
@@ -202,8 +217,11 @@ impl ClusterState {
         };
         let forgotten = acked.saturating_sub(REMEMBERED_VERSIONS);
         let oldest = (forgotten + 1..=acked).rev().find(is_older);
-        // If the request predates all remembered versions, the lower bound is unknown. Use version 0.
-        (oldest.unwrap_or(0), hot.sent.load(SeqCst))
+        Versions {
+            oldest: oldest.unwrap_or(0),
+            oldest_certain: oldest.unwrap_or(forgotten),
+            newest: hot.sent.load(SeqCst),
+        }
     }
 
     /// Returns a change counter for the brokers in `groups`, for caching verification results. A verified

@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::judge::answers::Shown;
+use crate::judge::answers::{Shown, check_route};
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::plan::topology::{Topology, broker_addr, cluster_name, group_name};
@@ -231,6 +231,37 @@ fn a_replaced_value_is_stale_and_an_invented_one_wrong() {
     assert_eq!(with_queues(1), Err(Fault::Stale));
     assert_eq!(with_queues(0), Err(Fault::Stale));
     assert_eq!(with_queues(3), Err(Fault::Wrong));
+}
+
+#[test]
+fn a_route_whose_version_is_forgotten_counts_as_not_checked() {
+    // Version 1 is current when the request is sent. The outcome is (checked, not checked, faults).
+    for (later_changes, shown_version, expected) in [
+        (7, 0, (1, 0, 1)),
+        (8, 0, (0, 1, 0)),
+        (8, 1, (1, 0, 0)),
+        (9, 1, (0, 1, 0)),
+        (9, 2, (1, 0, 0)),
+        (9, 11, (1, 0, 1)),
+    ] {
+        let run = Arc::new(cluster());
+        for version in 1..=1 + later_changes {
+            run.state.changing(0, 0, 0);
+            let acked = if version == 1 { 600 } else { 1050 };
+            run.state.changed(0, 0, 0, version, acked);
+        }
+        let topology = &run.plan.topology;
+        let topic = topology.hot_topics(0).next().unwrap();
+        let mut body = route_body(topology, topic);
+        for key in ["readQueueNums", "writeQueueNums"] {
+            body["queueDatas"][0][key] = json!(topology.topic(topic).shape.queues + shown_version);
+        }
+        let (mut verifier, _queue) = Judge::new(run);
+        verifier.judge(&case(Request::Route(topic), 0, body.to_string().as_bytes()));
+        let found = verifier.findings;
+        let outcome = (found.read, found.unread, found.faults.len());
+        assert_eq!(outcome, expected, "{later_changes}, {shown_version}");
+    }
 }
 
 #[test]
