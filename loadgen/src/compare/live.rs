@@ -10,6 +10,7 @@
 
 use std::error::Error;
 
+use crate::compare::percentiles::lacks_samples;
 use crate::compare::ratio::{ERROR, Round, Word, compare};
 use crate::compare::{CompareArgs, Runs, check_verdict, open_loop, primary, write};
 use crate::host;
@@ -99,7 +100,14 @@ fn until_decided(
     while runs.rounds.len() < args.rounds as usize || has_time() {
         if runs.rounds.len() == next_analysis {
             (runs.error, next_analysis) = (runs.error / 2.0, next_analysis * 2);
-            if runs.compare(&primary, args.min_effect)?.0 != Word::CannotTell {
+            let (verdict, rows) = runs.compare(&primary, args.min_effect)?;
+            let mut undecided = rows
+                .iter()
+                .filter(|row| row.is_primary && row.verdict == Word::CannotTell);
+            // More rounds do not help a percentile that lacks samples in each run.
+            if verdict != Word::CannotTell
+                || undecided.all(|row| lacks_samples(&row.metric, &runs.rounds))
+            {
                 break;
             }
         }

@@ -5,6 +5,7 @@ mod live;
 mod open_loop;
 mod paired;
 mod paired_metrics;
+mod percentiles;
 pub mod ratio;
 
 use std::error::Error;
@@ -354,9 +355,12 @@ fn compare_separate_runs(
     let checked = conditions.map(|fail_if| fail_if.check(&runs.rounds, verdict, &rows));
     let method = is_live.then(|| format!("The servers were not paired, because {why_unpaired}."));
     let open_loop = open_loop::note(&runs.open_rounds, args.min_effect);
+    let metrics = rows.iter().map(|row| row.metric.as_str());
+    let undersampled = metrics.filter(|metric| percentiles::lacks_samples(metric, &runs.rounds));
+    let notes = open_loop.into_iter().chain(method);
     Ok(Evaluation {
         checked: checked.collect::<Result<_, _>>()?,
-        notes: open_loop.into_iter().chain(method).collect(),
+        notes: notes.chain(undersampled.map(percentiles::note)).collect(),
         rounds: runs.rounds,
         verdict,
         rows,
@@ -466,9 +470,18 @@ impl Comparison {
     /// The comparison as Markdown, which is easy to read in a terminal as well.
     pub fn markdown(&self) -> String {
         let word = word_for(self.verdict, self.rows.iter().filter(|row| row.is_primary));
+        let lacks_samples = |row: &Row| self.notes.contains(&percentiles::note(&row.metric));
         let sentence = match self.verdict {
             Word::Faster | Word::Slower => &format!("B is **{word}** than A"),
             Word::NoDifference => "**No difference** between A and B",
+            Word::CannotTell
+                if self
+                    .rows
+                    .iter()
+                    .any(|row| row.is_primary && lacks_samples(row)) =>
+            {
+                "These runs **cannot tell** whether A and B differ: a longer --duration would help"
+            }
             Word::CannotTell => {
                 "These runs **cannot tell** whether A and B differ: more rounds would help"
             }
@@ -487,9 +500,14 @@ impl Comparison {
         line([":-", "-:", "-:", "-:", "-:", ":-"]);
         for row in &self.rows {
             let mark = if row.is_primary { "**" } else { "" };
+            let metric = format!("{mark}{}{mark}", row.metric);
+            if lacks_samples(row) {
+                line([&metric, "", "", "", "too few samples", row.verdict.text()]);
+                continue;
+            }
             let interval = |(low, high)| format!("{low:.3} to {high:.3}");
             line([
-                &format!("{mark}{}{mark}", row.metric),
+                &metric,
                 &text(&row.metric, row.a),
                 &text(&row.metric, row.b),
                 &format!("{:.3}", row.ratio),

@@ -5,6 +5,7 @@
 //! only one read per client, and hardly moves the p99. An open loop keeps sending. If the server is paused
 //! for 2 % of the time, 2 % of the reads are delayed.
 
+use crate::compare::percentiles::lacks_samples;
 use crate::compare::ratio::{Round, Row};
 use crate::options::Options;
 use crate::report::metric::value;
@@ -35,11 +36,13 @@ pub(super) fn options(closed: &Options) -> Options {
 
 /// Chooses the metric for the p99 latency of route reads. Prefers the one that excludes machine stalls,
 /// because a stalled CI machine can look like a paused server. Falls back to the plain p99 if stalls affected
-/// every read of some run.
+/// every read of some run, or left too few for a p99.
 fn metric(rounds: &[Round]) -> &'static str {
     let without_stalls = "requests.route.without_stalls.p99_us";
     let mut runs = rounds.iter().flatten().flatten();
-    match runs.all(|run| value(run, without_stalls).is_some()) {
+    match runs.all(|run| value(run, without_stalls).is_some())
+        && !lacks_samples(without_stalls, rounds)
+    {
         true => without_stalls,
         false => "requests.route.p99_us",
     }

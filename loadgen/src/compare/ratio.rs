@@ -17,6 +17,7 @@ use statrs::statistics::{Data, OrderStatistics, Statistics};
 
 use crate::compare::limit::Limit;
 use crate::compare::paired_metrics::Metric;
+use crate::compare::percentiles::lacks_samples;
 use crate::report::extended::ExtendedResult;
 use crate::report::metric::{is_gain, metrics, resolve, text, value};
 use crate::report::result::RunResult;
@@ -69,7 +70,8 @@ pub struct Row {
     pub b: f64,
     /// The estimated ratio B/A: the geometric mean of `rounds`.
     pub ratio: f64,
-    /// The 95 % confidence interval of `ratio`. The level may be higher for metrics that decide the verdict.
+    /// The confidence interval of `ratio` on which `verdict` rests. Its level is 95 % or more. `None` for a
+    /// single pair of runs, and for a measurement that supports no verdict.
     pub interval: Option<(f64, f64)>,
     /// The ratio B/A in each round of runs.
     pub rounds: Vec<f64>,
@@ -116,6 +118,10 @@ impl Row {
             rounds: logs.iter().map(|log| log.exp()).collect(),
             verdict,
         })
+    }
+
+    pub(super) const fn withdraw_verdict(&mut self) {
+        (self.interval, self.verdict) = (None, Word::CannotTell);
     }
 }
 
@@ -214,8 +220,14 @@ pub(super) fn compare_with_error(
 ) -> Result<(Word, Vec<Row>), String> {
     let deciding = primary.len() + usize::from(added.is_some());
     let error = error / deciding.max(1) as f64;
-    let rows = primary.iter();
-    let rows = rows.filter_map(|metric| Row::new(metric, rounds, error, min_effect));
+    let row_of = |metric: &str, error| {
+        let mut row = Row::new(metric, rounds, error, min_effect)?;
+        if lacks_samples(metric, rounds) {
+            row.withdraw_verdict();
+        }
+        Some(row)
+    };
+    let rows = primary.iter().filter_map(|metric| row_of(metric, error));
     let rows = rows.chain(added.and_then(|row| row(error)));
     let is_primary = true;
     let mut rows: Vec<Row> = rows.map(|row| Row { is_primary, ..row }).collect();
@@ -225,7 +237,7 @@ pub(super) fn compare_with_error(
     let verdict = overall(&rows);
     let others =
         metrics().filter(|metric| primary.iter().all(|primary| resolve(primary) != *metric));
-    let others = others.filter_map(|metric| Row::new(metric, rounds, ERROR, min_effect));
+    let others = others.filter_map(|metric| row_of(metric, ERROR));
     rows.extend(others.filter(|row| row.a > 0.0 && row.b > 0.0));
     Ok((verdict, rows))
 }

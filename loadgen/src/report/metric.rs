@@ -101,10 +101,12 @@ pub(crate) fn example() -> RunResult {
     let mut total = Interval::default();
     for op in Op::value_variants() {
         let op = total.ops.entry(*op).or_default();
-        op.sent = 1;
-        op.latency.record(1_000_000);
-        op.with_stalls.record(1_000_000);
-        op.from_due.record(1_000_000);
+        op.sent = 100;
+        for _ in 0..op.sent {
+            op.latency.record(1_000_000);
+            op.with_stalls.record(1_000_000);
+            op.from_due.record(1_000_000);
+        }
     }
     let mut findings = Findings::default();
     for milestone in Milestone::value_variants() {

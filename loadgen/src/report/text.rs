@@ -292,7 +292,7 @@ mod tests {
     fn the_line_of_the_verdict_names_what_it_excluded_or_did_not_check() {
         let mut result = example();
         let all = Quantiles {
-            count: 9,
+            count: 900,
             p99_us: 94_000,
             ..Quantiles::default()
         };

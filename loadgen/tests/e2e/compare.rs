@@ -8,6 +8,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use loadgen::compare::{Comparison, read_result};
+use loadgen::plan::request::Op;
 use loadgen::report::result::RunResult;
 use serde_json::Value;
 
@@ -98,12 +99,17 @@ fn a_server_is_compared_with_itself_and_its_results_once_more() {
     let first = &found.rows[0];
     assert!(first.is_primary && first.metric == "server.cpu_per_request_us");
     for row in &found.rows {
+        assert_eq!(row.rounds.len(), 2);
+        // Twenty brokers register only a few times in a second.
+        if row.metric == "requests.register.p99_us" {
+            assert_eq!(row.interval, None);
+            continue;
+        }
         let (low, high) = row.interval.unwrap();
         assert!(
             row.a > 0.0 && low <= row.ratio && row.ratio <= high,
             "{row:?}"
         );
-        assert_eq!(row.rounds.len(), 2);
     }
     let servers = addrs(&folder);
     assert!(servers.len() >= 8, "one for each run");
@@ -202,6 +208,33 @@ fn only_the_default_scenario_gets_an_open_loop() {
         );
         let open = read_result(&folder.join("open-round1-1a.json"));
         assert_eq!(open.is_ok_and(|run| !run.options.closed), has_open_loop);
+    }
+}
+
+#[test]
+fn a_p99_needs_a_hundred_samples() {
+    let home = Home::new();
+    let mut run = RunResult::parse(include_str!("../released/run-version-3.json")).unwrap();
+    for (count_of_b, heading) in [
+        (99, "a longer --duration would help"),
+        (100, "B is **faster**"),
+    ] {
+        for (name, count, p99_us) in [("a.json", 5000, 7770), ("b.json", count_of_b, 100)] {
+            let latency = run
+                .requests
+                .get_mut(&Op::Route)
+                .unwrap()
+                .latency
+                .as_mut()
+                .unwrap();
+            (latency.count, latency.p99_us) = (count, p99_us);
+            std::fs::write(home.path(name), serde_json::to_string(&run).unwrap()).unwrap();
+        }
+        let mut tool = tool();
+        tool.current_dir(home.path("")).args(["a.json", "b.json"]);
+        let (_, all) = code_and_output(&tool.output().unwrap());
+        assert!(all.contains(heading), "{all}");
+        assert_eq!(all.contains("7.77 ms"), count_of_b == 100, "{all}");
     }
 }
 

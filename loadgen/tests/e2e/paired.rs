@@ -121,6 +121,8 @@ fn a_delay_shows_in_the_rows_of_its_kind() {
             assert!(row.is_primary && row.a < 200e3);
             assert_eq!(row.b >= 200e3, delayed.contains(&kind), "{kind}");
         }
+        let note = format!("Too few samples: `requests.{}.p99_us`", delayed[0]);
+        assert!(found.notes.iter().any(|it| it.starts_with(&note)));
     }
 }
 

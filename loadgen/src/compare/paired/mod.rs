@@ -17,13 +17,13 @@ mod servers;
 
 use std::error::Error;
 
-use self::estimate::{Analysis, Pair};
+use self::estimate::{Analysis, Estimate, Pair, Reading};
 use self::results::run_result;
 pub(super) use self::servers::HiddenProcess;
 use self::servers::Servers;
 use crate::compare::paired_metrics::{METRICS, Metric, Phase};
-use crate::compare::ratio::{Round, overall};
-use crate::compare::{CompareArgs, Evaluation, Stop, write};
+use crate::compare::ratio::{Checked, FailIf, Round, Row, overall};
+use crate::compare::{CompareArgs, Evaluation, Stop, percentiles, write};
 use crate::host;
 use crate::judge::verdict::Verdict;
 use crate::options::{ExtraOptions, Options};
@@ -66,7 +66,7 @@ pub(super) fn compare(
         min_rounds: args.rounds as usize,
     };
     let mut rounds = Vec::new();
-    let rows = analysis.run(has_time, |number| {
+    let estimates = analysis.run(has_time, |number| {
         let mut round = Round::default();
         let mut measure =
             |index| measure_pair(args, &mut servers, &plan, (number, index), &mut round);
@@ -80,12 +80,9 @@ pub(super) fn compare(
         }
         Ok::<_, Box<dyn Error>>(pairs)
     })?;
-    let verdict = overall(&rows);
-    let checked = args
-        .output
-        .fail_if
-        .iter()
-        .map(|fail_if| fail_if.check_rows(verdict, &rows));
+    let rows: Vec<Row> = estimates.iter().map(|it| it.row.clone()).collect();
+    let conditions = args.output.fail_if.iter();
+    let checked = conditions.map(|fail_if| check(fail_if, &estimates));
     let processes = match servers.has_kept_process() {
         true => {
             "A server kept running, so the intervals leave out how much processes of one program differ"
@@ -93,16 +90,32 @@ pub(super) fn compare(
         false => "Each pair had fresh processes",
     };
     let (pairs, seconds) = (2 * rounds.len(), (host::now() - began) / SECOND);
+    let mut notes = vec![
+        format!("Paired measurement of {pairs} pairs in {seconds} s. {processes}."),
+        min_effects(args.min_effect),
+    ];
+    let undersampled = estimates.iter().filter(|it| it.lacks_samples);
+    notes.extend(undersampled.map(|it| percentiles::note(&it.row.metric)));
     Ok(Evaluation {
         checked: checked.collect::<Result<_, _>>()?,
-        notes: vec![
-            format!("Paired measurement of {pairs} pairs in {seconds} s. {processes}."),
-            min_effects(args.min_effect),
-        ],
+        notes,
         rounds,
-        verdict,
+        verdict: overall(&rows),
         rows,
     })
+}
+
+/// Evaluates a `--fail-if` condition. A limit concerns one metric, so it uses the uncorrected interval.
+fn check(fail_if: &FailIf, estimates: &[Estimate]) -> Result<Checked, String> {
+    let row = |estimate: &Estimate| match fail_if.metric() {
+        Some(_) => Row {
+            interval: estimate.uncorrected,
+            ..estimate.row.clone()
+        },
+        None => estimate.row.clone(),
+    };
+    let rows: Vec<Row> = estimates.iter().map(row).collect();
+    fail_if.check_rows(overall(&rows), &rows)
 }
 
 /// Measures servers A and B side by side, adds the results to `round`, and returns their metrics. Called
@@ -137,12 +150,16 @@ fn measure_pair(
         }
         round[side].push(result(Phase::ClosedLoop));
     }
-    let values = |metric: Metric| {
-        sides
+    let reading = |metric: Metric| {
+        let [a, b] = sides
             .each_ref()
-            .map(|(measurement, _)| measurement[&metric.phase].value(metric.statistic))
+            .map(|(measurement, _)| &measurement[&metric.phase]);
+        Reading {
+            values: [a, b].map(|result| result.value(metric.statistic)),
+            samples: a.samples.len().min(b.samples.len()),
+        }
     };
-    Ok(METRICS.map(|metric| (metric.name, values(metric))).into())
+    Ok(METRICS.map(|metric| (metric.name, reading(metric))).into())
 }
 
 fn is_saturated(error: &(dyn Error + 'static)) -> bool {
