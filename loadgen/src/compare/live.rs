@@ -6,10 +6,11 @@
 //!
 //! Each run starts a new server process. Speed can vary as much between processes of one program as between
 //! programs. Reusing a process would bias every run in the same way, whereas fresh processes average out. If
-//! a server needs minutes to warm up, as a JVM does, start it beforehand or use `--keep-servers`.
+//! a server needs minutes to warm up, as a JVM does, use `--keep-servers` and `--warm-rounds`.
 
 use std::error::Error;
 
+use crate::compare::jvm::ColdJvms;
 use crate::compare::percentiles::lacks_samples;
 use crate::compare::ratio::{ERROR, Round, Word, compare};
 use crate::compare::{CompareArgs, Runs, check_verdict, open_loop, primary, write};
@@ -30,7 +31,10 @@ enum Loop {
     AddedOpen,
 }
 
-struct Side {
+struct Side<'a> {
+    /// 0 for A, and 1 for B.
+    index: usize,
+    jvms: &'a ColdJvms<'a>,
     options: Options,
     extra: ExtraOptions,
     /// The server that all runs reuse with `--keep-servers`. `None` without that option.
@@ -41,9 +45,10 @@ pub(super) fn runs(
     args: &CompareArgs,
     extra: &ExtraOptions,
     [a, b]: [&String; 2],
+    jvms: &ColdJvms<'_>,
     adds_open_loop: bool,
 ) -> Outcome<Runs> {
-    let side = |server: &String, pid: Option<i32>| -> Outcome<Side> {
+    let side = |index, server: &String, pid: Option<i32>| -> Outcome<Side<'_>> {
         let options = Options {
             server: server.clone(),
             pid,
@@ -54,12 +59,14 @@ pub(super) fn runs(
             .then(|| Target::new(&options))
             .transpose()?;
         Ok(Side {
+            index,
+            jvms,
             options,
             extra: extra.clone(),
             kept,
         })
     };
-    let mut sides = [side(a, args.a_pid)?, side(b, args.b_pid)?];
+    let mut sides = [side(0, a, args.a_pid)?, side(1, b, args.b_pid)?];
     for number in 1..=args.warm_rounds as usize {
         for side in order(number) {
             // Only wrong responses fail a warm-up run. Saturation is acceptable while a server is cold.
@@ -122,7 +129,12 @@ const fn order(number: usize) -> [usize; 4] {
     [[1, 0, 0, 1], [0, 1, 1, 0]][number % 2]
 }
 
-fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize, load: Loop) -> Outcome<Round> {
+fn round(
+    args: &CompareArgs,
+    sides: &mut [Side<'_>; 2],
+    number: usize,
+    load: Loop,
+) -> Outcome<Round> {
     let mut round = Round::default();
     for (index, side) in order(number).into_iter().enumerate() {
         let prefix = if load == Loop::Given { "" } else { "open-" };
@@ -144,17 +156,18 @@ fn round(args: &CompareArgs, sides: &mut [Side; 2], number: usize, load: Loop) -
     Ok(round)
 }
 
-impl Side {
+impl Side<'_> {
     fn run(&mut self, load: Loop) -> Outcome<ExtendedResult> {
         let options = match load {
             Loop::Given => self.options.clone(),
             Loop::AddedOpen => open_loop::options(&self.options),
         };
-        let extra = self.extra.clone();
-        match &mut self.kept {
-            Some(target) => target.run_extended(options, extra, true, None),
-            None => Target::new(&options)?.run_extended(options, extra, true, None),
-        }
+        let target = match &mut self.kept {
+            Some(target) => target,
+            None => &mut Target::new(&options)?,
+        };
+        self.jvms.inspect(self.index, target);
+        target.run_extended(options, self.extra.clone(), true, None)
     }
 
     /// Measures this server once. A run that ends without a verdict is retried up to `--retries` times.

@@ -1,5 +1,6 @@
 //! `loadgen compare`: compares two servers, A and B, by measuring them or by reading their result files.
 
+mod jvm;
 pub(crate) mod limit;
 mod live;
 mod open_loop;
@@ -17,9 +18,11 @@ use namesrv::settings::text::decode_strictly;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::compare::jvm::{ColdJvms, VOID};
 use crate::compare::paired_metrics::Metric;
 use crate::compare::ratio::{
-    Checked, ERROR, FailIf, Round, Row, Word, compare_with_error, inconclusive, word_for,
+    Checked, ERROR, FailIf, INCONCLUSIVE, Round, Row, Word, compare_with_error, inconclusive,
+    word_for,
 };
 use crate::judge::verdict::Verdict;
 use crate::options::{ExtraOptions, Options};
@@ -66,7 +69,8 @@ pub struct CompareArgs {
     /// Start each server only once, instead of starting a new process for each run
     #[arg(long)]
     pub keep_servers: bool,
-    /// Number of unmeasured warm-up rounds. Useful for servers that keep running, as with --keep-servers
+    /// Number of unmeasured warm-up rounds. Useful for servers that keep running, as with --keep-servers.
+    /// A JVM needs about 20
     #[arg(long, default_value_t = 0)]
     pub warm_rounds: u32,
     /// Maximum number of retries of a run that ends without a verdict
@@ -280,7 +284,9 @@ pub fn run_compare_with(
         }
         _ => return Err("give two result files, or --a and --b".into()),
     };
-    let separately = |why: &str| compare_separate_runs(args, extra, [a, b], has_scenario, why);
+    let jvms = ColdJvms::new(args);
+    let separately =
+        |why: &str| compare_separate_runs(args, extra, [a, b], &jvms, has_scenario, why);
     let Evaluation {
         rounds,
         verdict,
@@ -288,7 +294,7 @@ pub fn run_compare_with(
         checked,
         notes,
     } = match paired::method::check(args, has_scenario) {
-        Ok(()) => match paired::compare(args, extra, [a, b]) {
+        Ok(()) => match paired::compare(args, extra, [a, b], &jvms) {
             Err(error) if error.is::<paired::HiddenProcess>() => separately(&error.to_string()),
             result => result,
         },
@@ -299,8 +305,11 @@ pub fn run_compare_with(
     let caveats = runs
         .iter()
         .filter_map(|(name, run)| Some(format!("{name} is {}", run.caveat()?)));
-    let bounds = inconclusive(&rows).map(|bounds| format!("Inconclusive: {bounds}."));
-    let comparison = Comparison {
+    let void = jvms.note();
+    let bounds = inconclusive(&rows)
+        .filter(|_| void.is_none())
+        .map(|bounds| format!("Inconclusive: {bounds}."));
+    let mut comparison = Comparison {
         notes: caveats.chain(notes).chain(bounds).collect(),
         a: a.clone(),
         b: b.clone(),
@@ -312,6 +321,9 @@ pub fn run_compare_with(
         rows,
         checked,
     };
+    if let Some(note) = void {
+        comparison.declare_void(note);
+    }
     print!("{}", comparison.markdown());
     if let Some(path) = &args.md {
         write(path, &comparison.markdown())?;
@@ -334,6 +346,7 @@ fn compare_separate_runs(
     args: &CompareArgs,
     extra: &ExtraOptions,
     [a, b]: [&String; 2],
+    jvms: &ColdJvms<'_>,
     has_scenario: bool,
     why_unpaired: &str,
 ) -> Result<Evaluation, Box<dyn Error>> {
@@ -346,7 +359,7 @@ fn compare_separate_runs(
     let is_live = args.results.is_empty();
     let adds_open_loop = !has_scenario && args.options.closed && args.primary.is_empty();
     let runs = match is_live {
-        true => live::runs(args, extra, [a, b], adds_open_loop)?,
+        true => live::runs(args, extra, [a, b], jvms, adds_open_loop)?,
         false => stored_runs(a, b)?,
     };
     let primary = primary_of(&args.primary, &runs.rounds[0][0][0]);
@@ -467,11 +480,25 @@ fn stored_runs(a: &str, b: &str) -> Result<Runs, Box<dyn Error>> {
 }
 
 impl Comparison {
+    /// Withdraws all verdicts. A `--fail-if` condition that has failed stays failed, so that a void result opens
+    /// no gate.
+    fn declare_void(&mut self, note: String) {
+        self.notes.insert(0, note);
+        self.verdict = Word::CannotTell;
+        self.rows.iter_mut().for_each(Row::withdraw_verdict);
+        for checked in &mut self.checked {
+            checked.failed |= checked.fail_if.trim() == INCONCLUSIVE;
+            checked.found += ", but the result is void";
+        }
+    }
+
     /// The comparison as Markdown, which is easy to read in a terminal as well.
     pub fn markdown(&self) -> String {
         let word = word_for(self.verdict, self.rows.iter().filter(|row| row.is_primary));
         let lacks_samples = |row: &Row| self.notes.contains(&percentiles::note(&row.metric));
+        let void = self.notes.iter().find_map(|note| note.strip_prefix(VOID));
         let sentence = match self.verdict {
+            _ if let Some(why) = void => &format!("This result is **void**\n\n{why}"),
             Word::Faster | Word::Slower => &format!("B is **{word}** than A"),
             Word::NoDifference => "**No difference** between A and B",
             Word::CannotTell
@@ -523,7 +550,7 @@ impl Comparison {
              interval matters.\n",
             self.rounds,
         );
-        for note in &self.notes {
+        for note in self.notes.iter().filter(|note| !note.starts_with(VOID)) {
             let _ = writeln!(out, "- {note}");
         }
         for checked in &self.checked {

@@ -30,7 +30,7 @@ const SINGLE_PAIR: f64 = 1.5;
 /// (three decimals).
 pub(super) const SMALLEST: f64 = 0.001;
 
-const INCONCLUSIVE: &str = "inconclusive";
+pub(super) const INCONCLUSIVE: &str = "inconclusive";
 
 /// One round of a comparison: the runs of server A and the runs of server B, measured close together in time.
 pub type Round = [Vec<RunResult>; 2];

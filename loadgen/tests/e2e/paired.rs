@@ -1,6 +1,6 @@
 //! Paired comparisons whose results do not depend on a quiet machine.
 
-use loadgen::compare::ratio::Row;
+use loadgen::compare::ratio::{Row, Word};
 use loadgen::compare::{Comparison, read_result};
 use loadgen::drive::probe::list_brokers;
 use testkit::harness::{Home, Server, binary};
@@ -155,6 +155,40 @@ fn every_response_is_verified() {
     }
     let [a, b] = against(Fault::Partial(Changes::Right));
     compare(&a, &b, &short(&[]), 0);
+}
+
+#[test]
+#[ignore = "waits: three comparisons"]
+fn a_comparison_with_a_cold_jvm_is_void() {
+    // loadgen recognizes a JVM by the name of its process.
+    let home = Home::new();
+    let java = home.path("java").display().to_string();
+    std::os::unix::fs::symlink(binary(), &java).unwrap();
+    let found = compare(
+        &java,
+        binary(),
+        &short(&[
+            "--fail-if=inconclusive",
+            "--primary=cpu",
+            "--min-effect=100%",
+        ]),
+        6,
+    );
+    assert!(found.notes[0].starts_with("Void: A is a cold JVM"));
+    assert_eq!(found.verdict, Word::CannotTell);
+    assert!(found.rows.iter().all(|row| row.interval.is_none()));
+
+    let separate = expect(
+        binary(),
+        &java,
+        &short(&["--rate=200", "--duration=500ms"]),
+        0,
+    );
+    assert!(separate.starts_with("### This result is **void**\n\nB is a cold JVM"));
+    assert!(separate.contains(&format!("loadgen compare --a {} --b {java} ", binary())));
+    assert!(separate.contains(" --keep-servers --warm-rounds 100`"));
+
+    assert!(!expect(binary(), binary(), &short(&[]), 0).contains("**void**"));
 }
 
 #[test]

@@ -21,6 +21,7 @@ use self::estimate::{Analysis, Estimate, Pair, Reading};
 use self::results::run_result;
 pub(super) use self::servers::HiddenProcess;
 use self::servers::Servers;
+use crate::compare::jvm::ColdJvms;
 use crate::compare::paired_metrics::{METRICS, Metric, Phase};
 use crate::compare::ratio::{Checked, FailIf, Round, Row, overall};
 use crate::compare::{CompareArgs, Evaluation, Stop, percentiles, write};
@@ -38,13 +39,14 @@ pub(super) fn compare(
     args: &CompareArgs,
     extra: &ExtraOptions,
     [a, b]: [&String; 2],
+    jvms: &ColdJvms<'_>,
 ) -> Result<Evaluation, Box<dyn Error>> {
     let options = [(a, args.a_pid), (b, args.b_pid)].map(|(server, pid)| Options {
         server: server.clone(),
         pid,
         ..args.options.clone()
     });
-    let mut servers = Servers::new(options, args.keep_servers);
+    let mut servers = Servers::new(options, args.keep_servers, jvms);
     let plan = Plan::with_route_width(args.options.clone(), extra.route_width);
     for pair in 0..2 * args.warm_rounds as usize {
         // Ignore saturation during the warm-up, because the servers are still cold. Any other error, such as
@@ -122,7 +124,7 @@ fn check(fail_if: &FailIf, estimates: &[Estimate]) -> Result<Checked, String> {
 /// twice per round, with `index` 0 and 1. `number` is the round number.
 fn measure_pair(
     args: &CompareArgs,
-    servers: &mut Servers,
+    servers: &mut Servers<'_>,
     plan: &Plan,
     (number, index): (usize, usize),
     round: &mut Round,

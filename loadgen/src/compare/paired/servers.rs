@@ -9,6 +9,7 @@ use super::driver::{Driver, Endpoint};
 use super::load;
 use super::samples::Measurement;
 use crate::compare::Stop;
+use crate::compare::jvm::ColdJvms;
 use crate::drive::probe::{list_brokers_with, unregister_all, wait_until_gone};
 use crate::host;
 use crate::judge::run::Run;
@@ -24,18 +25,24 @@ use crate::run::Target;
 #[error("the process of a server is not visible")]
 pub(in crate::compare) struct HiddenProcess;
 
-pub(super) struct Servers {
+pub(super) struct Servers<'a> {
     pub(super) options: [Options; 2],
     should_keep: bool,
     targets: [Option<Target>; 2],
+    jvms: &'a ColdJvms<'a>,
 }
 
-impl Servers {
-    pub(super) const fn new(options: [Options; 2], should_keep: bool) -> Self {
+impl<'a> Servers<'a> {
+    pub(super) const fn new(
+        options: [Options; 2],
+        should_keep: bool,
+        jvms: &'a ColdJvms<'a>,
+    ) -> Self {
         Self {
             options,
             should_keep,
             targets: [None, None],
+            jvms,
         }
     }
 
@@ -105,6 +112,7 @@ impl Servers {
             None => Target::new(options)?,
         };
         wait(&target)?;
+        self.jvms.inspect(side, &target);
         let addr = target.server.addr;
         let pid = options
             .pid
@@ -121,7 +129,7 @@ impl Servers {
     }
 }
 
-impl Drop for Servers {
+impl Drop for Servers<'_> {
     fn drop(&mut self) {
         for target in self
             .targets
