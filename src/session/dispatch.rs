@@ -24,7 +24,8 @@ use super::admin::report::REPORT;
 use super::admin::{get_config, get_kv, kv_list};
 use super::audience::wants_raw_tables;
 use super::inventory::{
-    list_expired_leases, list_namespaces, list_times, list_unconfirmed, wants_times,
+    OWN_REQUEST, is_own_request, list_expired_leases, list_namespaces, list_times,
+    list_unconfirmed, wants_times,
 };
 use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job, OLD_CLIENTS_OF};
 use super::reply::Reply;
@@ -85,6 +86,11 @@ impl Session {
             request::GET_BROKER_CLUSTER_INFO => {
                 self.identify_poller(frame, header);
                 return self.poll(header, reply, out);
+            }
+            request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER | request::GET_KVLIST_BY_NAMESPACE
+                if is_own_request(header, env) =>
+            {
+                reply.empty(out, response::QUERY_NOT_FOUND, Some(OWN_REQUEST));
             }
             request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => {
                 if !env.snapshot.settings.enable_all_topic_list {

@@ -17,10 +17,21 @@ use crate::wire::reply::{Output, ReplyExt};
 /// Ext field of a request for a KV list (219) that asks for the times of all changes instead.
 pub(crate) const LIST_TIMES: &str = "listTimes";
 
+/// Ext field with the fingerprint of the NameServer that sends a request. Behind a load balancer or
+/// NAT, no address shows that a server has connected to itself.
+pub(crate) const SENDER_FINGERPRINT: &str = "senderFingerprint";
+/// Remark of the response to a server that tries to copy its own tables.
+pub(crate) const OWN_REQUEST: &str = "it is this server";
+
 /// Keys that one request may walk over in search of namespaces. The walk has no pause.
 const MAX_KEYS: usize = 100_000;
 /// Size at which the list of namespaces is cut off.
 const MAX_LIST_BYTES: usize = 256 * 1024;
+
+pub(super) fn is_own_request(header: &Header<'_>, env: &Env<'_>) -> bool {
+    let sender = header.ext.int64(SENDER_FINGERPRINT);
+    sender.is_some_and(|sender| sender == env.keys.fingerprint())
+}
 
 /// The KV list (219) with `listNamespaces=true`: `{"namespaces":["a"],"isComplete":true}`. A server
 /// that hides its topics hides its namespaces too.

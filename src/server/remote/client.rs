@@ -16,6 +16,7 @@ use crate::server::shared::SharedRef;
 use crate::server::tls::client_tls;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign_with_body};
 use crate::session::audience::RAW_TABLES;
+use crate::session::inventory::{OWN_REQUEST, SENDER_FINGERPRINT};
 use crate::settings::Settings;
 use crate::settings::accounts::{Account, Accounts};
 use crate::settings::limits::MAX_FRAME_BYTES;
@@ -146,7 +147,7 @@ impl Identity {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("it is this server")]
+#[error("{OWN_REQUEST}")]
 struct OwnAddress;
 
 /// Whether [`Client::connect`] has failed because the address is this server's.
@@ -261,9 +262,13 @@ impl Client {
     ) -> io::Result<()> {
         let mut frames = Vec::new();
         let signer = self.identity.current_account();
+        // Until this server serves, it cannot respond to itself.
+        let server = self.identity.server.get();
+        let fingerprint = server.map(|shared| shared.keys.fingerprint().to_string());
         for position in positions {
             let request = requests[*position];
             let mut ext = request.ext.to_vec();
+            ext.extend(fingerprint.as_deref().map(|own| (SENDER_FINGERPRINT, own)));
             let signature;
             if let Some((access_key, account)) = &signer {
                 ext.push((ACCESS_KEY, access_key));
@@ -336,6 +341,10 @@ impl Client {
             let body = std::str::from_utf8(text).map_err(io::Error::other)?;
             let is_failure = header.code != response::SUCCESS;
             let remark = is_failure.then(|| remark_of(&frame)).flatten();
+            if remark.as_deref() == Some(OWN_REQUEST) {
+                // Not `OwnAddress`: the next connection to this address may reach another server.
+                return Err(io::Error::other(OWN_REQUEST));
+            }
             let response = Response {
                 request: requests[position].code,
                 code: header.code,

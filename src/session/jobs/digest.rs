@@ -127,6 +127,11 @@ impl DigestKeys {
         Self { seed, secret }
     }
 
+    /// Identifies this process, because each one has its own random keys. Too short to reveal them.
+    pub(crate) fn fingerprint(&self) -> i64 {
+        Hasher::oneshot(&self.secret) as i64
+    }
+
     /// Digest of the ext fields, in their order. The checksum and the signature are left out: they
     /// change with the part of the body that nobody reads.
     pub(in crate::session) fn ext(&self, ext: &ExtFields<'_>) -> u128 {

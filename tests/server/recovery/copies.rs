@@ -1,12 +1,12 @@
 //! `namesrv.warmFrom`: a living server wins over the file, and copied entries follow it.
 
-use std::io::Read;
-use std::net::TcpListener;
+use std::io::{self, Read};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 
 use super::*;
 use crate::others::as_java;
-use testkit::requests::SECOND_BROKER;
+use testkit::requests::{SECOND_BROKER, get_kv, put_kv, value};
 
 fn copy_of(address: &str) -> Site {
     Site::with(&[("namesrv.warmFrom", address)])
@@ -96,6 +96,45 @@ fn copied_entries_follow_until_their_broker_registers() {
     });
     for copy in &copies {
         assert!(has_route(copy, "t") && has_route(copy, "v") && !has_route(copy, "only-there"));
+    }
+}
+
+/// Forwards each connection to the next of `targets`, like a Kubernetes service.
+fn balance(listener: TcpListener, targets: impl Iterator<Item = SocketAddr> + Send + 'static) {
+    let pipe = |mut from: TcpStream, mut to: TcpStream| {
+        thread::spawn(move || {
+            let _ = io::copy(&mut from, &mut to);
+            to.shutdown(Shutdown::Both)
+        })
+    };
+    thread::spawn(move || -> io::Result<()> {
+        for target in targets {
+            let (client, server) = (listener.accept()?.0, TcpStream::connect(target)?);
+            pipe(client.try_clone()?, server.try_clone()?);
+            pipe(server, client);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "waits: for the next attempts to reach another server"]
+fn server_that_reaches_itself_through_a_load_balancer_tries_again() {
+    let peer = ready_site(&[]);
+    let mut broker = register(&peer, &BROKER.register(2, &["t", "new"]));
+    assert_eq!(broker.ask(&put_kv("n", "k", "v")).code, 0);
+    for follows_routes in [true, false] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let balancer = listener.local_addr().unwrap().to_string();
+        let site = ready_site(&[("namesrv.warmFrom", &balancer)]);
+        // Once its only broker is confirmed, a server copies only the KV tables.
+        let _own = (!follows_routes).then(|| register(&site, &BROKER.register(2, &["t", "new"])));
+        // The start, the follower and the KV copy make one connection each.
+        let own = [site.server.address; 3].into_iter();
+        balance(listener, own.chain([peer.server.address; 10]));
+        wait_until("the peer's tables", TEST_TIMEOUT, || {
+            has_route(&site, "new") && site.server.connect().ask(&get_kv("n", "k")) == value("v")
+        });
     }
 }
 
