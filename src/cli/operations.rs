@@ -156,7 +156,7 @@ pub(super) fn parse(
     operation.take_if(
         |operation| matches!(operation, Operation::Controller(own) if own.merge_into(&mut options)),
     );
-    if operation.is_none() || options.is_controller {
+    if matches!(operation, None | Some(Operation::Status(_))) || options.is_controller {
         super::controller::args::add_operator_variables(&mut options);
     }
     Ok((options.check_extra_args(&mut program)?, operation))

@@ -76,6 +76,24 @@ fn variables_of_the_operator_make_a_controller_of_a_listed_pod_only() {
     );
 }
 
+#[test]
+fn status_in_a_controllers_pod_reports_dead_controllers() {
+    let (server, [first, second]) = (Server::start(), free_addresses::<2>());
+    let mut command = server.home.command();
+    command
+        .arg("status")
+        .env("NAMESRV_ADDR", server.address.to_string())
+        .env("MY_POD_NAME", "c-0")
+        .env("controllerDLegerGroup", "g")
+        .env("controllerDLegerPeers", format!("c0-{first};c1-{second}"));
+    let ended = Ended::from(command.output().unwrap());
+    assert_eq!(ended.code, Some(2), "{ended:?}");
+    assert!(
+        ended.stdout.contains(&format!("c1 {second}: no response")),
+        "{ended:?}"
+    );
+}
+
 /// The chart's file for one pod.
 fn home_of_chart(index: usize, addresses: [SocketAddr; 3]) -> Home {
     let (home, server) = (Home::new(), |index| {
