@@ -1,5 +1,6 @@
 //! The settings of a running server: 318 and 319, and the file behind them.
 
+mod java_options;
 mod lasting;
 mod protection;
 mod saved;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::alone;
 use super::checks::{self, Plan};
 use super::inputs::{Inputs, Review, is_empty};
+use super::java_options;
 use super::jraft::jraft_problem;
 use super::port::Inherited;
 use super::reload::Rereader;
@@ -160,6 +161,7 @@ fn prepare(inputs: Inputs, arg_warnings: Vec<String>) -> Result<Prepared, Vec<St
         ..
     } = inputs.review(&content);
     warnings.extend(arg_warnings);
+    warnings.extend(java_options::warnings(&settings, &inputs.defines));
     let parsed = Arc::new(settings.parse_options());
     problems.extend(jraft_problem(&settings, &parsed.controller));
     let mut limits = Limits::with_settings(&settings).grow_into(rt::usable_memory_bytes());

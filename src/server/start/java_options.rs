@@ -1,0 +1,51 @@
+//! Finds settings in the environment variables that only Java and its start scripts read.
+
+use std::env;
+
+use crate::settings::Settings;
+use crate::settings::keys::{self, Effect, Key, Kind};
+
+/// Apache's `runserver.sh` reads the first two, many other scripts the third, and the JVM the rest.
+const VARIABLES: [&str; 6] = [
+    "JAVA_OPT",
+    "JAVA_OPT_EXT",
+    "JAVA_OPTS",
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
+];
+const QUOTES: [char; 2] = ['"', '\''];
+
+/// Returns a warning for each `-Dkey=value` that would change `settings`. The warnings omit the
+/// values, which may be passwords.
+pub(super) fn warnings(settings: &Settings, defines: &[(String, String)]) -> Vec<String> {
+    let unapplied_key = |word: &str| {
+        let option = word.trim_start_matches(QUOTES).strip_prefix("-D")?;
+        let (name, value) = option.split_once('=')?;
+        let key = keys::find(name).filter(|key| key.effect != Effect::Never)?;
+        // The image's scripts pass the variables on, and a later option may override them.
+        let is_passed = defines.contains(&(name.to_owned(), value.to_owned()));
+        (!is_passed && !has_value(settings, key, value.trim_matches(QUOTES))).then_some(key.name)
+    };
+    let mut warnings = Vec::new();
+    for variable in VARIABLES {
+        let options = env::var_os(variable).unwrap_or_default();
+        let options = options.to_string_lossy();
+        for key in options.split_whitespace().filter_map(unapplied_key) {
+            warnings.push(format!(
+                "{key} in {variable} is ignored, because this server does not read that variable; \
+                 set the key in the -c file, or with -D on the command line"
+            ));
+        }
+    }
+    warnings
+}
+
+fn has_value(settings: &Settings, key: &Key, value: &str) -> bool {
+    let mut changed = settings.clone();
+    if let Kind::Surrounding(set) = key.kind {
+        set(&mut changed.surroundings, value);
+        return changed.surroundings == settings.surroundings;
+    }
+    key.set(&mut changed, value).is_some() && key.value(&changed) == key.value(settings)
+}

@@ -1,0 +1,61 @@
+//! Settings in `JAVA_OPT` and its like, which only the image's scripts pass on.
+
+use testkit::harness::{Ended, Home, Server};
+
+#[test]
+fn start_warns_of_an_ignored_home() {
+    let home = Home::new();
+    home.write_settings(&[]);
+    let mut command = home.command();
+    command.env("JAVA_OPT", "-Xmx1g -Duser.home=/data/mq");
+    let server = Server::run(home, command);
+    let warning = "user.home in JAVA_OPT is ignored";
+    server.wait_for_log(&["WARN", warning]);
+    assert!(server.home.read("stderr").contains(warning));
+}
+
+#[test]
+fn check_warns_only_of_known_settings_that_are_not_in_force() {
+    let home = Home::new();
+    home.write_settings(&[("orderMessageEnable", "true"), ("rocketmq.home.dir", "/mq")]);
+    let cases: [(_, _, &[_]); _] = [
+        (
+            "JAVA_OPT",
+            "-server\t-Duser.home=/a\r\n-DlistenPort=x",
+            &["user.home", "listenPort"],
+        ),
+        (
+            "JAVA_OPT_EXT",
+            "-Dtls.server.keyPassword=hidden1",
+            &["tls.server.keyPassword"],
+        ),
+        ("JAVA_TOOL_OPTIONS", "'-Duser.home=/a b'", &["user.home"]),
+        (
+            "JAVA_OPT",
+            "-D -Dfile.encoding=UTF-8 -DserverWorkerThreads=3",
+            &[],
+        ),
+        (
+            "JAVA_OPT",
+            "-DorderMessageEnable=\"TRUE\" -Drocketmq.home.dir=/mq",
+            &[],
+        ),
+        ("JAVA_OPT", "-DwaitSecondsForService=1", &[]),
+    ];
+    for (variable, options, expected) in cases {
+        let mut command = home.command();
+        command
+            .env(variable, options)
+            .args(["-DwaitSecondsForService=1", "-DwaitSecondsForService=2"])
+            .args(["--check", "-c", "namesrv.properties"]);
+        let ended = Ended::from(command.output().unwrap());
+        let marker = format!(" in {variable} is ignored");
+        let lines = ended.stdout.lines();
+        let keys = lines.filter_map(|line| line.split_once(&marker)?.0.strip_prefix("warning: "));
+        assert_eq!(Vec::from_iter(keys), expected, "{options}");
+        assert!(
+            ended.code == Some(0) && !ended.stdout.contains("hidden1"),
+            "{ended:?}"
+        );
+    }
+}
