@@ -21,7 +21,7 @@ fn brokers_that_come_and_go_have_a_line_each() {
     ];
     let line = |what: &[&'static str]| [&who[..], what].concat();
     assert_eq!(peer.ask(&BROKER.register(1, &["t", "u"])), accepted());
-    server.wait_for_log(&line(&["INFO", "broker registered"]));
+    server.wait_for_log(&line(&["INFO", "new broker registered"]));
     peer.ask(&BROKER.unregister());
     server.wait_for_log(&line(&[
         "INFO",

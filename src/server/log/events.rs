@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use chrono::Utc;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use tracing::{info, warn};
@@ -19,8 +20,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 use super::recent::{self, KeepRecent, LOG_ONLY, SentAction};
 use super::{journal_queue, phrases};
 use crate::connection::EndReason;
-use crate::route::command::{BrokerRef, Event, RemovalReason};
+use crate::route::command::{Accepted, BrokerRef, Event, RemovalReason};
 use crate::route::kv::Kv;
+use crate::route::snapshot::Snapshot;
 use crate::rt::Panicked;
 use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::process::threads;
@@ -210,13 +212,37 @@ pub(super) fn log_event(event: &Event) {
 }
 
 fn joined(broker: &BrokerRef) {
-    info!(
-        cluster = &*broker.cluster,
-        broker = &*broker.broker_name,
-        id = broker.broker_id,
-        addr = &*broker.addr,
-        "broker registered"
+    registered(
+        &broker.cluster,
+        &broker.broker_name,
+        broker.broker_id,
+        &broker.addr,
     );
+    let fields = [
+        ("cluster", broker.cluster.to_string()),
+        ("broker", broker.broker_name.to_string()),
+        ("id", broker.broker_id.to_string()),
+        ("addr", broker.addr.to_string()),
+    ];
+    recent::add(Utc::now().timestamp_millis(), "broker registered", fields);
+}
+
+/// Logs the registration of a broker that was unconfirmed `before` it. The broker has never left the
+/// routes, so there is no [`Event`], but to Java it would be new.
+pub(crate) fn confirmed(before: &Snapshot, broker: &Accepted) {
+    if before.has_unconfirmed_brokers()
+        && let Some(group) = before.group(broker.group)
+        && let Some(entry) = before.live_named(&group.name, &broker.cluster, &broker.addr)
+        && entry.is_unconfirmed()
+        && entry.broker_id == broker.broker_id
+    {
+        registered(&broker.cluster, &group.name, broker.broker_id, &broker.addr);
+    }
+}
+
+/// Scripts wait for these words of Java's.
+fn registered(cluster: &str, broker: &str, id: i64, addr: &str) {
+    info!(target: LOG_ONLY, cluster, broker, id, addr, "new broker registered");
 }
 
 fn left(broker: &BrokerRef, why: RemovalReason) {

@@ -49,7 +49,7 @@ pub(crate) fn take() -> impl Iterator<Item = LogEvent> {
     std::iter::from_fn(|| LOGGED.pop())
 }
 
-/// Adds an event that has no line in the log.
+/// Adds an event that the log lacks, or has in other words.
 pub(crate) fn add(
     time: i64,
     message: &str,

@@ -14,6 +14,7 @@ use crate::load::overload::Resource;
 use crate::route::Now;
 use crate::route::command::{Command, Effects, Outcome};
 use crate::route::liveness::connections::core_of;
+use crate::route::snapshot::Snapshot;
 use crate::route::table::stall::STALL_MS;
 use crate::route::writer::{Action, Phase, Writer};
 use crate::rt;
@@ -244,7 +245,7 @@ impl WriterTask {
 
     /// Performs all actions that are due.
     async fn act(&mut self) {
-        let pace = Pace::default();
+        let (pace, before) = (Pace::default(), self.shared.published.load_full());
         while let Some(action) = in_slices(self.writer.next_action(&pace)).await {
             // Notes follow the snapshot that they describe, and precede the responses.
             if !matches!(action, Action::Publish(_)) {
@@ -268,7 +269,7 @@ impl WriterTask {
                 }
                 Action::Answer(responses) => {
                     self.time_publication();
-                    self.respond(responses);
+                    self.respond(responses, &before);
                 }
                 Action::Perform(effects) => self.perform(effects),
                 Action::Write(write) => self.files.write(write),
@@ -286,13 +287,14 @@ impl WriterTask {
         }
     }
 
-    /// Sends the outcomes to their cores.
-    fn respond(&self, responses: Vec<AddressedOutcome>) {
+    /// Sends the outcomes to their cores. `before` is the snapshot that preceded their commands.
+    fn respond(&self, responses: Vec<AddressedOutcome>, before: &Snapshot) {
         for (origin, outcome) in responses {
             match &outcome {
                 Outcome::Failed(response::SYSTEM_BUSY, _) => {
                     self.shared.counters.refused.add("change")
                 }
+                Outcome::Registered(broker) => events::confirmed(before, &broker.accepted),
                 Outcome::DoneWithRemark(remark) => events::settings_remark(remark),
                 _ => {}
             }

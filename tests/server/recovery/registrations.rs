@@ -113,3 +113,15 @@ fn timeout_pauses_for_a_whole_freeze() {
     assert_eq!(broker.ask(&Request::new(216).with("topic", "none")).code, 0);
     assert!(has_route(&site, "t"));
 }
+
+#[test]
+fn restored_broker_is_logged_as_new_when_it_registers() {
+    let site = ready_site(&[]);
+    let count = || site.server.log().matches("new broker registered").count();
+    assert_eq!(count(), 0);
+    let mut broker = register(&site, &BROKER.register(1, &["t", "u"]));
+    assert_eq!(broker.ask(&BROKER.register(2, &["t", "v"])), accepted());
+    drop(broker);
+    site.server.wait_for_log(&["broker removed"]);
+    assert_eq!(count(), 1);
+}
