@@ -59,7 +59,7 @@ impl Server {
     /// Any other `target` must be a namesrv binary, or a command that contains `{port}` or
     /// `{addr}`. This function starts such a server on `cpus`, and waits until it responds.
     ///
-    /// A server that was started here is killed when the calling thread ends.
+    /// A server that was started here is killed when it is dropped, or when this process ends.
     ///
     /// # Errors
     /// The server does not start or does not respond.
@@ -105,7 +105,7 @@ impl Server {
         let cpus: Vec<String> = cpus.iter().map(ToString::to_string).collect();
         let mut command = Command::new("taskset");
         command
-            .args(["-c", &cpus.join(","), "setpriv", "--pdeathsig", "KILL"])
+            .args(["-c", &cpus.join(",")])
             .args(words.iter().map(fill))
             .env("HOME", &folder)
             .stdin(Stdio::null())
@@ -258,7 +258,12 @@ pub(crate) fn with_controller(target: &str) -> Result<String, String> {
 
 /// Starts the server, and sends its process group id to the cleanup script `guard`.
 fn start(command: &mut Command, guard: &mut Child) -> io::Result<Child> {
-    let child = command.spawn()?;
+    let child = command.spawn().map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("cannot run taskset (from util-linux): {error}"),
+        )
+    })?;
     let mut input = guard.stdin.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
     writeln!(input, "{}", child.id())?;
     Ok(child)

@@ -3,14 +3,16 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::symlink;
 
 use loadgen::drive::probe::list_brokers;
 use loadgen::drive::server::{self, default_target};
 use loadgen::node::Node;
-use testkit::harness::{Home, Server, binary};
+use testkit::harness::{Home, Server, TEST_TIMEOUT, binary, wait_until};
+use testkit::process::Process;
 use testkit::requests::Broker;
 
-use crate::tool::{SMALL, loadgen, output, start};
+use crate::tool::{SMALL, loadgen, output, server_behind, start};
 
 #[test]
 fn a_server_that_listens_is_preferred_to_a_new_one() {
@@ -34,6 +36,28 @@ fn a_started_server_listens_on_loopback_only() {
     let server = server::Server::find(&shlex::try_quote(binary()).unwrap(), &cpus[..1]).unwrap();
     assert!(TcpStream::connect(("127.0.0.2", server.addr.port())).is_err());
     assert_eq!(list_brokers(server.addr), Ok(Vec::new()));
+}
+
+/// Hosts with glibc 2.17 have these tools, but no `setpriv --pdeathsig`.
+#[test]
+fn old_tools_suffice_to_start_a_server_and_to_end_it_after_a_crash() {
+    let home = Home::new();
+    for tool in ["sh", "rm", "taskset"] {
+        symlink(format!("/bin/{tool}"), home.path(tool)).unwrap();
+    }
+    let server = server_behind(r#"sh -c 'echo {addr} >addr && exec "$@"' -"#);
+    let mut command = loadgen();
+    command
+        .current_dir(home.path(""))
+        .env("PATH", home.path(""));
+    command
+        .args(SMALL)
+        .args(["--duration=2m", "--server", &server]);
+    let tool = Process::start("loadgen", command, &home.path("output"));
+    let is_listening = || TcpStream::connect(home.read("addr").trim()).is_ok();
+    wait_until("the server's start", TEST_TIMEOUT, is_listening);
+    tool.kill();
+    wait_until("the server's end", TEST_TIMEOUT, || !is_listening());
 }
 
 fn expect(server: &Server, words: &str, code: i32, message: &str) {
