@@ -60,10 +60,10 @@ pub(super) fn check_port(machine: &Container, address: SocketAddr) {
     set_cores(machine, 3);
     without_refusal(address, || drop(machine.shell(RESTART)));
     set_cores(machine, 1);
-    machine.shell("systemctl kill --signal=KILL namesrv");
-    wait_until("the end of the process", TEST_TIMEOUT, || {
-        machine.try_shell("pgrep -x namesrv").is_err()
-    });
+    machine.shell(
+        r#"pid=$(systemctl show --value -p MainPID namesrv) && kill -9 "$pid" &&
+        timeout 30 sh -c "while kill -0 $pid; do sleep 0.05; done""#,
+    );
     assert_eq!(Probe::connect(address).cluster_info().code, SUCCESS);
 
     let spoil_settings = format!("echo orderMessageEnable=perhaps >>{SETTINGS}");
