@@ -4,7 +4,7 @@ Version: %{version}
 Release: 1
 Summary: NameServer for Apache RocketMQ
 License: Apache-2.0
-Requires(post): /usr/sbin/useradd
+Requires(pre): /usr/sbin/useradd
 
 %description
 Takes the place of the Java NameServer: same port, same settings, same files.
@@ -12,6 +12,7 @@ Takes the place of the Java NameServer: same port, same settings, same files.
 %install
 cp -a %{tree}/. %{buildroot}
 
+%pre -f %{scripts}/prepare
 %post -f %{scripts}/installed
 %preun -f %{scripts}/remove
 

@@ -29,6 +29,8 @@ const ARCH: &str = if cfg!(target_arch = "aarch64") {
 struct Format {
     name: &'static str,
     install: &'static str,
+    /// Repeats an upgrade to 1.1.0 that has failed.
+    retry: &'static str,
     remove: &'static str,
 }
 
@@ -37,11 +39,13 @@ const FORMATS: [Format; 2] = [
     Format {
         name: "deb",
         install: "dpkg -i",
+        retry: "dpkg --configure namesrv",
         remove: "dpkg -r namesrv",
     },
     Format {
         name: "rpm",
         install: "rpm -U --nodeps",
+        retry: "rpm -U --nodeps --replacepkgs /packages/1.1.0/*.rpm",
         remove: "rpm -e --nodeps namesrv",
     },
 ];
@@ -53,6 +57,7 @@ fn releases_are_installed_upgraded_and_removed() {
         let volume = format!("--volume={}/1.1.0:/release:ro", directory.display());
         let fresh_debian = [&volume, debian().unwrap()];
         for format in FORMATS {
+            existing_folder_is_unchanged(&format, machine);
             check(&format, machine);
             check_loadgen(
                 &fresh_debian,
@@ -193,14 +198,71 @@ fn boot(base: &str, packages: &Path) -> Container {
     machine
 }
 
-fn check(format: &Format, machine: &Container) {
-    let install = |version: &str| {
-        machine.shell(&format!(
-            "{} /packages/{version}/*.{}",
-            format.install, format.name
-        ));
+impl Format {
+    fn install_command(&self, version: &str) -> String {
+        format!("{} /packages/{version}/*.{}", self.install, self.name)
+    }
+}
+
+/// Leaves the machine without any of the package's folders.
+fn existing_folder_is_unchanged(format: &Format, machine: &Container) {
+    let clean = "dpkg --purge namesrv && rm -rf /etc/rocketmq /var/lib/namesrv /var/log/namesrv";
+    machine.shell(&format!("{clean} && mkdir -m 755 /etc/rocketmq"));
+    machine.shell(&format.install_command("1.0.0"));
+    assert_eq!(
+        machine.shell("stat -c '%U:%G %a' /etc/rocketmq"),
+        "root:root 755\n"
+    );
+    machine.shell(&format!("{} && {clean}", format.remove));
+}
+
+/// Installs 1.1.0 over a running server that has a mistyped key, and then corrects that.
+fn failed_check_keeps_the_old_process(format: &Format, machine: &Container, address: SocketAddr) {
+    let pid = || machine.shell("systemctl show -p MainPID namesrv");
+    let (old_pid, unit) = (pid(), machine.shell("systemctl cat namesrv"));
+    let refuses = |command: &str, problem: &str| {
+        let result = machine.try_shell(&format!("{command} 2>&1"));
+        assert_eq!(pid(), old_pid, "{result:?}");
+        // rpm's exit code after a failed scriptlet depends on its version.
+        assert!(result.is_err() || format.name == "rpm", "{result:?}");
+        let (Ok(output) | Err(output)) = result;
+        assert!(
+            output.contains(problem) && output.contains("was not restarted"),
+            "{output}"
+        );
     };
-    install("1.0.0");
+    machine.shell("echo namesrv.adminAlow=127.0.0.1 >>/etc/rocketmq/namesrv.properties");
+    refuses(
+        &format.install_command("1.1.0"),
+        "unknown key namesrv.adminAlow",
+    );
+    machine.shell("sed -i /adminAlow/d /etc/rocketmq/namesrv.properties");
+    if format.name == "deb" {
+        // The user may read this file, but the service's sandbox hides it.
+        machine.shell(
+            r"touch /home/hidden && cd /etc/systemd/system && mkdir namesrv.service.d &&
+            printf '%s\n' [Service] Environment=FILE=/home/hidden ExecStart= \
+              'ExecStart = /usr/bin/namesrv \' '# a comment' '-c $FILE' >namesrv.service.d/own.conf",
+        );
+        refuses(
+            "dpkg --configure namesrv",
+            "\"/home/hidden\" cannot be read",
+        );
+        machine.shell("rm -r /etc/systemd/system/namesrv.service.d && systemctl daemon-reload");
+    }
+    assert_eq!(machine.shell("systemctl cat namesrv"), unit);
+    restarts::without_refusal(address, || drop(machine.shell(format.retry)));
+    assert_ne!(pid(), old_pid);
+}
+
+fn check(format: &Format, machine: &Container) {
+    machine.shell(&format.install_command("1.0.0"));
+    let [port] = free_ports();
+    let report = machine.shell(&format!(
+        "runuser -u namesrv -- namesrv --check -c /etc/rocketmq/namesrv.properties \
+         -DbindAddress=127.0.0.1 -DlistenPort={port} --log /var/log/namesrv/namesrv.log"
+    ));
+    assert!(!report.contains("cannot be written"), "{report}");
     machine
         .shell("bash -c '. /usr/share/bash-completion/completions/namesrv && complete -p namesrv'");
     machine.shell("! systemctl is-enabled namesrv && ! systemctl is-active namesrv");
@@ -224,7 +286,7 @@ fn check(format: &Format, machine: &Container) {
     let user = machine.shell("ps -o user= -C namesrv");
     assert_eq!(user.trim(), "namesrv");
 
-    restarts::without_refusal(address, || install("1.1.0"));
+    failed_check_keeps_the_old_process(format, machine, address);
     let mut probe = Probe::connect(address);
     let info = ClusterInfo::parse(&probe.cluster_info().body);
     assert!(info.brokers.contains_key("kept"), "{info:?}");

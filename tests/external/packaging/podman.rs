@@ -101,7 +101,7 @@ impl Container {
             .args(["--network", "host", "--pull", "never"])
             .args(ULIMITS)
             // In seconds: a failing test kills `podman` and not the container.
-            .args(["--timeout", "300"])
+            .args(["--timeout", "900"])
             .args(args);
         let process = Process::start(&name, command, log);
         Self { name, process }
