@@ -45,8 +45,13 @@ spec:
     metadata:
       labels: { app: controller }
     spec:
-      # the group of the server, so that it can write to its volume
-      securityContext: { fsGroup: 3000 }
+      # With the container's securityContext, this meets the Pod Security level "restricted".
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: { type: RuntimeDefault }
+        # the group of the server, so that it can write to its volumes
+        fsGroup: 3000
+      automountServiceAccountToken: false
       # on different nodes, if possible
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -70,17 +75,27 @@ spec:
             - { name: controllerDLegerGroup, value: controller }
             - name: controllerDLegerPeers
               value: controller0-controller-0.$(NAMESPACE):9878;controller1-controller-1.$(NAMESPACE):9878;controller2-controller-2.$(NAMESPACE):9878
-          ports: [{ containerPort: 9878 }, { containerPort: 9887 }]
-          livenessProbe: { httpGet: { path: /livez, port: 9887 }, timeoutSeconds: 10 }
+            # All NameServers, for `namesrv status` and `namesrv controller switch`
+            - { name: NAMESRV_ADDR, value: "nameserver-0:9876;nameserver-1:9876" }
+          ports: [{ name: controller, containerPort: 9878 }, { name: metrics, containerPort: 9887 }]
+          livenessProbe: { httpGet: { path: /livez, port: metrics }, timeoutSeconds: 10 }
           # The next pod is replaced only when this one votes.
-          readinessProbe: { httpGet: { path: /votingz, port: 9887 }, periodSeconds: 2, timeoutSeconds: 10 }
+          readinessProbe: { httpGet: { path: /votingz, port: metrics }, periodSeconds: 2, timeoutSeconds: 10 }
           volumeMounts:
             - { name: store, mountPath: /home/rocketmq/DLedgerController }
+            - { name: changed-settings, mountPath: /home/rocketmq/controller }
             - { name: secret, mountPath: /etc/controller, readOnly: true }
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+            readOnlyRootFilesystem: true
           resources:
             requests: { cpu: 100m, memory: 64Mi }
             limits: { memory: 512Mi }
-      volumes: [{ name: secret, secret: { secretName: controller, defaultMode: 0440 } }]
+      volumes:
+        # `mqadmin updateControllerConfig` writes a file.
+        - { name: changed-settings, emptyDir: {} }
+        - { name: secret, secret: { secretName: controller, defaultMode: 0440 } }
   volumeClaimTemplates:
     - metadata: { name: store }
       spec:

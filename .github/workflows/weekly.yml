@@ -104,6 +104,27 @@ jobs:
       - run: |
           sudo --preserve-env env "PATH=$PATH" .ci/group manual --test pure --test server --test external -- controller:: --skip interop::
 
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
+      - run: rustup toolchain install
+      # The runner has containerd and runc from Docker.
+      - run: |
+          sudo apt-get update -qq
+          sudo apt-get install -qq -y containernetworking-plugins debian-archive-keyring mmdebstrap podman rpm
+          "$CONDA/bin/conda" create -qy -p "$RUNNER_TEMP/kubernetes" --override-channels -c conda-forge \
+            kubernetes-{client,node,server}=1.34 etcd coredns
+          echo "$RUNNER_TEMP/kubernetes/bin" >>"$GITHUB_PATH"
+          # Pods on one bridge reach each other's services only with this module.
+          sudo modprobe br_netfilter
+      - run: cargo build --workspace --locked --bins
+      - run: |
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test external -- packaging::kubernetes::
+
   silent-masters:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -7,6 +7,8 @@
 //! micromamba create -p DIR -c conda-forge kubernetes-{client,node,server} etcd coredns
 //! ```
 
+mod mistakes;
+
 use std::fs;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -28,6 +30,8 @@ use testkit::request::Request;
 use testkit::rundir::RunDir;
 
 const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
+const REFERENCE: &str = include_str!("../../../docs/reference/kubernetes.md");
+const RESTRICT: &str = "kubectl label --warnings-as-errors namespace default pod-security.kubernetes.io/enforce=restricted";
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]
@@ -55,6 +59,7 @@ fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_resta
             kubectl apply -f -
         done"#,
     );
+    cluster.shell(RESTRICT);
     cluster.shell(commands("Install controllers"));
     cluster.shell(commands("Upgrade controllers"));
     let succeed = |request: Request| {
@@ -80,11 +85,21 @@ fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_resta
         ));
         succeed(Request::new(1004));
     }
+    cluster.shell(
+        r#"kubectl logs controller-0 >log
+        if grep 'cannot be written' log; then exit 1; fi
+        kubectl scale statefulset/controller --replicas=1
+        kubectl wait --for=delete --timeout=2m pod/controller-1 pod/controller-2
+        kubectl exec controller-0 -- namesrv status >status || code=$?
+        cat status
+        test "$code $(grep -c '^  controller[12] .*: no response' status)" = '2 2'"#,
+    );
     drop(cluster);
     directory.remove();
 }
 
-fn follow_guide(cluster: &Cluster, peers: &Peers) {
+/// Installs the NameServers, and gives them a broker and an order topic. Also returns their addresses.
+fn install(cluster: &Cluster, peers: &Peers) -> (Broker, Vec<SocketAddr>) {
     cluster.shell(commands("Install"));
     let servers = addresses("brokers, `mqadmin`");
     let resolve = |server: &str| server.to_socket_addrs().unwrap().next().unwrap();
@@ -100,7 +115,14 @@ fn follow_guide(cluster: &Cluster, peers: &Peers) {
         });
         probe.put_kv("ORDER_TOPIC_CONFIG", "ordered", "broker:4");
     }
+    (broker, each)
+}
 
+fn follow_guide(cluster: &Cluster, peers: &Peers) {
+    cluster.shell(RESTRICT);
+    // The first installation has the policy of 0.5.0.
+    cluster.shell("sed -i.shipped /podManagementPolicy/d tuning/kubernetes.yaml");
+    let (_broker, each) = install(cluster, peers);
     let start = |headers| {
         Client::start(
             peers,
@@ -113,7 +135,15 @@ fn follow_guide(cluster: &Cluster, peers: &Peers) {
     running.start_stream();
     let mut producers = 0;
     thread::scope(|scope| {
-        let upgrade = scope.spawn(|| cluster.shell(commands("Upgrade")));
+        let upgrade = scope.spawn(|| {
+            cluster.shell(
+                "mv tuning/kubernetes.yaml.shipped tuning/kubernetes.yaml
+                echo waitSecondsForService=44 >>tuning/kubernetes.properties
+                kubectl apply -k tuning 2>&1 | grep Forbidden",
+            );
+            cluster.shell(commands("Replace the StatefulSet"));
+            cluster.shell(commands("Upgrade"));
+        });
         while !upgrade.is_finished() {
             starting.send(1);
             producers += 1;
@@ -130,6 +160,9 @@ fn follow_guide(cluster: &Cluster, peers: &Peers) {
         ));
         let order = Probe::connect(*server).kv("ORDER_TOPIC_CONFIG", "ordered");
         assert_eq!(order.ext["value"], "broker:4");
+        let mut probe = Probe::connect(*server);
+        assert!(probe.config().body.contains("waitSecondsForService=44"));
+        assert_eq!(probe.set_config("waitSecondsForService=43").code, 0);
     }
     // The broker has found both new pods.
     starting.send_first(1);
@@ -142,9 +175,10 @@ fn follow_guide(cluster: &Cluster, peers: &Peers) {
     }
 }
 
-/// The first block of commands below this heading of the guide.
+/// The first block of commands below this heading of the guide or the reference.
 fn commands(heading: &str) -> &'static str {
-    let (_, section) = GUIDE.split_once(&format!("## {heading}\n")).unwrap();
+    let split = |page: &'static str| page.split_once(&format!("## {heading}\n"));
+    let (_, section) = split(GUIDE).or_else(|| split(REFERENCE)).unwrap();
     between(section, "```sh\n", "```")
 }
 
@@ -177,10 +211,13 @@ impl Cluster {
         let mut process = Process::start("cluster", command, &folder.join("cluster.log"));
         process.also_log(folder.join("retry.log"));
         process.wait_for_line("The cluster is ready.", LIMIT);
-        Self {
+        let cluster = Self {
             folder: folder.to_owned(),
             process: Some(process),
-        }
+        };
+        // The guide edits these files.
+        cluster.shell(concat!("cp -r '", env!("CARGO_MANIFEST_DIR"), "/tuning' ."));
+        cluster
     }
 
     /// Runs lines of shell, and panics if one fails.
@@ -190,7 +227,7 @@ impl Cluster {
             .args(["-exc", lines])
             .env("HOME", &self.folder)
             .env("KUBECONFIG", self.folder.join("kubeconfig"))
-            .current_dir(env!("CARGO_MANIFEST_DIR"));
+            .current_dir(&self.folder);
         let log = self.folder.join("kubectl.log");
         let status = Process::start("kubectl", command, &log).wait_for_end(LIMIT);
         assert!(status.success(), "{}", fs::read_to_string(log).unwrap());

@@ -8,7 +8,7 @@
 //!   below systemd (`packages.rs`). The port stays open across restarts of that service (`restarts.rs`).
 //! - loadgen finds the server in the archive, in both packages and in both images (`loadgen.rs`).
 //! - The binaries of both architectures are built and started, only if asked for (`binaries.rs`).
-//! - The guide for Kubernetes is followed in a cluster, only if asked for (`kubernetes.rs`).
+//! - The guide for Kubernetes is followed in a cluster, with ordinary mistakes too, only if asked for (`kubernetes.rs`).
 //! - The tutorial is followed with its compose file, only if asked for (`tutorial`).
 //!
 //! Needs root, and Debian's packages `podman`, `runc`, `mmdebstrap`, `rpm`, `jq` and `openssh-client`.
