@@ -66,7 +66,7 @@ pub(super) struct GroupState {
 pub(super) struct Response {
     pub(super) code: i64,
     pub(super) header: Value,
-    body: Vec<u8>,
+    pub(super) body: Vec<u8>,
 }
 
 impl Nodes {

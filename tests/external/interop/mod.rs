@@ -53,7 +53,7 @@ mod like;
 mod network;
 pub(crate) mod peers;
 pub(crate) mod probe;
-mod proxy;
+pub(crate) mod proxy;
 mod restarts;
 pub(crate) mod route;
 pub(crate) mod secure;

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
@@ -12,7 +13,7 @@ use serde_json::json;
 use crate::interop::CLUSTER;
 use crate::interop::admin::Admin;
 use crate::interop::broker::{Broker, REGISTER_LIMIT};
-use crate::interop::peers::Peers;
+use crate::interop::peers::{Peers, Release};
 use crate::interop::probe::{STANDARD, SUCCESS};
 use crate::interop::route::Queues;
 use crate::interop::server::{Kind, Server};
@@ -31,12 +32,59 @@ const TOPIC: &str = "proxied";
 const MESSAGES: usize = 20;
 const LIMIT: Duration = Duration::from_secs(90);
 
+/// A running proxy in cluster mode, with its two addresses.
+pub(crate) struct Proxy {
+    pub(crate) grpc: String,
+    pub(crate) remoting: String,
+    _process: Process,
+}
+
+impl Proxy {
+    pub(crate) fn start(release: Release, directory: &Path, servers: &str) -> Self {
+        let jars = jars_of("rocketmq-proxy", release.number);
+        let [grpc_port, remoting_port] = free_ports();
+        let home = directory.join("proxy");
+        jars.make_home(&home);
+        let settings = json!({
+            "rocketMQClusterName": CLUSTER,
+            "namesrvAddr": servers,
+            "proxyMode": "cluster",
+            "grpcServerPort": grpc_port,
+            "remotingListenPort": remoting_port,
+            "remotingAccessAddr": "127.0.0.1",
+            "enableTopicMessageTypeCheck": false,
+        });
+        fs::write(home.join("conf/rmq-proxy.json"), settings.to_string()).unwrap();
+        let command = jars.java(None, PROXY_MAIN, 256, &home, &[]);
+        let output = home.join("output.log");
+        let mut proxy = Process::start("proxy", command, &output);
+        proxy.also_log(program_log(&home));
+        wait_for("the proxy serves", LIMIT, || {
+            let printed = fs::read_to_string(&output).unwrap();
+            printed.contains("startup successfully").then_some(())
+        });
+        Self {
+            grpc: format!("127.0.0.1:{grpc_port}"),
+            remoting: format!("127.0.0.1:{remoting_port}"),
+            _process: proxy,
+        }
+    }
+}
+
+fn jars_of(artifact: &str, release: &str) -> Jars {
+    Jars::of_artifact(artifact, release, &target().join("interop")).unwrap()
+}
+
+/// A JVM that runs a source file with the jars of the gRPC client.
+pub(crate) fn grpc_client(source: &str, home: &Path) -> Command {
+    let jars = jars_of("rocketmq-client-java", CLIENT_RELEASE);
+    jars.make_home(home);
+    jars.java(None, source, 192, home, &[])
+}
+
 pub(crate) fn run(kind: Kind, all: &'static [Peers], directory: &Path) {
     let peers = &all[0];
-    let cache = target().join("interop");
-    let proxy_jars = Jars::of_artifact("rocketmq-proxy", peers.release.number, &cache).unwrap();
-    let client_jars = Jars::of_artifact("rocketmq-client-java", CLIENT_RELEASE, &cache).unwrap();
-    let [port, broker_port, grpc_port, remoting_port] = free_ports();
+    let [port, broker_port] = free_ports();
     let server = Server::start(kind, all, &directory.join("server"), port);
     let mut broker = Broker::new(
         peers,
@@ -57,34 +105,10 @@ pub(crate) fn run(kind: Kind, all: &'static [Peers], directory: &Path) {
     let mut admin = Admin::start(peers, &directory.join("admin"), server.address());
     admin.create_topic(TOPIC, queues, &[broker.address]);
 
-    let home = directory.join("proxy");
-    proxy_jars.make_home(&home);
-    let settings = json!({
-        "rocketMQClusterName": CLUSTER,
-        "namesrvAddr": server.address().to_string(),
-        "proxyMode": "cluster",
-        "grpcServerPort": grpc_port,
-        "remotingListenPort": remoting_port,
-        "enableTopicMessageTypeCheck": false,
-    });
-    fs::write(home.join("conf/rmq-proxy.json"), settings.to_string()).unwrap();
-    let command = proxy_jars.java(None, PROXY_MAIN, 256, &home, &[]);
-    let output = home.join("output.log");
-    let mut proxy = Process::start("proxy", command, &output);
-    proxy.also_log(program_log(&home));
-    wait_for("the proxy serves", LIMIT, || {
-        let printed = fs::read_to_string(&output).unwrap();
-        printed.contains("startup successfully").then_some(())
-    });
-
+    let proxy = Proxy::start(peers.release, directory, &server.address().to_string());
     let home = directory.join("client");
-    client_jars.make_home(&home);
-    let mut command = client_jars.java(None, CLIENT_SOURCE, 192, &home, &[]);
-    command.args([
-        &format!("127.0.0.1:{grpc_port}"),
-        TOPIC,
-        &MESSAGES.to_string(),
-    ]);
+    let mut command = grpc_client(CLIENT_SOURCE, &home);
+    command.args([&proxy.grpc, TOPIC, &MESSAGES.to_string()]);
     let output = home.join("output.log");
     let status = Process::start("gRPC client", command, &output).wait_for_end(LIMIT);
     let printed = fs::read_to_string(output).unwrap();

@@ -3,7 +3,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{ChildStdin, ChildStdout};
+use std::process::{ChildStdin, ChildStdout, Command};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
@@ -43,7 +43,10 @@ impl Shell {
         flags: &[&str],
     ) -> Self {
         peers.make_home(home);
-        let command = peers.java(main, HEAP_MIB, home, flags);
+        Self::start_command(peers.java(main, HEAP_MIB, home, flags), name, home)
+    }
+
+    pub(crate) fn start_command(command: Command, name: &str, home: &Path) -> Self {
         let log = home.join("stderr.log");
         let (mut process, stdin, stdout) = Process::start_piped(name, command, &log);
         process.also_log(program_log(home));

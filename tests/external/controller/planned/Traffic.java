@@ -13,6 +13,7 @@ import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.LocalTransactionState;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
@@ -23,6 +24,7 @@ import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
  * A producer and a consumer with default timers. It takes commands as Shell.java does.
@@ -34,6 +36,9 @@ import org.apache.rocketmq.common.message.MessageExt;
  *   backlog BROKER NAME COUNT  sends messages to this group, which each consumer fails once, and slowly
  *   open BROKER COUNT  opens transactions until this group has so many, and leaves them undecided
  *   commit            commits those transactions when a broker next checks them
+ *   job TOPIC COUNT   sends with a short-lived producer, and prints the broker name of each message
+ *   join NAME TOPIC   adds a member to the group "mixed"; it reads only the topic of "connect"
+ *   leave NAME        stops that member
  *   sent              the messages that have not failed
  *   stored BROKER     the number of sends that this group has acknowledged
  *   stop              ends the sends
@@ -53,6 +58,7 @@ public final class Traffic implements TransactionListener {
     private final Map<String, Integer> stored = new ConcurrentHashMap<>();
     private final AtomicInteger duplicates = new AtomicInteger();
     private final List<Thread> senders = new ArrayList<>();
+    private final Map<String, DefaultMQPushConsumer> members = new ConcurrentHashMap<>();
     private volatile boolean isStopped;
     private volatile boolean isUndecided;
     private TransactionMQProducer producer;
@@ -88,6 +94,9 @@ public final class Traffic implements TransactionListener {
             case "backlog" -> sendBacklog(words[1], words[2], Integer.parseInt(words[3]));
             case "open" -> openTransactions(words[1], Integer.parseInt(words[2]));
             case "commit" -> isUndecided = false;
+            case "job" -> lines.addAll(runJob(words[1], Integer.parseInt(words[2])));
+            case "join" -> join(words[1], words[2]);
+            case "leave" -> members.remove(words[1]).shutdown();
             case "sent" -> sent.stream().filter(body -> !failed.containsKey(body)).forEach(lines::add);
             case "stored" -> lines.add(stored.getOrDefault(words[1], 0).toString());
             case "stop" -> {
@@ -160,6 +169,31 @@ public final class Traffic implements TransactionListener {
         while (!assigned.keySet().containsAll(consumer.fetchSubscribeMessageQueues(topic))) {
             Thread.sleep(100);
         }
+    }
+
+    private List<String> runJob(String jobTopic, int count) throws Exception {
+        DefaultMQProducer job = new DefaultMQProducer("job");
+        job.setNamesrvAddr(servers);
+        job.start();
+        List<String> brokers = new ArrayList<>();
+        while (brokers.size() < count) {
+            brokers.add(job.send(new Message(jobTopic, "job".getBytes())).getMessageQueue().getBrokerName());
+        }
+        job.shutdown();
+        return brokers;
+    }
+
+    private void join(String name, String subscribed) throws Exception {
+        DefaultMQPushConsumer member = new DefaultMQPushConsumer("mixed");
+        member.setNamesrvAddr(servers);
+        member.subscribe(subscribed, "*");
+        member.registerMessageListener((MessageListenerConcurrently) (messages, context) ->
+            ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
+        if (!subscribed.equals(topic)) {
+            member.suspend();
+        }
+        member.start();
+        members.put(name, member);
     }
 
     private void openTransactions(String broker, int count) throws Exception {
@@ -253,6 +287,7 @@ public final class Traffic implements TransactionListener {
                 var queues = producer.fetchPublishMessageQueues(topic);
                 outcome.onSuccess(producer.send(message, queues.get(number % queues.size())));
             }
+            case "pinned" -> outcome.onSuccess(producer.send(message, new MessageQueue(topic, "broker-a", 0)));
             case "oneway" -> producer.sendOneway(message);
             case "delayed" -> {
                 message.setDelayTimeLevel(ONE_MINUTE_LEVEL);

@@ -80,17 +80,15 @@ impl Cluster {
             brokers,
         };
         cluster.wait_for_sync();
-        cluster.wait_for_routes();
+        cluster.wait_for_routes(TOPICS[0]);
         cluster
     }
 
-    fn wait_for_routes(&self) {
+    pub(super) fn wait_for_routes(&self, topic: &str) {
         let names = BTreeSet::from_iter(self.brokers.iter().map(|broker| &broker.name));
         for node in &self.nodes.all {
             wait_slowly("all masters are registered", || {
-                let body = Peer::connect(node.name_server)
-                    .ask(&route(TOPICS[0]))
-                    .body?;
+                let body = Peer::connect(node.name_server).ask(&route(topic)).body?;
                 let route = RouteData::parse(str::from_utf8(&body).unwrap()).unwrap();
                 (route.queues.len() == names.len()).then_some(())
             });

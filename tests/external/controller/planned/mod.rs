@@ -4,6 +4,7 @@ mod cluster;
 mod guards;
 mod hosts;
 mod lease;
+mod proxy;
 mod retries;
 
 use std::path::Path;
@@ -26,7 +27,7 @@ const ALL_ACK_WITHOUT_TIMERS: [&str; 2] = ["allAckInSyncStateSet=true", "timerWh
 /// Longer than all retries of a message.
 const CONSUME_LIMIT: Duration = Duration::from_secs(240);
 
-/// `Traffic.java` for each release.
+/// Two programs with the commands of `Traffic.java`.
 struct Clients([Shell; 2]);
 
 impl Clients {
@@ -65,6 +66,10 @@ impl Clients {
     /// `may_lose` gets each missing delivery as "KIND-TOPIC: BODY".
     fn assert_nothing_failed_or_lost_except(&mut self, may_lose: impl Fn(&str) -> bool) {
         self.wait_for_sends(10);
+        self.stop_and_check(may_lose);
+    }
+
+    fn stop_and_check(&mut self, may_lose: impl Fn(&str) -> bool) {
         self.ask("stop");
         let mut lost = Vec::new();
         poll(CONSUME_LIMIT, || {
@@ -83,12 +88,16 @@ impl Clients {
 }
 
 fn start_traffic(cluster: &Cluster, directory: &Path, release: Release, topic: &str) -> Shell {
+    connect_traffic(&cluster.servers, directory, release, topic)
+}
+
+fn connect_traffic(servers: &str, directory: &Path, release: Release, topic: &str) -> Shell {
     let source = directory.join("Traffic.java");
     fs::write(&source, include_str!("Traffic.java")).unwrap();
     let peers = Peers::prepare(release, &target().join("interop")).unwrap();
     let (main, home) = (source.to_str().unwrap(), directory.join(topic));
     let mut shell = Shell::start_program(&peers, main, topic, &home, &[]);
-    shell.ask(&format!("connect {} {topic}", cluster.servers), LIMIT);
+    shell.ask(&format!("connect {servers} {topic}"), LIMIT);
     shell
 }
 
