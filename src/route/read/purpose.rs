@@ -51,6 +51,11 @@ impl Purpose {
         }
     }
 
+    /// Whether `topic`, which has this purpose, belongs to an application, or has its retries or dead letters.
+    pub(crate) fn holds_application_messages(self, topic: &str) -> bool {
+        self == Self::Application || self == Self::FilledByBrokers && topic.starts_with('%')
+    }
+
     /// Whether a drain can leave the topic's writers without a queue.
     pub(crate) fn has_producers(self) -> bool {
         matches!(self, Self::Application | Self::BuiltIn)

@@ -332,6 +332,14 @@ impl Snapshot {
         })
     }
 
+    pub(crate) fn ordered_topics_of(&self, broker_name: &str) -> impl Iterator<Item = &str> {
+        let topics = self
+            .group_id(broker_name)
+            .and_then(|id| self.ordered_topics.get(id));
+        let ids = topics.into_iter().flat_map(|topics| topics.ids());
+        ids.filter_map(|id| self.topics.names.name(id))
+    }
+
     pub(super) fn is_ordered_at(&self, group: u32, topic: u32) -> bool {
         let ordered = self.ordered_topics.get(group);
         ordered.is_some_and(|topics| topics.of_page(page_of(topic)) & bit_of(topic) != 0)

@@ -138,8 +138,8 @@ pub(in crate::session) struct OldClientsQuery {
 }
 
 impl OldClientsQuery {
-    /// `{"oldClients":{"4.9.4":2}}`, with `"erlangClients":2` and `"silentMasters":["broker-a"]` if there are
-    /// any. Anyone may ask, so the response has no addresses.
+    /// `{"oldClients":{"4.9.4":2}}`, with `"orderedTopics":["t"]`, `"erlangClients":2` and
+    /// `"silentMasters":["broker-a"]` if there are any. Anyone may ask, so the response has no addresses.
     pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         let is_wanted = |group: &Group| *group.name == *self.broker_name;
         let old =
@@ -147,6 +147,15 @@ impl OldClientsQuery {
         let hosts = old.hosts_by_release().into_iter();
         let members: Vec<_> = hosts.map(|(name, n)| format!("\"{name}\":{n}")).collect();
         let mut body = format!("{{\"oldClients\":{{{}}}", members.join(",")).into_bytes();
+        let mut ordered = snapshot.ordered_topics_of(&self.broker_name).peekable();
+        if ordered.peek().is_some() {
+            body.extend_from_slice(b",\"orderedTopics\":[");
+        }
+        while let Some(topic) = ordered.next() {
+            fastjson::write_string_standard(&mut body, topic);
+            body.push(ordered.peek().map_or(b']', |_| b','));
+            pace.step(topic.len()).await;
+        }
         if let hosts @ 1.. = old.erlang_hosts() {
             body.extend_from_slice(format!(",\"erlangClients\":{hosts}").as_bytes());
         }
