@@ -13,6 +13,7 @@ use super::controller::args::ControllerOptions;
 use super::output::{self, DONE, Format, print_account};
 use super::status::StatusOptions;
 use crate::cli::drain::list::DrainList;
+use crate::cli::drain::suggest::SettingsArgs;
 use crate::cli::drain::wait::{Wait, parse_time};
 use crate::cli::drain::{self, DrainSpec};
 use crate::cli::why;
@@ -85,10 +86,10 @@ pub(super) struct DrainOptions {
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "wait")]
     timeout: Option<Duration>,
     /// Minimum time without new messages before --wait ends. Set it to the clients' pollNameServerInterval,
-    /// with a unit, as in 30000ms
+    /// with a unit, as in 30000ms. Defaults to 30s, after another 320s for the route caches of proxies in
+    /// cluster mode, if any are running
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "wait")]
-    #[arg(default_value = "30s")]
-    client_poll: Duration,
+    client_poll: Option<Duration>,
     /// Do not wait for this consumer group. May be repeated
     #[arg(long, value_name = "GROUP", requires = "wait")]
     ignore_group: Vec<String>,
@@ -193,7 +194,12 @@ impl Operation {
                     force: false,
                     wait: None,
                 };
-                Ok(drain::run(spec, &servers, &identity))
+                Ok(drain::run(
+                    spec,
+                    &servers,
+                    &identity,
+                    &SettingsArgs::of(options),
+                ))
             }
             Self::Why {
                 topic,
@@ -237,7 +243,12 @@ impl DrainOptions {
                 ignored_groups: &self.ignore_group,
             }),
         };
-        Ok(drain::run(spec, &servers, &identity))
+        Ok(drain::run(
+            spec,
+            &servers,
+            &identity,
+            &SettingsArgs::of(options),
+        ))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::{io, thread};
 
 use socket2::{Domain, Socket, Type};
 
@@ -68,4 +69,20 @@ fn bound_socket() -> Socket {
         .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())
         .unwrap();
     socket
+}
+
+/// Returns an address that forwards its connections to the targets in turn.
+pub fn load_balancer(targets: [SocketAddr; 2]) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let balancer = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for (client, target) in listener.incoming().flatten().zip(targets.iter().cycle()) {
+            let server = TcpStream::connect(target).unwrap();
+            for ends in [[&client, &server], [&server, &client]] {
+                let [mut from, mut to] = ends.map(|end| end.try_clone().unwrap());
+                thread::spawn(move || io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    balancer
 }

@@ -148,6 +148,21 @@ pub(crate) fn stored_messages<'a>(
     Ok(stored.map(count).collect_tree())
 }
 
+/// Returns the number of messages that each topic has ever received. Omits topics that do not exist.
+pub(crate) fn received_messages(
+    broker: &mut Client,
+    topics: BTreeSet<&str>,
+) -> io::Result<BTreeMap<String, u64>> {
+    let count = |(topic, queues): (&str, Queues)| {
+        let ends = queues.values().map(|it| u64::try_from(it.end).unwrap_or(0));
+        (topic.to_owned(), sum(ends))
+    };
+    Ok(queues(broker, topics)?
+        .into_iter()
+        .map(count)
+        .collect_tree())
+}
+
 pub(crate) fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
     counts.into_iter().fold(0, u64::saturating_add)
 }

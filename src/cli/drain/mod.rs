@@ -5,8 +5,13 @@
 //! NameServer is unreachable, the command still updates the others, and exits with 2.
 
 pub(super) mod broker;
+pub(super) mod coverage;
+mod dropped;
 pub(crate) mod list;
+pub(super) mod metadata;
 pub(super) mod owner;
+pub(super) mod proxies;
+pub(super) mod suggest;
 pub(super) mod survey;
 pub(crate) mod wait;
 
@@ -14,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
-use self::survey::{Survey, TopicSet, Topics, check_drained};
+use self::suggest::SettingsArgs;
+use self::survey::{Survey, TopicSet, Topics, check_drained, read_stored_drains};
 use self::wait::{Wait, Waiter};
 use crate::cli::output::print_line;
 use crate::collect::CollectTree as _;
@@ -24,7 +30,6 @@ use crate::server::complain;
 use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::escape::printable;
-use crate::server::process::escape::shell_word;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity};
 use crate::wire::answers::ClusterInfo;
@@ -52,7 +57,12 @@ pub(crate) struct DrainSpec<'a> {
 }
 
 /// Drains or undrains the broker on all `servers`, prints the results, and returns the exit code.
-pub(crate) fn run(spec: DrainSpec<'_>, servers: &[String], identity: &Identity) -> i32 {
+pub(crate) fn run(
+    spec: DrainSpec<'_>,
+    servers: &[String],
+    identity: &Identity,
+    settings: &SettingsArgs,
+) -> i32 {
     let surveys = on_each(servers, |server| Survey::read(spec, server, identity));
     let reached: Vec<_> = surveys.iter().flatten().collect();
     if let Some(reason) = refusal(spec, &reached) {
@@ -75,7 +85,13 @@ pub(crate) fn run(spec: DrainSpec<'_>, servers: &[String], identity: &Identity) 
         });
     }
     if results.iter().any(Result::is_ok) {
-        for warning in warnings(spec, &reached) {
+        let changed = servers.iter().zip(&results).filter(|(_, it)| it.is_ok());
+        let balancers = on_each(changed, |(server, _)| {
+            balancer_warning(spec, server, identity)
+        });
+        let wait_command = settings.command(&["drain", spec.broker, "--wait"], servers);
+        let others = warnings(spec, &reached, &wait_command);
+        for warning in balancers.into_iter().flatten().chain(others) {
             print_line(&format!("warning: {warning}"));
         }
     }
@@ -86,8 +102,11 @@ pub(crate) fn run(spec: DrainSpec<'_>, servers: &[String], identity: &Identity) 
                 options,
                 broker: spec.broker,
                 topics: &union(&reached, |topics| &topics.held),
+                reported: &(&union(&reached, |it| &it.ordered)
+                    | &union(&reached, |it| &it.undrainable)),
                 servers,
                 identity,
+                settings,
             };
             waiter.run()
         });
@@ -157,7 +176,30 @@ pub(super) fn stranded(spec: DrainSpec<'_>, surveys: &[&Survey], state: &str) ->
     for_all.into_iter().chain(in_zone).chain(cause).collect()
 }
 
-fn warnings(spec: DrainSpec<'_>, surveys: &[&Survey]) -> Vec<String> {
+fn balancer_warning(spec: DrainSpec<'_>, server: &str, identity: &Identity) -> Option<String> {
+    let is_single = coverage::is_single(server, identity, |client| {
+        let stored = read_stored_drains(client)?.remove(spec.broker);
+        Ok(stored.as_deref() == spec.drain.map(Drain::value))
+    });
+    (!is_single.ok()?).then(|| {
+        format!(
+            "{server} leads to several NameServers, and not all of them have the change. Run this command \
+             again, and name each of them by an address of its own"
+        )
+    })
+}
+
+fn order_warning(topics: &BTreeSet<String>) -> Option<String> {
+    (!topics.is_empty()).then(|| {
+        format!(
+            "keys move to other queues in these ordered topics: {}. New messages can overtake unread ones with \
+             the same key, now and after the undrain. Pause their producers until the consumers have caught up",
+            abbreviate(topics)
+        )
+    })
+}
+
+fn warnings(spec: DrainSpec<'_>, surveys: &[&Survey], wait_command: &str) -> Vec<String> {
     let is_hidden = spec.drain == Some(Drain::Hidden);
     let broker = spec.broker;
     let mut warnings = stranded(spec, surveys, "have no writable queue now");
@@ -168,6 +210,10 @@ fn warnings(spec: DrainSpec<'_>, surveys: &[&Survey]) -> Vec<String> {
              {broker}, so producers still choose it{effect}"
         )
     }));
+    let ordered = &union(surveys, |it| &it.ordered) - &union(surveys, |it| &it.undrainable);
+    warnings.extend(order_warning(
+        &ordered.into_iter().map(|(_, name)| name).collect_tree(),
+    ));
     if is_hidden {
         warnings.extend([
             format!(
@@ -182,7 +228,7 @@ fn warnings(spec: DrainSpec<'_>, surveys: &[&Survey]) -> Vec<String> {
                 "broadcasting consumers can skip messages: Java's before 4.9.8, and from 5.0.0 to 5.1.4, forget \
                  their offsets on {broker}, and begin at the end of its queues when it returns"
             ),
-            format!("to empty the broker safely, run: namesrv drain {} --wait", shell_word(broker)),
+            format!("to empty the broker safely, run: {wait_command}"),
         ]);
     } else {
         warnings.extend(fallback_warning(broker, &old_clients(surveys)));

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
+use super::metadata::purpose_of;
 use super::{DrainSpec, RESPONSE_TIMEOUT};
 use crate::cli::diff::order_in_route;
 use crate::collect::CollectTree as _;
@@ -55,6 +56,8 @@ pub(crate) struct Topics {
     /// Topics whose producers would keep sending to the drained group. They ignore queue permissions, and
     /// choose queues from `orderTopicConf` or a static mapping.
     pub(crate) undrainable: TopicSet,
+    /// Topics with producers that the broker has registered as ordered.
+    pub(crate) ordered: TopicSet,
     /// Pairs of a topic and its writable broker groups. Draining all of these groups at once would leave the
     /// topic with no writable queue.
     pub(crate) batch_conflicts: BTreeSet<(String, BTreeSet<String>)>,
@@ -145,6 +148,11 @@ impl Survey {
             }
             Ok(())
         })?;
+        let held = topics.held.iter();
+        let ordered = held.filter(|(purpose, name)| {
+            purpose.has_producers() && risks.ordered_topics.contains(name)
+        });
+        topics.ordered = ordered.cloned().collect_tree();
         topics.old_clients = risks.old_clients;
         topics.erlang_clients = risks.erlang_clients;
         Ok(Some(topics))
@@ -188,9 +196,7 @@ impl Survey {
         before: &Route<'_>,
         topics: &mut Topics,
     ) {
-        let ClusterInfo { brokers, clusters } = &self.cluster;
-        let is_broker_name = |name: &str| brokers.contains_key(name);
-        let purpose = Purpose::of(topic, is_broker_name, |name| clusters.contains_key(name));
+        let purpose = purpose_of(&self.cluster, topic);
         let entry = || (purpose, topic.to_owned());
         let mut after = before.clone();
         if let Some(holder) = after.holders.iter_mut().find(|h| h.name == spec.broker) {
@@ -266,6 +272,7 @@ pub(crate) fn read_stored_drains(client: &mut Client) -> io::Result<StoredDrains
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct DrainRisks {
+    ordered_topics: BTreeSet<String>,
     old_clients: BTreeMap<String, usize>,
     erlang_clients: usize,
     silent_masters: BTreeSet<String>,

@@ -6,21 +6,26 @@
 //! missing from the backlog. So the command trusts an empty backlog only if the commit log has not grown
 //! since an earlier round.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::broker::{self, Backlog, Status, sum};
+use super::coverage::unnamed_warning;
+use super::metadata::{self, BrokerSettings, ordered_topics, purpose_of};
+use super::proxies::{self, CACHE_LIFETIME, DIRECT_POLL};
+use super::suggest::SettingsArgs;
 use super::survey::{TopicSet, read_stored_drains};
-use super::{MAX_LISTED_NAMES, RESPONSE_TIMEOUT};
+use super::{MAX_LISTED_NAMES, RESPONSE_TIMEOUT, abbreviate, dropped, order_warning};
 use crate::cli::output::print_line;
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::server::complain;
 use crate::server::log::phrases::{self, count};
 use crate::server::process::escape::printable;
-use crate::server::remote::client::{Client, Identity, Request};
+use crate::server::process::threads::on_each;
+use crate::server::remote::client::{Client, Identity};
 use crate::wire::answers::ClusterInfo;
 use crate::wire::codes::request;
 use crate::wire::model::MASTER_ID;
@@ -36,14 +41,50 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Number of consecutive failed rounds after which `--wait` gives up.
 const MAX_FAILURES: u32 = 6;
+const LATE_MESSAGES: &str = "all clients should know the drain by now. The new messages may be delayed ones, or \
+    come from a producer that ignores drains, such as Go's gRPC client behind a proxy in local mode";
 
 /// The options of `--wait`.
 #[derive(Clone, Copy)]
 pub(crate) struct Wait<'a> {
     /// The longest route poll interval of any client.
-    pub(crate) client_poll: Duration,
+    pub(crate) client_poll: Option<Duration>,
     pub(crate) timeout: Option<Duration>,
     pub(crate) ignored_groups: &'a [String],
+}
+
+impl Wait<'_> {
+    fn poll(&self) -> Duration {
+        self.client_poll.unwrap_or(DIRECT_POLL)
+    }
+
+    /// Returns the additional time to wait if there are proxies, and a line that explains it.
+    fn behind_proxies(&self) -> (Duration, String) {
+        // A client can read a cached route at the last moment, and then uses it until its next poll.
+        let total = CACHE_LIFETIME + DIRECT_POLL;
+        let needed = total + 2 * MAX_PAUSE;
+        let fact = format!(
+            "the cluster has proxies, whose clients can use the old routes for {}",
+            seconds(total)
+        );
+        let remedy = match (self.client_poll, self.timeout) {
+            (Some(poll), _) if poll >= total => return (Duration::ZERO, fact),
+            (Some(_), _) => "leave out --client-poll".to_owned(),
+            (None, Some(timeout)) if timeout < needed => {
+                format!("give a --timeout of at least {}", seconds(needed))
+            }
+            (None, _) => {
+                return (
+                    CACHE_LIFETIME,
+                    format!("{fact}, so the wait takes at least that long"),
+                );
+            }
+        };
+        let warning = format!(
+            "warning: {fact}, so messages can arrive after this command. To wait that long, {remedy}"
+        );
+        (Duration::ZERO, warning)
+    }
 }
 
 pub(super) struct Waiter<'a> {
@@ -51,6 +92,9 @@ pub(super) struct Waiter<'a> {
     pub(super) broker: &'a str,
     /// Topics on the broker. Empty if no NameServer returns a topic list.
     pub(super) topics: &'a TopicSet,
+    /// Ordered topics that an earlier warning has named.
+    pub(super) reported: &'a TopicSet,
+    pub(super) settings: &'a SettingsArgs,
     pub(super) servers: &'a [String],
     pub(super) identity: &'a Identity,
 }
@@ -59,6 +103,7 @@ pub(super) struct Waiter<'a> {
 struct Round {
     client: Client,
     addr: String,
+    cluster: ClusterInfo,
     backlog: Backlog,
     status: Status,
 }
@@ -70,6 +115,22 @@ struct IdleLog {
     since: Instant,
 }
 
+/// The results of earlier rounds.
+#[derive(Default)]
+struct History {
+    /// From this time on, every poll of a client returns the drain.
+    caches_expire_at: Option<Instant>,
+    log: Option<IdleLog>,
+    /// Number of messages that each topic had received when the log last grew.
+    received: BTreeMap<String, u64>,
+    /// The topics that received the latest messages.
+    growing: BTreeSet<String>,
+    /// The backlog in topics that their groups no longer subscribe to. It is skipped once it has stayed the
+    /// same for a client poll, because the master may not know a member that still reads it.
+    dropped: Backlog,
+    dropped_since: Option<Instant>,
+}
+
 impl Waiter<'_> {
     /// Waits until the drained broker is idle and its consumers have caught up. Returns the exit code.
     pub(super) fn run(&self) -> i32 {
@@ -77,14 +138,16 @@ impl Waiter<'_> {
             return 0;
         };
         complain(&printable(&format!(
-            "{reason}. Do not stop {} yet: run this command again, or undrain it",
-            self.broker
+            "{reason}. Do not stop {} yet: run this command again, or end the drain with: {}",
+            self.broker,
+            self.settings
+                .command(&["undrain", self.broker], self.servers)
         )));
         UNFINISHED
     }
 
     fn wait(&self) -> Result<(), String> {
-        let (broker, poll) = (self.broker, self.options.client_poll);
+        let (broker, poll) = (self.broker, self.options.poll());
         let pause = (poll / ROUNDS_PER_POLL).clamp(MIN_PAUSE, MAX_PAUSE);
         let timeout = self.options.timeout;
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
@@ -93,10 +156,11 @@ impl Waiter<'_> {
             "waiting until {broker} has stored no message for {}, and its consumers have caught up",
             seconds(poll)
         ));
-        let (mut quiet, mut failures, mut shown) = (None, 0, BTreeSet::<String>::new());
+        let (mut history, mut failures, mut shown) =
+            (History::default(), 0, BTreeSet::<String>::new());
         loop {
             let limit = time_left().clamp(RESPONSE_TIMEOUT, ROUND_TIMEOUT);
-            let result = self.check(Instant::now() + limit, &mut quiet);
+            let result = self.check(Instant::now() + limit, &mut history);
             failures = if result.is_ok() { 0 } else { failures + 1 };
             let (lines, state) = match result {
                 Ok(Outcome::Finished(lines)) => {
@@ -106,7 +170,7 @@ impl Waiter<'_> {
                 Ok(Outcome::Undrained(server)) => {
                     return Err(format!("{server} no longer has the drain"));
                 }
-                Ok(Outcome::Pending(lines, state)) => (lines, state.to_owned()),
+                Ok(Outcome::Pending(lines, state)) => (lines, state),
                 Err(error) => (vec![error.to_string()], error.to_string()),
             };
             for line in lines.iter().filter(|line| !shown.contains(*line)) {
@@ -123,7 +187,27 @@ impl Waiter<'_> {
         }
     }
 
-    fn check(&self, until: Instant, quiet: &mut Option<IdleLog>) -> io::Result<Outcome> {
+    /// Returns how long proxies can still serve the routes from before the drain, if the command waits for that.
+    fn cache_time(&self) -> io::Result<Duration> {
+        let own = [self.broker.to_owned()];
+        let results = on_each(self.servers, |server| {
+            self.ask_server(server, |client| {
+                proxies::detect(client, broker_list, &own, self.identity)
+            })
+        });
+        if !results
+            .into_iter()
+            .collect::<io::Result<Vec<_>>>()?
+            .contains(&true)
+        {
+            return Ok(Duration::ZERO);
+        }
+        let (time, line) = self.options.behind_proxies();
+        print_line(&line);
+        Ok(time)
+    }
+
+    fn check(&self, until: Instant, history: &mut History) -> io::Result<Outcome> {
         let began = Instant::now();
         // Stop waiting if someone has put the broker back into service on any NameServer. Unreachable
         // NameServers can be skipped here, because `finish` checks them all again before it reports success.
@@ -131,26 +215,60 @@ impl Waiter<'_> {
         if let Some(server) = self.servers.iter().find(is_undrained) {
             return Ok(Outcome::Undrained(server.clone()));
         }
-        let mut round = self.ask_master(until)?;
-        let is_same = |quiet: &IdleLog| {
-            let has_moved = quiet.log_end != round.status.log_end || round.status.is_dispatching;
-            quiet.addr == round.addr && !has_moved
+        let caches_expire_at = match history.caches_expire_at {
+            Some(time) => time,
+            None => *history.caches_expire_at.insert(began + self.cache_time()?),
         };
-        let has_grown = quiet.as_ref().is_some_and(|quiet| !is_same(quiet));
-        quiet.take_if(|_| has_grown);
-        let quiet = quiet.get_or_insert_with(|| IdleLog {
+        let mut round = self.ask_master(until)?;
+        let is_first = history.log.is_none();
+        let is_same = |log: &IdleLog| {
+            let has_moved = log.log_end != round.status.log_end || round.status.is_dispatching;
+            log.addr == round.addr && !has_moved
+        };
+        let has_grown = history.log.take_if(|log| !is_same(log)).is_some();
+        let log = history.log.get_or_insert_with(|| IdleLog {
             addr: round.addr.clone(),
             log_end: round.status.log_end,
             since: Instant::now(),
         });
-        let waited = began.checked_duration_since(quiet.since);
-        let is_quiet = waited.is_some_and(|waited| waited >= self.options.client_poll);
-        let mut lines = backlog_lines(&round.backlog, |group| self.is_awaited(group));
-        let state = match (lines.is_empty(), is_quiet) {
-            (true, true) => return self.finish(&mut round),
-            (true, false) => "the broker has not been without new messages for a client poll",
-            (false, _) => "consumers have messages left (--ignore-group skips an abandoned group)",
+        let has_polled_since =
+            |time| began.checked_duration_since(time) >= Some(self.options.poll());
+        let (is_quiet, have_routes) = (
+            has_polled_since(log.since),
+            has_polled_since(caches_expire_at),
+        );
+
+        // The wait is safe without these details, so a master that denies them does not end it.
+        let mut read_details = || {
+            if is_first || has_grown {
+                self.find_growth(&mut round, history)?;
+            }
+            if is_first {
+                self.print_warnings(&mut round)?;
+            }
+            self.find_dropped(&mut round)
         };
+        let details = read_details();
+        let dropped = details.as_ref().cloned().unwrap_or_default();
+        if dropped != history.dropped {
+            history.dropped_since = (!dropped.is_empty()).then(Instant::now);
+            history.dropped = dropped;
+        }
+        let is_settled = history.dropped_since.is_none_or(has_polled_since);
+        let mut lines = backlog_lines(&round.backlog, |group, topic| {
+            let is_dropped = history
+                .dropped
+                .get(group)
+                .is_some_and(|it| it.contains_key(topic));
+            self.is_awaited(group) && !(is_dropped && is_settled)
+        });
+        let mut state = match (lines.is_empty(), is_quiet, have_routes) {
+            (true, true, true) => return self.finish(&mut round),
+            (true, true, false) => "clients behind proxies may still have the old routes",
+            (true, false, _) => "the broker has not been without new messages for a client poll",
+            (false, ..) => "consumers have messages left (--ignore-group skips an abandoned group)",
+        }
+        .to_owned();
         if lines.is_empty() {
             let other = if self.options.ignored_groups.is_empty() {
                 ""
@@ -164,10 +282,68 @@ impl Waiter<'_> {
         lines.extend(
             unknown.map(|group| format!("warning: the ignored group {group} has no offset here")),
         );
+        lines.extend(
+            details
+                .err()
+                .map(|error| format!("some details cannot be read: {error}")),
+        );
         if has_grown {
             lines.insert(0, "new messages have arrived".to_owned());
         }
+        if is_quiet {
+            history.growing.clear();
+        } else if !history.growing.is_empty() {
+            let growth = format!("these topics still grow: {}", abbreviate(&history.growing));
+            state = format!("{state}; {growth}");
+            lines.push(growth);
+            let has_producers = |topic: &String| purpose_of(&round.cluster, topic).has_producers();
+            if has_grown && have_routes && history.growing.iter().any(has_producers) {
+                lines.push(LATE_MESSAGES.to_owned());
+            }
+        }
         Ok(Outcome::Pending(lines, state))
+    }
+
+    fn find_growth(&self, round: &mut Round, history: &mut History) -> io::Result<()> {
+        let consumed = round.backlog.values().flat_map(|topics| topics.keys());
+        let topics = self.topics.iter().map(|(_, topic)| topic).chain(consumed);
+        let received = broker::received_messages(
+            &mut round.client,
+            topics.map(String::as_str).collect_tree(),
+        )?;
+        let earlier = history.received.iter();
+        let grown = earlier.filter(|(topic, count)| received.get(*topic) > Some(count));
+        history.growing = grown.map(|(topic, _)| topic.clone()).collect_tree();
+        history.received = received;
+        Ok(())
+    }
+
+    /// Warns of the risks that only the master knows.
+    fn print_warnings(&self, round: &mut Round) -> io::Result<()> {
+        let servers = BrokerSettings::read(&mut round.client)?.name_servers();
+        if let Some(warning) = unnamed_warning(&servers, self.servers) {
+            print_line(&format!("warning: {warning}"));
+        }
+        let mut ordered = ordered_topics(&metadata::topics(&mut round.client)?, &round.cluster);
+        for (_, topic) in self.reported {
+            ordered.remove(topic);
+        }
+        if let Some(warning) = order_warning(&ordered) {
+            print_line(&format!("warning: {warning}"));
+        }
+        Ok(())
+    }
+
+    /// Never returns a retry topic, because pop consumers read theirs without a subscription.
+    fn find_dropped(&self, round: &mut Round) -> io::Result<Backlog> {
+        let mut unread = round.backlog.clone();
+        unread.retain(|group, topics| {
+            topics.retain(|topic, left| {
+                *left > 0 && purpose_of(&round.cluster, topic).has_producers()
+            });
+            self.is_awaited(group) && !topics.is_empty()
+        });
+        dropped::find(&mut round.client, unread)
     }
 
     fn is_awaited(&self, group: &str) -> bool {
@@ -181,7 +357,7 @@ impl Waiter<'_> {
     }
 
     fn ask_master(&self, until: Instant) -> io::Result<Round> {
-        let addr = self.master_addr()?;
+        let (addr, cluster) = self.find_master()?;
         let has_retry_topic = |topic: &str| {
             self.topics
                 .contains(&(Purpose::FilledByBrokers, topic.to_owned()))
@@ -192,6 +368,7 @@ impl Waiter<'_> {
                 backlog: broker::backlog(&mut client, has_retry_topic)?,
                 status: broker::status(&mut client)?,
                 addr: addr.clone(),
+                cluster,
                 client,
             })
         };
@@ -203,38 +380,26 @@ impl Waiter<'_> {
         })
     }
 
-    /// Returns the master's address from the first NameServer that has it. Never falls back to a slave, which
-    /// may lack the latest messages.
+    /// Returns the master's address and the broker list from the first NameServer that has a master. Never
+    /// falls back to a slave, which may lack the latest messages.
     ///
     /// A NameServer may rewrite broker addresses for the caller's network. This returns the rewritten
     /// address, which mqadmin would also get.
-    fn master_addr(&self) -> io::Result<String> {
+    fn find_master(&self) -> io::Result<(String, ClusterInfo)> {
         let mut problem = io::Error::other("no server is named");
         for server in self.servers {
             let no_master = || format!("{} has no master at {server}", self.broker);
-            let addr = self.broker_list(server).and_then(|mut list| {
-                let group = list.brokers.remove(self.broker);
-                let addr = group.and_then(|mut group| group.addrs.remove(&MASTER_ID));
-                addr.ok_or_else(|| io::Error::other(no_master()))
+            let found = self.ask_server(server, broker_list).and_then(|list| {
+                let group = list.brokers.get(self.broker);
+                let addr = group.and_then(|group| group.addrs.get(&MASTER_ID).cloned());
+                Ok((addr.ok_or_else(|| io::Error::other(no_master()))?, list))
             });
-            match addr {
-                Ok(addr) => return Ok(addr),
+            match found {
+                Ok(found) => return Ok(found),
                 Err(error) => problem = error,
             }
         }
         Err(problem)
-    }
-
-    fn broker_list(&self, server: &str) -> io::Result<ClusterInfo> {
-        self.ask_server(server, |client| {
-            let code = request::GET_BROKER_CLUSTER_INFO;
-            let mut list = ClusterInfo::default();
-            client.ask_all(&[Request { code, ext: &[] }], |_, response| {
-                list = ClusterInfo::parse(response.success()?).map_err(io::Error::other)?;
-                Ok(())
-            })?;
-            Ok(list)
-        })
     }
 
     fn ask_server<T>(
@@ -259,7 +424,7 @@ impl Waiter<'_> {
         let mut lines = vec![format!(
             "{} has stored no message for {}, and {}",
             self.broker,
-            seconds(self.options.client_poll),
+            seconds(self.options.poll()),
             match groups.len() {
                 0 => "no consumer group is awaited".to_owned(),
                 all => format!(
@@ -269,7 +434,12 @@ impl Waiter<'_> {
                 ),
             }
         )];
-        let ignored = backlog_lines(&round.backlog, |_| true).into_iter();
+        let dropped = backlog_lines(&round.backlog, |group, _| self.is_awaited(group)).into_iter();
+        lines.extend(
+            dropped
+                .map(|line| format!("warning: skipped, because it no longer subscribes: {line}")),
+        );
+        let ignored = backlog_lines(&round.backlog, |group, _| !self.is_awaited(group)).into_iter();
         lines.extend(ignored.map(|line| format!("warning: ignored: {line}")));
         lines.extend(self.without_consumers(round)?);
         if let delayed @ 1.. = round.status.delayed_messages {
@@ -289,8 +459,7 @@ impl Waiter<'_> {
     fn without_consumers(&self, round: &mut Round) -> io::Result<Option<String>> {
         let consumed: BTreeSet<_> = round.backlog.values().flat_map(|t| t.keys()).collect_tree();
         let unconsumed = self.topics.iter().filter(|(purpose, topic)| {
-            let is_for_users = *purpose == Purpose::Application || topic.starts_with('%');
-            is_for_users && !consumed.contains(topic)
+            purpose.holds_application_messages(topic) && !consumed.contains(topic)
         });
         let unconsumed = unconsumed.map(|(_, topic)| &**topic).collect_tree();
         let stored = broker::stored_messages(&mut round.client, unconsumed)?;
@@ -304,17 +473,24 @@ enum Outcome {
     /// The wait is over. Contains the lines of the final report.
     Finished(Vec<String>),
     /// The wait goes on. Contains the progress lines, and the reason for waiting.
-    Pending(Vec<String>, &'static str),
+    Pending(Vec<String>, String),
     /// Someone has put the broker back into service on the NameServer with this address.
     Undrained(String),
 }
 
+/// Reads the broker list with the addresses of the caller's view.
+fn broker_list(server: &mut Client) -> io::Result<ClusterInfo> {
+    let body = broker::ask(server, request::GET_BROKER_CLUSTER_INFO)?;
+    ClusterInfo::parse(&body).map_err(io::Error::other)
+}
+
 /// Formats one line per consumer group with unconsumed messages, largest backlog first.
-fn backlog_lines(backlog: &Backlog, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
-    let groups = backlog.iter().filter(|(group, _)| is_wanted(group));
-    let lines = groups.filter_map(|(group, topics)| {
-        let left = sum(topics.values().copied());
-        let topics = with_counts(topics.iter().map(|(topic, left)| (&**topic, *left)))?;
+fn backlog_lines(backlog: &Backlog, is_wanted: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    let lines = backlog.iter().filter_map(|(group, topics)| {
+        let topics = topics.iter().map(|(topic, left)| (&**topic, *left));
+        let topics = topics.filter(|(topic, _)| is_wanted(group, topic));
+        let left = sum(topics.clone().map(|(_, left)| left));
+        let topics = with_counts(topics)?;
         let messages = count(left as usize, "message", "messages");
         Some((left, format!("group {group} has {messages} left: {topics}")))
     });
@@ -348,4 +524,32 @@ pub(crate) fn parse_time(text: &str) -> Result<Duration, &'static str> {
     let ms = unit_ms.and_then(|unit_ms| number.parse::<u64>().ok()?.checked_mul(unit_ms));
     ms.map(Duration::from_millis)
         .ok_or("write a whole number and a unit, such as 90s, 10m or 2h")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caches_are_awaited_unless_an_option_forbids_it() {
+        for (poll, timeout, added, warns) in [
+            (None, None, 320, false),
+            (None, Some(360), 320, false),
+            (None, Some(359), 0, true),
+            (Some(30), None, 0, true),
+            (Some(350), None, 0, false),
+        ] {
+            let [client_poll, timeout] = [poll, timeout].map(|it| it.map(Duration::from_secs));
+            let (time, line) = Wait {
+                client_poll,
+                timeout,
+                ignored_groups: &[],
+            }
+            .behind_proxies();
+            assert_eq!(
+                (time.as_secs(), line.starts_with("warning")),
+                (added, warns)
+            );
+        }
+    }
 }

@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args};
 use super::driver::{self, ips_of};
 use super::machine::options::{Host, Options, Scope, Target, parse_ip};
 use crate::cli::args::Cli;
+use crate::cli::drain::suggest::SettingsArgs;
 use crate::cli::drain::wait::parse_time;
 use crate::server::remote::client::Identity;
 use crate::settings::Settings;
@@ -49,9 +50,10 @@ pub(crate) struct SwitchOptions {
     /// Move the masters to this host. Use it, for example, to move them back after a restart
     #[arg(long, value_name = "HOST", value_parser = parse_host, conflicts_with = "to")]
     to_host: Option<String>,
-    /// The longest pollNameServerInterval of the clients
-    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "30s")]
-    client_poll: Duration,
+    /// The longest pollNameServerInterval of the clients. Defaults to 30s, or to 60s if proxies in cluster
+    /// mode are running
+    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit)]
+    client_poll: Option<Duration>,
     /// Delay the election until the old master has had no writes for this long. Ignored if the master has
     /// allAckInSyncStateSet=true
     #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit, default_value = "15s")]
@@ -70,7 +72,11 @@ pub(crate) struct SwitchOptions {
     /// that --pause-consumers refuses, because they would lose their offsets. May be repeated
     #[arg(long, value_name = "GROUP", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new(), requires = "pause_consumers")]
     accept_group: Vec<String>,
-    /// Implies --accept for all topics and --accept-group for all consumer groups. Switches even if the
+    /// Pause consumers even if proxies hide them from the brokers. Old broadcasting consumers behind a proxy
+    /// then skip messages
+    #[arg(long, requires = "pause_consumers")]
+    accept_skipped_broadcasts: bool,
+    /// Implies all --accept options, for all topics and consumer groups. Switches even if the
     /// election could lose writes, such as consumer retries
     #[arg(long)]
     force: bool,
@@ -113,14 +119,16 @@ impl SwitchOptions {
             force: self.force,
             accepted_topics: trimmed(&self.accept),
             accepted_groups: trimmed(&self.accept_group),
-            client_poll: self.client_poll,
+            accepts_skipped_broadcasts: self.accept_skipped_broadcasts,
+            given_client_poll: self.client_poll,
+            has_proxies: false,
             quiet_time: self.quiet_time,
             timeout: self.timeout,
             sync_timeout: self.sync_timeout,
             lease: self.lease,
             servers,
             controllers: controllers.to_vec(),
-            settings_args: settings_args(options),
+            settings_args: SettingsArgs::of(options),
         };
         driver::run(options, identity.clone())
     }
@@ -174,19 +182,4 @@ fn parse_host(text: &str) -> Result<String, &'static str> {
 fn parse_lease(text: &str) -> Result<Duration, &'static str> {
     let time = Some(parse_time_with_unit(text)?).filter(|time| *time >= MIN_LEASE);
     time.ok_or("the command needs time to renew its lease, so give at least 1s")
-}
-
-/// Returns this command's `-c` and `-D` arguments, with secrets redacted. They are printed when we suggest a
-/// `namesrv undrain` command to the user.
-fn settings_args(options: &Cli) -> Vec<String> {
-    let file = options
-        .config_file
-        .iter()
-        .flat_map(|file| ["-c".to_owned(), file.clone()]);
-    let defines = options.defines.iter().map(|(key, value)| {
-        let name = key.to_lowercase();
-        let is_secret = name.contains("password") || name.contains("secret");
-        format!("-D{key}={}", if is_secret { "..." } else { value })
-    });
-    file.chain(defines).collect()
 }

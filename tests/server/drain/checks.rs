@@ -2,10 +2,11 @@
 
 use super::{MARKS, assert_ended, perms, register_both, run};
 use crate::observe::site::Site;
+use crate::silent::typed;
 use crate::views::register;
 use testkit::harness::Server;
 use testkit::peer::Peer;
-use testkit::ports::refusing_address;
+use testkit::ports::{load_balancer, refusing_address};
 use testkit::requests::{BROKER, Broker, SECOND_BROKER, erlang_route, put_kv, route};
 
 #[test]
@@ -159,4 +160,38 @@ fn list_shows_the_drains_of_each_server() {
     let down = format!("drain --list {}", refusing_address());
     assert_ended(&run(&down, &both[..1]), 2, &["FAILED", &lines]);
     assert_ended(&run("drain --list --hide", &both), 2, &["cannot be used"]);
+}
+
+#[test]
+fn ordered_topics_of_the_broker_get_a_warning() {
+    let server = Server::start();
+    let _second = register(server.connect(), SECOND_BROKER, &["fifo", "flag", "plain"]);
+    let mut first = server.connect();
+    let topics = typed(&[
+        ("fifo", false, "FIFO"),
+        ("flag", true, "NORMAL"),
+        ("plain", false, "NORMAL"),
+        ("%RETRY%g", true, "NORMAL"),
+    ]);
+    assert_eq!(first.ask(&BROKER.register_body(topics)).code, 0);
+    assert_ended(
+        &run("drain ba", &[&server]),
+        0,
+        &["ordered topics: fifo, flag."],
+    );
+}
+
+#[test]
+fn address_of_a_load_balancer_gets_a_warning() {
+    let servers = [Server::start(), Server::start()];
+    let _brokers = servers.each_ref().map(register_both);
+    let balancer = load_balancer(servers.each_ref().map(|server| server.address));
+    let warning = format!("warning: {balancer} leads to several NameServers");
+    assert_ended(&run(&format!("drain ba {balancer}"), &[]), 0, &[&warning]);
+    assert!(
+        !run("drain ba", &servers.each_ref())
+            .stdout
+            .contains("warning")
+    );
+    assert_ended(&run(&format!("undrain ba {balancer}"), &[]), 0, &[&warning]);
 }

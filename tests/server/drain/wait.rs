@@ -19,6 +19,7 @@ const TOPICS: [&str; 4] = ["orders", "unread", "empty", "%RETRY%flaky"];
 /// Queue 0 has the messages 10 to 29, and queue 1 has 0 to 4.
 const STATS: &str = r#"{"offsetTable":{{"brokerName":"ba","queueId":1,"topic":"t"}:{"lastUpdateTimestamp":9,"maxOffset":5,"minOffset":0},{"brokerName":"ba","queueId":0,"topic":"t"}:{"lastUpdateTimestamp":9,"maxOffset":30,"minOffset":10}},"topicPutTps":0.0}"#;
 const CAUGHT_UP: &str = r#""orders@billing":{0:30,1:5}"#;
+const PROXIES_TOPIC: &str = "DefaultHeartBeatSyncerTopic";
 
 /// The state of the broker in one round.
 struct State {
@@ -26,18 +27,22 @@ struct State {
     /// Members of `offsetTable`.
     offsets: &'static str,
     stats: &'static str,
+    /// Bodies that take precedence, by request code and ext fields.
+    bodies: fn(i64, &Value) -> Option<String>,
 }
 
 const IDLE: State = State {
     log_end: 1000,
     offsets: CAUGHT_UP,
     stats: STATS,
+    bodies: |_, _| None,
 };
 
 struct Scene {
     server: Server,
     rounds: Arc<AtomicU64>,
-    _brokers: [Peer; 2],
+    addr: String,
+    brokers: [Peer; 2],
 }
 
 impl Scene {
@@ -52,10 +57,18 @@ impl Scene {
             }
         });
         Self {
-            _brokers: register_at(&server, &addr),
+            brokers: register_at(&server, &addr),
+            addr,
             server,
             rounds,
         }
+    }
+
+    fn with_topic(mut self, topic: &str) -> Self {
+        let (name, addr) = ("ba", &*self.addr);
+        let request = Broker { name, addr }.register(2, &[&TOPICS[..], &[topic]].concat());
+        assert_eq!(self.brokers[0].ask(&request).code, 0);
+        self
     }
 
     fn wait(&self, options: &str) -> Ended {
@@ -77,10 +90,14 @@ fn serve(mut peer: Peer, state: &State) {
             "timerCongestNum": "1",
         }});
         let topic = request["extFields"]["topic"].as_str();
-        let (code, body) = match (request["code"].as_i64().unwrap(), topic) {
+        let code = request["code"].as_i64().unwrap();
+        let (code, body) = match (code, topic) {
+            _ if let Some(body) = (state.bodies)(code, &request["extFields"]) => (0, body),
+            (21, _) => (0, r#"{"topicConfigTable":{}}"#.to_owned()),
+            (203, _) => (206, String::new()),
             (28, _) => (0, table.to_string()),
             (43, _) => (0, format!("{{\"offsetTable\":{{{}}}}}", state.offsets)),
-            (30 | 31, _) => (0, String::new()),
+            (26 | 30 | 31, _) => (0, String::new()),
             (202, Some("deleted")) => (17, String::new()),
             (202, Some("empty")) => (0, r#"{"offsetTable":{}}"#.to_owned()),
             (202, _) => (0, state.stats.to_owned()),
@@ -215,4 +232,185 @@ fn wait_needs_every_server_and_sound_options() {
     assert_eq!(perms(&mut scene.server.connect(), "orders"), "ba=6 bb=6");
     assert_ended(&scene.wait(&refusing_address().to_string()), 2, &["FAILED"]);
     assert_eq!(scene.rounds.load(SeqCst), 0);
+}
+
+/// The body of `GET_CONSUMER_CONNECTION_LIST`.
+fn connected(kind: &str, topic: &str, members: &[&str]) -> String {
+    let members = Vec::from_iter(members.iter().map(|id| json!({"clientId": id})));
+    json!({"connectionSet": members, "consumeType": kind, "subscriptionTable": {topic: {}}})
+        .to_string()
+}
+
+const PROXIED: State = State {
+    bodies: |code, ext| {
+        let is_asked = code == 203 && ext["consumerGroup"] == format!("CID_{PROXIES_TOPIC}");
+        is_asked.then(|| connected("CONSUME_PASSIVELY", PROXIES_TOPIC, &["proxy"]))
+    },
+    ..IDLE
+};
+
+#[test]
+fn wait_that_is_too_short_for_running_proxies_gets_a_warning() {
+    let scene = Scene::new(Server::start(), |_| PROXIED).with_topic(PROXIES_TOPIC);
+    assert_ended(&run("drain ba --force", &[&scene.server]), 0, &[]);
+    assert_eq!(scene.rounds.load(SeqCst), 0, "only --wait contacts brokers");
+    assert_ended(
+        &scene.wait("--client-poll 1ms"),
+        0,
+        &["leave out --client-poll"],
+    );
+    assert_ended(
+        &scene.wait("--timeout 1ms"),
+        3,
+        &["--timeout of at least 360 s"],
+    );
+
+    let former = Scene::new(Server::start(), |_| IDLE).with_topic(PROXIES_TOPIC);
+    let ended = former.wait("--force --client-poll 1ms");
+    assert!(
+        ended.code == Some(0) && !ended.stdout.contains("prox"),
+        "{ended:?}"
+    );
+}
+
+#[test]
+#[ignore = "waits: the default client poll takes 30 seconds"]
+fn wait_behind_proxies_outlasts_a_client_poll() {
+    let server = Server::start();
+    let address = server.address;
+    let scene = Scene::new(server, move |round| {
+        if round == 8 {
+            Peer::connect(address).ask(&delete_kv(MARKS, "ba"));
+        }
+        PROXIED
+    });
+    let ended = scene.with_topic(PROXIES_TOPIC).wait("--force");
+    assert_ended(&ended, 3, &["350 s, so the wait", "no longer has"]);
+}
+
+#[test]
+fn wait_names_the_topics_that_still_grow() {
+    static END: AtomicU64 = AtomicU64::new(30);
+    let scene = Scene::new(Server::start(), |round| State {
+        log_end: round.min(2),
+        bodies: |code, ext| {
+            let stats = || STATS.replace("30", &END.fetch_add(1, SeqCst).to_string());
+            (code == 202 && ext["topic"] == "unread").then(stats)
+        },
+        ..IDLE
+    });
+    let lines = ["these topics still grow: unread\n", "Go's gRPC client"];
+    assert_ended(&scene.wait("--client-poll 1ms"), 0, &lines);
+}
+
+#[test]
+fn wait_warns_of_servers_and_ordered_topics_that_only_the_master_knows() {
+    let scene = Scene::new(Server::start(), |_| State {
+        bodies: |code, _| match code {
+            21 => Some(json!({"topicConfigTable": {"orders": {"order": true}}}).to_string()),
+            26 => Some("namesrvAddr=a:1;b:1;a:1\n".to_owned()),
+            _ => None,
+        },
+        ..IDLE
+    });
+    let lines = [
+        "more NameServers than you have named: a:1;b:1",
+        "ordered topics: orders.",
+    ];
+    assert_ended(&scene.wait("--client-poll 1ms"), 0, &lines);
+    let second = Server::start();
+    let ended = scene.wait(&format!("--client-poll 1ms {}", second.address));
+    assert!(
+        ended.code == Some(0) && !ended.stdout.contains(lines[0]),
+        "{ended:?}"
+    );
+}
+
+#[test]
+fn details_that_the_master_withholds_do_not_end_the_wait() {
+    let scene = Scene::new(Server::start(), |_| State {
+        bodies: |code, _| (code == 21).then(String::new),
+        ..IDLE
+    });
+    assert_ended(
+        &scene.wait("--client-poll 1ms"),
+        0,
+        &["some details cannot be read"],
+    );
+}
+
+/// Each member's id is the topic that it subscribes to.
+fn subscriptions(code: i64, ext: &Value) -> Option<String> {
+    let pushed = |topic, members| Some(connected("CONSUME_PASSIVELY", topic, members));
+    match (code, ext["consumerGroup"].as_str()?) {
+        (203, "single" | "flaky") => pushed("new", &["mute"]),
+        (203, "agreed") => pushed("new", &["new", "other"]),
+        (203, "mixed") => pushed("new", &["new", "orders"]),
+        (203, "unknown") => pushed("new", &["new", "mute"]),
+        (203, "gone") => pushed("new", &[]),
+        (203, "slow") => pushed("orders", &["orders"]),
+        (203, "pulling") => Some(connected("CONSUME_ACTIVELY", "new", &["new"])),
+        (307, _) if ext["clientId"] != "mute" => {
+            Some(json!({"subscriptionSet": [{"topic": ext["clientId"]}]}).to_string())
+        }
+        _ => None,
+    }
+}
+
+#[test]
+fn offset_of_a_dropped_topic_is_skipped_once_it_stands_still() {
+    let scene = Scene::new(Server::start(), |round| State {
+        offsets: match round {
+            0 => r#""orders@single":{0:20,1:5},"orders@agreed":{0:0}"#,
+            _ => r#""orders@single":{0:21,1:5},"orders@agreed":{0:0}"#,
+        },
+        bodies: subscriptions,
+        ..IDLE
+    });
+    let lines = [
+        "no longer subscribes: group single has 9 messages left: orders (9)",
+        "no longer subscribes: group agreed",
+    ];
+    assert_ended(&scene.wait("--client-poll 1ms --timeout 10s"), 0, &lines);
+    assert_eq!(scene.rounds.load(SeqCst), 3);
+}
+
+#[test]
+fn offsets_that_somebody_may_still_read_are_awaited() {
+    const LAGGING: [&str; 8] = [
+        r#""orders@offline":{0:0}"#,
+        r#""orders@gone":{0:0}"#,
+        r#""orders@slow":{0:0}"#,
+        r#""orders@mixed":{0:0}"#,
+        r#""orders@unknown":{0:0}"#,
+        r#""orders@pulling":{0:0}"#,
+        r#""orders@flaky":{0:0}"#,
+        r#""%RETRY%single_orders@single":{0:0}"#,
+    ];
+    // Two rounds with the same offset would be enough to skip it.
+    let scene = Scene::new(Server::start(), |round| State {
+        offsets: LAGGING.get(round as usize / 2).unwrap_or(&CAUGHT_UP),
+        bodies: subscriptions,
+        ..IDLE
+    });
+    assert_ended(
+        &scene.wait("--client-poll 1ms"),
+        0,
+        &["has caught up: billing"],
+    );
+}
+
+#[test]
+fn suggested_commands_of_a_drain_keep_settings_and_addresses() {
+    let scene = Scene::new(Server::start(), |_| IDLE);
+    let (home, address) = (&scene.server.home, scene.server.address);
+    for (options, code, words) in [
+        ("--hide", 0, "drain ba --wait"),
+        ("--wait --timeout 1ms", 3, "undrain ba"),
+    ] {
+        let line = format!("drain ba {options} -n {address} -c namesrv.properties");
+        let ended = home.run(&Vec::from_iter(line.split(' ')));
+        let command = format!("namesrv {words} {address} -c namesrv.properties -Duser.home=");
+        assert_ended(&ended, code, &[&command]);
+    }
 }

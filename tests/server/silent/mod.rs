@@ -198,7 +198,7 @@ fn topics_whose_only_undrained_queues_are_silent_are_a_problem() {
 }
 
 /// A registration of topics with their `order` and `message.type`.
-fn typed(topics: &[(&str, bool, &str)]) -> Body {
+pub(crate) fn typed(topics: &[(&str, bool, &str)]) -> Body {
     let config = |&(name, order, kind): &(&str, bool, &str)| {
         (
             name.to_owned(),

@@ -17,9 +17,9 @@ use super::machine::Machine;
 use super::machine::error::Error;
 use super::machine::options::{Options, parse_ip};
 use super::machine::request::{Action, Event, Request, Response};
-use crate::cli::drain::RESPONSE_TIMEOUT;
 use crate::cli::drain::owner::Drains;
 use crate::cli::drain::survey::{Survey, check_drained};
+use crate::cli::drain::{RESPONSE_TIMEOUT, metadata, proxies};
 use crate::cli::output::print_line;
 use crate::server::complain;
 use crate::server::process::escape::printable;
@@ -92,6 +92,9 @@ impl Driver {
                     stored_drains.clone(),
                 )
             }),
+            Request::Proxies(server, groups) => self.ask(server, |client| {
+                proxies::detect(client, read_info, groups, &self.identity)
+            }),
             Request::Probe { server, key } => {
                 servers::probe(server, key, &self.identity).map(Into::into)
             }
@@ -151,7 +154,7 @@ impl Driver {
                 controllers::transfer_leadership(client, successors)
             }),
             Request::Config(broker) => self.ask(broker, brokers::config),
-            Request::Topics(broker) => self.ask(broker, brokers::topics),
+            Request::Topics(broker) => self.ask(broker, metadata::topics),
             Request::LogEnd(broker) => self.ask(broker, brokers::log_end),
             Request::Offsets(broker) => self.ask(broker, brokers::offsets),
             Request::Consumers(broker) => self.ask(broker, brokers::consumers),

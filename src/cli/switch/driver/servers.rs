@@ -3,19 +3,14 @@
 use std::io;
 use std::time::Instant;
 
-use crate::cli::drain::RESPONSE_TIMEOUT;
 use crate::cli::drain::owner::{self, Owner};
+use crate::cli::drain::{RESPONSE_TIMEOUT, coverage};
 use crate::cli::switch::machine::error::Error;
 use crate::route::kv::drain::{self, Drain};
 use crate::route::kv::lease;
-use crate::server::process::threads::on_each;
-use crate::server::remote::client::{Client, Identity, Request, resolve};
+use crate::server::remote::client::{Client, Identity, Request};
 use crate::server::remote::kv;
 use crate::wire::codes::request;
-
-/// Number of connections that `is_single` opens to an address to detect a load balancer. A balancer that
-/// picks one of two servers at random goes undetected once in 2^16 = 65,536 checks.
-const PROBE_CONNECTIONS: usize = 16;
 
 pub(super) fn set_drain(
     client: &mut Client,
@@ -71,21 +66,13 @@ pub(super) fn probe(server: &str, key: &str, identity: &Identity) -> Result<(), 
 /// over one connection, and checks that new connections see that entry too.
 fn is_single(server: &str, key: &str, identity: &Identity) -> io::Result<bool> {
     let until = || Instant::now() + RESPONSE_TIMEOUT;
-    let addrs = resolve(server, RESPONSE_TIMEOUT)?;
     let mut first = Client::connect(server, until(), identity)?;
     owner::write(&mut first, key, &[(lease::NAMESPACE, Some("open"))])?;
-    // Return `None` for an unreachable address, so that it is skipped. A host name may have addresses at
-    // which nothing listens, such as ::1 for localhost.
-    let has_key = |addr: String| {
-        let mut client = Client::connect(&addr, until(), identity).ok()?;
-        let tables = kv::read(&mut client, &[lease::NAMESPACE.to_owned()].into()).ok()?;
-        Some(tables.values().any(|table| table.contains_key(key)))
-    };
-    let results = on_each(addrs, |addr| {
-        let mut results = (0..PROBE_CONNECTIONS).map_while(|_| has_key(addr.to_string()));
-        results.all(|has_key| has_key)
+    let result = coverage::is_single(server, identity, |client| {
+        let tables = kv::read(client, &[lease::NAMESPACE.to_owned()].into())?;
+        Ok(tables.values().any(|table| table.contains_key(key)))
     });
     first.until = until();
     owner::write(&mut first, key, &[(lease::NAMESPACE, None)])?;
-    Ok(!results.contains(&false))
+    result
 }

@@ -24,10 +24,11 @@ pub(super) fn all_drains(round: &Round) -> Step<Vec<&Drains>> {
     drains.map_err(|blocked| blocked.context(Error::ServerNeeded))
 }
 
-pub(super) fn master_of<'a>(name: &str, group: &'a Group) -> Step<&'a Replica> {
-    Ok(group
-        .master()
-        .ok_or_else(|| Error::NoMaster(name.to_owned()))?)
+pub(super) fn master_of<'a>(round: &Round, name: &str, group: &'a Group) -> Step<&'a Replica> {
+    Ok(group.master().ok_or_else(|| Error::NoMaster {
+        group: name.to_owned(),
+        command: round.options().status_command(),
+    })?)
 }
 
 /// Whether the broker list shows `master` as the master of group `name`. A broker registers as master only
@@ -44,7 +45,7 @@ pub(super) fn registered_master<'a>(
     name: &str,
     group: &'a Group,
 ) -> Step<&'a Replica> {
-    let master = master_of(name, group)?;
+    let master = master_of(round, name, group)?;
     all(round.options().servers.iter().map(|server| {
         let error = || Error::LacksMaster {
             server: server.clone(),

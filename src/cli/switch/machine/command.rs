@@ -14,15 +14,18 @@ use super::request::{Action, Request};
 use super::takeover::Takeover;
 use super::task::{Phases, Round, Task};
 use super::{checks, hosts};
+use crate::cli::drain::proxies::PROXIED_POLL;
 use crate::cli::drain::wait::seconds;
 use crate::collect::CollectTree as _;
-use crate::server::process::escape::shell_word;
 
 /// Default interval at which brokers look up the controller leader (`syncControllerMetadataPeriod`).
 const LEADER_POLL: Duration = Duration::from_secs(10);
 /// Maximum number of controller leadership transfers. It prevents an endless loop if leadership keeps
 /// returning to the `--away-from` host.
 const MAX_TRANSFERS: u32 = 2;
+/// Time in which a healthy slave copies its master's topics. It begins a copy about every 12 s
+/// (`ReplicasManager.handleSlaveSynchronize`).
+const TOPIC_COPY_TIME: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 enum Phase {
@@ -114,8 +117,9 @@ impl Command {
 
     /// Runs the safety checks for all groups, and divides the groups into batches.
     fn validate(&mut self, round: &Round) -> Step<Phase> {
-        let options = round.options();
         self.check_other_switches(round)?;
+        detect_proxies(round, &self.groups)?;
+        let options = round.options();
         let (groups, mut moving) = (&round.leader(&self.groups)?.groups, Vec::new());
         for (name, group) in groups {
             if group
@@ -226,19 +230,17 @@ impl Command {
             }
             let warning = format!(
                 "the controllers' leader {} is on {host}. If it stops together with the brokers, sends can fail until \
-                 another one leads. Stop it first, and wait until `namesrv controller status` shows a new leader",
-                leader.id
+                 another one leads. Stop it first, and wait until `{}` shows a new leader",
+                leader.id,
+                round.options().status_command()
             );
             round.warn(None, &warning);
         }
         if !self.batches.is_empty() {
-            let groups =
-                Vec::from_iter(self.batches.iter().flatten().map(|group| shell_word(group)))
-                    .join(" ");
-            round.print(format!(
-                "to move these masters back later, switch with: {groups} --to-host {}",
-                shell_word(&host.name)
-            ));
+            let groups = self.batches.iter().flatten().map(String::as_str);
+            let words = Vec::from_iter(groups.chain(["--to-host", &host.name]));
+            let command = round.options().switch_command(&words);
+            round.print(format!("to move these masters back later, run: {command}"));
         }
         Ok(finish(round, Status::Success))
     }
@@ -283,7 +285,7 @@ impl Phases for Command {
                 round.check_interrupt()?;
                 // Brokers need up to `LEADER_POLL` to find the new leader. Subtract `client_poll`, because a
                 // later phase waits that long anyway for clients to refresh their routes.
-                let time = LEADER_POLL.saturating_sub(round.options().client_poll);
+                let time = LEADER_POLL.saturating_sub(round.options().client_poll());
                 wait_until(round.now() >= round.phase_began + time)?;
                 Phase::PlanBatch
             }
@@ -305,8 +307,9 @@ impl Phases for Command {
                 round.print_error(format!("nothing was changed: {error}"));
                 for group in self.foreign_drains.keys() {
                     round.print_error(format!(
-                        "{group} keeps the drain of another switch. If that switch was killed, end its drain by \
-                         switching {group} with --to and the id of its current master"
+                        "{group} keeps the drain of another switch. If that switch was killed, end its drain with the id \
+                         of its current master: {}",
+                        round.options().switch_command(&[group, "--to", "ID"])
                     ));
                 }
                 exit(round, Status::NotSwitched)
@@ -337,8 +340,10 @@ impl Phases for Command {
         };
     }
 
-    fn timeout(&self, options: &Options, _: &Error) -> Option<Duration> {
+    fn timeout(&self, options: &Options, error: &Error) -> Option<Duration> {
         match self.phase {
+            // `plan_all` ends this wait.
+            _ if matches!(error, Error::AwaitsTopicCopy(_)) => Some(Duration::MAX),
             Phase::AwaitSlaves => Some(options.sync_timeout),
             Phase::AwaitLeader(_) => Some(options.timeout),
             Phase::AwaitVacated(_) => Some(options.one_poll() + options.sync_timeout),
@@ -355,11 +360,40 @@ impl Phases for Command {
     }
 }
 
+fn detect_proxies(round: &Round, groups: &[String]) -> Step {
+    let ask = |server: &String| round.get(Request::Proxies(server.clone(), groups.to_vec()));
+    let results = all(round.options().servers.iter().map(ask));
+    if !results
+        .map_err(|it| it.context(Error::ServerNeeded))?
+        .contains(&&true)
+    {
+        return Ok(());
+    }
+    round.note_proxies();
+    let needed = seconds(PROXIED_POLL);
+    match round.options().given_client_poll {
+        None => round.print_once(format!(
+            "the cluster has proxies, which cache routes, so the client poll is {needed}"
+        )),
+        Some(given) if given < PROXIED_POLL => {
+            let warning = format!(
+                "the cluster has proxies, whose clients need a --client-poll of {needed} by default"
+            );
+            round.warn(None, &warning);
+        }
+        Some(_) => {}
+    }
+    let warning =
+        "an idle producer behind a proxy can get one stale route, and its sends can then fail";
+    round.warn(None, warning);
+    Ok(())
+}
+
 /// Checks that the group has the required in-sync brokers. `--to-host` needs one on the target host.
 /// `--away-from` needs enough on the remaining hosts.
 fn check_slaves(round: &Round, name: &str, group: &Group) -> Step {
     if let Some(host) = round.options().target_host()
-        && must_move(round, checks::master_of(name, group)?)?
+        && must_move(round, checks::master_of(round, name, group)?)?
     {
         hosts::check_target_in_sync(round, host, name, group)?;
     }
@@ -377,10 +411,16 @@ fn plan_all(
     plan: impl Fn(&String) -> Step<Option<Plan>>,
 ) -> Step<Vec<Plan>> {
     let (mut plans, mut refused) = (Vec::new(), 0);
-    for (name, result) in groups
-        .iter()
-        .zip(all(groups.iter().map(|name| settled(plan(name))))?)
+    let results = all(groups.iter().map(|name| settled(plan(name))))?;
+    // A slave that has just started looks like one that cannot copy, so give it time for one copy.
+    let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+    if let Some(Error::TopicCopyBlocked(topic)) = errors.next()
+        && errors.all(|error| matches!(error, Error::TopicCopyBlocked(_)))
+        && round.waited() < TOPIC_COPY_TIME.min(round.options().timeout)
     {
+        return Err(Error::AwaitsTopicCopy(topic.clone()).into());
+    }
+    for (name, result) in groups.iter().zip(results) {
         match result {
             Ok(plan) => plans.extend(plan),
             Err(error) if round.options().is_for_one_group() => return Err(error.into()),

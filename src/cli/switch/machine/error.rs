@@ -110,8 +110,8 @@ pub(crate) enum Error {
         "the controller does not know {0}; only brokers with enableControllerMode=true can be switched"
     )]
     NotControlled(String),
-    #[error("{0} has no master; `namesrv controller status` says why")]
-    NoMaster(String),
+    #[error("{group} has no master; `{command}` says why")]
+    NoMaster { group: String, command: String },
     #[error("{0} has no slave that is alive and in the sync-state set")]
     NoSlave(String),
     #[error("{group} has no broker {id}; it has {}", list(members.iter().take(MAX_LISTED_NAMES), members.len()))]
@@ -160,6 +160,8 @@ pub(crate) enum Error {
     LacksOffset(Reader),
     #[error("the slave lacks the topic {0}")]
     LacksTopic(String),
+    #[error("waiting for a slave to copy the topic {0}")]
+    AwaitsTopicCopy(String),
     #[error("the slave lacks {0} bytes of messages")]
     LacksMessages(u64),
     #[error(
@@ -228,6 +230,12 @@ pub(crate) enum Risk {
              Upgrade these consumers, or add --accept-group GROUP for each group that may lose messages",
         abbreviate(.0))]
     Broadcasting(BTreeSet<String>),
+    #[error(
+        "the consumers behind the proxies cannot be seen, and a broadcasting one can skip messages after \
+             --pause-consumers. Only Go's client and Java's of 4.9.8, or from 5.2.0 on, are known not to. Add \
+             --accept-skipped-broadcasts if you have no others, or if they may lose messages"
+    )]
+    UnseenConsumers,
     #[error("--pause-consumers can hide the group from producers for {}, but the master discards an open \
              transaction after {} without one. Raise its transactionCheckMax, or shorten the pause, which \
              grows with --timeout and with the clients' poll interval",
@@ -248,13 +256,14 @@ pub(crate) enum Risk {
     )]
     Writes,
     #[error(
-        "these groups have a broker on {host}, but no controller: {}. Empty them first with \
-             namesrv drain --wait",
+        "these groups have a broker on {host}, but no controller: {}. Empty each first, as in: \
+             {command}",
         abbreviate(groups)
     )]
     Uncontrolled {
         host: String,
         groups: BTreeSet<String>,
+        command: String,
     },
 }
 

@@ -15,6 +15,7 @@ use super::task::{Phases, Round};
 use super::{checks, guards};
 use crate::cli::drain::survey::Survey;
 use crate::cli::drain::wait::seconds;
+use crate::server::process::escape::shell_word;
 
 /// Rate limit for checking that the group's topics are still writable on other groups. For example, if
 /// clients poll their routes every 30 s, the check runs every 5 s. Each check is expensive, because it reads
@@ -89,7 +90,7 @@ impl Switch {
                 round.now()
                     + plan
                         .transaction_lifetime
-                        .saturating_sub(options.client_poll)
+                        .saturating_sub(options.client_poll())
             }
         };
         let claims = plan.surveys.iter().map(|survey| Claim::New {
@@ -213,7 +214,8 @@ impl Switch {
                 round.print(format!("{new} is the master of {group}"));
                 round.print(format!(
                     "warning: {group} has no failover until a slave is in sync again; \
-                     `namesrv controller status` shows that"
+                     `{}` shows that",
+                    options.status_command()
                 ));
                 self.holds.begin_last_poll(round);
             }
@@ -265,10 +267,16 @@ impl Switch {
                 })
                 .cloned()
         }))?;
-        self.next_survey_at = round.now() + round.options().client_poll / SURVEYS_PER_POLL;
+        self.next_survey_at = round.now() + round.options().client_poll() / SURVEYS_PER_POLL;
         self.refuse_unless_forced(
             round,
-            guards::topic_risk(round, group, &mut surveys, &self.plan.topics),
+            guards::topic_risk(
+                round,
+                group,
+                &mut surveys,
+                &self.plan.topics,
+                &self.plan.surveys[0].cluster,
+            ),
         )
     }
 
@@ -419,7 +427,17 @@ impl Phases for Switch {
         let (status, line) = match self.phase {
             Phase::LookUpElection => (
                 Status::Unconfirmed,
-                format!("{new} may have been elected: {error}. Check with mqadmin getSyncStateSet"),
+                format!(
+                    "{new} may have been elected: {error}. Check with mqadmin getSyncStateSet -a {} -b {}",
+                    shell_word(
+                        round
+                            .options()
+                            .controllers
+                            .first()
+                            .map_or("", |it| &it.address)
+                    ),
+                    shell_word(group)
+                ),
             ),
             Phase::AwaitRoutes | Phase::AwaitReplicas | Phase::LastPoll => (
                 Status::Unconfirmed,

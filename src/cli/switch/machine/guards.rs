@@ -1,4 +1,4 @@
-//! The safety checks that `--accept`, `--accept-group` and `--force` can override.
+//! The safety checks that the `--accept` options and `--force` can override.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,11 @@ use super::model::{
 use super::options::Options;
 use super::request::Request;
 use super::task::Round;
+use crate::cli::drain::metadata::ordered_topics;
 use crate::cli::drain::survey::Survey;
-use crate::cli::drain::{abbreviate, stranded, union};
+use crate::cli::drain::{abbreviate, proxies, stranded, union};
 use crate::collect::CollectTree as _;
+use crate::wire::answers::ClusterInfo;
 use crate::wire::codes::version::V5_0_0;
 
 /// Client version codes from Java's `MQVersion`. A SNAPSHOT's code is one less than that of its release.
@@ -39,11 +41,12 @@ pub(super) fn topic_risk(
     group: &str,
     surveys: &mut [Survey],
     master_topics: &Topics,
+    cluster: &ClusterInfo,
 ) -> Option<Risk> {
     let (options, accepted) = (round.options(), &round.options().accepted_topics);
-    let ordered = master_topics.iter().filter(|(_, topic)| topic.is_ordered);
+    let ordered = ordered_topics(master_topics, cluster);
     let (mut overridden, mut fixed): (BTreeSet<_>, BTreeSet<_>) = ordered
-        .map(|(name, _)| name.clone())
+        .into_iter()
         .partition(|name| accepted.contains(name));
     for topics in surveys.iter_mut().filter_map(|it| it.topics.as_mut()) {
         overridden.extend(topics.accept(accepted));
@@ -76,8 +79,9 @@ pub(super) fn topic_risk(
         let drained: BTreeSet<_> = drained.collect_tree();
         if !drained.is_empty() {
             risks.push(format!(
-                "other groups could take over, but are drained: {} (see namesrv drain --list)",
-                abbreviate(&drained)
+                "other groups could take over, but are drained: {} (see {})",
+                abbreviate(&drained),
+                options.command(&["drain", "--list"])
             ));
         }
         risks.push("--accept TOPIC,... allows the risk for single topics".to_owned());
@@ -105,7 +109,7 @@ pub(super) fn topic_risk(
 /// - The slaves may lack the state of consumers in pop mode, where the broker tracks each delivery.
 pub(super) fn settings_risks(options: &Options, master: &Config) -> Vec<Risk> {
     let (hidden, life) = (
-        options.max_hidden_time() + options.client_poll,
+        options.max_hidden_time() + options.client_poll(),
         master.transaction_lifetime,
     );
     let transactions =
@@ -177,9 +181,11 @@ pub(super) fn broadcasting_risk(
     consumers: &Consumers,
     topics: &Topics,
 ) -> Option<Risk> {
-    let at_risk = consuming(consumers, topics, |group| {
+    let mut at_risk = consuming(consumers, topics, |group| {
         group.is_broadcasting && !group.clients.iter().all(keeps_hidden_offsets)
     });
+    // The proxies broadcast only heartbeats, which their clients repeat.
+    at_risk.remove(proxies::GROUP);
     let (accepted, refused): (BTreeSet<_>, _) = at_risk
         .into_iter()
         .partition(|name| round.options().accepted_groups.contains(name));
@@ -191,6 +197,19 @@ pub(super) fn broadcasting_risk(
         round.warn(Some(group), &warning);
     }
     (!refused.is_empty()).then_some(Risk::Broadcasting(refused))
+}
+
+/// The master does not know the consumers behind a proxy, so [`broadcasting_risk`] cannot check them.
+pub(super) fn unseen_consumers_risk(round: &Round) -> Option<Risk> {
+    let options = round.options();
+    let is_at_risk = options.has_proxies && options.pauses_consumers;
+    if is_at_risk && options.accepts_skipped_broadcasts {
+        let warning = "broadcasting consumers behind the proxies can skip messages (overridden by \
+                       --accept-skipped-broadcasts)";
+        round.warn(None, warning);
+        return None;
+    }
+    is_at_risk.then_some(Risk::UnseenConsumers)
 }
 
 /// Returns a warning if Go consumers of `topics` could lose messages. `--pause-consumers` prevents the loss.

@@ -120,8 +120,9 @@ impl Holds {
             return Ok(Status::Success);
         }
         round.print_error(format!(
-            "the drain of {group} is left on {}. When mqadmin clusterList shows the right master there, run: {}",
+            "the drain of {group} is left on {}. When each shows the right master (mqadmin clusterList -n {}), run: {}",
             Vec::from_iter(left.iter().map(|(server, _)| *server)).join(", "),
+            shell_word(left[0].0),
             undrain_command(round.options(), group, &left)
         ));
         Ok(Status::DrainLeft)
@@ -135,11 +136,8 @@ impl Holds {
 pub(super) fn undrain_command(options: &Options, group: &str, servers: &[(&str, bool)]) -> String {
     let commands = [("undrain", false), ("drain", true)].map(|(verb, had_drain)| {
         let chosen = servers.iter().filter(|server| server.1 == had_drain);
-        let mut addresses = chosen.map(|server| server.0).peekable();
-        addresses.peek()?;
-        let settings = options.settings_args.iter().map(String::as_str);
-        let words = ["namesrv", verb, group].into_iter().chain(addresses);
-        Some(Vec::from_iter(words.chain(settings).map(shell_word)).join(" "))
+        let addresses = Vec::from_iter(chosen.map(|server| server.0.to_owned()));
+        (!addresses.is_empty()).then(|| options.settings_args.command(&[verb, group], &addresses))
     });
     Vec::from_iter(commands.into_iter().flatten()).join("; ")
 }

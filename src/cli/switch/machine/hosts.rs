@@ -76,13 +76,22 @@ pub(super) fn find_groups(round: &Round, host: &Host) -> Step<Vec<String>> {
     }
     on_host.retain(|name| !groups.contains_key(name));
     let (drained, groups) = (&on_host - &undrained, &on_host & &undrained);
-    if !groups.is_empty() {
-        guards::refuse_unless_forced(round, None, vec![Risk::Uncontrolled { host, groups }])?;
+    let drain_command = |group: &str| round.options().command(&["drain", group, "--wait"]);
+    if let Some(command) = groups.first().map(|group| drain_command(group)) {
+        guards::refuse_unless_forced(
+            round,
+            None,
+            vec![Risk::Uncontrolled {
+                host,
+                groups,
+                command,
+            }],
+        )?;
     }
-    if !drained.is_empty() {
+    if let Some(command) = drained.first().map(|group| drain_command(group)) {
         let warning = format!(
             "these groups have no controller, and are drained: {}. Their unread messages wait \
-             while they are stopped; namesrv drain --wait shows whether there are any",
+             while they are stopped; check each for such messages, as in: {command}",
             abbreviate(&drained)
         );
         round.warn(None, &warning);
@@ -112,7 +121,7 @@ pub(super) fn check_other_switches(round: &Round) -> Step {
 /// Checks that the group has enough in-sync brokers on other hosts to accept messages while `host` is down.
 pub(super) fn check_others_in_sync(round: &Round, host: &Host, name: &str, group: &Group) -> Step {
     let needed = round
-        .config(&checks::master_of(name, group)?.addr)?
+        .config(&checks::master_of(round, name, group)?.addr)?
         .needed_replicas
         .max(1);
     let (_, mut absent) = partition(round, host, group)?;
@@ -162,7 +171,7 @@ pub(super) fn check_vacated(round: &Round, host: &Host, names: &[String]) -> Ste
     check_other_switches(round)?;
     let groups = &round.leader(names)?.groups;
     for (name, group) in groups {
-        if is_on(round, host, &checks::master_of(name, group)?.addr)? {
+        if is_on(round, host, &checks::master_of(round, name, group)?.addr)? {
             return Err(Blocked::Fatal(Error::MasterReturned {
                 group: name.clone(),
                 host: host.to_string(),

@@ -1,11 +1,12 @@
 //! The state of controllers and brokers, as read by the `switch` command.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use serde::Deserialize;
 
+pub(crate) use crate::cli::drain::metadata::{ClientKind, ConsumerGroup, Consumers, Topics};
 use crate::settings::controller::Peer;
 
 pub(crate) struct Leader {
@@ -83,15 +84,6 @@ pub(crate) struct Config {
     pub(crate) has_unreplicated_pop_state: bool,
 }
 
-/// Topic properties that routes do not include.
-#[derive(Clone)]
-pub(crate) struct Topic {
-    pub(crate) is_ordered: bool,
-    pub(crate) has_attributes: bool,
-}
-
-pub(crate) type Topics = BTreeMap<String, Topic>;
-
 /// Identifies an offset stored on a broker. Each consumer group has one offset per queue. The broker also
 /// tracks its own progress in delivering delayed messages, with one offset per delay level.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,21 +121,4 @@ pub(crate) struct Offsets {
 pub(crate) struct Subscription {
     pub(crate) group: String,
     pub(crate) topic: String,
-}
-
-/// The consumer groups connected to a broker, by name. May include consumer groups that read nothing from
-/// this broker: a client announces all its consumer groups to every broker that it knows.
-pub(crate) type Consumers = BTreeMap<String, ConsumerGroup>;
-
-pub(crate) struct ConsumerGroup {
-    pub(crate) is_broadcasting: bool,
-    pub(crate) topics: BTreeSet<String>,
-    pub(crate) clients: Vec<ClientKind>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ClientKind {
-    pub(crate) language: Option<String>,
-    pub(crate) version: i32,
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use super::error::Error;
 use crate::cli::drain::DrainSpec;
+use crate::cli::drain::proxies::{DIRECT_POLL, PROXIED_POLL};
+use crate::cli::drain::suggest::SettingsArgs;
 use crate::route::kv::drain::Drain;
 use crate::settings::controller::Peer;
 
@@ -42,8 +44,10 @@ pub(crate) struct Options {
     pub(crate) accepted_topics: Vec<String>,
     /// Broadcasting consumer groups for which the user accepts skipped messages (`--accept-group`).
     pub(crate) accepted_groups: Vec<String>,
-    /// The longest route poll interval of any client.
-    pub(crate) client_poll: Duration,
+    pub(crate) accepts_skipped_broadcasts: bool,
+    pub(crate) given_client_poll: Option<Duration>,
+    /// Whether proxies in cluster mode are running. The machine finds that out before it plans.
+    pub(crate) has_proxies: bool,
     /// How long the master must receive no writes before the election may start. Applies only to asynchronous
     /// replication.
     pub(crate) quiet_time: Duration,
@@ -55,8 +59,7 @@ pub(crate) struct Options {
     pub(crate) lease: Duration,
     pub(crate) servers: Vec<String>,
     pub(crate) controllers: Vec<Peer>,
-    /// This command's `-c` and `-D` arguments. Error messages include them when suggesting `namesrv undrain`.
-    pub(crate) settings_args: Vec<String>,
+    pub(crate) settings_args: SettingsArgs,
 }
 
 /// The groups to switch.
@@ -135,13 +138,39 @@ impl Options {
         }
     }
 
+    /// Returns a command for the operator, with the NameServers and settings of this one.
+    pub(super) fn command(&self, words: &[&str]) -> String {
+        self.settings_args.command(words, &self.servers)
+    }
+
+    /// Like [`Self::command`], for another switch. That must wait as long for the clients as this one.
+    pub(super) fn switch_command(&self, words: &[&str]) -> String {
+        let poll = self
+            .given_client_poll
+            .map(|poll| format!("--client-poll={}ms", poll.as_millis()));
+        self.command(&[&["controller", "switch"], words, poll.as_deref().as_slice()].concat())
+    }
+
+    /// `controller status` takes its addresses from the settings.
+    pub(super) fn status_command(&self) -> String {
+        self.settings_args.command(&["controller", "status"], &[])
+    }
+
+    /// The longest time in which a running client learns a new route.
+    pub(super) fn client_poll(&self) -> Duration {
+        self.given_client_poll.unwrap_or(match self.has_proxies {
+            true => PROXIED_POLL,
+            false => DIRECT_POLL,
+        })
+    }
+
     pub(super) fn retry_interval(&self) -> Duration {
-        (self.client_poll / ROUNDS_PER_POLL).clamp(MIN_INTERVAL, MAX_INTERVAL)
+        (self.client_poll() / ROUNDS_PER_POLL).clamp(MIN_INTERVAL, MAX_INTERVAL)
     }
 
     /// Time for a route change to reach every client.
     pub(super) fn one_poll(&self) -> Duration {
-        self.client_poll + self.client_poll / POLL_MARGIN_DIVISOR
+        self.client_poll() + self.client_poll() / POLL_MARGIN_DIVISOR
     }
 
     /// Time for all affected clients to stop using a drained group.

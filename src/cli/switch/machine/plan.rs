@@ -11,6 +11,7 @@ use super::options::{Options, Target};
 use super::request::Request;
 use super::task::Round;
 use super::{checks, guards, hosts};
+use crate::cli::drain::coverage::unnamed_warning;
 use crate::cli::drain::owner::Drains;
 use crate::cli::drain::survey::Survey;
 use crate::cli::drain::{erlang_clients, old_clients};
@@ -61,7 +62,7 @@ impl Plan {
         let surveys = survey(round, name, &drains, drained_together, taken_over)?;
         let cluster = cluster_of(name, &surveys)?;
         let group = round.group(name)?;
-        let master = checks::master_of(name, group)?;
+        let master = checks::master_of(round, name, group)?;
         // Check that no other switch command has drained the group, and that every NameServer lists the
         // current master. Skip groups that we take over from an earlier command. For those, `Takeover` waits
         // until the master has registered.
@@ -105,8 +106,10 @@ impl Plan {
         warnings.extend(guards::go_warning(options, consumers, old.topics));
         warnings.extend(fallback_warning(name, &old_clients(&surveys)));
         warnings.extend(erlang_warning(name, erlang_clients(&surveys)));
+        let brokers = &surveys[0].cluster;
         let mut surveys: Vec<_> = surveys.into_iter().cloned().collect();
         let mut risks = guards::settings_risks(options, old.config);
+        risks.extend(guards::unseen_consumers_risk(round));
         risks.extend(match options.pauses_consumers {
             true => guards::broadcasting_risk(round, name, consumers, old.topics),
             false => (!retries.is_empty()).then(|| Risk::Retries(retries.clone())),
@@ -117,7 +120,13 @@ impl Plan {
                 .all(|survey| survey.topics.is_none())
                 .then_some(Risk::UnlistedTopics),
         );
-        risks.extend(guards::topic_risk(round, name, &mut surveys, old.topics));
+        risks.extend(guards::topic_risk(
+            round,
+            name,
+            &mut surveys,
+            old.topics,
+            brokers,
+        ));
         guards::refuse_unless_forced(round, Some(name), risks)?;
         Ok(Some(Self {
             group: name.to_owned(),
@@ -278,14 +287,6 @@ fn side_effects(options: &Options, master: &Config, drains: &[&Drains]) -> Vec<S
             )
         }));
     }
-    // Warn if the master registers with more NameServers than the user has named. Compare counts instead of
-    // addresses, because one server can have several names.
-    if master.name_servers.len() > options.servers.len() {
-        effects.push(format!(
-            "the master registers with more NameServers than you have named: {}. Clients of the \
-             others get no drain, and their sends can fail",
-            master.name_servers.join(";")
-        ));
-    }
+    effects.extend(unnamed_warning(&master.name_servers, &options.servers));
     effects
 }

@@ -43,6 +43,8 @@ pub(crate) enum Request {
         drained_together: Vec<String>,
         stored_drains: StoredDrains,
     },
+    /// Finds out whether proxies in cluster mode are running. Prefers to ask the masters of these groups.
+    Proxies(String, Vec<String>),
     /// Checks that `server` is a single NameServer rather than a load balancer, and that we may write to it.
     Probe {
         server: String,
@@ -152,6 +154,7 @@ responses! {
     BrokerList(ClusterInfo),
     Drains(Drains),
     Survey(Survey),
+    Proxies(bool),
     Groups(Leader),
     Config(Config),
     Topics(Topics),

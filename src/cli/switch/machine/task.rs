@@ -7,7 +7,7 @@
 //! A `Round` holds the cache for one attempt at a phase. A retryable error starts a new round with an empty
 //! cache.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,6 +22,8 @@ use crate::wire::answers::ClusterInfo;
 /// The inputs and outputs that all tasks share.
 pub(super) struct Context {
     options: Options,
+    /// Replaces `options` once proxies have been detected.
+    proxied_options: OnceCell<Options>,
     now: Cell<Duration>,
     is_interrupted: Cell<bool>,
     next_id: Cell<RequestId>,
@@ -34,6 +36,7 @@ impl Context {
     pub(super) fn new(options: Options) -> Self {
         Self {
             options,
+            proxied_options: OnceCell::new(),
             now: Cell::default(),
             is_interrupted: Cell::default(),
             next_id: Cell::default(),
@@ -187,7 +190,16 @@ impl Round {
     }
 
     pub(super) fn options(&self) -> &Options {
-        &self.context.options
+        let proxied = self.context.proxied_options.get();
+        proxied.unwrap_or(&self.context.options)
+    }
+
+    /// Sets [`Options::has_proxies`] for all tasks.
+    pub(super) fn note_proxies(&self) {
+        self.context.proxied_options.get_or_init(|| Options {
+            has_proxies: true,
+            ..self.context.options.clone()
+        });
     }
 
     pub(super) fn now(&self) -> Duration {

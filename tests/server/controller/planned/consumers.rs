@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::scene::Scene;
+use testkit::request::RegisterSpec;
 
 /// The body of `GET_CONSUMER_CONNECTION_LIST`.
 fn connected(model: &str, topic: &str, clients: &[(&str, i32)]) -> Value {
@@ -66,4 +67,29 @@ fn go_consumers_get_a_warning_unless_they_are_paused() {
     let text = scene.start("ba --pause-consumers --dry-run").ends(0, &[]);
     assert!(!text.contains("Go consumers"), "{text}");
     scene.assert_switches("ba", &["warning: Go consumers are connected: gophers. "]);
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn proxies_are_found_at_any_master_that_has_their_topic() {
+    const TOPIC: &str = "DefaultHeartBeatSyncerTopic";
+    let (scene, pause) = (Scene::new(), "ba --pause-consumers --dry-run");
+    let [other, _slave] = scene.add_group("bc", &["t", TOPIC]);
+    assert!(!scene.start(pause).ends(0, &[]).contains("prox"));
+    let proxies =
+        json!({format!("CID_{TOPIC}"): connected("BROADCASTING", TOPIC, &[("JAVA", 441)])});
+    other.state().consumers = proxies.clone();
+    scene.assert_refuses(pause, "behind the proxies cannot be seen");
+
+    // The proxies' own group needs no --accept-group, although their client is old.
+    scene.register(
+        &scene.second,
+        &scene.master.member,
+        RegisterSpec::new(&["t", TOPIC], 2),
+    );
+    scene.master.state().topics[TOPIC] = json!({});
+    scene.master.state().consumers = proxies;
+    scene
+        .start(&format!("{pause} --accept-skipped-broadcasts"))
+        .ends(0, &["can skip messages"]);
 }

@@ -1,12 +1,11 @@
 //! Switches beside other commands, after killed ones, and through a load balancer.
 
-use std::io;
-use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
 use super::scene::{ELECTED, MARKS, OWNERS, Scene};
 use crate::controller::ask_all;
+use testkit::ports::load_balancer;
 use testkit::requests::put_kv;
 
 #[test]
@@ -80,18 +79,7 @@ fn of_two_switches_of_one_group_the_later_goes_on() {
 #[ignore = "waits: a new controller needs a second to lead"]
 fn an_address_that_leads_to_several_servers_is_refused() {
     let scene = Scene::new();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let balancer = listener.local_addr().unwrap();
-    let targets = scene.servers().map(|server| server.address);
-    thread::spawn(move || {
-        for (client, target) in listener.incoming().flatten().zip(targets.iter().cycle()) {
-            let server = TcpStream::connect(target).unwrap();
-            for ends in [[&client, &server], [&server, &client]] {
-                let [mut from, mut to] = ends.map(|end| end.try_clone().unwrap());
-                thread::spawn(move || io::copy(&mut from, &mut to));
-            }
-        }
-    });
+    let balancer = load_balancer(scene.servers().map(|server| server.address));
     let reason = format!("{balancer} leads to several NameServers");
     scene.assert_refuses(&format!("ba {balancer} --force"), &reason);
 }

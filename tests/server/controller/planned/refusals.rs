@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::scene::Scene;
+use super::scene::{MARKS, Scene};
 use crate::controller::ask_all;
 use testkit::ports::refusing_address;
 use testkit::request::{MappingSpec, RegisterSpec};
@@ -68,7 +68,7 @@ fn accepted_topics_need_no_force() {
 
 #[test]
 #[ignore = "waits: a new controller needs a second to lead"]
-fn topic_that_stops_the_copy_of_all_topics_is_named_at_once() {
+fn topic_that_stops_the_copy_of_all_topics_is_named_before_the_drain() {
     let scene = Scene::new();
     scene.master.state().topics["also-missing"] = json!({"attributes": {}});
     scene.master.state().topics["typed"] = json!({"attributes": {"message.type": "NORMAL"}});
@@ -95,6 +95,7 @@ fn ordered_and_static_topics_need_force() {
     scene.register(&scene.second, &scene.master.member, spec);
     for broker in [&scene.master, &scene.slave] {
         broker.state().topics = json!({
+            "%RETRY%g": {"order": true},
             "fifo": {"attributes": {"message.type": "FIFO"}},
             "flag": {"order": true},
             "lite": {"attributes": {"message.type": "LITE"}},
@@ -186,4 +187,28 @@ fn no_refusal_suggests_force() {
         .start("ba")
         .ends(1, &["stored retries", "popConsumer", "lonely"]);
     assert!(!text.contains("--force"), "{text}");
+}
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn suggested_commands_of_a_switch_keep_settings_and_addresses() {
+    let scene = Scene::new();
+    let rest = format!(
+        "{} -c namesrv.properties",
+        scene.addresses().replace(';', " ")
+    );
+    let drain = format!("namesrv drain bb --wait {rest}");
+    scene.assert_refuses("--away-from 127.0.0.9", &drain);
+    for server in scene.servers() {
+        server.connect().ask(&put_kv(MARKS, "bb", "readonly"));
+    }
+    scene
+        .start("--away-from 127.0.0.9 --dry-run")
+        .ends(0, &[&drain]);
+    scene.assert_refuses("ba", &format!("namesrv drain --list {rest}"));
+    let undrain = format!("namesrv undrain ba {rest}");
+    scene.assert_switches(
+        "ba --force",
+        &[&undrain, "namesrv controller status -c namesrv.properties"],
+    );
 }

@@ -55,6 +55,9 @@ fn a_wrong_group_or_target_switches_nothing() {
         .ends(2, &["without a port"]);
     scene.assert_switches(
         "--away-from 127.0.0.1 --to-host 127.0.0.2",
-        &["with: ba --to-host 127.0.0.1"],
+        &[&format!(
+            "run: namesrv controller switch ba --to-host 127.0.0.1 --client-poll=0ms {} -c namesrv.properties",
+            scene.addresses().replace(';', " ")
+        )],
     );
 }

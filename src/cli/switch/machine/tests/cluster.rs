@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::server::Server;
+use crate::cli::drain::metadata::Topic;
 use crate::cli::drain::survey::{self, Survey};
 use crate::cli::switch::machine::model::{
     Config, Consumers, Group, Leader, Offsets, Replica, Topics,
@@ -116,6 +117,8 @@ pub(super) struct Cluster {
     pub(super) registration_delays: [Duration; 2],
     pub(super) slave_lags_until: Duration,
     pub(super) retries_until: Duration,
+    pub(super) slave_lacks_topic_until: Duration,
+    pub(super) has_proxies: bool,
 }
 
 impl Cluster {
@@ -127,6 +130,8 @@ impl Cluster {
             registration_delays: [1, 3].map(Duration::from_secs),
             slave_lags_until: Duration::ZERO,
             retries_until: Duration::ZERO,
+            slave_lacks_topic_until: Duration::ZERO,
+            has_proxies: false,
         }
     }
 
@@ -220,7 +225,15 @@ impl Cluster {
                 transaction_lifetime: TRANSACTION_LIFETIME,
                 has_unreplicated_pop_state: false,
             }),
-            Request::Topics(_) => Topics::new().into(),
+            Request::Proxies(..) => self.has_proxies.into(),
+            Request::Topics(addr) => {
+                let has_topic = now >= self.slave_lacks_topic_until || *addr == replica(1).addr;
+                let topic = Topic {
+                    is_ordered: false,
+                    has_attributes: true,
+                };
+                Topics::from_iter(has_topic.then(|| ("typed".to_owned(), topic))).into()
+            }
             Request::LogEnd(addr) => {
                 u64::from(now >= self.slave_lags_until || *addr == replica(1).addr).into()
             }
@@ -239,6 +252,7 @@ pub(super) fn server_of(request: &Request) -> Option<usize> {
     match request {
         Request::BrokerList(server)
         | Request::Drains(server)
+        | Request::Proxies(server, _)
         | Request::Survey { server, .. }
         | Request::Probe { server, .. }
         | Request::SetDrain { server, .. }

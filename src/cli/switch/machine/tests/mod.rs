@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod cluster;
+mod planning;
 mod server;
 mod world;
 
@@ -41,14 +42,16 @@ fn plain() -> Options {
         force: false,
         accepted_topics: Vec::new(),
         accepted_groups: Vec::new(),
-        client_poll: CLIENT_POLL,
+        accepts_skipped_broadcasts: false,
+        given_client_poll: Some(CLIENT_POLL),
+        has_proxies: false,
         quiet_time: seconds(15),
         timeout: seconds(45),
         sync_timeout: seconds(60),
         lease: LEASE,
         servers: SERVERS.map(str::to_owned).into(),
         controllers: [1, 2, 3].map(controller).into(),
-        settings_args: Vec::new(),
+        settings_args: Default::default(),
     }
 }
 
@@ -269,7 +272,7 @@ fn every_fault_at_every_step() {
 /// Returns options whose client poll interval (60 s) is longer than `--timeout` (45 s).
 fn slow_polls() -> Options {
     Options {
-        client_poll: seconds(60),
+        given_client_poll: Some(seconds(60)),
         ..plain()
     }
 }
