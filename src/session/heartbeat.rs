@@ -44,12 +44,13 @@ impl Session {
         if let Some(entry) = known {
             self.hear(entry, header, env);
         }
-        let confirmed = known.is_some_and(|entry| env.snapshot.is_confirmed(entry));
-        let changed = if confirmed && stored.is_some() && stored == asked {
-            "false"
-        } else {
-            "true"
-        };
+        let unchanged = known.filter(|entry| {
+            env.snapshot.is_confirmed(entry) && stored.is_some() && stored == asked
+        });
+        if let Some(entry) = unchanged.filter(|_| !header.is_oneway()) {
+            env.snapshot.note_unchanged_version(entry, env.now.mono_ms);
+        }
+        let changed = if unchanged.is_some() { "false" } else { "true" };
         let ext = [("changed", changed)];
         reply.write(
             out,

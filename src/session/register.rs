@@ -77,6 +77,7 @@ impl Session {
         if !known.live.touch(env.now.mono_ms) {
             return false;
         }
+        known.live.note_repeat(env.now.mono_ms);
         env.count_registration(RegistrationResult::Unchanged);
         reply.registered(out, master.as_ref());
         true

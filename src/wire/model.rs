@@ -35,3 +35,9 @@ pub struct QueueShape {
     /// Bits of `TopicSysFlag`: 1 unit, 2 unit subscription.
     pub topic_sys_flag: i32,
 }
+
+impl QueueShape {
+    pub(crate) fn is_writable(self) -> bool {
+        self.perm & PERM_WRITE != 0 && self.write_queues > 0
+    }
+}

@@ -73,6 +73,8 @@ pub struct Live {
     /// When the broker first registered on its present connection.
     pub(super) created_ms: u64,
     heard_here_ms: Latest,
+    /// When the broker last repeated a registration, which shows that it has no other topics.
+    repeated_ms: AtomicU64,
     /// When an earlier process or another NameServer heard the broker.
     heard_elsewhere_ms: Latest,
     /// When the server last left bytes of the broker's connection unread.
@@ -102,6 +104,7 @@ impl Live {
             last_seen_ms: AtomicU64::new(since_ms),
             created_ms: since_ms,
             heard_here_ms: Latest::default(),
+            repeated_ms: AtomicU64::new(0),
             heard_elsewhere_ms: Latest::default(),
             unread_ms: Latest::default(),
             conn: AtomicU64::new(NO_CONNECTION),
@@ -163,6 +166,15 @@ impl Live {
     pub fn touch(&self, now_ms: u64) -> bool {
         self.heard_here_ms.raise(now_ms);
         self.restart_timeout(now_ms)
+    }
+
+    #[inline]
+    pub(crate) fn note_repeat(&self, now_ms: u64) {
+        self.repeated_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    pub(super) fn repeated_ms(&self) -> u64 {
+        self.repeated_ms.load(Ordering::Relaxed)
     }
 
     /// The server is not reading the broker's connection, in which a heartbeat may be waiting.

@@ -3,7 +3,8 @@
 pub(crate) mod audience;
 pub(crate) mod demand;
 #[cfg(feature = "server")]
-mod digest;
+pub(crate) mod digest;
+pub(crate) mod inventory;
 pub mod lists;
 mod order;
 pub mod overview;

@@ -5,6 +5,7 @@ pub(crate) mod change_log;
 pub(crate) mod collisions;
 pub mod group;
 pub(super) mod memory;
+pub(super) mod omissions;
 pub(super) mod overlay;
 pub(super) mod route_names;
 pub(crate) mod shared_routes;
@@ -36,6 +37,7 @@ use change_log::ChangeLog;
 use collisions::{Claim, Collisions};
 use group::{Group, Member, PermOverride};
 use memory::Size;
+use omissions::Omissions;
 use overlay::Overlay;
 use route_names::RouteNames;
 use shared_routes::SharedRoutes;
@@ -75,6 +77,8 @@ pub struct Snapshot {
     pub(super) unconfirmed_topics: Slots<UnconfirmedTopics>,
     /// By group id: the topics that it has registered with `order=true`, or the type FIFO or LITE.
     pub(super) ordered_topics: Slots<TopicSet>,
+    /// By group id, for the members that omit any topic.
+    pub(super) omissions: Slots<Vec<Omissions>>,
     /// By group id.
     pub(super) perm_overrides: Slots<PermOverride>,
     /// Number of groups with filter servers, nearly always 0.
@@ -161,6 +165,7 @@ impl Snapshot {
             unconfirmed_brokers: 0,
             unconfirmed_topics: Slots::default(),
             ordered_topics: Slots::default(),
+            omissions: Slots::default(),
             perm_overrides: Slots::default(),
             groups_with_filter_servers: 0,
             hasher,
@@ -191,6 +196,7 @@ impl Snapshot {
         free_each(self.groups.into_unshared(), pace).await;
         free_each(self.unconfirmed_topics.into_unshared(), pace).await;
         free_each(self.ordered_topics.into_unshared(), pace).await;
+        free_each(self.omissions.into_unshared(), pace).await;
         let overlay = self.overlay.and_then(Arc::into_inner);
         for mapped in overlay.into_iter().flat_map(|overlay| overlay.mapped) {
             free_each(mapped.groups.into_unshared(), pace).await;
@@ -291,6 +297,11 @@ impl Snapshot {
     pub(crate) fn unconfirmed_entries(&self) -> impl Iterator<Item = &Arc<LiveEntry>> {
         let entries = self.live.iter().filter(|entry| entry.is_unconfirmed());
         entries.take(self.unconfirmed_brokers)
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn live_entries(&self) -> impl Iterator<Item = &Arc<LiveEntry>> {
+        self.live.iter()
     }
 
     pub(crate) fn name_of(&self, entry: &LiveEntry) -> &str {

@@ -45,14 +45,16 @@ impl Table {
     }
 
     /// Adds a live entry, and removes an older one with the same key.
-    pub(super) fn insert_live_entry(&mut self, entry: LiveEntry) {
+    pub(super) fn insert_live_entry(&mut self, entry: LiveEntry) -> Arc<LiveEntry> {
         self.take_live(entry.group, &entry.addr, Some(&entry.live));
         self.brokers.insert(&entry);
         entry.live.set_connection(entry.conn);
         self.next.unconfirmed_brokers += usize::from(entry.is_unconfirmed());
         let hash = self.next.hash(&entry.addr);
-        self.next.live.insert(hash, |_| false, Arc::new(entry));
+        let entry = Arc::new(entry);
+        self.next.live.insert(hash, |_| false, Arc::clone(&entry));
         self.dirty = true;
+        entry
     }
 
     /// Removes a live entry. `successor` is the clock of the entry that replaces it, if there is one.
@@ -74,6 +76,7 @@ impl Table {
         self.brokers.remove(&entry);
         if successor.is_none() {
             self.brokers.leave(&entry);
+            self.take_omissions(group, addr);
         }
         self.next.unconfirmed_brokers -= usize::from(entry.is_unconfirmed());
         self.dirty = true;

@@ -17,6 +17,10 @@ use crate::route::snapshot::{Cluster, GroupName, memory};
 pub(super) struct Membership {
     /// Pages of topics with a queue entry of the group.
     pub(super) pages: HashSet<u32, RandomState>,
+    /// The number of its queue entries.
+    pub(super) entries: usize,
+    /// The number of topics in the parts that its master has registered since the part with its own topic.
+    pub(super) listed_in_round: usize,
     /// Clusters that list the group's broker name.
     pub(super) clusters: SmallVec<[Name; 1]>,
     /// Length and digest of a list of topics whose queues the group has exactly as listed. Storing that list again
@@ -52,6 +56,8 @@ impl Table {
             id,
             Membership {
                 pages,
+                entries: 0,
+                listed_in_round: 0,
                 clusters: SmallVec::new(),
                 stored_digest: None,
                 last_change: None,

@@ -12,6 +12,7 @@ mod follow;
 mod grace_period;
 mod groups;
 pub(crate) mod journal;
+mod omissions;
 mod queues;
 mod register;
 mod register_topics;
@@ -69,6 +70,7 @@ pub struct Table {
     old_snapshots_bytes: usize,
     /// Memory that the names of filter servers take.
     filter_bytes: usize,
+    omission_bytes: usize,
     epoch: u64,
     /// The highest epoch that an earlier command may have handed out.
     settled_epoch: u64,
@@ -104,6 +106,7 @@ impl Table {
             assured_bytes: None,
             old_snapshots_bytes: 0,
             filter_bytes: 0,
+            omission_bytes: 0,
             epoch: 0,
             settled_epoch: 0,
             group_ids: IdPool::default(),

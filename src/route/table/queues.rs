@@ -68,7 +68,7 @@ impl Table {
     }
 
     /// Peers do not know the hasher's keys, so they cannot construct two lists with the same digest.
-    async fn digest_of<'a, T>(
+    pub(super) async fn digest_of<'a, T>(
         &self,
         topics: &'a [T],
         entry_of: impl Fn(&'a T) -> (&'a str, QueueShape),
@@ -270,11 +270,12 @@ impl Table {
     /// Notes that a group had the topics `old` of a page, and now has `new`.
     pub(super) fn count_entries(&mut self, group: u32, page: u32, old: Mask, new: Mask) {
         self.queues.count_entries(page, old, new);
-        self.next.size.entries += new.count_ones() as usize;
-        self.next.size.entries -= old.count_ones() as usize;
+        let (added, removed) = (new.count_ones() as usize, old.count_ones() as usize);
+        self.next.size.entries = self.next.size.entries + added - removed;
         let Some(membership) = self.memberships.get_mut(&group) else {
             return;
         };
+        membership.entries = membership.entries + added - removed;
         let pages = &mut membership.pages;
         if new != 0 {
             pages.insert(page);
@@ -288,6 +289,9 @@ impl Table {
     fn entries_removed(&mut self, group: u32, page: u32, topics: Mask) -> usize {
         self.confirm_topics(group, page, topics);
         self.forget_order(group, page, topics);
+        if self.omission_bytes > 0 {
+            self.forget_omitted(group, page, topics);
+        }
         let mut units = 0;
         for id in ids_of(page, topics) {
             let is_last = self.queues.widths()[id as usize] == 0;

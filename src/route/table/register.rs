@@ -53,6 +53,8 @@ impl Table {
             // The broker keeps the routes that it has.
             if let Some(entry) = self.next.live_of(&r.identity) {
                 entry.live.touch(now.mono_ms);
+                // The refused registration may have listed the topics that others omit.
+                self.take_omissions(entry.group, &r.identity.broker_addr);
             }
             return Outcome::Refused(r.identity, Refusal::Limit(limit));
         }
@@ -215,7 +217,7 @@ impl Table {
             // The responses to the slaves' registrations name this address.
             self.renew_epoch(group);
         }
-        self.insert_live_entry(LiveEntry {
+        let entry = self.insert_live_entry(LiveEntry {
             cluster: cluster.clone(),
             addr: addr.clone(),
             group,
@@ -232,6 +234,11 @@ impl Table {
                 .extend(self.lower_id_notice(group, ha_server_addr));
         }
         let is_change = !is_same || !same_version || epoch(self) != epoch_before;
+        let is_first = before
+            .as_ref()
+            .is_none_or(|before| before.broker_id != id.broker_id);
+        self.note_omissions(now, &entry, topics, is_first, pace)
+            .await;
         if owner != conn {
             // The next registration on the newest connection no longer repeats the last one.
             self.renew_epoch(group);

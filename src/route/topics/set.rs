@@ -32,6 +32,16 @@ impl TopicSet {
         }
     }
 
+    /// Adds the topics of `other`, at the cost of the smaller set.
+    pub(in crate::route) fn absorb(&mut self, mut other: Self) {
+        if other.page_count() > self.page_count() {
+            std::mem::swap(self, &mut other);
+        }
+        other
+            .pages()
+            .for_each(|(page, topics)| self.insert(page, topics));
+    }
+
     pub(in crate::route) fn remove(&mut self, page: u32, topics: Mask) {
         let had = self.of_page(page);
         if had & topics == 0 {
