@@ -17,6 +17,7 @@ use sha1::Sha1;
 
 use super::{Body, Env, Session};
 use crate::collect::CollectTree as _;
+use crate::route::snapshot::Snapshot;
 use crate::settings::Settings;
 use crate::settings::accounts::{Accounts, Role};
 use crate::wire::codes::request;
@@ -90,8 +91,7 @@ impl Session {
     ) -> Result<Option<Box<VerifyJob>>, Denial> {
         let (settings, address) = (&*env.snapshot.settings, self.peer.address());
         check_address(role, address, settings).map_err(Denial::unverified)?;
-        let is_required = settings.require_signature.include(role)
-            && !env.snapshot.options.exemptions.cover(role, address);
+        let is_required = must_sign(role, address, env.snapshot);
         let is_registration = header.code == request::REGISTER_BROKER;
         if !is_required && self.peer.is_checked(role, is_registration, env.snapshot) {
             return Ok(None);
@@ -120,6 +120,12 @@ impl Session {
             .note_check(status, role, broker_conn, (frame, header), env);
         result.map(|()| None)
     }
+}
+
+#[inline]
+pub(super) fn must_sign(role: Role, address: Option<IpAddr>, snapshot: &Snapshot) -> bool {
+    snapshot.settings.require_signature.include(role)
+        && !snapshot.options.exemptions.cover(role, address)
 }
 
 pub(super) fn check_address(

@@ -4,7 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::Env;
-use super::access::authentication::{Authentication, SignatureStatus, TransportSecurity};
+use super::access::ACCESS_KEY;
+use super::access::authentication::{
+    Authentication, SignatureStatus, TransportSecurity, key_checksum,
+};
 use super::client_stats::{Connected, Identity};
 use crate::route::liveness::senders::OpenConnection;
 use crate::route::snapshot::Snapshot;
@@ -129,10 +132,17 @@ impl Peer {
             return;
         };
         self.checked_epoch = Some(env.snapshot.settings_epoch);
+        let account = broker_conn.and_then(|_| {
+            env.snapshot
+                .settings
+                .accounts
+                .get(header.ext.get(ACCESS_KEY)?)
+        });
         let authentication = Authentication {
             signature,
             needed_role: role.max(client.authentication.needed_role),
             transport: self.transport,
+            key_checksum: account.map_or(0, key_checksum),
         };
         if authentication != client.authentication || broker_conn.is_some() != client.is_broker {
             let mut identity = Identity::of(self.address, frame, header);

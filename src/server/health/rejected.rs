@@ -1,14 +1,16 @@
-//! The brokers that this server's own access rules or TLS settings keep out.
+//! The brokers that this server's own access rules or TLS settings keep out, or will at their next request.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::absent::Absent;
 use super::absent::brokers::Departure;
+use crate::collect::CollectTree as _;
 use crate::route::snapshot::Snapshot;
 use crate::server::log::phrases::{few, quoted};
 use crate::server::shared::Shared;
 use crate::session::tally::ClaimedBroker;
+use crate::settings::accounts::Role;
 use crate::settings::host::ip_address;
 
 /// A request without the broker's address cannot be matched with a later success. Brokers repeat such
@@ -22,10 +24,34 @@ struct Cause {
     reason: String,
 }
 
+/// Tests the connected brokers against the access rules, so that a wrong rule shows right after its reload.
+fn predict(shared: &Shared, snapshot: &Snapshot) -> BTreeMap<ClaimedBroker, Cause> {
+    let settings = &snapshot.settings;
+    if settings.broker_allow.0.is_empty() && !settings.require_signature.include(Role::Broker) {
+        return BTreeMap::new();
+    }
+    let denials = shared.client_stats().denied_brokers(snapshot);
+    let denied = snapshot.live_entries().filter_map(|entry| {
+        let (source, reason) = denials.get(&entry.conn?)?.clone();
+        let broker = ClaimedBroker {
+            name: snapshot.name_of(entry).to_owned(),
+            addr: Some(entry.addr.to_string()),
+        };
+        Some((
+            broker,
+            Cause {
+                source: source.to_canonical(),
+                reason,
+            },
+        ))
+    });
+    denied.collect_tree()
+}
+
 impl RejectedBrokers {
     pub(super) fn find(shared: &Shared, snapshot: &Snapshot, absent: &Absent) -> Self {
         let now_ms = shared.clock.mono_ms();
-        let mut found = BTreeMap::new();
+        let mut found = predict(shared, snapshot);
         // A failed handshake names no broker, so it counts for those of its host that have no connection.
         let handshakes = shared.rejections.handshakes.recent(now_ms);
         if !handshakes.is_empty() {

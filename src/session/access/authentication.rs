@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::settings::accounts::Role;
+use crate::settings::accounts::{Account, Role};
 
 /// The result of checking the signature of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +59,32 @@ pub(crate) struct Authentication {
     /// The highest role that a request of the connection has needed.
     pub(crate) needed_role: Role,
     pub(crate) transport: TransportSecurity,
+    /// For a broker: the [`key_checksum`] of the account against which the signature was checked.
+    pub(crate) key_checksum: u32,
+}
+
+/// Shows whether a reload has changed a secret key. It never leaves the process.
+pub(in crate::session) fn key_checksum(account: &Account) -> u32 {
+    crc32fast::hash(account.secret_key.as_bytes())
+}
+
+impl Authentication {
+    /// Predicts the status of the peer's next signature, if its access key now belongs to `account`. Returns
+    /// `None` if only the next request can tell.
+    #[cfg(feature = "server")]
+    pub(in crate::session) fn predict(&self, account: Option<&Account>) -> Option<SignatureStatus> {
+        let has_same_key = account.is_some_and(|it| key_checksum(it) == self.key_checksum);
+        match (self.signature, account) {
+            (SignatureStatus::Unsigned, _) => Some(SignatureStatus::Unsigned),
+            (_, None) => Some(SignatureStatus::UnknownAccount),
+            (SignatureStatus::Valid(_), Some(account)) if has_same_key => {
+                Some(SignatureStatus::Valid(account.role))
+            }
+            (SignatureStatus::Valid(_), _) => Some(SignatureStatus::Wrong),
+            (SignatureStatus::Wrong, _) if has_same_key => Some(SignatureStatus::Wrong),
+            _ => None,
+        }
+    }
 }
 
 impl Default for Authentication {
@@ -67,6 +93,7 @@ impl Default for Authentication {
             signature: SignatureStatus::Unsigned,
             needed_role: Role::Client,
             transport: TransportSecurity::Plain,
+            key_checksum: 0,
         }
     }
 }

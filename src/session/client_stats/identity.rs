@@ -52,6 +52,29 @@ impl Identity {
             broker_conn: None,
         }
     }
+
+    /// Why the access rules of `snapshot` will reject this peer's next registration, if that is certain.
+    #[cfg(feature = "server")]
+    pub(super) fn predict_denial(
+        &self,
+        snapshot: &crate::route::snapshot::Snapshot,
+    ) -> Option<String> {
+        use crate::session::access::{check_address, must_sign};
+        use crate::settings::accounts::Role;
+
+        if let Err(remark) = check_address(Role::Broker, self.address, &snapshot.settings) {
+            return Some(remark.to_owned());
+        }
+        let access_key = self.account.as_deref().unwrap_or_default();
+        let may_be_cut = access_key.len() + char::MAX.len_utf8() > ACCOUNT_BYTES;
+        if may_be_cut || !must_sign(Role::Broker, self.address, snapshot) {
+            return None;
+        }
+        let status = self
+            .authentication
+            .predict(snapshot.settings.accounts.get(access_key))?;
+        status.authorize(Role::Broker).err().map(Into::into)
+    }
 }
 
 /// The parsers of headers drop the language, because only a connection's first request needs it.

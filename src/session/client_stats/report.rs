@@ -168,6 +168,22 @@ impl<'a> Report<'a> {
         self.records().filter_map(broker).collect_tree()
     }
 
+    /// The open connections of brokers that the access rules of `snapshot` will reject, by id, with their
+    /// address and the reason.
+    #[cfg(feature = "server")]
+    pub(crate) fn denied_brokers(&self, snapshot: &Snapshot) -> BTreeMap<u64, (IpAddr, String)> {
+        let open = self
+            .records()
+            .filter(|record| record.connections.load(Relaxed) > 0);
+        let denial = |Record { identity, .. }: &Record| {
+            Some((
+                identity.broker_conn?,
+                (identity.address?, identity.predict_denial(snapshot)?),
+            ))
+        };
+        open.filter_map(denial).collect_tree()
+    }
+
     /// The clients that got the route of `topic`.
     pub(crate) fn readers(&self, snapshot: &Snapshot, topic: &str) -> Listed<Reader> {
         self.of_topic(|stats| &stats.readers, snapshot, topic)

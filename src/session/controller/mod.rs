@@ -73,8 +73,7 @@ pub(crate) fn check_sender(
 ) -> Result<bool, Denial> {
     let (settings, address) = (&snapshot.settings, Some(address));
     access::check_address(role, address, settings).map_err(Denial::unverified)?;
-    if !settings.require_signature.include(role) || snapshot.options.exemptions.cover(role, address)
-    {
+    if !access::must_sign(role, address, snapshot) {
         return Ok(false);
     }
     let status =
