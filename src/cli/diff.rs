@@ -382,7 +382,10 @@ fn read_routes(
             response::SUCCESS => {
                 let text = route_text(response.body).map_err(io::Error::other)?;
                 state.texts.insert(item, text);
-                if Purpose::of(topic, is_broker_name, is_cluster) == Purpose::Application {
+                if Purpose::of(topic, is_broker_name, is_cluster, |name| {
+                    topics.contains(name)
+                }) == Purpose::Application
+                {
                     let names = answers::broker_order(response.body).map_err(io::Error::other)?;
                     let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(names);
                     state.broker_orders.insert(topic.to_owned(), digest);

@@ -5,6 +5,7 @@ mod args;
 mod controller;
 mod diff;
 mod drain;
+mod forget;
 mod operations;
 mod output;
 mod status;

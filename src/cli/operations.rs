@@ -16,7 +16,7 @@ use crate::cli::drain::list::DrainList;
 use crate::cli::drain::suggest::SettingsArgs;
 use crate::cli::drain::wait::{Wait, parse_time};
 use crate::cli::drain::{self, DrainSpec};
-use crate::cli::why;
+use crate::cli::{forget, why};
 use crate::route::kv::drain::Drain;
 use crate::server::remote::client::Identity;
 use crate::server::say;
@@ -39,6 +39,17 @@ pub(super) enum Operation {
     Undrain {
         #[command(flatten)]
         target: Target,
+    },
+
+    /// Stop reporting a retired broker and its topics as missing. Exits with 1 if the broker is still
+    /// registered, and with 2 if a NameServer could not be updated
+    Forget {
+        /// A brokerName, or the address of one broker
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        broker: String,
+        /// Addresses of all NameServers. Defaults to -n, then NAMESRV_ADDR
+        #[arg(value_name = "HOST:PORT")]
+        servers: Vec<String>,
     },
 
     /// Explain why a topic has no route or no writable queue. Exits with 0 if the route is usable,
@@ -206,6 +217,10 @@ impl Operation {
                 zone,
                 addresses,
             } => why::run(topic, zone.as_deref(), addresses, options, read_settings()?),
+            Self::Forget { broker, servers } => {
+                let (servers, identity) = servers_and_identity(servers, options, read_settings()?)?;
+                Ok(forget::run(broker, &servers, &identity))
+            }
             Self::Completion { shell } => {
                 // Generate the script into a buffer, because `clap_complete` panics if it writes to a closed
                 // pipe.

@@ -75,11 +75,24 @@ pub(crate) fn topics(broker: &mut Client) -> io::Result<Topics> {
     topics.ok_or_else(|| unreadable("its topics"))
 }
 
+/// For a topic that is ordered or has messages. The copied topic of a retired broker is neither, so this
+/// needs no list of topics.
 pub(super) fn purpose_of(cluster: &ClusterInfo, topic: &str) -> Purpose {
+    purpose_among(cluster, topic, |_| false)
+}
+
+pub(super) fn purpose_among(
+    cluster: &ClusterInfo,
+    topic: &str,
+    is_topic: impl Fn(&str) -> bool,
+) -> Purpose {
     let is_broker_name = |name: &str| cluster.brokers.contains_key(name);
-    Purpose::of(topic, is_broker_name, |name| {
-        cluster.clusters.contains_key(name)
-    })
+    Purpose::of(
+        topic,
+        is_broker_name,
+        |name| cluster.clusters.contains_key(name),
+        is_topic,
+    )
 }
 
 /// Returns the ordered topics whose keys a drain moves. A broker also marks the retry topics of their

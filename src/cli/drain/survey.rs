@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::metadata::purpose_of;
+use super::metadata::purpose_among;
 use super::{DrainSpec, RESPONSE_TIMEOUT};
 use crate::cli::diff::order_in_route;
 use crate::collect::CollectTree as _;
@@ -139,12 +139,9 @@ impl Survey {
             if response.code != response::TOPIC_NOT_EXIST {
                 let data = RouteData::parse(response.success()?).map_err(io::Error::other)?;
                 let conf = order_in_route(response.body).map_err(io::Error::other)?;
-                self.assess_topic(
-                    spec,
-                    topic,
-                    &self.route(&data, conf.as_deref(), &risks.silent_masters),
-                    &mut topics,
-                );
+                let route = self.route(topic, &data, conf.as_deref(), &risks);
+                let purpose = purpose_among(&self.cluster, topic, |name| names.contains(name));
+                self.assess_topic(spec, (purpose, topic), &route, &mut topics);
             }
             Ok(())
         })?;
@@ -162,9 +159,10 @@ impl Survey {
     /// broker list, because the route in `data` may show a slave as the master.
     fn route<'a>(
         &'a self,
+        topic: &str,
         data: &'a RouteData,
         order: Option<&'a str>,
-        silent: &BTreeSet<String>,
+        risks: &DrainRisks,
     ) -> Route<'a> {
         let holders = data.queues.iter().map(|(name, queues)| {
             let group = self.cluster.brokers.get(name);
@@ -177,7 +175,11 @@ impl Survey {
                     .stored_drains
                     .get(name)
                     .map(|value| Drain::from_stored(value)),
-                is_silent: silent.contains(name),
+                is_silent: risks.silent_masters.contains(name),
+                lacks_topic: risks
+                    .lacking_topics
+                    .get(name)
+                    .is_some_and(|topics| topics.contains(topic)),
             }
         });
         Route {
@@ -192,11 +194,10 @@ impl Survey {
     fn assess_topic(
         &self,
         spec: DrainSpec<'_>,
-        topic: &str,
+        (purpose, topic): (Purpose, &str),
         before: &Route<'_>,
         topics: &mut Topics,
     ) {
-        let purpose = purpose_of(&self.cluster, topic);
         let entry = || (purpose, topic.to_owned());
         let mut after = before.clone();
         if let Some(holder) = after.holders.iter_mut().find(|h| h.name == spec.broker) {
@@ -268,7 +269,7 @@ pub(crate) fn read_stored_drains(client: &mut Client) -> io::Result<StoredDrains
     Ok(tables.remove(NAMESPACE).unwrap_or_default())
 }
 
-/// Risks that the routing tables do not show: clients that ignore drains, and unresponsive masters.
+/// Risks that the routes do not show, such as clients that ignore drains.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct DrainRisks {
@@ -276,6 +277,8 @@ struct DrainRisks {
     old_clients: BTreeMap<String, usize>,
     erlang_clients: usize,
     silent_masters: BTreeSet<String>,
+    /// By broker name: the topics that its master is known to lack.
+    lacking_topics: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// Asks the NameServer for the risks of draining `broker`. The result is empty for namesrv 0.1.1, which

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::server::Server;
 use crate::cli::diff::broker_text;
 use crate::collect::CollectTree as _;
+use crate::route::read::purpose::Purpose;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
@@ -44,13 +45,22 @@ pub(super) fn disagreements(servers: &[(&str, &Server)]) -> Disagreements {
             found.insert((kind, name.to_owned()), values.collect_tree());
         }
     };
+    // Digests are comparable only if they cover the same entries.
+    let has_older_digests = servers
+        .iter()
+        .any(|(_, it)| it.topic_digests.is_some() && it.application_digests.is_none());
     for name in union(servers, |server| server.info.brokers.keys()) {
         compare(Kind::Broker, name, &|server| {
             let group = server.info.brokers.get(name);
             Some(group.map(|group| format!("{} in {}", broker_text(group), group.cluster)))
         });
         compare(Kind::Queues, name, &|server| {
-            let digest = server.topic_digests.as_ref()?.get(name)?;
+            let digests = if has_older_digests {
+                &server.topic_digests
+            } else {
+                &server.application_digests
+            };
+            let digest = digests.as_ref()?.get(name)?;
             Some(Some(format!("digest {digest:016x}")))
         });
     }
@@ -80,7 +90,23 @@ pub(super) fn disagreements(servers: &[(&str, &Server)]) -> Disagreements {
             });
         }
     }
-    for topic in union(servers, |server| server.topic_names.iter().flatten()) {
+    let topics = union(servers, |server| server.topic_names.iter().flatten());
+    let is_application = |topic: &&&str| {
+        let is_broker_name = |name: &str| {
+            servers
+                .iter()
+                .any(|(_, it)| it.info.brokers.contains_key(name))
+        };
+        let is_cluster = |name: &str| {
+            servers
+                .iter()
+                .any(|(_, it)| it.info.clusters.contains_key(name))
+        };
+        Purpose::of(topic, is_broker_name, is_cluster, |name| {
+            topics.contains(name)
+        }) == Purpose::Application
+    };
+    for &topic in topics.iter().filter(is_application) {
         compare(Kind::Topic, topic, &|server| {
             Some(
                 server
@@ -97,9 +123,10 @@ pub(super) fn disagreements(servers: &[(&str, &Server)]) -> Disagreements {
 fn union<'a, I: Iterator<Item = &'a String>>(
     servers: &[(&str, &'a Server)],
     names_of: impl Fn(&'a Server) -> I,
-) -> BTreeSet<&'a String> {
+) -> BTreeSet<&'a str> {
     servers
         .iter()
         .flat_map(|(_, server)| names_of(server))
+        .map(String::as_str)
         .collect_tree()
 }

@@ -10,12 +10,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 
 use super::drain::wait::parse_time;
 use super::output::{self, DONE, Format, Report as _};
+use crate::server::health::checks::table;
 use crate::server::remote::client::Identity;
 use crate::settings::Settings;
 use cluster::Cluster;
+use report::Verdict;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before rechecking a disagreement between NameServers. They can differ briefly while a change
@@ -30,6 +33,16 @@ pub(super) struct StatusOptions {
     /// Wait up to this time, such as 90s or 10m, until all is well
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     wait: Option<Duration>,
+    /// Do not fail for the health check with this code, such as BROKER_MISSING. May be repeated
+    #[arg(
+        long,
+        value_name = "CODE",
+        value_delimiter = ',',
+        ignore_case = true,
+        hide_possible_values = true
+    )]
+    #[arg(value_parser = PossibleValuesParser::new(table::all().map(|check| check.code)))]
+    ignore: Vec<String>,
 }
 
 impl StatusOptions {
@@ -45,7 +58,7 @@ impl StatusOptions {
         let members = settings.parse_options().controller.members;
         let controllers = members.map(|members| members.all).unwrap_or_default();
         let read = || Cluster::read(servers, &controllers, identity, format == Format::Json);
-        let cluster = loop {
+        loop {
             let mut cluster = read();
             if !cluster.disagreements.is_empty() && cluster.has_all_responses() {
                 // Close our connections before reading again, or the servers would count them as clients.
@@ -60,12 +73,12 @@ impl StatusOptions {
                 .wait
                 .unwrap_or_default()
                 .saturating_sub(started_at.elapsed());
-            if cluster.exit_code() == DONE || remaining.is_zero() {
-                break cluster;
+            let verdict = Verdict::new(cluster, &self.ignore);
+            if verdict.exit_code() == DONE || remaining.is_zero() {
+                return output::print(&verdict, format);
             }
-            drop(cluster);
+            drop(verdict);
             thread::sleep(POLL_INTERVAL.min(remaining));
-        };
-        output::print(&cluster, format)
+        }
     }
 }

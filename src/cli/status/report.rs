@@ -6,7 +6,11 @@ use super::cluster::Cluster;
 use super::server::Server;
 use crate::cli::controller::status::Node;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
+use crate::server::health::checks::finding::{Finding, Findings, remedies};
+use crate::server::health::checks::table::{SERVERS_DISAGREE, Severity};
+use crate::server::health::controller;
 use crate::server::health::report::ServerStatus;
+use crate::server::log::phrases::count;
 
 const HEADER: [&str; 7] = [
     "NAMESERVER",
@@ -20,67 +24,158 @@ const HEADER: [&str; 7] = [
 /// Maximum number of lines printed in one section of the text report, such as "Problems".
 const MAX_SECTION_LINES: usize = 20;
 
-impl Report for Cluster<'_> {
-    fn text(&self) -> Vec<Line> {
-        let mut lines = table(self);
-        add_section(
-            &mut lines,
-            "Controllers",
-            &Vec::from_iter(self.controllers.iter().map(Node::to_string)),
+/// The state of a cluster, with the failed checks of all its servers.
+pub(super) struct Verdict<'a> {
+    cluster: Cluster<'a>,
+    findings: Findings,
+    ignored_codes: &'a [String],
+}
+
+impl<'a> Verdict<'a> {
+    pub(super) fn new(cluster: Cluster<'a>, ignored_codes: &'a [String]) -> Self {
+        let of_controllers = cluster
+            .controller_problems
+            .iter()
+            .map(|text| controller::finding(text));
+        let of_servers = merge(
+            &cluster,
+            |server| server.status.checks.0.clone(),
+            |it| &mut it.text,
         );
-        add_section(&mut lines, "Drains", &merge(self, |server| &server.drains));
-        let disagreements = self.disagreements.iter().map(|((kind, name), values)| {
+        let mut findings = Findings(of_controllers.chain(of_servers).collect());
+        if let items @ 1.. = cluster.disagreements.len() {
+            let text = format!(
+                "The servers disagree about {}.",
+                count(items, "item", "items")
+            );
+            findings.add(SERVERS_DISAGREE, [text]);
+        }
+        Self {
+            cluster,
+            findings,
+            ignored_codes,
+        }
+    }
+
+    fn is_ignored(&self, finding: &Finding) -> bool {
+        self.ignored_codes
+            .iter()
+            .any(|code| code.eq_ignore_ascii_case(&finding.code))
+    }
+
+    fn failures(&self) -> impl Iterator<Item = String> {
+        let servers = self.cluster.servers.iter();
+        servers.filter_map(|(address, server)| {
+            Some(format!(
+                "{address} cannot be read: {}",
+                server.as_ref().err()?
+            ))
+        })
+    }
+
+    /// The last line, if the exit code is 0.
+    fn conclusion(&self) -> &'static str {
+        if self
+            .cluster
+            .responses()
+            .all(|(_, server)| server.info.brokers.is_empty())
+        {
+            "The servers respond, but no broker has registered."
+        } else if self.findings.of(Severity::Problem).next().is_some() {
+            "There are only ignored problems."
+        } else {
+            "All is well."
+        }
+    }
+}
+
+impl Report for Verdict<'_> {
+    fn text(&self) -> Vec<Line> {
+        let cluster = &self.cluster;
+        let mut lines = table(cluster);
+        let mut add = |title, section: Vec<String>| add_section(&mut lines, title, &section);
+        add(
+            "Controllers",
+            cluster.controllers.iter().map(Node::to_string).collect(),
+        );
+        let drains = |server: &Server| server.drains.iter().map(ToString::to_string).collect();
+        add("Drains", merge(cluster, drains, |line| line));
+        let disagreements = cluster.disagreements.iter().map(|((kind, name), values)| {
             let values = values.iter().map(|(address, value)| {
                 format!("{} on {address}", value.as_deref().unwrap_or("missing"))
             });
             format!("{kind} {name}: {}", Vec::from_iter(values).join("; "))
         });
-        add_section(
-            &mut lines,
+        add(
             "Disagreements (namesrv diff has the details)",
-            &Vec::from_iter(disagreements),
+            disagreements.collect(),
         );
-        add_section(
-            &mut lines,
+        let line = |finding: &Finding| format!("{} [{}]", finding.text, finding.code);
+        let (ignored, problems): (Vec<_>, Vec<_>) = self
+            .findings
+            .of(Severity::Problem)
+            .partition(|it| self.is_ignored(it));
+        add(
             "Notices",
-            &merge(self, |server| &server.status.notices),
+            self.findings.of(Severity::Notice).map(line).collect(),
         );
-        add_section(&mut lines, "Problems", &problems(self));
+        add("Ignored problems", ignored.into_iter().map(line).collect());
+        add(
+            "Problems",
+            self.failures()
+                .chain(problems.iter().copied().map(line))
+                .collect(),
+        );
+        add("Remedies", remedies(problems));
         if self.exit_code() == DONE {
-            lines.extend(["", "All is well."].map(str::to_owned));
+            lines.extend(["", self.conclusion()].map(str::to_owned));
         }
         lines.into_iter().map(Line::Stdout).collect()
     }
 
     fn json(&self) -> Value {
-        let servers = self.servers.iter().map(|(address, server)| match server {
-            Ok(server) => {
-                let mut entry = json!(server.status);
-                entry["address"] = json!(address);
-                entry["drains"] = json!(server.drains);
-                entry
-            }
-            Err(error) => json!({"address": address, "error": error.to_string()}),
-        });
-        let disagreements = self.disagreements.iter();
+        let servers = self
+            .cluster
+            .servers
+            .iter()
+            .map(|(address, server)| match server {
+                Ok(server) => {
+                    let mut entry = json!(server.status);
+                    entry["address"] = json!(address);
+                    entry["drains"] = json!(server.drains);
+                    entry
+                }
+                Err(error) => json!({"address": address, "error": error.to_string()}),
+            });
+        let disagreements = self.cluster.disagreements.iter();
         let disagreements = disagreements
             .map(|((kind, name), values)| json!({"kind": kind, "name": name, "values": values}));
+        let checks = self.findings.0.iter().map(|finding| {
+            let mut entry = json!(finding);
+            entry["isIgnored"] = json!(self.is_ignored(finding));
+            entry
+        });
+        // Disagreements have their own field.
+        let problems = self
+            .findings
+            .of(Severity::Problem)
+            .filter(|it| it.code != SERVERS_DISAGREE.code);
         json!({
             "isHealthy": self.exit_code() == DONE,
             "servers": Vec::from_iter(servers),
-            "controllers": Vec::from_iter(self.controllers.iter().map(Node::json)),
+            "controllers": Vec::from_iter(self.cluster.controllers.iter().map(Node::json)),
             "disagreements": Vec::from_iter(disagreements),
-            "problems": problems(self),
+            "checks": Vec::from_iter(checks),
+            "problems": Vec::from_iter(self.failures().chain(problems.map(|it| it.text.clone()))),
         })
     }
 
     fn exit_code(&self) -> i32 {
-        let is_healthy = self.disagreements.is_empty()
-            && self.controller_problems.is_empty()
-            && self
-                .responses()
-                .all(|(_, server)| server.status.problems.is_empty());
-        match (self.has_all_responses(), is_healthy) {
+        let is_healthy = self
+            .findings
+            .of(Severity::Problem)
+            .all(|it| self.is_ignored(it));
+        match (self.cluster.has_all_responses(), is_healthy) {
             (false, _) => NO_RESPONSE,
             (true, false) => PROBLEM,
             (true, true) => DONE,
@@ -88,36 +183,28 @@ impl Report for Cluster<'_> {
     }
 }
 
-fn problems(cluster: &Cluster<'_>) -> Vec<String> {
-    let failures = cluster.servers.iter().filter_map(|(address, server)| {
-        Some(format!(
-            "{address} cannot be read: {}",
-            server.as_ref().err()?
-        ))
-    });
-    failures
-        .chain(cluster.controller_problems.iter().cloned())
-        .chain(merge(cluster, |server| &server.status.problems))
-        .collect()
-}
-
-/// Merges the lines that `lines_of` selects from each server, without duplicates. A line that only some
-/// servers report is prefixed with their addresses.
-fn merge<T: ToString>(cluster: &Cluster<'_>, lines_of: impl Fn(&Server) -> &Vec<T>) -> Vec<String> {
-    let mut merged = Vec::<(String, Vec<&str>)>::new();
+/// Merges the items of all servers, without duplicates. If only some servers report an item, its text is
+/// prefixed with their addresses.
+fn merge<T: PartialEq>(
+    cluster: &Cluster<'_>,
+    items_of: impl Fn(&Server) -> Vec<T>,
+    text_of: impl Fn(&mut T) -> &mut String,
+) -> Vec<T> {
+    let mut merged = Vec::<(T, Vec<&str>)>::new();
     for (address, server) in cluster.responses() {
-        for line in lines_of(server).iter().map(T::to_string) {
-            match merged.iter_mut().find(|(known, _)| *known == line) {
+        for item in items_of(server) {
+            match merged.iter_mut().find(|(known, _)| *known == item) {
                 Some((_, addresses)) => addresses.push(address),
-                None => merged.push((line, vec![address])),
+                None => merged.push((item, vec![address])),
             }
         }
     }
-    let label =
-        |(line, addresses): (String, Vec<&str>)| match addresses.len() == cluster.servers.len() {
-            true => line,
-            false => format!("{}: {line}", addresses.join(", ")),
-        };
+    let label = |(mut item, addresses): (T, Vec<&str>)| {
+        if addresses.len() != cluster.servers.len() {
+            text_of(&mut item).insert_str(0, &format!("{}: ", addresses.join(", ")));
+        }
+        item
+    };
     merged.into_iter().map(label).collect()
 }
 

@@ -9,6 +9,7 @@ use crate::cli::drain::list::{ListedDrain, entries};
 use crate::cli::drain::owner::Drains;
 use crate::route::kv::copy::Tables;
 use crate::route::kv::{drain, lease};
+use crate::server::health::checks::table as check;
 use crate::server::health::controller::Summary;
 use crate::server::health::report::{ReportQuery, ServerStatus, StatusReport};
 use crate::server::log::phrases::{count, few};
@@ -35,6 +36,7 @@ pub(super) struct Server {
     /// A digest of each broker group's topics and queues, by broker name. `None` for Java's NameServer, and
     /// for releases of namesrv that send no `StatusReport`.
     pub(super) topic_digests: Option<BTreeMap<String, u64>>,
+    pub(super) application_digests: Option<BTreeMap<String, u64>>,
     /// Names of all topics. `None` until [`Self::with_topic_names`] runs, or if topic listing is disabled.
     pub(super) topic_names: Option<BTreeSet<String>>,
 }
@@ -58,6 +60,7 @@ impl Server {
             controller: None,
             drains: Vec::new(),
             topic_digests: None,
+            application_digests: None,
             topic_names: None,
         };
         let mut report = None::<StatusReport>;
@@ -70,6 +73,17 @@ impl Server {
                 server.status = report.server;
                 server.controller = report.controller;
                 server.topic_digests = Some(report.topic_digests);
+                server.application_digests = report.application_digests;
+                let ServerStatus {
+                    checks,
+                    problems,
+                    notices,
+                    ..
+                } = &mut server.status;
+                if checks.0.is_empty() {
+                    checks.add(check::UNCLASSIFIED, problems.clone());
+                    checks.add(check::REPORT_INCOMPLETE, notices.clone());
+                }
             }
             None => server.read_basic_status()?,
         }
@@ -106,9 +120,10 @@ impl Server {
                 });
                 if response.remark == remark::NOT_READY {
                     status.is_ready = Some(false);
-                    status
-                        .problems
-                        .push("Not ready: it rejects route reads (needWaitForService).".to_owned());
+                    status.add(
+                        check::NOT_READY,
+                        "Not ready: it rejects route reads (needWaitForService).",
+                    );
                 }
                 Ok(())
             })?;
@@ -120,9 +135,10 @@ impl Server {
         let names: Vec<_> = without_master.map(|(name, _)| name.clone()).collect();
         if !names.is_empty() {
             let subject = count(names.len(), "broker name has", "broker names have");
-            status
-                .problems
-                .push(format!("{subject} no master: {}.", few(&names)));
+            status.add(
+                check::NO_MASTER,
+                format!("{subject} no master: {}.", few(&names)),
+            );
         }
         status.lists.insert("withoutMaster".to_owned(), names);
         if !is_java {
@@ -131,7 +147,7 @@ impl Server {
                 .collect();
         }
         let notice = "This release reports neither its problems nor its queues. namesrv diff compares its routes.";
-        status.notices.push(notice.to_owned());
+        status.add(check::REPORT_INCOMPLETE, notice);
         Ok(())
     }
 
@@ -141,10 +157,13 @@ impl Server {
         let names = &self.status.unconfirmed_broker_names;
         if !names.is_empty() {
             let subject = count(names.len(), "broker name has", "broker names have");
-            self.status.problems.push(format!(
-                "{subject} unconfirmed members or topics: {}. Brokers register every 30 s.",
-                few(names)
-            ));
+            self.status.add(
+                check::REGISTRATION_PENDING,
+                format!(
+                    "{subject} unconfirmed members or topics: {}. Brokers register every 30 s.",
+                    few(names)
+                ),
+            );
         }
     }
 }

@@ -14,6 +14,8 @@ use serde_json::{Map, Value, json};
 use super::args::Cli;
 use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_account};
 use crate::server::complain;
+use crate::server::health::checks::finding::{Findings, remedies};
+use crate::server::health::checks::table::Severity;
 use crate::server::health::report::ReportQuery;
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
@@ -32,6 +34,8 @@ struct Explanation {
     summary: String,
     reasons: Vec<String>,
     nearest: Vec<String>,
+    #[serde(default)]
+    checks: Findings,
     /// All remaining fields of the server's response. Only `--json` prints them.
     #[serde(flatten)]
     details: Map<String, Value>,
@@ -45,6 +49,16 @@ impl Explanation {
             lines.push(format!("  Similar names: {}", self.nearest.join(", ")));
         }
         lines.extend(self.reasons.iter().map(|reason| format!("  {reason}")));
+        // Some remedies only point to this command.
+        let problems = self
+            .checks
+            .of(Severity::Problem)
+            .filter(|it| !it.remedy.contains("`namesrv why"));
+        lines.extend(
+            remedies(problems)
+                .iter()
+                .map(|remedy| format!("  {remedy}")),
+        );
         lines.into_iter().map(Line::Stdout).collect()
     }
 }

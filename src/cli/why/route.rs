@@ -49,6 +49,7 @@ fn assess(body: &str) -> io::Result<(&'static str, String)> {
         zone: None,
         drain: None,
         is_silent: false,
+        lacks_topic: false,
     });
     let route = Route {
         holders: holders.collect(),

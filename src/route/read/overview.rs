@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::route::snapshot::collisions::Claim;
+use crate::route::snapshot::collisions::{Conflict, ConflictKind};
 use crate::route::snapshot::group::{Group, Member};
 use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use crate::route::topics::entry::{QueueEntry, Shape};
@@ -66,7 +66,7 @@ impl Snapshot {
     }
 
     /// Pairs of live brokers with the same address, or the same name and id, sorted by name.
-    pub(crate) fn conflicts(&self) -> Vec<[Claim; 2]> {
+    pub(crate) fn conflicts(&self) -> Vec<Conflict> {
         // A restarted broker is not heard after its successor has appeared.
         let outlives_start =
             |a: &LiveEntry, b: &LiveEntry| a.live.heard_ms() > Some(b.live.created_ms);
@@ -76,14 +76,22 @@ impl Snapshot {
                     && outlives_start(entry, other)
                     && outlives_start(other, entry)
             })?;
-            Some([self.claim_of(entry)?, self.claim_of(other)?])
+            Some(Conflict {
+                claims: [self.claim_of(entry)?, self.claim_of(other)?],
+                kind: ConflictKind::TwoBrokers,
+            })
         });
         let mut pairs: Vec<_> = sharing_an_address
-            .chain(self.collisions.conflicts().cloned())
+            .chain(self.collisions.conflicts())
             .collect();
-        pairs.iter_mut().for_each(|pair| pair.sort_unstable());
+        for pair in pairs
+            .iter_mut()
+            .filter(|it| it.kind != ConflictKind::DeposedMaster)
+        {
+            pair.claims.sort_unstable();
+        }
         pairs.sort_unstable();
-        pairs.dedup();
+        pairs.dedup_by(|a, b| a.claims == b.claims);
         pairs
     }
 
@@ -106,7 +114,8 @@ impl Snapshot {
     }
 
     /// Calls `visit` with the id and name of each topic, and whether it has an entry that `is_wanted`
-    /// accepts. Topics share their records, so this is much cheaper than reading each topic.
+    /// accepts. An entry does not count if its master lacks the topic. Topics share their records, so this is
+    /// much cheaper than reading each topic.
     pub(crate) async fn visit_topics<'a>(
         &'a self,
         is_wanted: impl Fn(&Group, &Shape) -> bool,
@@ -124,7 +133,8 @@ impl Snapshot {
                             && let Some(shape) = self.shapes.get(record.shape)
                             && is_wanted(group, shape)
                         {
-                            wanted |= record.topics;
+                            wanted |=
+                                record.topics & !self.lacking_in_page(record.group, page_of(id));
                         }
                     }
                     pace.step(WALK_UNITS * list.len()).await;
@@ -132,6 +142,13 @@ impl Snapshot {
             }
             visit(id, name, wanted & bit_of(id) != 0);
         }
+    }
+
+    pub(crate) fn groups_without_master(&self) -> impl Iterator<Item = &Group> {
+        self.groups
+            .iter()
+            .map(|(_, group)| &**group)
+            .filter(|group| !group.has_master())
     }
 
     pub(crate) fn has_cluster(&self, name: &str) -> bool {

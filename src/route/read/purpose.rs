@@ -4,6 +4,8 @@
 use super::audience::SYNC_BROKER_MEMBER_GROUP_PREFIX;
 use crate::route::snapshot::Snapshot;
 
+/// The name of a cluster follows.
+const REVIVE_LOG_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
 const BROKER_FILLED_PREFIXES: [&str; 4] = ["%RETRY%", "%DLQ%", "rmq_sys_", "RMQ_SYS_"];
 const BROKER_FILLED: [&str; 5] = [
     "CHECKPOINT_TOPIC",
@@ -32,11 +34,18 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
+    /// A broker that starts with a copy of another's `topics.json` also gets the topics that are named after
+    /// that broker and its cluster. They outlive those names, and are recognised by their companion topics.
     pub(crate) fn of(
         topic: &str,
         is_broker_name: impl Fn(&str) -> bool,
         is_cluster: impl Fn(&str) -> bool,
+        is_topic: impl Fn(&str) -> bool,
     ) -> Self {
+        let is_broker_name = |name| {
+            is_broker_name(name) || is_topic(&[SYNC_BROKER_MEMBER_GROUP_PREFIX, name].concat())
+        };
+        let is_cluster = |name| is_cluster(name) || is_topic(&[REVIVE_LOG_PREFIX, name].concat());
         let has_prefix = |prefix: &&str| topic.starts_with(prefix);
         if is_broker_name(owner_of(topic)) || is_cluster(topic) {
             Self::Directory
@@ -68,9 +77,20 @@ pub(crate) fn owner_of(topic: &str) -> &str {
     owner.unwrap_or(topic)
 }
 
+/// Whether a broker creates this topic for its own use. Such a topic comes and goes with the broker,
+/// and may have no permissions, so it is never a problem of its own.
+pub(crate) fn is_private_to(topic: &str, broker_name: &str) -> bool {
+    owner_of(topic) == broker_name
+}
+
 impl Snapshot {
     pub(crate) fn purpose_of(&self, topic: &str) -> Purpose {
         let is_broker_name = |name: &str| self.group_named(name).is_some();
-        Purpose::of(topic, is_broker_name, |name| self.has_cluster(name))
+        Purpose::of(
+            topic,
+            is_broker_name,
+            |name| self.has_cluster(name),
+            |name| self.topic_id(name).is_some(),
+        )
     }
 }

@@ -58,7 +58,7 @@ impl Table {
             }
             return Outcome::Refused(r.identity, Refusal::Limit(limit));
         }
-        self.note_collision(&r.identity, conn, now);
+        self.note_collision(&r, conn, now);
         self.vacate_address(&r.identity, conn, effects, pace).await;
         if let Some(event) = self.conflict(now, &r) {
             self.reject_conflict(&r, effects);
@@ -69,7 +69,8 @@ impl Table {
     }
 
     /// Notes whether another connection holds the id or the address of a registration in its group.
-    fn note_collision(&mut self, id: &Identity, conn: u64, now: Now) {
+    fn note_collision(&mut self, r: &Registration, conn: u64, now: Now) {
+        let id = &r.identity;
         self.dirty |= self.next.collisions.forget_changed(id, conn);
         let holder = self.next.group_named(&id.broker_name).and_then(|group| {
             let member = group
@@ -79,12 +80,20 @@ impl Table {
                 .next
                 .live_member(group, member)
                 .filter(|e| e.conn != Some(conn))?;
-            self.next.claim_of(entry).zip(entry.live.heard_ms())
+            Some((
+                self.next.claim_of(entry)?,
+                entry.data_version,
+                entry.live.heard_ms()?,
+            ))
         });
-        if let Some((holder, heard_ms)) = holder {
+        if let Some((holder, version, heard_ms)) = holder {
+            let (claims, versions) = (
+                [Claim::new(id, conn), holder],
+                [r.body.data_version, version],
+            );
             self.next
                 .collisions
-                .add([Claim::new(id, conn), holder], heard_ms, now.mono_ms);
+                .add(claims, versions, heard_ms, now.mono_ms);
             self.changed();
         }
     }

@@ -104,16 +104,35 @@ fn check_sender(
         return session::check_sender(role, address, header, body, &node.shared.published.load());
     }
     let options = &node.shared.options().controller;
+    let is_listed = node.peers.is_listed(address);
     if !node.peers.admits(address, options) {
         node.peers.look_up_soon();
-        return Err(Denial::unverified(format!(
-            "{address} is not the address of another controller in controllerDLegerPeers; behind a \
-             NAT, add it to namesrv.controllerAllow"
-        )));
     }
-    let nonce = header.ext.get(NONCE).unwrap_or_default();
-    peers::verify(Direction::Request, nonce, &header.ext, body, options)
-        .map_err(Denial::unverified)?;
+    let (nonce, signature) = (
+        header.ext.get(NONCE).unwrap_or_default(),
+        header.ext.get(SIGNATURE),
+    );
+    let result = peers::check_request((address, is_listed), nonce, signature, body, options);
+    if nonce.len() + signature.map_or(0, str::len) + body.len() <= SMALL_FRAME_BYTES {
+        let (nonce, signature, body) = (
+            nonce.to_owned(),
+            signature.map(str::to_owned),
+            body.to_vec(),
+        );
+        let test = move |rules: &_| {
+            peers::check_request(
+                (address, is_listed),
+                &nonce,
+                signature.as_deref(),
+                &body,
+                rules,
+            )
+        };
+        node.state
+            .peer_samples
+            .add(address, result.is_ok(), node.now_ms(), Box::new(test));
+    }
+    result.map_err(Denial::unverified)?;
     Ok(false)
 }
 
@@ -163,7 +182,7 @@ fn leader(node: &Node) -> Response {
 fn status(node: &Node) -> Response {
     let status = node.status();
     let groups = report::groups(node, &status);
-    let summary = Summary::new(report::describe(node, status), &groups);
+    let summary = Summary::new(&node.shared, report::describe(node, status), &groups);
     text(serde_json::to_vec(&summary).unwrap_or_default())
 }
 

@@ -175,7 +175,7 @@ impl Pool {
             response::SUCCESS => peers::verify(
                 Direction::Response,
                 &nonce,
-                &header.ext,
+                header.ext.get(SIGNATURE),
                 frame.body,
                 &options.controller,
             )

@@ -10,9 +10,8 @@ use tokio::net::lookup_host;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::session::access::{SIGNATURE, is_signature_of, sign_with_body};
+use crate::session::access::{is_signature_of, sign_with_body};
 use crate::settings::controller::{ControllerSettings, Members, Peer};
-use crate::wire::header::ExtFields;
 
 /// Time between two lookups of a peer's host name. A container gets a new address with each start.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
@@ -81,9 +80,13 @@ impl PeerAddresses {
 
     /// Whether another controller may send from this address.
     pub(super) fn admits(&self, address: IpAddr, options: &ControllerSettings) -> bool {
+        self.is_listed(address) || options.allowed_peers.contains(address)
+    }
+
+    /// Whether another controller in `controllerDLegerPeers` has this address.
+    pub(super) fn is_listed(&self, address: IpAddr) -> bool {
         let mut others = self.peers.iter().filter(|(peer, _)| peer.id != self.own_id);
         others.any(|(_, known)| known.load().contains(&address.to_canonical()))
-            || options.allowed_peers.contains(address)
     }
 
     pub(super) fn of(&self, id: &str) -> Vec<SocketAddr> {
@@ -134,18 +137,35 @@ pub(super) fn sign(
     Some(sign_with_body(&fields, body, options.secrets.signing()?))
 }
 
+/// Applies the access rules to a request of another controller. See [`PeerAddresses::is_listed`].
+pub(super) fn check_request(
+    (address, is_listed): (IpAddr, bool),
+    nonce: &str,
+    signature: Option<&str>,
+    body: &[u8],
+    options: &ControllerSettings,
+) -> Result<(), String> {
+    if !is_listed && !options.allowed_peers.contains(address) {
+        return Err(format!(
+            "{address} is not the address of another controller in controllerDLegerPeers; behind a \
+             NAT, add it to namesrv.controllerAllow"
+        ));
+    }
+    Ok(verify(Direction::Request, nonce, signature, body, options)?)
+}
+
 /// Unless a secret is required, every message passes.
 pub(super) fn verify(
     direction: Direction,
     nonce: &str,
-    ext: &ExtFields<'_>,
+    signature: Option<&str>,
     body: &[u8],
     options: &ControllerSettings,
 ) -> Result<(), &'static str> {
     if !options.secrets.are_required() {
         return Ok(());
     }
-    let Some(signature) = ext.get(SIGNATURE) else {
+    let Some(signature) = signature else {
         return Err(
             "the message is not signed: set namesrv.controllerSecretFile on all controllers",
         );

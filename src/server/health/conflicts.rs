@@ -1,38 +1,67 @@
 //! Describes conflicts between live brokers, for the status page, `why` and the metrics.
 
-use crate::route::snapshot::collisions::Claim;
+use std::cell::LazyCell;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use super::checks::finding::{Finding, Findings};
+use super::checks::table::{BROKER_CONFLICT, MASTER_DEPOSED};
+use crate::route::snapshot::Snapshot;
+use crate::route::snapshot::collisions::{Claim, Conflict, ConflictKind};
 use crate::server::shared::Shared;
+use crate::settings::host::ip_address;
 
 /// Further conflicts are only counted, which bounds a page and the series of a metric.
 const MAX_NAMED: usize = 10;
 
-/// Names both brokers of each of the first conflicts, with the hosts from which they connect.
-pub(crate) fn name_peers(shared: &Shared, conflicts: &[[Claim; 2]]) -> Vec<[String; 2]> {
-    if conflicts.is_empty() {
-        return Vec::new();
-    }
-    let programs = shared.client_stats().brokers();
-    let name = |claim: &Claim| {
-        let host = programs
-            .get(&claim.conn)
-            .and_then(|program| program.address);
-        let origin = host
-            .map(|host| format!(", connected from {host}"))
-            .unwrap_or_default();
-        format!(
-            "{} (id {} at {}{origin})",
-            claim.broker_name, claim.broker_id, claim.addr
-        )
-    };
-    conflicts
-        .iter()
-        .take(MAX_NAMED)
-        .map(|pair| pair.each_ref().map(name))
-        .collect()
+/// A conflict, with the hosts from which its brokers connect.
+pub(crate) struct LocatedConflict {
+    pub(crate) claims: [Claim; 2],
+    kind: ConflictKind,
+    hosts: [Option<IpAddr>; 2],
 }
 
-pub(crate) fn describe(shared: &Shared, conflicts: &[[Claim; 2]]) -> Vec<String> {
-    let describe = |([a, b], [first, second]): (&[Claim; 2], [String; 2])| {
+impl LocatedConflict {
+    /// Whether one broker has two connections, because its `namesrvAddr` names this server twice. A broker on
+    /// the server's host may connect from both the loopback address and the address that it announces.
+    fn is_one_process(&self) -> bool {
+        let announced = self.claims[0]
+            .addr
+            .rsplit_once(':')
+            .and_then(|(host, _)| ip_address(host));
+        let is_own = |host: Option<IpAddr>| host == announced || host.is_some_and(is_localhost);
+        let [first, second] = self.hosts;
+        self.kind == ConflictKind::Mirrored && (first == second || is_own(first) && is_own(second))
+    }
+
+    pub(super) fn deposed_master(&self) -> Option<&Claim> {
+        (self.kind == ConflictKind::DeposedMaster).then_some(&self.claims[0])
+    }
+
+    fn peers(&self) -> [String; 2] {
+        [0, 1].map(|index| {
+            let Claim {
+                broker_name,
+                broker_id,
+                addr,
+                ..
+            } = &self.claims[index];
+            let origin = self.hosts[index].map(|host| format!(", connected from {host}"));
+            format!(
+                "{broker_name} (id {broker_id} at {addr}{})",
+                origin.unwrap_or_default()
+            )
+        })
+    }
+
+    fn finding(&self) -> Finding {
+        let ([a, b], [first, second]) = (&self.claims, self.peers());
+        if self.kind == ConflictKind::DeposedMaster {
+            let text = format!(
+                "The deposed master {first} still registers as master, so it cannot reach the controllers. \
+                 Its successor is {second}."
+            );
+            return Finding::new(MASTER_DEPOSED, text);
+        }
         let problem = if (&a.broker_name, a.broker_id) == (&b.broker_name, b.broker_id) {
             "have the same name and id, so routes show only one of them at a time. Give each its own \
              brokerName or brokerId"
@@ -40,18 +69,89 @@ pub(crate) fn describe(shared: &Shared, conflicts: &[[Claim; 2]]) -> Vec<String>
             "announce the same address, so clients may reach the wrong one. Give each its own brokerIP1 \
              or listenPort"
         };
-        format!("The live brokers {first} and {second} {problem}.")
-    };
-    let mut texts: Vec<_> = conflicts
-        .iter()
-        .zip(name_peers(shared, conflicts))
-        .map(describe)
-        .collect();
-    if conflicts.len() > MAX_NAMED {
-        texts.push(format!(
-            "{} pairs of brokers conflict in all.",
-            conflicts.len()
-        ));
+        let mut finding = Finding::new(
+            BROKER_CONFLICT,
+            format!("The live brokers {first} and {second} {problem}."),
+        );
+        if self.kind == ConflictKind::Mirrored {
+            finding.remedy += " If they are one broker on two networks, name this server only once in its namesrvAddr.";
+        }
+        finding
     }
-    texts
+}
+
+fn is_localhost(host: IpAddr) -> bool {
+    host == Ipv4Addr::LOCALHOST || host == Ipv6Addr::LOCALHOST
+}
+
+pub(super) fn find(shared: &Shared, snapshot: &Snapshot) -> Vec<LocatedConflict> {
+    let programs = LazyCell::new(|| shared.client_stats().brokers());
+    let host_of = |claim: &Claim| Some(programs.get(&claim.conn)?.address?.to_canonical());
+    let locate = |Conflict { claims, kind }| LocatedConflict {
+        hosts: claims.each_ref().map(host_of),
+        claims,
+        kind,
+    };
+    let conflicts = snapshot.conflicts().into_iter().map(locate);
+    conflicts.filter(|it| !it.is_one_process()).collect()
+}
+
+/// Names both brokers of each of the first conflicts.
+pub(crate) fn name_peers(conflicts: &[LocatedConflict]) -> Vec<[String; 2]> {
+    conflicts
+        .iter()
+        .take(MAX_NAMED)
+        .map(LocatedConflict::peers)
+        .collect()
+}
+
+pub(super) fn check(conflicts: &[LocatedConflict], findings: &mut Findings) {
+    findings.0.extend(
+        conflicts
+            .iter()
+            .take(MAX_NAMED)
+            .map(LocatedConflict::finding),
+    );
+    if conflicts.len() > MAX_NAMED {
+        let text = format!("{} pairs of brokers conflict in all.", conflicts.len());
+        findings.add(BROKER_CONFLICT, [text]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn conflict(kind: ConflictKind, hosts: [&str; 2]) -> LocatedConflict {
+        let claim = |conn| Claim {
+            broker_name: "b".into(),
+            broker_id: 0,
+            addr: "10.0.0.1:1".into(),
+            conn,
+        };
+        LocatedConflict {
+            claims: [1, 2].map(claim),
+            kind,
+            hosts: hosts.map(|host| host.parse().ok()),
+        }
+    }
+
+    #[test]
+    fn mirrored_connections_from_one_host_are_one_broker() {
+        for (kind, hosts, is_one) in [
+            (ConflictKind::Mirrored, ["10.0.0.9", "10.0.0.9"], true),
+            (ConflictKind::Mirrored, ["127.0.0.1", "10.0.0.1"], true),
+            (ConflictKind::Mirrored, ["10.0.0.1", "10.0.0.2"], false),
+            (ConflictKind::TwoBrokers, ["10.0.0.9", "10.0.0.9"], false),
+        ] {
+            assert_eq!(conflict(kind, hosts).is_one_process(), is_one, "{hosts:?}");
+        }
+    }
+
+    #[test]
+    fn deposed_master_is_not_advised_to_change_its_name() {
+        let Finding { code, text, .. } = conflict(ConflictKind::DeposedMaster, ["", ""]).finding();
+        assert_eq!(code, "MASTER_DEPOSED");
+        assert!(text.contains("cannot reach the controllers") && !text.contains("brokerName"));
+    }
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::checks::finding::Finding;
+use super::checks::table as check;
 use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble};
 use crate::server::log::phrases::{count, few, quoted};
@@ -14,6 +16,29 @@ use crate::server::shared::controller::{NodeReport, NodeState, PeerRole, Report}
 
 /// A report is made each second. An older one than this shows that its thread is stuck.
 const STUCK_MS: u64 = 10_000;
+
+// Controllers of all releases report their problems as sentences, whose beginnings identify the check.
+const PAUSED: &str = "Elections are paused";
+const OUTDATED: &str = "The controller's store is missing or outdated";
+const NO_MASTER: &str = "The controller has no living master";
+const NO_FAILOVER: &str = "No failover is possible";
+const REJECTED: &str = "The access rules of the controller";
+
+/// Assigns a problem of a controller to its health check.
+pub(crate) fn finding(problem: &str) -> Finding {
+    let checks = [
+        (PAUSED, check::ELECTIONS_PAUSED),
+        (OUTDATED, check::CONTROLLER_STORE_OUTDATED),
+        (NO_MASTER, check::NO_ELECTED_MASTER),
+        (NO_FAILOVER, check::NO_FAILOVER),
+        (REJECTED, check::CONTROLLER_REJECTED),
+    ];
+    let found = checks.iter().find(|(start, _)| problem.starts_with(start));
+    Finding::new(
+        found.map_or(check::CONTROLLER_UNHEALTHY, |(_, check)| check),
+        problem,
+    )
+}
 
 /// The health of a group, from the worst to the best.
 #[derive(
@@ -77,10 +102,15 @@ impl Summary {
             (node.state, node.advice) = (NodeState::Failed, Some(advice.to_owned()));
             (node.leader, node.is_leader, node.is_voting) = (None, false, Some(false));
         }
-        Some((Self::new(node, &report.groups), report))
+        Some((Self::new(shared, node, &report.groups), report))
     }
 
-    pub(crate) fn new(node: NodeReport, groups: &[GroupReport]) -> Self {
+    pub(crate) fn new(shared: &Shared, mut node: NodeReport, groups: &[GroupReport]) -> Self {
+        if let Some(state) = &shared.controller {
+            node.rejected_peers = state
+                .peer_samples
+                .rejections(&shared.options().controller, shared.clock.mono_ms());
+        }
         let voters = || {
             node.peers
                 .iter()
@@ -152,9 +182,15 @@ pub(crate) fn own_problems(node: &NodeReport) -> Vec<String> {
             ));
         }
     }
+    for (address, reason) in &node.rejected_peers {
+        problems.push(format!(
+            "{REJECTED} {} reject its peer at {address}: {reason}.",
+            node.id
+        ));
+    }
     if node.are_elections_paused {
         problems.push(format!(
-            "Elections are paused on {}: as the leader, it replaces no dead master. Set \
+            "{PAUSED} on {}: as the leader, it replaces no dead master. Set \
              electMasterMaxRetryCount to 3 to resume them.",
             node.id
         ));
@@ -196,7 +232,7 @@ fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String>
     );
     Some(match health {
         GroupHealth::UnknownEpoch => format!(
-            "The controller's store is missing or outdated for {subject}: {names}. {}{}",
+            "{OUTDATED} for {subject}: {names}. {}{}",
             if groups.len() > 1 {
                 "About the first: "
             } else {
@@ -205,12 +241,10 @@ fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String>
             first.explanation()?
         ),
         GroupHealth::NoMaster => {
-            format!("The controller has no living master for {subject}: {names}.")
+            format!("{NO_MASTER} for {subject}: {names}.")
         }
         GroupHealth::NoFailover => {
-            format!(
-                "No failover is possible for {subject}, because no living slave is in sync: {names}."
-            )
+            format!("{NO_FAILOVER} for {subject}, because no living slave is in sync: {names}.")
         }
         GroupHealth::NoSlave | GroupHealth::Ok => return None,
     })

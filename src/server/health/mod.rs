@@ -1,6 +1,8 @@
 //! Whether this server is ready and has headroom, and which brokers and topics the cluster has lost.
 
-pub(super) mod absent;
+pub(crate) mod absent;
+pub(super) mod assessment;
+pub(crate) mod checks;
 pub(super) mod conflicts;
 pub(crate) mod controller;
 pub(super) mod lockdown;

@@ -1,119 +1,310 @@
-//! Which brokers and topics clients have lost, for the status page and the metrics.
+//! The health checks of brokers and topics: what clients have lost, or would lose in a failover.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::absent::brokers::AbsentBroker;
+use super::checks::finding::{Finding, Findings};
+use super::checks::table::{self as check, Check};
+use super::conflicts::{self, LocatedConflict};
 use super::recorder::Present;
-use super::writable::{failing_topics, silent_topics};
+use super::writable::{expired_leases, failing_topics, silent_topics};
+use crate::collect::CollectTree as _;
+use crate::route::read::inventory::Shortfall;
+use crate::route::read::overview::Broker;
+use crate::route::read::purpose::Purpose;
 use crate::server::log::phrases::{count, few};
+use crate::server::shared::Shared;
+use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
+
+/// Further brokers that lack topics share one sentence for each check.
+const MAX_DESCRIBED_SHORTFALLS: usize = 5;
 
 pub(crate) struct Outage<'a> {
     present: &'a Present,
+    /// The broker names that matter, after [`Self::restrict_to`].
+    scope: Option<BTreeSet<&'a str>>,
     /// Newest first.
     pub(crate) missing_brokers: Vec<&'a AbsentBroker>,
-    /// Names with a missing broker and no live one.
+    /// Names with a missing broker and no live one, unless they are drained.
     pub(crate) lost_broker_names: Vec<&'a str>,
+    drained_lost_names: Vec<&'a str>,
+    pub(crate) empty_groups: Vec<&'a str>,
+    pub(crate) conflicts: Vec<LocatedConflict>,
+    pub(crate) shortfalls: Vec<Shortfall<'a>>,
     pub(crate) lost_topics: Vec<&'a str>,
     /// The topics of applications come first.
     pub(crate) unwritable_topics: Vec<&'a str>,
     pub(crate) partly_writable_topics: Vec<&'a str>,
+    pub(crate) read_only_topics: Vec<&'a str>,
     pub(crate) silent_topics: Vec<&'a str>,
 }
 
 impl<'a> Outage<'a> {
-    pub(crate) async fn of(present: &'a Present) -> Self {
-        let (snapshot, absent) = (&present.snapshot, &present.absent);
+    pub(crate) async fn of(shared: &Shared, present: &'a Present) -> Self {
+        let (snapshot, absent, pace) = (&present.snapshot, &present.absent, Pace::default());
+        let conflicts = conflicts::find(shared, snapshot);
         let missing = absent.brokers.ledger.iter().filter(|b| b.is_missing());
         let mut missing_brokers: Vec<_> = missing.collect();
         let mut names: Vec<_> = missing_brokers.iter().map(|broker| &*broker.name).collect();
         names.dedup();
         names.retain(|name| snapshot.group_named(name).is_none());
+        let (drained_lost_names, lost_broker_names): (Vec<_>, _) = names
+            .into_iter()
+            .partition(|name| snapshot.kv.drain_of(name).is_some());
+        let deposed = Vec::from_iter(conflicts.iter().filter_map(LocatedConflict::deposed_master));
+        missing_brokers.retain(|broker| {
+            drained_lost_names.binary_search(&&*broker.name).is_err()
+                && deposed
+                    .iter()
+                    .all(|it| (&it.broker_name, &it.addr) != (&broker.name, &broker.addr))
+        });
         missing_brokers.sort_by_key(|broker| Reverse(broker.time));
         let lost = absent.topics.iter().filter(|topic| present.is_lost(topic));
-        let mut failing = failing_topics(snapshot, &Pace::default()).await;
-        let lost_topics = lost.map(|topic| &*topic.name).collect();
+        let mut failing = failing_topics(present, &pace).await;
         failing
             .unwritable
             .sort_by_cached_key(|topic| snapshot.purpose_of(topic));
+        let is_application = |topic: &str, _| snapshot.purpose_of(topic) == Purpose::Application;
         Self {
             present,
+            scope: None,
             missing_brokers,
-            lost_broker_names: names,
-            lost_topics,
+            lost_broker_names,
+            drained_lost_names,
+            empty_groups: snapshot.masters_without(is_application, &pace).await,
+            conflicts,
+            shortfalls: snapshot.shortfalls(|_| true, &pace).await,
+            lost_topics: lost.map(|topic| &*topic.name).collect(),
             unwritable_topics: failing.unwritable,
             partly_writable_topics: failing.partly_writable,
-            silent_topics: silent_topics(snapshot, &Pace::default()).await,
+            read_only_topics: failing.read_only,
+            silent_topics: silent_topics(snapshot, &pace).await,
         }
     }
 
-    /// Sentences for the status page, each with the part of the page that has the whole list.
-    pub(crate) fn problems(&self) -> Vec<(String, &'static str)> {
-        let absent = &self.present.absent;
-        let at_least = |is_incomplete| if is_incomplete { "At least " } else { "" };
-        let mut problems = Vec::new();
-        let brokers = match &self.missing_brokers[..] {
+    /// Keeps only what concerns a topic, or the brokers that have or last had its queues.
+    pub(crate) fn restrict_to(&mut self, topic: &str) {
+        let holders = self
+            .present
+            .snapshot
+            .queues_of(topic)
+            .map(|(group, _)| &*group.name);
+        let names: BTreeSet<_> = holders.chain(self.last_broker_of(topic)).collect_tree();
+        self.missing_brokers.retain(|it| names.contains(&*it.name));
+        self.conflicts.retain(|it| {
+            it.claims
+                .iter()
+                .any(|claim| names.contains(&*claim.broker_name))
+        });
+        for list in [
+            &mut self.lost_broker_names,
+            &mut self.drained_lost_names,
+            &mut self.empty_groups,
+        ] {
+            list.retain(|name| names.contains(name));
+        }
+        let lists = [
+            &mut self.lost_topics,
+            &mut self.unwritable_topics,
+            &mut self.partly_writable_topics,
+            &mut self.read_only_topics,
+            &mut self.silent_topics,
+        ];
+        for list in lists
+            .into_iter()
+            .chain(self.shortfalls.iter_mut().map(|it| &mut it.topics))
+        {
+            list.retain(|name| *name == topic);
+        }
+        self.shortfalls.retain(|it| !it.topics.is_empty());
+        self.scope = Some(names);
+    }
+
+    pub(crate) fn findings(&self) -> Findings {
+        let is_wanted = |name: &str| self.scope.as_ref().is_none_or(|names| names.contains(name));
+        let mut findings = Findings::default();
+        findings.add(
+            check::BROKER_REJECTED,
+            self.present.rejected.describe(is_wanted),
+        );
+        self.check_brokers(&mut findings);
+        self.check_shortfalls(&mut findings);
+        self.check_topics(&mut findings);
+        conflicts::check(&self.conflicts, &mut findings);
+        findings.add(
+            check::SWITCH_INTERRUPTED,
+            expired_leases(&self.present.snapshot, is_wanted),
+        );
+        findings
+    }
+
+    fn last_broker_of(&self, topic: &str) -> Option<&'a str> {
+        self.present.absent.topics.get(topic)?.broker_name()
+    }
+
+    fn check_brokers(&self, findings: &mut Findings) {
+        let present = self.present;
+        let start = at_least(present.absent.lacks_brokers());
+        let labels = Vec::from_iter(self.missing_brokers.iter().map(|it| present.label(it)));
+        let text = match &self.missing_brokers[..] {
             [] => None,
             [broker] => Some(format!(
-                "Broker {broker} is missing: {}.",
-                self.present.departure_phrase(broker)
+                "Broker {} is missing: {}.",
+                labels[0],
+                present.departure_phrase(broker)
             )),
-            brokers => Some(format!(
-                "{}{} brokers are missing: {}.",
-                at_least(absent.lacks_brokers()),
-                brokers.len(),
-                few(brokers)
+            _ => Some(format!(
+                "{start}{} brokers are missing: {}.",
+                labels.len(),
+                few(&labels)
             )),
         };
-        problems.extend(brokers.map(|text| (text, "#brokers/missing")));
-        let mut add = |start: &str, names: &[&str], [one, many]: [&str; 2], link| {
+        // `forget` takes a name only if all its brokers are gone.
+        let subjects =
+            self.missing_brokers
+                .iter()
+                .map(|it| match present.snapshot.group_named(&it.name) {
+                    Some(_) => &*it.addr,
+                    None => &*it.name,
+                });
+        let finding =
+            text.map(|text| Finding::new(check::BROKER_MISSING, text).about("BROKER", subjects));
+        findings.0.extend(finding);
+        for (check, start, names, state) in [
+            (
+                check::BROKER_MISSING,
+                start,
+                &self.lost_broker_names,
+                "no broker left",
+            ),
+            (
+                check::DRAINED_BROKER_GONE,
+                "",
+                &self.drained_lost_names,
+                "a drain, and no broker left",
+            ),
+            (
+                check::GROUP_EMPTY,
+                "",
+                &self.empty_groups,
+                "no application topic, and so no traffic",
+            ),
+        ] {
             if !names.is_empty() {
-                let subject = count(names.len(), one, many);
-                problems.push((format!("{start}{subject}: {}.", few(names)), link));
+                let subject = count(names.len(), "broker name has", "broker names have");
+                let text = format!("{start}{subject} {state}: {}.", few(names));
+                findings
+                    .0
+                    .push(Finding::new(check, text).about("BROKER", names.iter().copied()));
+            }
+        }
+    }
+
+    fn check_shortfalls(&self, findings: &mut Findings) {
+        for (check, role, effect) in [
+            (check::MASTER_LACKS_TOPICS, "master", "clients fail there"),
+            (
+                check::SLAVE_LACKS_TOPICS,
+                "slave",
+                "clients would fail after a failover",
+            ),
+            (
+                check::REPLICA_LACKS_TOPICS,
+                "slave",
+                "consumers cannot read there",
+            ),
+        ] {
+            let mut found = self
+                .shortfalls
+                .iter()
+                .filter(|it| self.check_of(&it.broker).code == check.code);
+            for Shortfall { broker, topics } in found.by_ref().take(MAX_DESCRIBED_SHORTFALLS) {
+                let (name, addr) = (&broker.group.name, &*broker.member.addr);
+                let number = count(topics.len(), "topic", "topics");
+                let text = format!(
+                    "The {role} of {name} at {addr} lacks {number}, so {effect}: {}.",
+                    few(topics)
+                );
+                findings.0.push(Finding::new(check, text));
+            }
+            let others = Vec::from_iter(found.map(|it| &it.broker.group.name));
+            if !others.is_empty() {
+                findings.add(
+                    check,
+                    [format!("Further {role}s lack topics in {}.", few(&others))],
+                );
+            }
+        }
+    }
+
+    /// The check that fails if this broker lacks a topic.
+    fn check_of(&self, Broker { group, member, .. }: &Broker<'_>) -> &'static Check {
+        let is_electable = || match self.present.controller_member(&group.name, &member.addr) {
+            Some(member) => member.is_in_sync,
+            None => self.present.snapshot.has_master_epoch(group),
+        };
+        if member.id == MASTER_ID {
+            check::MASTER_LACKS_TOPICS
+        } else if group.enable_acting_master || is_electable() {
+            check::SLAVE_LACKS_TOPICS
+        } else {
+            check::REPLICA_LACKS_TOPICS
+        }
+    }
+
+    fn check_topics(&self, findings: &mut Findings) {
+        let mut add = |check, start: &str, names: &[&str], [one, many]: [&str; 2]| {
+            if !names.is_empty() {
+                let text = format!("{start}{}: {}.", count(names.len(), one, many), few(names));
+                let brokers = names.iter().filter_map(|name| self.last_broker_of(name));
+                let finding = Finding::new(check, text).about("BROKER", brokers);
+                findings.0.push(finding.about("TOPIC", [names[0]]));
             }
         };
         add(
-            at_least(absent.lacks_brokers()),
-            &self.lost_broker_names,
-            [
-                "broker name has no broker left",
-                "broker names have no broker left",
-            ],
-            "#brokers/missing",
-        );
-        add(
-            at_least(absent.lacks_topics()),
+            check::TOPIC_LOST,
+            at_least(self.present.absent.lacks_topics()),
             &self.lost_topics,
             ["topic has lost its route", "topics have lost their routes"],
-            "#topics/lost",
         );
         add(
+            check::TOPIC_UNWRITABLE,
             "",
             &self.unwritable_topics,
             [
                 "topic has no writable queue",
                 "topics have no writable queue",
             ],
-            "#topics/unwritable",
         );
         add(
+            check::TOPIC_PARTLY_WRITABLE,
             "",
             &self.partly_writable_topics,
             [
                 "ordered or static topic has queues to which sends fail",
                 "ordered or static topics have queues to which sends fail",
             ],
-            "#topics",
         );
         add(
+            check::MASTER_SILENT,
             "",
             &self.silent_topics,
             [
                 "topic has writable queues only on silent masters",
                 "topics have writable queues only on silent masters",
             ],
-            "#brokers/silent",
         );
-        problems
+        add(
+            check::TOPIC_READ_ONLY,
+            "",
+            &self.read_only_topics,
+            ["topic is read-only", "topics are read-only"],
+        );
     }
+}
+
+fn at_least(is_incomplete: bool) -> &'static str {
+    if is_incomplete { "At least " } else { "" }
 }

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use tracing::warn;
 
-use super::absent::Absent;
-use super::absent::brokers::AbsentBroker;
+use super::absent::brokers::{AbsentBroker, Departure};
 use super::absent::file::{self, RecordFile};
 use super::absent::topics::AbsentTopic;
+use super::absent::{Absent, Forgotten};
 use super::rejected::RejectedBrokers;
-use super::writable::is_private_to;
-use crate::route::read::purpose::Purpose;
+use crate::controller::{Health, MemberReport};
+use crate::route::read::purpose::{Purpose, is_private_to};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::{Cause, Note, SomeTopics, TopicChange};
 use crate::route::{Name, Now};
@@ -26,6 +26,8 @@ use crate::server::log::journal_queue::{self, Item};
 use crate::server::log::{phrases, recent};
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
+use crate::server::shared::controller::{NodeState, Report};
+use crate::wire::model::MASTER_ID;
 
 /// How often the changes of the record are saved. A crash loses the changes since then.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -53,6 +55,8 @@ struct State {
     absent: Absent,
     /// The snapshot that was last searched for topics that have returned.
     searched: Weak<Snapshot>,
+    /// The last report of the embedded controller while it had a leader and kept up.
+    controller: Option<Arc<Report>>,
 }
 
 /// The tables, and the brokers and topics that are absent from them.
@@ -61,9 +65,35 @@ pub(crate) struct Present {
     pub(crate) absent: Absent,
     pub(crate) rejected: RejectedBrokers,
     pub(crate) now: Now,
+    controller: Option<Arc<Report>>,
 }
 
 impl Present {
+    /// The broker as the embedded controller knows it.
+    pub(crate) fn controller_member(&self, name: &str, addr: &str) -> Option<&MemberReport> {
+        self.controller.as_ref()?.member_at(name, addr)
+    }
+
+    /// The broker's own id. The record has a replaced master under the id of its successor.
+    pub(crate) fn id_of(&self, broker: &AbsentBroker) -> i64 {
+        match self.controller_member(&broker.name, &broker.addr) {
+            Some(member) if broker.id != MASTER_ID => member.id,
+            _ if broker.departure == Departure::Replaced => MASTER_ID,
+            _ => broker.id,
+        }
+    }
+
+    /// Names a broker in a sentence.
+    pub(crate) fn label(&self, broker: &AbsentBroker) -> String {
+        let AbsentBroker { name, addr, .. } = broker;
+        match (self.id_of(broker), broker.departure) {
+            (MASTER_ID, Departure::Replaced) => format!("{name} (former master at {addr})"),
+            (id, Departure::Replaced) => format!("{name} (former master, id {id} at {addr})"),
+            (MASTER_ID, _) => format!("{name} (master)"),
+            (id, _) => format!("{name} (slave {id} at {addr})"),
+        }
+    }
+
     /// Why the broker was removed.
     pub(crate) fn departure_phrase(&self, broker: &AbsentBroker) -> &'static str {
         self.rejected
@@ -79,8 +109,11 @@ impl Present {
                 .named(topic.broker_name().unwrap_or_default());
             self.snapshot.has_cluster(name) || brokers.any(|broker| *broker.cluster == *name)
         };
-        topic.has_left_unplanned()
-            && Purpose::of(&topic.name, |_| false, is_cluster) == Purpose::Application
+        let has_route = |name: &str| self.snapshot.topic_id(name).is_some();
+        let is_topic = |name: &str| has_route(name) || self.absent.topics.get(name).is_some();
+        topic.has_left_with_broker()
+            && !has_route(&topic.name)
+            && Purpose::of(&topic.name, |_| false, is_cluster, is_topic) == Purpose::Application
     }
 }
 
@@ -107,6 +140,7 @@ impl Recorder {
             state: Mutex::new(State {
                 absent: Absent::new(journal_queue::limit_bytes(), shared.clock.now().wall_ms),
                 searched: Weak::new(),
+                controller: None,
             }),
         });
         // A controller alone has no tables, and a server without HTTP records nothing.
@@ -143,8 +177,51 @@ impl Recorder {
             rejected: RejectedBrokers::find(&self.shared, &snapshot, &state.absent),
             snapshot,
             absent: state.absent.clone(),
+            controller: state.controller.clone(),
             now,
         }
+    }
+
+    /// Ends the record of the brokers with this name or address, and of their topics.
+    pub(crate) fn forget(&self, broker: &str) -> Forgotten {
+        self.wait_for_load();
+        let mut state = self.lock();
+        self.collect(&mut state, self.shared.clock.now().wall_ms);
+        let is_meant = |it: &AbsentBroker| *it.name == *broker || *it.addr == *broker;
+        state
+            .absent
+            .forget(Some(broker), is_meant, &self.shared.published.load())
+    }
+
+    /// Forgets the brokers whose ids were cleaned at the embedded controller.
+    fn forget_cleaned(&self, state: &mut State) {
+        let report = self
+            .shared
+            .controller
+            .as_ref()
+            .map(|it| it.report.load_full());
+        let Some(report) = report.filter(|it| {
+            it.node.state == NodeState::Running
+                && it.node.leader.is_some()
+                && it.node.is_voting == Some(true)
+        }) else {
+            return;
+        };
+        let previous = state.controller.replace(Arc::clone(&report));
+        let is_cleaned = |AbsentBroker { name, addr, .. }: &AbsentBroker| {
+            let was_member = previous
+                .as_ref()
+                .is_some_and(|it| it.member_at(name, addr).is_some());
+            // This server may have been down during the cleaning. But the controller also remembers groups
+            // that no longer use it, so only a living member shows that it knows the group's brokers.
+            let group = report.group(name).filter(|group| group.master.is_some());
+            let is_in_use = group
+                .is_some_and(|group| group.members.iter().any(|it| it.health == Health::Alive));
+            report.member_at(name, addr).is_none() && (was_member || is_in_use)
+        };
+        state
+            .absent
+            .forget(None, is_cleaned, &self.shared.published.load());
     }
 
     fn wait_for_load(&self) {
@@ -198,7 +275,7 @@ impl Recorder {
                 Item::Deleter { topic, sender } => absent.attribute_deletion(&topic, &sender),
             }
         }
-        absent.mark_topics_unregistered();
+        self.forget_cleaned(state);
     }
 
     fn load(&self, path: &Path) {
@@ -280,7 +357,7 @@ fn follow(absent: &mut Absent, time: i64, notes: Vec<Note>) {
             }
             Note::AbsentDeleted(topic) => absent.deleted_again(time, topic),
             Note::Unregistered { broker_name, addr } => {
-                absent.unregistered(time, broker_name, &addr);
+                absent.brokers.unregistered(time, &broker_name, &addr);
             }
             Note::Changed(change) => recent::add(time, "topics changed", change_fields(&change)),
         }

@@ -6,7 +6,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::checks::finding::{Finding, Findings};
+use super::checks::table::{Check, Severity};
 use super::controller::Summary;
+
+/// The error for a query of a later release begins with this.
+pub(crate) const UNKNOWN_QUERY: &str = "this server does not understand the report query";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -35,6 +40,8 @@ pub(crate) struct StatusReport {
     pub(crate) controller: Option<Summary>,
     /// By broker name.
     pub(crate) topic_digests: BTreeMap<String, u64>,
+    /// The same for the application topics that the masters have. Releases up to 0.5.0 send none.
+    pub(crate) application_digests: Option<BTreeMap<String, u64>>,
 }
 
 /// A server's entry in `namesrv status --json`. `None` means that the server does not report the value.
@@ -53,9 +60,22 @@ pub(crate) struct ServerStatus {
     pub(crate) memory_limit_bytes: Option<usize>,
     /// Counts the peers that stricter access rules would reject.
     pub(crate) peers_at_risk: Option<Value>,
+    pub(crate) checks: Findings,
+    /// The texts of `checks`, by severity. Releases up to 0.5.0 send only these.
     pub(crate) problems: Vec<String>,
     pub(crate) notices: Vec<String>,
     pub(crate) unconfirmed_broker_names: Vec<String>,
     /// The complete lists of names that the problems abbreviate.
     pub(crate) lists: BTreeMap<String, Vec<String>>,
+}
+
+impl ServerStatus {
+    pub(crate) fn add(&mut self, check: &Check, text: impl Into<String>) {
+        let finding = Finding::new(check, text);
+        match check.severity {
+            Severity::Problem => self.problems.push(finding.text.clone()),
+            Severity::Notice => self.notices.push(finding.text.clone()),
+        }
+        self.checks.0.push(finding);
+    }
 }

@@ -209,7 +209,7 @@ pub(super) fn absent_row<'a>(present: &Present, broker: &'a AbsentBroker) -> Abs
     AbsentRow {
         cluster: &broker.cluster,
         broker_name: &broker.name,
-        broker_id: broker.id,
+        broker_id: present.id_of(broker),
         broker_addr: &broker.addr,
         time: broker.time,
         reason: present.departure_phrase(broker),

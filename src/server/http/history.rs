@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::server::health::assessment::RecentLoad;
 use crate::server::log::recent::{self, LogEvent};
 use crate::server::shared::Shared;
 use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, request_counts};
@@ -50,6 +51,15 @@ pub(super) struct Report {
     events: Vec<LogEvent>,
     /// From the oldest sample to the newest.
     load: Vec<Load>,
+}
+
+impl Report {
+    pub(super) fn recent_load(&self) -> RecentLoad {
+        RecentLoad {
+            busy: self.busy,
+            full_list_mbit_per_second: self.full_list_mbit_per_second,
+        }
+    }
 }
 
 /// How busy the server was between two samples.

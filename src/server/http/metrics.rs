@@ -15,6 +15,9 @@ use crate::load::overload::Resource;
 use crate::route::command::RemovalReason;
 use crate::route::liveness::Source;
 use crate::route::read::overview::ClusterSize;
+use crate::server::health::assessment::{Assessment, RecentLoad};
+use crate::server::health::checks::finding::Findings;
+use crate::server::health::checks::table::OF_SERVERS;
 use crate::server::health::conflicts;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
@@ -28,25 +31,26 @@ use crate::server::shared::counters::{
 use crate::server::shared::{Shared, SharedRef};
 use crate::server::tls::validity::is_renewal_due;
 use crate::session::tally::{ListKind, RegistrationResult};
-use crate::wire::pace::Pace;
 use families::Family;
 
 /// Lowest bucket bound of Java's brokers.
 const JAVA_FIRST_BOUND_US: u64 = 1_000;
 
 /// The whole page.
-pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
+pub(super) async fn text(shared: SharedRef, present: Present, load: RecentLoad) -> Vec<u8> {
+    let assessment = Assessment::of(&shared, &present, load).await;
     let mut page = Page::default();
     if !present.snapshot.options.controller.is_alone {
         page.requests(&shared);
         page.broker_lists(&shared);
         page.connections(&shared);
-        page.tables(&shared).await;
-        page.outage(&Outage::of(&present).await);
+        page.tables(&shared, &present, &assessment);
+        page.outage(&assessment.outage);
         page.changes(&shared);
         page.queues(&shared);
         page.readiness(&shared);
     }
+    page.checks(&assessment.findings);
     page.controller(&shared);
     page.protection(&shared, &present);
     page.process();
@@ -131,9 +135,20 @@ impl Page {
         self.counter_by(&families::CONNECTIONS_CLOSED_TOTAL, counters.closed.all());
     }
 
-    async fn tables(&mut self, shared: &Shared) {
-        let snapshot = shared.published.load_full();
-        let sizes = snapshot.cluster_sizes(&Pace::default()).await;
+    fn checks(&mut self, findings: &Findings) {
+        let samples = OF_SERVERS.iter().map(|check| {
+            let labels = [("code", check.code), ("severity", check.severity.into())];
+            (labels, findings.0.iter().any(|it| it.code == check.code))
+        });
+        let samples = Vec::from_iter(samples);
+        let samples = samples
+            .iter()
+            .map(|(labels, has_failed)| (&labels[..], f64::from(*has_failed)));
+        self.gauge(&families::HEALTH_CHECK, samples);
+    }
+
+    fn tables(&mut self, shared: &Shared, present: &Present, assessment: &Assessment<'_>) {
+        let (snapshot, sizes) = (&present.snapshot, &assessment.sizes);
         let number_of = |number: fn(&ClusterSize) -> usize| {
             let numbers = sizes
                 .iter()
@@ -159,7 +174,7 @@ impl Page {
         );
         let drained = snapshot.kv.drained_brokers().count();
         self.gauge(&families::DRAINED_BROKER_GROUPS, single(drained as f64));
-        let peers = conflicts::name_peers(shared, &snapshot.conflicts());
+        let peers = conflicts::name_peers(&assessment.outage.conflicts);
         let mut labels: Vec<_> = peers
             .iter()
             .map(|[a, b]| [("first", &**a), ("second", &**b)])

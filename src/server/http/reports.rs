@@ -12,13 +12,21 @@ use super::evict::evictable;
 use super::history::{History, lock};
 use super::{status, why};
 use crate::collect::CollectTree as _;
+use crate::route::read::digest::Coverage;
+use crate::route::read::inventory::Shortfall;
 use crate::route::read::overview::Broker;
-use crate::server::health::controller::{GroupHealth, Summary};
+use crate::server::health::absent::brokers::AbsentBroker;
+use crate::server::health::assessment::Assessment;
+use crate::server::health::checks::table::{RELOAD_REFUSED, REPORT_INCOMPLETE};
+use crate::server::health::controller::GroupHealth;
 use crate::server::health::outage::Outage;
 use crate::server::health::readiness;
 use crate::server::health::recorder::{Present, Recorder};
-use crate::server::health::report::{ReportQuery, ReportResponse, ServerStatus, StatusReport};
+use crate::server::health::report::{
+    ReportQuery, ReportResponse, ServerStatus, StatusReport, UNKNOWN_QUERY,
+};
 use crate::server::shared::{Shared, SharedRef};
+use crate::session::admin::report::FORGET;
 use crate::settings::accounts::Role;
 use crate::wire::pace::Pace;
 
@@ -47,6 +55,9 @@ impl Reporter {
     }
 
     async fn respond(self, query: String) -> Bytes {
+        if let Some(broker) = query.strip_prefix(FORGET) {
+            return report_body(&self.recorder.forget(broker)).unwrap_or_else(error_body);
+        }
         let body = match serde_json::from_str(&query) {
             Ok(ReportQuery::Status { lists }) => match self.status(lists).await {
                 Ok(report) => report_body(&report),
@@ -60,9 +71,7 @@ impl Reporter {
                 })
                 .await
             }
-            Err(error) => Err(format!(
-                "this server does not understand the report query: {error}"
-            )),
+            Err(error) => Err(format!("{UNKNOWN_QUERY}: {error}")),
         };
         body.unwrap_or_else(error_body)
     }
@@ -91,45 +100,47 @@ impl Reporter {
     async fn status(&self, has_lists: bool) -> serde_json::Result<StatusReport> {
         let (shared, present, pace) = (&*self.shared, self.recorder.present(), Pace::default());
         let history = lock(&self.history).report();
-        let page = serde_json::to_value(status::status(shared, &present, history).await)?;
-        let mut server = ServerStatus::deserialize(&page)?;
-        let controller = Option::<Summary>::deserialize(&page["controller"])?;
-        if let Some(controller) = &controller {
+        let mut assessment = Assessment::of(shared, &present, history.recent_load()).await;
+        let (findings, snapshot) = (&mut assessment.findings, &present.snapshot);
+        if let Some(controller) = &assessment.controller {
             // The command derives these from the summaries of all controllers.
-            server
-                .problems
-                .retain(|problem| !controller.problems.contains(problem));
+            findings
+                .0
+                .retain(|it| !controller.problems.contains(&it.text));
         }
         // The reason may quote the accounts file.
         if self.is_public()
-            && let Some(reason) = shared.refused_reload.load().as_deref()
-            && let Some(problem) = server
-                .problems
+            && let Some(finding) = findings
+                .0
                 .iter_mut()
-                .find(|problem| *problem == reason)
+                .find(|it| it.code == RELOAD_REFUSED.code)
         {
-            *problem = "The last reload was refused. The server's log says why.".to_owned();
+            finding.text = "The last reload was refused. The server's log says why.".to_owned();
         }
-        let snapshot = &present.snapshot;
         if !snapshot.settings.has_http() {
-            server.notices.push(why::NO_RECORD.to_owned());
+            findings.add(REPORT_INCOMPLETE, [why::NO_RECORD.to_owned()]);
         }
+        let page = serde_json::to_value(status::status(shared, &present, &assessment, history))?;
+        let mut server = ServerStatus::deserialize(&page)?;
         server.is_ready = Some(readiness::not_ready(shared).is_none());
         server.clients = Some(client_connections(shared));
         let brokers = snapshot.brokers(&pace).await;
         server.unconfirmed_broker_names =
-            broker_names(&brokers, |broker| !snapshot.is_confirmed(broker.live));
+            broker_names(&brokers, |broker| snapshot.awaits_registration(broker.live));
         if has_lists {
-            server.lists = complete_lists(shared, &present, &brokers).await;
+            server.lists = complete_lists(shared, &present, assessment.outage, &brokers);
         }
-        let digests = snapshot.topic_digests(&pace).await.into_iter();
-        let topic_digests = digests
-            .map(|(name, digest)| (name.to_owned(), digest.0))
-            .collect_tree();
+        let digests = async |coverage| {
+            let digests = snapshot.topic_digests(coverage, &pace).await.into_iter();
+            digests
+                .map(|(name, digest)| (name.to_owned(), digest.0))
+                .collect_tree()
+        };
         Ok(StatusReport {
             server,
-            controller,
-            topic_digests,
+            controller: assessment.controller,
+            topic_digests: digests(Coverage::AllEntries).await,
+            application_digests: Some(digests(Coverage::Applications).await),
         })
     }
 }
@@ -153,12 +164,12 @@ fn broker_names(brokers: &[Broker<'_>], is_wanted: impl Fn(&&Broker<'_>) -> bool
     names
 }
 
-async fn complete_lists(
+fn complete_lists(
     shared: &Shared,
     present: &Present,
+    outage: Outage<'_>,
     brokers: &[Broker<'_>],
 ) -> BTreeMap<String, Vec<String>> {
-    let outage = Outage::of(present).await;
     let findings = shared.probes.findings.load_full();
     let controller = shared
         .controller
@@ -166,13 +177,32 @@ async fn complete_lists(
         .map(|state| state.report.load_full());
     let groups = controller.iter().flat_map(|report| &report.groups);
     let unhealthy = groups.filter(|group| GroupHealth::of(group) < GroupHealth::NoSlave);
-    let conflicts = present.snapshot.conflicts();
-    let conflicting = conflicts
+    // A replaced master has the id of its successor in the record.
+    let missing = outage.missing_brokers.iter().map(|it| AbsentBroker {
+        id: present.id_of(it),
+        ..(*it).clone()
+    });
+    let lacking = outage
+        .shortfalls
         .iter()
-        .flatten()
+        .map(|Shortfall { broker, topics }| {
+            format!(
+                "{} ({}): {}",
+                broker.group.name,
+                broker.member.addr,
+                topics.join(", ")
+            )
+        });
+    let conflicting = outage
+        .conflicts
+        .iter()
+        .flat_map(|conflict| &conflict.claims)
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
     let lists = [
-        ("missingBrokers", strings(outage.missing_brokers)),
+        ("missingBrokers", strings(missing)),
+        ("brokersLackingTopics", lacking.collect()),
+        ("emptyBrokerNames", strings(outage.empty_groups)),
+        ("readOnlyTopics", strings(outage.read_only_topics)),
         ("rejectedBrokers", strings(present.rejected.names())),
         ("lostBrokerNames", strings(outage.lost_broker_names)),
         ("lostTopics", strings(outage.lost_topics)),

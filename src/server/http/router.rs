@@ -20,6 +20,7 @@ use super::json::{self, Window};
 use super::slots::Slot;
 use super::{brokers, clients, controller, metrics, status, topics, why};
 use crate::route::snapshot::Snapshot;
+use crate::server::health::assessment::Assessment;
 use crate::server::health::readiness;
 use crate::server::health::recorder::Recorder;
 use crate::server::shared::SharedRef;
@@ -32,7 +33,11 @@ type Recorded = Extension<Arc<Recorder>>;
 const PAGE_POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'";
 
 /// The paths for Kubernetes and Prometheus.
-pub(super) fn health_and_metrics(shared: SharedRef, recorder: &Arc<Recorder>) -> Router {
+pub(super) fn health_and_metrics(
+    shared: SharedRef,
+    history: Arc<Mutex<History>>,
+    recorder: &Arc<Recorder>,
+) -> Router {
     Router::new()
         // The watchdog ends the process if a core or the writer is stuck, so a process that
         // responds is alive.
@@ -41,6 +46,7 @@ pub(super) fn health_and_metrics(shared: SharedRef, recorder: &Arc<Recorder>) ->
         .route("/votingz", get(controller::voting))
         .route("/metrics", get(show_metrics))
         .with_state(shared)
+        .layer(Extension(history))
         .layer(Extension(Arc::clone(recorder)))
 }
 
@@ -70,9 +76,9 @@ pub(super) fn all(
         .merge(of_tables)
         .route("/settings", get(settings))
         .with_state(Arc::clone(&shared))
-        .layer(Extension(history))
+        .layer(Extension(Arc::clone(&history)))
         .layer(Extension(Arc::clone(recorder)))
-        .merge(health_and_metrics(shared, recorder))
+        .merge(health_and_metrics(shared, history, recorder))
 }
 
 fn tables() -> Router<SharedRef> {
@@ -129,9 +135,14 @@ async fn readyz(State(shared): Server) -> Response {
     }
 }
 
-async fn show_metrics(State(shared): Server, Extension(recorder): Recorded) -> Response {
+async fn show_metrics(
+    State(shared): Server,
+    Extension(history): SharedHistory,
+    Extension(recorder): Recorded,
+) -> Response {
+    let load = lock(&history).report().recent_load();
     local(async move {
-        let text = metrics::text(shared, recorder.present()).await;
+        let text = metrics::text(shared, recorder.present(), load).await;
         ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response()
     })
     .await
@@ -163,7 +174,11 @@ async fn show_status(
 ) -> Response {
     let present = recorder.present();
     let report = lock(&history).report();
-    local(async move { json::json(&status::status(&shared, &present, report).await) }).await
+    local(async move {
+        let assessment = Assessment::of(&shared, &present, report.recent_load()).await;
+        json::json(&status::status(&shared, &present, &assessment, report))
+    })
+    .await
 }
 
 async fn clusters(State(shared): Server) -> Response {

@@ -78,7 +78,8 @@ pub(crate) fn start(
         Site::new("status page", address, router, settings)
     });
     let metrics = settings.metrics_host_port().map(|address| {
-        let router = router::health_and_metrics(Arc::clone(shared), &recorder);
+        let router =
+            router::health_and_metrics(Arc::clone(shared), Arc::clone(&history), &recorder);
         Site::new("health and metrics", address, router, settings)
     });
     let listener = admin.as_ref().and_then(|site| site.listener.as_ref());

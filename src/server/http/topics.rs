@@ -12,7 +12,7 @@ use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::server::health::absent::topics::AbsentTopic;
 use crate::server::health::recorder::Present;
-use crate::server::health::writable::{route_of, unwritable_topics};
+use crate::server::health::writable::{failing_topics, route_of};
 use crate::wire::model::{PERM_READ, PERM_WRITE};
 use crate::wire::pace::Pace;
 
@@ -40,7 +40,7 @@ enum Health {
     Lost,
     Unwritable,
     Ok,
-    /// Deleted, or its last broker has unregistered or dropped it.
+    /// Deleted, or dropped by its last broker.
     Removed,
 }
 
@@ -108,7 +108,7 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
             let own = topics_of(snapshot, broker, &pace).await;
             routed.retain(|(_, id)| own.contains(id));
         }
-        let unwritable = unwritable_topics(snapshot, &pace).await;
+        let unwritable = failing_topics(&present, &pace).await.unwritable;
         let item = |(name, id)| match unwritable.binary_search(&name) {
             Ok(_) => (Health::Unwritable, Item::Routed(name, id)),
             Err(_) => (Health::Ok, Item::Routed(name, id)),
@@ -117,7 +117,9 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
         if query.health.is_some() || query.counts {
             let absent = present.absent.topics.iter().filter(|topic| {
                 let broker = query.broker.as_deref();
-                (broker.is_none() || broker == topic.broker_name()) && window.finds(&[&topic.name])
+                (broker.is_none() || broker == topic.broker_name())
+                    && window.finds(&[&topic.name])
+                    && snapshot.topic_id(&topic.name).is_none()
             });
             items.extend(absent.map(|topic| match present.is_lost(topic) {
                 true => (Health::Lost, Item::Absent(topic)),

@@ -5,8 +5,9 @@ use std::io;
 use serde::de::DeserializeOwned;
 
 use super::client::{Client, Request};
-use crate::server::health::report::{ReportQuery, ReportResponse};
-use crate::session::admin::report::REPORT;
+use crate::server::health::absent::Forgotten;
+use crate::server::health::report::{ReportQuery, ReportResponse, UNKNOWN_QUERY};
+use crate::session::admin::report::{FORGET, REPORT};
 use crate::wire::codes::request;
 
 /// Returns `None` if the server does not know reports, and has responded with its settings.
@@ -14,8 +15,19 @@ pub(crate) fn read<T: DeserializeOwned>(
     client: &mut Client,
     query: &ReportQuery,
 ) -> io::Result<Option<T>> {
-    let query = serde_json::to_string(query)?;
-    let (code, ext) = (request::GET_NAMESRV_CONFIG, &[(REPORT, &*query)]);
+    send(client, &serde_json::to_string(query)?)
+}
+
+/// Ends the server's record of a broker. Returns `None` if its release cannot do that.
+pub(crate) fn forget(client: &mut Client, broker: &str) -> io::Result<Option<Forgotten>> {
+    match send(client, &format!("{FORGET}{broker}")) {
+        Err(error) if error.to_string().starts_with(UNKNOWN_QUERY) => Ok(None),
+        result => result,
+    }
+}
+
+fn send<T: DeserializeOwned>(client: &mut Client, query: &str) -> io::Result<Option<T>> {
+    let (code, ext) = (request::GET_NAMESRV_CONFIG, &[(REPORT, query)]);
     let mut report = None;
     client.ask_all(&[Request { code, ext }], |_, response| {
         if response.success()?.starts_with('{') {

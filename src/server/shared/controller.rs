@@ -1,6 +1,8 @@
 //! What the controller's thread shares with the others: its report, its counters, and the writer's
 //! outcomes.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::counters::NamedCounters;
 use super::mailbox::Mailbox;
-use crate::controller::GroupReport;
+use super::peer_samples::PeerSamples;
+use crate::controller::{GroupReport, MemberReport};
 use crate::route::command::Outcome;
 use crate::settings::controller::{ControllerSettings, Members};
 use crate::settings::keys::{self, Effect, Key};
@@ -36,6 +39,7 @@ pub(crate) struct ControllerShared {
     pub(crate) requests: NamedCounters,
     pub(crate) refused: NamedCounters,
     pub(crate) elections: NamedCounters,
+    pub(crate) peer_samples: PeerSamples,
     settings_update: Mutex<SettingsUpdate>,
 }
 
@@ -72,6 +76,7 @@ impl ControllerShared {
             requests: NamedCounters::default(),
             refused: NamedCounters::default(),
             elections: NamedCounters::default(),
+            peer_samples: PeerSamples::default(),
             settings_update: Mutex::default(),
         }))
     }
@@ -144,6 +149,15 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    /// Of several ids at one address, the newest is the broker that ran there last.
+    pub(crate) fn member_at(&self, name: &str, addr: &str) -> Option<&MemberReport> {
+        self.group(name)?
+            .members
+            .iter()
+            .filter(|it| it.address == addr)
+            .max_by_key(|it| it.id)
+    }
+
     pub(crate) fn group(&self, name: &str) -> Option<&GroupReport> {
         let index = self
             .groups
@@ -167,6 +181,9 @@ pub(crate) struct NodeReport {
     pub(crate) is_voting: Option<bool>,
     #[serde(default)]
     pub(crate) are_elections_paused: bool,
+    /// The connected controllers that the access rules reject, with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) rejected_peers: BTreeMap<IpAddr, String>,
     /// Includes this controller.
     pub(crate) peers: Vec<PeerReport>,
 }
@@ -217,6 +234,7 @@ impl NodeReport {
             term: 0,
             is_voting: Some(false),
             are_elections_paused: false,
+            rejected_peers: BTreeMap::new(),
             peers: peers.collect(),
         }
     }

@@ -10,6 +10,7 @@ pub(crate) mod controller;
 pub(super) mod counters;
 pub(super) mod lifecycle;
 pub mod mailbox;
+mod peer_samples;
 pub(super) mod pending_restart;
 pub(super) mod probes;
 pub(super) mod rejections;

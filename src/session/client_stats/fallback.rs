@@ -21,6 +21,7 @@ use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::wire::codes::version::V5_0_0;
 use crate::wire::fastjson;
+use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 
 /// The first numbers of `MQVersion` without the fallback. Each release follows its snapshot.
@@ -138,8 +139,9 @@ pub(in crate::session) struct OldClientsQuery {
 }
 
 impl OldClientsQuery {
-    /// `{"oldClients":{"4.9.4":2}}`, with `"orderedTopics":["t"]`, `"erlangClients":2` and
-    /// `"silentMasters":["broker-a"]` if there are any. Anyone may ask, so the response has no addresses.
+    /// `{"oldClients":{"4.9.4":2}}`, with `"orderedTopics":["t"]`, `"erlangClients":2`,
+    /// `"silentMasters":["broker-a"]` and `"lackingTopics":{"broker-b":["t"]}` if there are any. Anyone may
+    /// ask, so the response has no addresses.
     pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         let is_wanted = |group: &Group| *group.name == *self.broker_name;
         let old =
@@ -167,7 +169,26 @@ impl OldClientsQuery {
             });
             body.push(b']');
         }
+        write_lacking_topics(&mut body, snapshot, pace).await;
         body.push(b'}');
         body
     }
+}
+
+/// Appends the topics that masters lack, by broker name.
+async fn write_lacking_topics(body: &mut Vec<u8>, snapshot: &Snapshot, pace: &Pace) {
+    let shortfalls = snapshot.shortfalls(|id| id == MASTER_ID, pace).await;
+    if shortfalls.is_empty() {
+        return;
+    }
+    body.extend_from_slice(b",\"lackingTopics\":{");
+    fastjson::write_joined(body, &shortfalls, |out, shortfall| {
+        fastjson::write_string_standard(out, &shortfall.broker.group.name);
+        out.extend_from_slice(b":[");
+        fastjson::write_joined(out, &shortfall.topics, |out, name| {
+            fastjson::write_string_standard(out, name)
+        });
+        out.push(b']');
+    });
+    body.push(b'}');
 }

@@ -4,7 +4,9 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use super::{Member, Node, ask_all, ask_many, body_text, form_pair, free_addresses, home_of};
+use super::{
+    Member, Node, ask_all, ask_many, body_text, form_pair, free_addresses, home_of, outlive_master,
+};
 use crate::observe::browser::{Browser, DESKTOP, PHONE};
 use crate::observe::cluster::registration;
 use crate::observe::site::{Site, column};
@@ -12,6 +14,7 @@ use testkit::harness::{TEST_TIMEOUT, measured, target, wait_until};
 use testkit::peer::Peer;
 use testkit::process::poll;
 use testkit::request::Request;
+use testkit::requests::Broker;
 
 const PAGE: (&str, &str) = ("namesrv.adminAddress", "127.0.0.1:0");
 
@@ -149,6 +152,42 @@ fn pages_metrics_and_commands_show_each_condition_of_a_group() {
 }
 
 #[test]
+fn dead_master_is_missing_under_its_own_id_until_that_is_cleaned() {
+    let node = Node::start(&[PAGE]);
+    let [old, new] = [1, 2].map(|id| Member::at("a", id, testkit::ports::refusing_address()));
+    let [of_old, mut of_new] = form_pair(&node, &old, &new);
+    let register = |member: &Member, id: &str| {
+        let addr = &member.address.to_string();
+        let mut request = Broker { name: "a", addr }.register(1, &["t", "a"]);
+        request.ext.retain(|(key, _)| key != "brokerId");
+        request.with("brokerId", id)
+    };
+    let mut brokers = node.server.connect();
+    ask_all(
+        &mut brokers,
+        &[
+            register(&old, "0"),
+            register(&new, "2"),
+            register(&new, "0"),
+        ],
+    );
+    drop(of_old);
+    outlive_master(&node, &new, &mut of_new);
+    let label = format!("a (former master, id 1 at {}) is missing", old.address);
+    wait_until(&label, TEST_TIMEOUT, || {
+        node.page("/status").contains(&label)
+    });
+    assert_eq!(node.json("/status")["lost"][0]["brokerId"], 1);
+    let clean = Request::new(1011)
+        .with("brokerName", "a")
+        .with("brokerControllerIdsToClean", "1");
+    ask_all(&mut of_new, &[clean.with("clusterName", "c")]);
+    wait_until("the end of the record", TEST_TIMEOUT, || {
+        node.json("/status")["lost"] == json!([])
+    });
+}
+
+#[test]
 fn status_names_a_stray_broker_and_its_clean_ends_the_hold() {
     let node = Node::start(&[]);
     let [master, slave, stray] = [1, 2, 3].map(|id| Member::new("a", id));
@@ -165,7 +204,7 @@ fn status_names_a_stray_broker_and_its_clean_ends_the_hold() {
         .with("brokerControllerIdsToClean", "3");
     ask_all(&mut of_master, &[clean, master.heartbeat(1)]);
     drop(of_master);
-    super::outlive_master(&node, &slave, &mut of_slave);
+    outlive_master(&node, &slave, &mut of_slave);
 }
 
 #[test]

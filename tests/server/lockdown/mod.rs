@@ -4,6 +4,7 @@ mod accounts;
 mod certificates;
 #[cfg(feature = "controller")]
 mod controllers;
+mod reloads;
 
 use std::fs;
 

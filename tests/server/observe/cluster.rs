@@ -11,7 +11,7 @@ pub(crate) fn registration(name: &str, id: i64, counter: i64, topics: &[&str]) -
 }
 
 /// The same after `change` has edited each of `topics`.
-pub(super) fn registration_with(
+pub(crate) fn registration_with(
     name: &str,
     id: i64,
     counter: i64,
@@ -32,7 +32,7 @@ pub(super) fn address(name: &str, id: i64) -> String {
     format!("{name}-{id}.example:10911")
 }
 
-pub(super) fn unregistration(name: &str, id: i64) -> Request {
+pub(crate) fn unregistration(name: &str, id: i64) -> Request {
     let addr = &address(name, id);
     Broker { name, addr }.unregister()
 }

@@ -309,6 +309,7 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_silent_masters",
     "rocketmq_nameserver_unwatched_masters",
     "rocketmq_nameserver_missing_brokers",
+    "rocketmq_nameserver_health_check",
     "rocketmq_nameserver_lost_topics",
     "rocketmq_nameserver_unwritable_topics",
     "rocketmq_nameserver_rejected_brokers",

@@ -98,8 +98,9 @@ fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return()
 }
 
 #[test]
-fn planned_removals_are_no_problem() {
+fn unregistered_broker_is_no_problem_but_the_loss_of_its_topic_is() {
     let site = Site::start();
+    let _up = master(&site, "up", &["t"]);
     let _polite = send(
         &site,
         [
@@ -116,7 +117,7 @@ fn planned_removals_are_no_problem() {
     send(&site, [deletion("v")]);
     assert_eq!(problems(&site)[2], "1 topic has lost its route: u.");
     send(&site, [unregistration("late", 0)]);
-    assert_eq!(problems(&site), [""; 0]);
+    assert_eq!(problems(&site), ["1 topic has lost its route: u."]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `namesrv status`.
 
+mod checks;
 mod command_line;
 mod reports;
 

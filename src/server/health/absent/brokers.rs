@@ -148,17 +148,22 @@ impl AbsentBrokers {
         let is_same = |other: &AbsentBroker| (&other.name, &other.cluster) == (name, cluster);
         let key = (name.clone(), cluster.clone(), broker.broker_id);
         let lost = self.ledger.remove(&key);
+        // A broker with a new disk gets a new id from the controller.
+        let has_address = |other: &&AbsentBroker| is_same(other) && other.addr == broker.addr;
+        let renumbered = self.named(name).find(has_address).map(Entry::key);
+        let renumbered = renumbered.and_then(|key| self.ledger.remove(&key));
         let replaced = std::mem::take(&mut self.replaced).into_iter().rev();
         let (own, holder): (Vec<_>, Vec<_>) = replaced
             .filter(is_same)
             .partition(|old| old.addr == broker.addr);
         if let Some(own) = own.first() {
-            if let Some(mut old_master) = lost.or_else(|| holder.into_iter().next()) {
-                old_master.id = own.id;
-                if old_master.is_missing() {
-                    old_master.departure = Departure::Replaced;
-                }
-                self.ledger.insert(old_master);
+            if let Some(old_master) = lost.or_else(|| holder.into_iter().next()) {
+                self.record_under(old_master, own.id);
+            }
+        } else if let Some(own) = renumbered {
+            // The last holder of the id is another broker, which is still absent.
+            if let Some(holder) = lost {
+                self.record_under(holder, own.id);
             }
         } else if lost.is_none() {
             let is_old_master =
@@ -170,9 +175,18 @@ impl AbsentBrokers {
         }
     }
 
+    /// Records a broker under the id that its successor has vacated.
+    fn record_under(&mut self, mut broker: AbsentBroker, id: i64) {
+        broker.id = id;
+        if broker.is_missing() {
+            broker.departure = Departure::Replaced;
+        }
+        self.ledger.insert(broker);
+    }
+
     /// A broker may unregister after it has been removed: over a new connection, or after a slave has
     /// taken its place. Returns whether it was missing until then.
-    pub(super) fn unregistered(&mut self, time: i64, name: &str, addr: &str) -> bool {
+    pub(crate) fn unregistered(&mut self, time: i64, name: &str, addr: &str) -> bool {
         let is_meant = |old: &&AbsentBroker| *old.addr == *addr && old.time <= time;
         let missing = self.named(name).filter(is_meant).find(|b| b.is_missing());
         let Some(mut broker) = missing.cloned() else {
@@ -226,6 +240,24 @@ mod tests {
         assert!(!absent.unregistered(6, "a", "10.0.0.2:1"));
         assert!(absent.unregistered(6, "a", "10.0.0.1:1"));
         assert_eq!(missing(&absent).len(), 0);
+    }
+
+    #[test]
+    fn broker_that_returns_with_another_id_is_not_missing() {
+        let with_id = |broker_id, addr| BrokerRef {
+            broker_id,
+            ..broker("a", addr)
+        };
+        let mut absent = AbsentBrokers::new(usize::MAX);
+        for (id, addr) in [(0, "m:1"), (2, "s:1"), (3, "t:1")] {
+            absent.follow(
+                1,
+                Event::BrokerLeft(with_id(id, addr), RemovalReason::ConnectionClosed),
+            );
+        }
+        absent.follow(2, Event::BrokerJoined(with_id(0, "s:1")));
+        absent.follow(2, Event::BrokerJoined(with_id(4, "t:1")));
+        assert!(absent.ledger.iter().map(|it| &*it.addr).eq(["m:1"]));
     }
 
     #[test]

@@ -125,11 +125,10 @@ impl<E: Entry> Ledger<E> {
         self.entries.size()
     }
 
-    pub(super) fn remove_if(&mut self, should_go: impl Fn(&E) -> bool) {
-        let entries = self.iter().filter(|entry| should_go(entry));
-        for key in entries.map(E::key).collect::<Vec<_>>() {
-            self.remove(&key);
-        }
+    /// Returns the removed entries.
+    pub(super) fn remove_if(&mut self, should_go: impl Fn(&E) -> bool) -> Vec<E> {
+        let keys = Vec::from_iter(self.iter().filter(|entry| should_go(entry)).map(E::key));
+        keys.iter().filter_map(|key| self.remove(key)).collect()
     }
 
     pub(super) fn expire_before(&mut self, time: i64) {

@@ -7,11 +7,13 @@ mod ledger;
 pub(crate) mod topics;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::mem::take;
 
+use serde::{Deserialize, Serialize};
+
+use crate::collect::CollectTree as _;
 use crate::route::Name;
 use crate::route::snapshot::Snapshot;
-use brokers::{AbsentBroker, AbsentBrokers, Departure};
+use brokers::{AbsentBroker, AbsentBrokers};
 use format::{Changes, Content};
 use ledger::{Entry, Ledger};
 use topics::{AbsentTopic, Fate};
@@ -20,6 +22,13 @@ use topics::{AbsentTopic, Fate};
 const RETENTION_MS: i64 = 24 * 3600 * 1000;
 /// Deletions whose audit record may be on its way: as many as the writer applies in one batch.
 const UNATTRIBUTED_DELETIONS: usize = 1024;
+
+/// The numbers of entries that [`Absent::forget`] has removed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Forgotten {
+    pub(crate) brokers: usize,
+    pub(crate) topics: usize,
+}
 
 /// Clones share the entries.
 #[derive(Clone)]
@@ -30,8 +39,6 @@ pub(crate) struct Absent {
     began_time: i64,
     /// Deleted topics whose sender is not known yet, oldest first.
     unattributed: VecDeque<Name>,
-    /// Names of missing brokers that have unregistered since [`Self::mark_topics_unregistered`].
-    unregistered: Vec<Name>,
 }
 
 impl Absent {
@@ -42,7 +49,6 @@ impl Absent {
             topics: Ledger::new(limit_bytes),
             began_time: time,
             unattributed: VecDeque::new(),
-            unregistered: Vec::new(),
         }
     }
 
@@ -105,40 +111,38 @@ impl Absent {
         }
     }
 
-    pub(super) fn unregistered(&mut self, time: i64, name: Name, addr: &str) {
-        if self.brokers.unregistered(time, &name, addr) {
-            self.unregistered.push(name);
-        }
-    }
-
-    /// When the last missing broker of a name has unregistered, its topics no longer count as lost.
-    /// This reads all topics, so it is done once for many unregistrations.
-    pub(super) fn mark_topics_unregistered(&mut self) {
-        let mut names = BTreeSet::from_iter(take(&mut self.unregistered));
-        names.retain(|name| !self.brokers.named(name).any(AbsentBroker::is_missing));
-        if names.is_empty() {
-            return;
-        }
-        let lost = self
-            .topics
+    /// Removes the brokers that `is_retired` accepts, and the topics of each of their names that has no broker left
+    /// here or in `snapshot`. `name` counts among those names, because a renamed broker leaves only topics behind.
+    pub(super) fn forget(
+        &mut self,
+        name: Option<&str>,
+        is_retired: impl Fn(&AbsentBroker) -> bool,
+        snapshot: &Snapshot,
+    ) -> Forgotten {
+        let brokers = self.brokers.ledger.remove_if(is_retired);
+        let mut names: BTreeSet<_> = brokers
             .iter()
-            .filter(|topic| topic.has_left_unplanned());
-        let unregistered = lost.filter_map(|topic| {
-            let broker = names.get(topic.broker_name()?)?.clone();
-            Some(AbsentTopic {
-                fate: Fate::BrokerLeft(broker, Departure::Unregistered),
-                ..topic.clone()
-            })
+            .map(|broker| &*broker.name)
+            .chain(name)
+            .collect_tree();
+        names.retain(|name| {
+            self.brokers.named(name).next().is_none() && snapshot.group_named(name).is_none()
         });
-        for topic in unregistered.collect::<Vec<_>>() {
-            self.topics.insert(topic);
+        let is_orphan =
+            |topic: &AbsentTopic| topic.broker_name().is_some_and(|name| names.contains(name));
+        Forgotten {
+            brokers: brokers.len(),
+            topics: if names.is_empty() {
+                0
+            } else {
+                self.topics.remove_if(is_orphan).len()
+            },
         }
     }
 
     /// `snapshot` must be at least as new as every entry.
     pub(super) fn forget_returned_topics(&mut self, snapshot: &Snapshot) {
-        self.topics
-            .remove_if(|topic| snapshot.topic_id(&topic.name).is_some());
+        self.topics.remove_if(|topic| topic.has_returned(snapshot));
     }
 
     pub(super) fn expire(&mut self, now: i64) {
@@ -187,13 +191,18 @@ impl Absent {
         topics.dropped_time = topics.dropped_time.max(content.topics_dropped_time);
         for broker in content.brokers {
             let group = snapshot.group_named(&broker.name);
-            let is_back = group.is_some_and(|group| group.member(broker.id).is_some());
+            let is_back = group.is_some_and(|group| {
+                group
+                    .member(broker.id)
+                    .or_else(|| group.member_at(&broker.addr))
+                    .is_some()
+            });
             if !is_back && brokers.get(&broker.key()).is_none() {
                 brokers.insert(broker);
             }
         }
         for topic in content.topics {
-            if snapshot.topic_id(&topic.name).is_none() && topics.get(&topic.name).is_none() {
+            if !topic.has_returned(snapshot) && topics.get(&topic.name).is_none() {
                 topics.insert(topic);
             }
         }

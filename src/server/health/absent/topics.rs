@@ -1,12 +1,13 @@
-//! A topic that has left the tables and has not returned.
+//! A topic that has left the tables, or whose last writable queues have, and that has not returned.
 
 use serde::{Deserialize, Serialize};
 
 use super::brokers::Departure;
 use super::ledger::Entry;
 use crate::route::Name;
+use crate::route::read::purpose::is_private_to;
+use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::Cause;
-use crate::server::health::writable::is_private_to;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AbsentTopic {
@@ -56,10 +57,17 @@ impl AbsentTopic {
         }
     }
 
-    /// Whether clients have lost the topic without anyone's intent.
-    pub(crate) fn has_left_unplanned(&self) -> bool {
-        matches!(&self.fate, Fate::BrokerLeft(broker, departure)
-            if *departure != Departure::Unregistered && !is_private_to(&self.name, broker))
+    /// Whether the topic has left only because its broker has.
+    pub(crate) fn has_left_with_broker(&self) -> bool {
+        matches!(&self.fate, Fate::BrokerLeft(broker, _) if !is_private_to(&self.name, broker))
+    }
+
+    /// Read-only queues at other brokers do not replace those of a broker that is still gone.
+    pub(super) fn has_returned(&self, snapshot: &Snapshot) -> bool {
+        snapshot.topic_id(&self.name).is_some_and(|id| {
+            snapshot.writable_groups(id).next().is_some()
+                || !matches!(&self.fate, Fate::BrokerLeft(broker, _) if snapshot.group_named(broker).is_none())
+        })
     }
 }
 
@@ -80,6 +88,6 @@ impl Entry for AbsentTopic {
     }
 
     fn is_problem(&self) -> bool {
-        self.has_left_unplanned()
+        self.has_left_with_broker()
     }
 }

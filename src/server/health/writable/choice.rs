@@ -36,6 +36,8 @@ pub(crate) enum Obstacle {
     TooFewQueues,
     /// The topic is static, and its mappings give these queues no broker.
     Unmapped,
+    /// The route has queues of the topic at a master that does not have it.
+    MissingTopic,
 }
 
 /// A broker name that has registered queues of the topic.
@@ -49,6 +51,8 @@ pub(crate) struct Holder<'a> {
     pub(crate) drain: Option<Drain>,
     /// The master is marked as silent, and the route is not exempt.
     pub(crate) is_silent: bool,
+    /// The master is known to lack the topic. Producers choose its queues all the same.
+    pub(crate) lacks_topic: bool,
 }
 
 /// The parts of a topic's route that decide where producers write.
@@ -128,6 +132,21 @@ impl Holder<'_> {
 impl<'a> Route<'a> {
     /// The queues of a producer in this zone, or of one that is not in zone mode.
     pub(crate) fn choice(&self, zone: Option<&str>) -> Choice<'a> {
+        let mut choice = self.choice_by_route(zone);
+        for holder in self.holders.iter().filter(|holder| holder.lacks_topic) {
+            if let Some(target) = choice
+                .targets
+                .get_mut(holder.name)
+                .filter(|it| it.writable > 0)
+            {
+                (target.writable, target.obstacle) = (0, Some(Obstacle::MissingTopic));
+            }
+        }
+        choice
+    }
+
+    /// Assumes that each broker in the route has the topic.
+    fn choice_by_route(&self, zone: Option<&str>) -> Choice<'a> {
         let order = self.order.filter(|order| !order.is_empty());
         let ordered = order.map_or(Some(Vec::new()), ordered_queues);
         let Some((ordered, mapped)) = ordered.zip(mapped_queues(&self.mappings)) else {
@@ -154,7 +173,10 @@ impl<'a> Route<'a> {
         if self.order.is_some() || !self.mappings.is_empty() {
             return self.choice(None).writable_queues();
         }
-        let usable = self.holders.iter().filter(|h| h.obstacle().is_none());
+        let usable = self
+            .holders
+            .iter()
+            .filter(|h| h.obstacle().is_none() && !h.lacks_topic);
         usable.map(|h| at_least_0(h.queues.write_queues)).sum()
     }
 

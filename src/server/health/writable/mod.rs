@@ -3,12 +3,14 @@
 pub(crate) mod choice;
 
 use std::collections::BTreeMap;
+use std::iter::once;
 
-use self::choice::{Holder, Route};
+use self::choice::{Holder, Route, Rule};
+use super::recorder::Present;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::kv::drain::Drain;
 use crate::route::read::audience::Audience;
-use crate::route::read::purpose::{Purpose, owner_of};
+use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
@@ -26,6 +28,7 @@ fn holder<'a>(group: &'a Group, shape: &Shape, drain: Option<Drain>) -> Holder<'
         zone: group.zone_name.as_deref(),
         drain,
         is_silent: false,
+        lacks_topic: false,
     }
 }
 
@@ -44,11 +47,13 @@ pub(crate) fn route_of<'a>(
     let avoids_silent = snapshot.avoids_silent_masters(topic, zone);
     let audience = Audience::client(snapshot, None).of_topic(snapshot, topic);
     let holders = snapshot
-        .resolved(snapshot.entries(id))
-        .map(|(group, shape)| {
+        .entries(id)
+        .filter_map(|entry| Some((entry.group, snapshot.resolved(once(entry)).next()?)))
+        .map(|(group_id, (group, shape))| {
             let drain = snapshot.kv.drain_of(&group.name);
             Holder {
                 is_silent: avoids_silent && snapshot.has_silent_master(&group.name),
+                lacks_topic: snapshot.master_lacks(group_id, id),
                 ..holder(
                     group,
                     shape,
@@ -71,12 +76,6 @@ fn order_conf<'a>(snapshot: &'a Snapshot, topic: &str) -> Option<&'a str> {
     let is_sent = settings.order_message_enable || settings.cluster_test;
     let conf = is_sent.then(|| snapshot.kv.get(ORDER_TOPIC_CONFIG, topic))??;
     Some(conf)
-}
-
-/// Whether a broker creates this topic for its own use. Such a topic comes and goes with the broker,
-/// and may have no permissions, so it is never a problem of its own.
-pub(super) fn is_private_to(topic: &str, broker_name: &str) -> bool {
-    owner_of(topic) == broker_name
 }
 
 /// Names the groups that interrupted switches have left drained, as far as `is_wanted` selects them.
@@ -104,15 +103,18 @@ pub(crate) struct FailingTopics<'a> {
     pub(crate) unwritable: Vec<&'a str>,
     /// Ordered and static topics whose producers also choose queues that fail.
     pub(crate) partly_writable: Vec<&'a str>,
+    /// Application topics whose own configuration allows no writes.
+    pub(crate) read_only: Vec<&'a str>,
 }
 
-pub(crate) async fn failing_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> FailingTopics<'a> {
+pub(crate) async fn failing_topics<'a>(present: &'a Present, pace: &Pace) -> FailingTopics<'a> {
+    let snapshot = &*present.snapshot;
     // Most topics follow permissions alone, and one writable holder settles them.
     let mut doubtful = Vec::new();
     let visit = |id, name, has_writable_holder: bool| {
         let is_listed =
             || order_conf(snapshot, name).is_some() || snapshot.mappings(name).is_some();
-        if !has_writable_holder || is_listed() {
+        if (!has_writable_holder || is_listed()) && snapshot.purpose_of(name).has_producers() {
             doubtful.push((name, id));
         }
     };
@@ -120,17 +122,31 @@ pub(crate) async fn failing_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> F
     snapshot.visit_topics(is_writable, visit, pace).await;
     doubtful.sort_unstable();
     let mut failing = FailingTopics::default();
+    if doubtful.is_empty() {
+        return failing;
+    }
+    // `brokerPermission` and `wipeWritePerm` leave a master without any writable topic, system topics included.
+    let protected = snapshot
+        .masters_without(|_, queues| queues.is_writable(), pace)
+        .await;
+    let is_configured = |holder: &Holder<'_>| {
+        holder.has_master
+            && !holder.queues.is_writable()
+            && protected.binary_search(&holder.name).is_err()
+    };
     for (name, id) in doubtful {
-        let purpose = snapshot.purpose_of(name);
-        if purpose == Purpose::Directory {
-            continue;
-        }
-        let mut route = route_of(snapshot, name, id, None);
-        if !purpose.has_producers() {
-            route.holders.iter_mut().for_each(|h| h.drain = None);
-        }
+        let route = route_of(snapshot, name, id, None);
         let choice = route.choice(None);
-        if choice.writable_queues() == 0 {
+        let is_application = snapshot.purpose_of(name) == Purpose::Application;
+        // Brokers drop a built-in topic when its feature is turned off.
+        let mut holders = route
+            .holders
+            .iter()
+            .filter(|it| is_application || !it.lacks_topic);
+        let has_lost_queues = present.absent.topics.get(name).is_some();
+        if choice.rule == Rule::Permissions && holders.all(is_configured) && !has_lost_queues {
+            failing.read_only.extend(is_application.then_some(name));
+        } else if choice.writable_queues() == 0 {
             failing.unwritable.push(name);
         } else if choice.failing_queues() > 0 {
             failing.partly_writable.push(name);
@@ -154,7 +170,9 @@ pub(crate) async fn silent_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Ve
         let mut holders = snapshot.resolved(snapshot.entries(id));
         if !has_responding_holder
             && snapshot.purpose_of(name).has_producers()
-            && holders.any(|(group, shape)| is_writable(group, shape))
+            && holders.any(|(group, shape)| {
+                is_writable(group, shape) && snapshot.has_silent_master(&group.name)
+            })
         {
             topics.push(name);
         }
@@ -162,10 +180,6 @@ pub(crate) async fn silent_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Ve
     snapshot.visit_topics(responds, visit, pace).await;
     topics.sort_unstable();
     topics
-}
-
-pub(crate) async fn unwritable_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
-    failing_topics(snapshot, pace).await.unwritable
 }
 
 /// The warning about clients that may send to a read-only broker. `hosts` counts them by release.

@@ -38,16 +38,19 @@ function setVerdict(kind, ...children) {
 
 const groupCount = controller => Object.values(controller.groups).reduce((sum, groups) => sum + groups);
 
-function showVerdict({ problems, notices, links, brokers, unconfirmedBrokers, controller, isControllerAlone }) {
+function showVerdict({ checks, problems, notices, links, brokers, unconfirmedBrokers, controller, isControllerAlone }) {
   const linked = text => [text, Object.hasOwn(links, text) && [" ", make("a", { href: links[text] }, "Show")]];
-  const list = (texts, kind) => texts.length > 0 && make("ul", { class: kind }, texts.map(text => make("li", {}, linked(text))));
+  const remedy = text => checks.filter(check => check.text === text && check.severity === "problem").slice(0, 1).map(check =>
+    make("div", { class: "quiet" }, make("span", { class: "tag" }, check.code), " ",
+      check.remedy.split("`").map((part, index) => index % 2 ? make("code", {}, part) : part)));
+  const list = (texts, kind) => texts.length > 0 && make("ul", { class: kind }, texts.map(text => make("li", {}, linked(text), remedy(text))));
   const well = isControllerAlone && groupCount(controller) ? `All well: ${count(groupCount(controller), "broker name has", "broker names have")} a master`
     : !brokers ? "Ready, without any broker yet"
     : unconfirmedBrokers ? `No problem so far: ${number(brokers - unconfirmedBrokers)} of ${count(brokers, "broker")} confirmed`
     : `All well: ${count(brokers, "broker is", "brokers are")} up`;
   const title = problems.length > 1 ? `${problems.length} things need attention` : problems.length ? linked(problems[0]) : well;
   setVerdict(problems.length ? "bad" : brokers || isControllerAlone ? "good" : "",
-    make("strong", {}, title), problems.length > 1 && list(problems), list(notices, "quiet"));
+    make("strong", {}, title), problems.length > 1 ? list(problems) : remedy(problems[0]), list(notices, "quiet"));
 }
 
 function showNumbers(status) {

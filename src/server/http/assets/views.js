@@ -140,7 +140,8 @@ async function topics({ part, search }, pager, counts) {
 }
 
 const OBSTACLES = { hidden: "hidden", drained: "drained", no_master: "no master", read_only: "read-only", no_write_queues: "no write queues",
-  silent: "silent", not_chosen: "not chosen by producers", unmapped: "not in the static mapping", too_few_queues: "too few queues" };
+  silent: "silent", not_chosen: "not chosen by producers", unmapped: "not in the static mapping", too_few_queues: "too few queues",
+  missing_topic: "master lacks the topic" };
 const addresses = row => Object.entries(row.brokerAddrs).map(([id, address]) => make("div", {}, word(address), tag(role(id))));
 const QUEUE_COLUMNS = [
   ["Broker", row => [link("broker", row.brokerName), row.obstacle && tag(OBSTACLES[row.obstacle], "bad"),

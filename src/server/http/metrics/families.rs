@@ -77,14 +77,16 @@ families! {
         "Masters that are suspects because they gave no sign of life for namesrv.silentBrokerMillis.";
     UNWATCHED_MASTERS: GAUGE, "rocketmq_nameserver_unwatched_masters", &[],
         "Masters that probes do not reach, and that are therefore never marked as silent.";
+    HEALTH_CHECK: GAUGE, "rocketmq_nameserver_health_check", &["code", "severity"],
+        "1 while the health check with this code fails, otherwise 0. The severity is problem or notice.";
     MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
-        "Brokers that left within a day without unregistering, and have not returned.";
+        "Brokers that left within a day without unregistering, and have not returned. A drained name without any broker does not count.";
     REJECTED_BROKERS: GAUGE, "rocketmq_nameserver_rejected_brokers", &[],
-        "Brokers that the access rules or TLS have rejected within 75 seconds, and not accepted since.";
+        "Brokers that the access rules or TLS have rejected within 75 seconds, and not accepted since, or will reject next.";
     LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],
-        "Topics of applications that lost their route when a broker went missing, and have not returned.";
+        "Topics of applications that lost their route when their last broker stopped or failed, and have not returned.";
     UNWRITABLE_TOPICS: GAUGE, "rocketmq_nameserver_unwritable_topics", &[],
-        "Topics with a route but no queue that a producer can write to.";
+        "Topics with a route but no queue that a producer can write to, unless they are configured to be read-only.";
     OLDEST_HEARTBEAT_AGE_SECONDS: GAUGE, "rocketmq_nameserver_oldest_heartbeat_age_seconds", &[],
         "Time since the last heartbeat of the broker that has been silent longest.";
     UNCONFIRMED_BROKERS: GAUGE, "rocketmq_nameserver_unconfirmed_brokers", &["source"],

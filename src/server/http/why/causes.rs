@@ -73,6 +73,9 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
             "The master is silent, so its queues are read-only until it responds again \
              (namesrv.silentBrokerMillis): {list}."
         ),
+        Obstacle::MissingTopic => format!(
+            "The route lists queues, but the master does not have the topic, so sends fail: {list}."
+        ),
         Obstacle::OtherZone => return None,
         Obstacle::NotChosen if rule == Rule::Unreadable => return None,
         Obstacle::NotChosen => format!("Without a queue in the {source}: {list}."),

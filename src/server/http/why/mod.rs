@@ -15,7 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::Absence;
 use crate::server::health::absent::topics::Fate;
+use crate::server::health::checks::finding::Findings;
+use crate::server::health::checks::table as check;
 use crate::server::health::controller::Summary;
+use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Obstacle, Target};
 use crate::server::health::{readiness, usage};
@@ -56,7 +59,7 @@ enum Verdict {
     /// The topic's last broker has unregistered, or no longer lists the topic.
     Removed,
     Unwritable,
-    /// Producers of an ordered or static topic also choose queues to which sends fail.
+    /// Producers also choose queues to which sends fail.
     PartlyWritable,
     HiddenByZone,
     HiddenByDrain,
@@ -69,6 +72,8 @@ pub(super) struct Explanation<'a> {
     verdict: Verdict,
     summary: String,
     reasons: Vec<String>,
+    /// The failed health checks that concern the topic or its brokers.
+    checks: Findings,
     /// Topics with similar names. Empty unless the verdict is [`Verdict::NeverSeen`].
     nearest: Vec<&'a str>,
     #[serde(flatten)]
@@ -109,12 +114,34 @@ impl<'a> Explanation<'a> {
             verdict,
             summary,
             reasons: Vec::new(),
+            checks: Findings::default(),
             nearest: Vec::new(),
             absence: None,
             brokers: 0,
             queues: Vec::new(),
             targets: BTreeMap::new(),
             without_master: Vec::new(),
+        }
+    }
+
+    /// Adds the failed checks. Those that the route does not show become reasons too.
+    fn add_checks(&mut self, outage: &Outage<'_>) {
+        let unseen = [
+            check::BROKER_CONFLICT,
+            check::MASTER_DEPOSED,
+            check::SLAVE_LACKS_TOPICS,
+            check::REPLICA_LACKS_TOPICS,
+            check::SWITCH_INTERRUPTED,
+        ];
+        self.checks = outage.findings();
+        let found = self
+            .checks
+            .0
+            .iter()
+            .filter(|it| unseen.iter().any(|check| check.code == it.code));
+        self.reasons.splice(..0, found.map(|it| it.text.clone()));
+        if !outage.conflicts.is_empty() {
+            self.summary += " A conflict between brokers can strand its messages.";
         }
     }
 
@@ -159,6 +186,9 @@ pub(super) async fn explain<'a>(
     } else {
         absent::never_seen(present, topic).await
     };
+    let mut outage = Outage::of(shared, present).await;
+    outage.restrict_to(topic);
+    explanation.add_checks(&outage);
     // The topics of a broker without a master in the tables are unknown, so it may have this one.
     let snapshot = &present.snapshot;
     let holders =

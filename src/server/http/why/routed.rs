@@ -9,10 +9,9 @@ use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
-use crate::server::health::conflicts;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
-use crate::server::health::writable::{erlang_warning, expired_leases, fallback_warning, route_of};
+use crate::server::health::writable::{erlang_warning, fallback_warning, route_of};
 use crate::server::http::json;
 use crate::server::log::phrases::{count, few};
 use crate::server::log::recent::LogEvent;
@@ -70,13 +69,6 @@ pub(super) fn explain<'a>(
         let summary = explanation.summary.trim_end_matches('.');
         explanation.summary = format!("{summary}. But sends to {queues} may fail.");
     }
-    let mut conflicts = snapshot.conflicts();
-    let names: BTreeSet<_> = rows.iter().map(|row| row.broker_name).collect_tree();
-    conflicts.retain(|pair| pair.iter().any(|claim| names.contains(&*claim.broker_name)));
-    if !conflicts.is_empty() {
-        explanation.summary += " A conflict between brokers can strand its messages.";
-    }
-    explanation.reasons = conflicts::describe(shared, &conflicts);
     explanation.reasons.extend(risks.reasons);
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
     let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect_tree();
@@ -86,7 +78,6 @@ pub(super) fn explain<'a>(
     if verdict != Verdict::Ok && choice.rule != Rule::Order {
         reasons.extend(departed_brokers(present, &choice));
     }
-    reasons.extend(expired_leases(snapshot, |name| names.contains(name)));
     reasons.extend(zones(zone, &rows));
     reasons.extend(notes(snapshot, topic, verdict, &rows));
     reasons.extend(unread_queues(&route, &choice));

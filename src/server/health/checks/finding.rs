@@ -1,0 +1,79 @@
+//! The result of a health check that has failed.
+
+use serde::{Deserialize, Serialize};
+
+use super::table::{Check, Severity};
+use crate::server::process::escape::shell_word;
+
+/// The fields are texts, so that a command can show the checks of a later release.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    pub(crate) code: String,
+    pub(crate) severity: Severity,
+    pub(crate) text: String,
+    pub(crate) remedy: String,
+    #[serde(skip)]
+    pub(crate) link: Option<&'static str>,
+}
+
+impl Finding {
+    pub(crate) fn new(check: &Check, text: impl Into<String>) -> Self {
+        Self {
+            code: check.code.to_owned(),
+            severity: check.severity,
+            text: text.into(),
+            remedy: check.remedy.to_owned(),
+            link: Some(check.link).filter(|link| !link.is_empty()),
+        }
+    }
+
+    /// Puts the subject in the place of a word such as `BROKER` in the remedy's commands, if there is only one.
+    /// A name that a shell would interpret is left out, because peers choose the names.
+    pub(crate) fn about<'a>(
+        mut self,
+        word: &str,
+        subjects: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
+        let mut subjects = subjects.into_iter();
+        if let Some(first) = subjects.next()
+            && subjects.all(|other| other == first)
+            && shell_word(first) == first
+            && !first.starts_with('-')
+        {
+            self.remedy = self
+                .remedy
+                .replace(&format!(" {word}`"), &format!(" {first}`"));
+        }
+        self
+    }
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Findings(pub(crate) Vec<Finding>);
+
+impl Findings {
+    pub(crate) fn add(&mut self, check: &Check, texts: impl IntoIterator<Item = String>) {
+        self.0
+            .extend(texts.into_iter().map(|text| Finding::new(check, text)));
+    }
+
+    pub(crate) fn of(&self, severity: Severity) -> impl Iterator<Item = &Finding> {
+        self.0.iter().filter(move |it| it.severity == severity)
+    }
+
+    pub(crate) fn texts(&self, severity: Severity) -> Vec<String> {
+        self.of(severity).map(|it| it.text.clone()).collect()
+    }
+}
+
+/// One line for each different remedy.
+pub(crate) fn remedies<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for Finding { code, remedy, .. } in findings {
+        let line = format!("{code}: {remedy}");
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+    lines
+}
