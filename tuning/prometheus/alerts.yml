@@ -61,7 +61,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The brokers {{ $labels.first }} and {{ $labels.second }} conflict"
-          description: "Messages can be stranded. Give each broker its own address, and its own brokerName or brokerId."
+          description: "Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id."
 
       - alert: SwitchInterrupted
         expr: rocketmq_nameserver_expired_switch_leases > 0
@@ -78,8 +78,16 @@ groups:
           summary: "{{ $value }} topics have lost their routes at {{ $labels.instance }}"
           description: "The status page names them and their brokers. Start the brokers, or delete the topics if nobody needs them."
 
+      - alert: BrokersLackTopics
+        expr: rocketmq_nameserver_health_check{code=~"MASTER_LACKS_TOPICS|SLAVE_LACKS_TOPICS"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}"
+          description: "Clients fail now, or will after a failover. namesrv status names the brokers, the topics and the remedy."
+
       - alert: TopicsNoLongerWritable
-        # Only an increase, because some topics are read-only on purpose.
+        # Only an increase, because a broker may be read-only on purpose.
         expr: rocketmq_nameserver_unwritable_topics - min_over_time(rocketmq_nameserver_unwritable_topics[1h]) > 0
         for: 3m
         labels: { severity: warning }

@@ -212,7 +212,25 @@ tests:
           - exp_labels: { severity: critical, instance: a, first: x, second: "y" }
             exp_annotations:
               summary: The brokers x and y conflict
-              description: Messages can be stranded. Give each broker its own address, and its own brokerName or brokerId.
+              description: Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id.
+
+  - name: a slave without its topics fires only if it can take over
+    interval: 15s
+    input_series:
+      - series: rocketmq_nameserver_health_check{instance="a",code="SLAVE_LACKS_TOPICS",severity="problem"}
+        values: 1x8
+      - series: rocketmq_nameserver_health_check{instance="a",code="MASTER_LACKS_TOPICS",severity="problem"}
+        values: 0x8
+      - series: rocketmq_nameserver_health_check{instance="a",code="REPLICA_LACKS_TOPICS",severity="notice"}
+        values: 1x8
+    alert_rule_test:
+      - alertname: BrokersLackTopics
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, code: SLAVE_LACKS_TOPICS }
+            exp_annotations:
+              summary: a reports SLAVE_LACKS_TOPICS
+              description: Clients fail now, or will after a failover. namesrv status names the brokers, the topics and the remedy.
 
   - name: an expired lease fires at once
     interval: 15s
