@@ -67,15 +67,23 @@ impl<'a> Outage<'a> {
             .unwritable
             .sort_by_cached_key(|topic| snapshot.purpose_of(topic));
         let is_application = |topic: &str, _| snapshot.purpose_of(topic) == Purpose::Application;
+        let shortfalls = snapshot.shortfalls(|_| true, &pace).await;
+        let lacking: BTreeSet<_> = shortfalls
+            .iter()
+            .map(|it| &*it.broker.group.name)
+            .collect_tree();
+        let mut empty_groups = snapshot.masters_without(is_application, &pace).await;
+        // Routes do send traffic to a master that has lost its topics.
+        empty_groups.retain(|name| !lacking.contains(name));
         Self {
             present,
             scope: None,
             missing_brokers,
             lost_broker_names,
             drained_lost_names,
-            empty_groups: snapshot.masters_without(is_application, &pace).await,
+            empty_groups,
             conflicts,
-            shortfalls: snapshot.shortfalls(|_| true, &pace).await,
+            shortfalls,
             lost_topics: lost.map(|topic| &*topic.name).collect(),
             unwritable_topics: failing.unwritable,
             partly_writable_topics: failing.partly_writable,

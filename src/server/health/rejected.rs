@@ -119,6 +119,7 @@ impl RejectedBrokers {
             let name = format!("{} (from {})", quoted(&broker.name), cause.source);
             by_reason.entry(&cause.reason).or_default().push(name);
         }
+        by_reason.values_mut().for_each(Vec::dedup);
         let sentences = by_reason.iter().map(|(reason, names)| {
             let noun = if names.len() == 1 {
                 "broker"

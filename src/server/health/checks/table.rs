@@ -61,7 +61,7 @@ checks! {
              attribute. Upgrade them, or remove the attribute with `mqadmin updateTopic` as docs/brokers.md says.";
         TOPIC_LOST: Problem, "#topics/lost",
             "An application topic has no route, because its last broker has stopped or failed.",
-            "Start the broker, or create the topic on another one. If nobody needs the topic, run \
+            "Start the broker, or create the topic as docs/brokers.md says. If nobody needs the topic, run \
              `mqadmin deleteTopic`, or `namesrv forget BROKER` for all topics of a retired broker.";
         TOPIC_UNWRITABLE: Problem, "#topics/unwritable",
             "A topic has no queue that stores messages, and its own configuration is not the cause.",
