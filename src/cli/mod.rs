@@ -9,6 +9,7 @@ mod forget;
 mod operations;
 mod output;
 mod status;
+mod suggest;
 mod switch;
 mod why;
 

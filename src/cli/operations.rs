@@ -13,9 +13,9 @@ use super::controller::args::ControllerOptions;
 use super::output::{self, DONE, Format, print_account};
 use super::status::StatusOptions;
 use crate::cli::drain::list::DrainList;
-use crate::cli::drain::suggest::SettingsArgs;
 use crate::cli::drain::wait::{Wait, parse_time};
 use crate::cli::drain::{self, DrainSpec};
+use crate::cli::suggest::SettingsArgs;
 use crate::cli::{forget, why};
 use crate::route::kv::drain::Drain;
 use crate::server::remote::client::Identity;
@@ -186,12 +186,7 @@ impl Operation {
                 let review = read_settings()?;
                 let (servers, identity) =
                     servers_and_identity(&status.servers, options, review.clone())?;
-                Ok(status.run(
-                    &servers,
-                    &review.into_settings()?,
-                    &identity,
-                    options.format,
-                ))
+                Ok(status.run(&servers, &review.into_settings()?, &identity, options))
             }
             Self::Drain(drain) => drain.run(options, read_settings()?),
             Self::Controller(controller) => controller.run(options, read_settings()?),

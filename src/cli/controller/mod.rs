@@ -2,7 +2,6 @@
 
 pub(super) mod args;
 pub(super) mod status;
-mod suggestions;
 
 use std::time::Duration;
 
@@ -57,7 +56,7 @@ pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity, option
 }
 
 fn change(peer: &Peer, request: Request<'_>, identity: &Identity, options: &Cli) -> i32 {
-    let shown = |line: &str| printable(&suggestions::complete(line, options));
+    let shown = |line: &str| printable(&super::suggest::complete(line, options));
     match ask(peer, request, CHANGE_TIMEOUT, identity) {
         Ok(Ok(report)) => {
             report.lines().for_each(|line| say(&shown(line)));

@@ -4,9 +4,9 @@ use std::{fmt, io};
 
 use serde_json::{Value, json};
 
-use super::suggestions::complete;
 use crate::cli::args::Cli;
 use crate::cli::output::{DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_json};
+use crate::cli::suggest::complete;
 use crate::server::health::controller::{GroupHealth, Summary, own_problems};
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;

@@ -11,7 +11,6 @@ pub(crate) mod list;
 pub(super) mod metadata;
 pub(super) mod owner;
 pub(super) mod proxies;
-pub(super) mod suggest;
 pub(super) mod survey;
 pub(crate) mod wait;
 
@@ -19,10 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
-use self::suggest::SettingsArgs;
 use self::survey::{Survey, TopicSet, Topics, check_drained, read_stored_drains};
 use self::wait::{Wait, Waiter};
 use crate::cli::output::print_line;
+use crate::cli::suggest::SettingsArgs;
 use crate::collect::CollectTree as _;
 use crate::route::kv::drain::{Drain, NAMESPACE};
 use crate::route::kv::lease;

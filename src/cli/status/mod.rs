@@ -12,8 +12,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use super::args::Cli;
 use super::drain::wait::parse_time;
 use super::output::{self, DONE, Format, Report as _};
+use super::suggest::SettingsArgs;
 use crate::server::health::checks::table;
 use crate::server::remote::client::Identity;
 use crate::settings::Settings;
@@ -52,8 +54,9 @@ impl StatusOptions {
         servers: &[String],
         settings: &Settings,
         identity: &Identity,
-        format: Format,
+        options: &Cli,
     ) -> i32 {
+        let (format, settings_args) = (options.format, SettingsArgs::of(options));
         let started_at = Instant::now();
         let members = settings.parse_options().controller.members;
         let controllers = members.map(|members| members.all).unwrap_or_default();
@@ -73,7 +76,9 @@ impl StatusOptions {
                 .wait
                 .unwrap_or_default()
                 .saturating_sub(started_at.elapsed());
-            let verdict = Verdict::new(cluster, &self.ignore);
+            let verdict = Verdict::new(cluster, &self.ignore, |text| {
+                settings_args.complete(text, servers)
+            });
             if verdict.exit_code() == DONE || remaining.is_zero() {
                 return output::print(&verdict, format);
             }

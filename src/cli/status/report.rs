@@ -32,11 +32,16 @@ pub(super) struct Verdict<'a> {
 }
 
 impl<'a> Verdict<'a> {
-    pub(super) fn new(cluster: Cluster<'a>, ignored_codes: &'a [String]) -> Self {
+    /// `complete` adds the present options to the commands that a text suggests.
+    pub(super) fn new(
+        cluster: Cluster<'a>,
+        ignored_codes: &'a [String],
+        complete: impl Fn(&str) -> String,
+    ) -> Self {
         let of_controllers = cluster
             .controller_problems
             .iter()
-            .map(|text| controller::finding(text));
+            .map(|text| controller::finding(&complete(text)));
         let of_servers = merge(
             &cluster,
             |server| server.status.checks.0.clone(),
@@ -49,6 +54,9 @@ impl<'a> Verdict<'a> {
                 count(items, "item", "items")
             );
             findings.add(SERVERS_DISAGREE, [text]);
+        }
+        for finding in &mut findings.0 {
+            finding.remedy = complete(&finding.remedy);
         }
         Self {
             cluster,

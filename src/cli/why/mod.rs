@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::args::Cli;
 use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_account};
+use super::suggest::SettingsArgs;
 use crate::server::complain;
 use crate::server::health::checks::finding::{Findings, remedies};
 use crate::server::health::checks::table::Severity;
@@ -36,6 +37,9 @@ struct Explanation {
     nearest: Vec<String>,
     #[serde(default)]
     checks: Findings,
+    /// Whether an address from the arguments has turned out to be a NameServer, and no status page.
+    #[serde(skip)]
+    is_from_server: bool,
     /// All remaining fields of the server's response. Only `--json` prints them.
     #[serde(flatten)]
     details: Map<String, Value>,
@@ -102,7 +106,19 @@ pub(super) fn run(
         max_rows: if is_json { usize::MAX } else { 0 },
         identity: &|| identity.clone(),
     };
-    let responses = on_each(&sources, |source| (source.address(), query.send(source)));
+    let mut responses = on_each(&sources, |source| (source.address(), query.send(source)));
+    let servers = sources
+        .iter()
+        .zip(&responses)
+        .filter(|(source, (_, response))| {
+            matches!(source, Source::NameServer(_))
+                || response.as_ref().is_ok_and(|it| it.is_from_server)
+        });
+    let servers = Vec::from_iter(servers.map(|(source, _)| source.address().to_owned()));
+    let explanations = responses.iter_mut().flat_map(|(_, response)| response);
+    for finding in explanations.flat_map(|it| &mut it.checks.0) {
+        finding.remedy = SettingsArgs::of(options).complete(&finding.remedy, &servers);
+    }
     Ok(output::print(&Explanations(responses), options.format))
 }
 
@@ -154,7 +170,10 @@ impl Query<'_> {
                     if error.kind() == io::ErrorKind::ConnectionAborted
                         && !is_web_address(address) =>
                 {
-                    self.send_to_server(address)
+                    Ok(Explanation {
+                        is_from_server: true,
+                        ..self.send_to_server(address)?
+                    })
                 }
                 response => response,
             },

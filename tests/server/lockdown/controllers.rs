@@ -358,7 +358,7 @@ fn suggested_commands_keep_the_options_of_the_present_one() {
         &peers,
         &password,
     ]);
-    let status = format!("`namesrv controller status -c namesrv.properties -D'{peers}'");
+    let status = format!("`namesrv controller status -c namesrv.properties '-D{peers}'");
     assert_has(&ended.stderr, &[&status]);
     assert!(!ended.stderr.contains(OLD));
     let node = Node::in_home(home);

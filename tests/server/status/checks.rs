@@ -79,8 +79,19 @@ fn stopped_broker_has_lost_its_topic_until_it_is_forgotten() {
     );
     broker.ask(&unregistration("bb", 0));
     scene.expect(1, &["TOPIC_LOST"]);
-    for line in ["status", "status --ignore BROKER_MISSING", "why only"] {
-        assert_output(&scene.run(line), 1, &["TOPIC_LOST: ", "`namesrv forget bb"]);
+    let address = scene.site.server.address;
+    let remedy = format!("-Dnamesrv.adminAddress=off -n {address}`");
+    for line in [
+        "status",
+        "status --ignore BROKER_MISSING",
+        "why only",
+        &format!("why only {address}"),
+    ] {
+        assert_output(
+            &scene.run(line),
+            1,
+            &["TOPIC_LOST: ", "`namesrv forget bb ", &remedy],
+        );
     }
     assert_output(
         &scene.run("status --ignore topic_lost"),

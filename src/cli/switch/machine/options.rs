@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::error::Error;
 use crate::cli::drain::DrainSpec;
 use crate::cli::drain::proxies::{DIRECT_POLL, PROXIED_POLL};
-use crate::cli::drain::suggest::SettingsArgs;
+use crate::cli::suggest::SettingsArgs;
 use crate::route::kv::drain::Drain;
 use crate::settings::controller::Peer;
 

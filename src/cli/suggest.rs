@@ -1,4 +1,4 @@
-//! Builds the commands that `drain`, `undrain` and `controller switch` suggest to an operator.
+//! Builds the commands that messages suggest, so that they reach the same servers as the present one.
 
 use crate::cli::args::Cli;
 use crate::server::process::escape::shell_word;
@@ -18,10 +18,29 @@ impl SettingsArgs {
         Self(file.chain(defines).collect())
     }
 
+    /// Adds `servers` and these settings to each `namesrv` command that `text` has in backticks.
+    pub(crate) fn complete(&self, text: &str, servers: &[String]) -> String {
+        let list = (!servers.is_empty()).then(|| ["-n".to_owned(), servers.join(";")]);
+        let words = self.0.iter().chain(list.iter().flatten());
+        let flags = String::from_iter(words.map(|word| format!(" {}", shell_word(word))));
+        let parts = text.split('`').enumerate().map(|(index, part)| {
+            match index % 2 == 1 && part.starts_with("namesrv ") {
+                true => format!("{part}{flags}"),
+                false => part.to_owned(),
+            }
+        });
+        Vec::from_iter(parts).join("`")
+    }
+
     /// Returns a shell command that runs `namesrv` with `words` against `servers`, and with these settings.
     pub(crate) fn command(&self, words: &[&str], servers: &[String]) -> String {
         let rest = servers.iter().chain(&self.0).map(String::as_str);
         let words = words.iter().copied().chain(rest).map(shell_word);
         format!("namesrv {}", Vec::from_iter(words).join(" "))
     }
+}
+
+/// [`SettingsArgs::complete`] for a command that takes its servers only from `-n`.
+pub(super) fn complete(text: &str, options: &Cli) -> String {
+    SettingsArgs::of(options).complete(text, options.namesrv_addr.as_slice())
 }
