@@ -67,7 +67,7 @@ fn forget(broker: &str, mut client: Client) -> io::Result<String> {
     Ok(match (forgotten.brokers, forgotten.topics) {
         (0, 0) => format!("there is no record of {broker}"),
         (brokers, topics) => format!(
-            "forgot {} and {}",
+            "forgot {} and {}, system topics included",
             count(brokers, "broker", "brokers"),
             count(topics, "topic", "topics")
         ),

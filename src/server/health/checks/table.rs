@@ -97,8 +97,8 @@ checks! {
             "Set electMasterMaxRetryCount to 3.";
         NO_ELECTED_MASTER: Problem, "#controller",
             "The controller knows a broker name without a living master.",
-            "Start a broker of its sync-state set. If the name is retired, remove it with \
-             `mqadmin cleanBrokerMetadata`.";
+            "Start a broker of its sync-state set. If the name is retired, or its disks are lost, run \
+             `mqadmin cleanBrokerMetadata` as docs/brokers.md says.";
         NO_FAILOVER: Problem, "#controller",
             "A master has slaves, but no living one is in sync.",
             "Start a slave, and let it catch up. Remove a retired one with `mqadmin cleanBrokerMetadata` as \
