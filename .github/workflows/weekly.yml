@@ -86,7 +86,7 @@ jobs:
 
   controller:
     runs-on: ubuntu-24.04
-    timeout-minutes: 200
+    timeout-minutes: 300
     env:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
