@@ -223,7 +223,7 @@ fn omissions_end_with_their_topic_or_broker() {
 fn omissions_and_their_list_are_limited() {
     let mut scene = Scene::new(0);
     let long_names = Vec::from_iter((0..1200).map(|n| format!("{n:01000}")));
-    scene.register(0, MASTER, &long_names.join(" "));
+    scene.register(0, MASTER, &format!("{ALL} {}", long_names.join(" ")));
     scene.register(0, MASTER, ALL);
     let listed_bytes = scene.register(10, MASTER, ALL).len();
     assert!((MAX_SHORTFALL_BYTES / 2..MAX_SHORTFALL_BYTES).contains(&listed_bytes));
