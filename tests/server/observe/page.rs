@@ -98,6 +98,8 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     let _lasting = send(
         &site,
         [
+            deletion("t"),
+            deletion("u"),
             BROKER.unregister(),
             marked_broker("half", 1, 1, &[]),
             marked_broker("up", 0, 1, &["shared", "old"]),
