@@ -13,7 +13,7 @@ use crate::access::Access;
 use crate::drive::inbound::{Answer, Denied, Inbound, TooLarge};
 use crate::judge::answers::{broker_names, real_broker_names};
 use crate::judge::run::Run;
-use crate::plan::encode::{encode_frame, encode_signed};
+use crate::plan::encode::{encode_forget, encode_frame, encode_signed};
 use crate::plan::request::{Op, Request};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,6 +23,8 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of unregister requests pipelined in one batch. Responses are read only after the whole batch is
 /// sent, so they must all fit into the socket buffers.
 const UNREGISTER_BATCH: usize = 32;
+/// Time limit of [`forget_all`].
+const FORGET_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) trait Transport: Read + Write {}
 
@@ -178,6 +180,29 @@ pub(crate) fn unregister_all(run: &Run) -> io::Result<()> {
                 .map_err(io::Error::other)?;
         }
         exchange(&mut stream, &requests, batch.len(), drop)?;
+    }
+    // This needs the admin role, which a run does not.
+    let _ = forget_all(run, &mut stream);
+    Ok(())
+}
+
+/// Makes namesrv forget the simulated brokers, whose topics it would report as lost. Stops at the first
+/// response of a server that cannot do that.
+fn forget_all(run: &Run, stream: &mut impl Transport) -> io::Result<()> {
+    let deadline = Instant::now() + FORGET_TIMEOUT;
+    let brokers = 0..run.plan.options.brokers;
+    let groups: HashSet<u32> = brokers
+        .map(|broker| run.plan.topology.group(broker))
+        .collect();
+    for group in groups {
+        let (mut request, mut is_forgotten) = (Vec::new(), false);
+        encode_forget(&mut request, &run.access, group).map_err(io::Error::other)?;
+        exchange(stream, &request, 1, |answer| {
+            is_forgotten = answer.body.to_vec().starts_with(br#"{"report""#);
+        })?;
+        if !is_forgotten || Instant::now() > deadline {
+            break;
+        }
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
+use namesrv::wire::codes::request::GET_NAMESRV_CONFIG;
 use namesrv::wire::codes::{FLAG_ONEWAY, version};
 use namesrv::wire::fastjson::write_i32;
 use namesrv::wire::frame::SerializeType;
@@ -93,6 +94,37 @@ pub(crate) fn encode_frame(
     op: Op,
     version: i32,
     opaque: i32,
+    ext: Fields,
+    body: &[u8],
+) -> Result<(), EncodeError> {
+    let flag = if op.is_oneway() { FLAG_ONEWAY } else { 0 };
+    encode_code(out, access, (op.code(), flag), version, opaque, ext, body)
+}
+
+/// Appends the request of `namesrv forget`. Java's NameServer responds with its settings.
+pub(crate) fn encode_forget(
+    out: &mut Vec<u8>,
+    access: &Access,
+    group: u32,
+) -> Result<(), EncodeError> {
+    let ext = vec![("report", format!("forget {}", group_name(group)))];
+    encode_code(
+        out,
+        access,
+        (GET_NAMESRV_CONFIG, 0),
+        version::V5_3_3,
+        0,
+        ext,
+        &[],
+    )
+}
+
+fn encode_code(
+    out: &mut Vec<u8>,
+    access: &Access,
+    (code, flag): (i32, i32),
+    version: i32,
+    opaque: i32,
     mut ext: Fields,
     body: &[u8],
 ) -> Result<(), EncodeError> {
@@ -100,10 +132,10 @@ pub(crate) fn encode_frame(
     let ext = ext.iter().map(|(key, value)| (*key, value.as_str()));
     let ext: Vec<_> = ext.collect();
     let fields = HeaderFields {
-        code: op.code(),
+        code,
         version,
         opaque,
-        flag: if op.is_oneway() { FLAG_ONEWAY } else { 0 },
+        flag,
         remark: None,
         ext: (!ext.is_empty()).then_some(&ext),
     };
