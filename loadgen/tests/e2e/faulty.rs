@@ -144,13 +144,17 @@ impl Server {
         let mut requests = Vec::new();
         let mut piece = vec![0; 64 << 10];
         let (mut answered, mut is_broker) = (0, false);
-        while let Ok(got @ 1..) = stream.read(&mut piece) {
+        'reading: while let Ok(got @ 1..) = stream.read(&mut piece) {
             requests.extend_from_slice(&piece[..got]);
             let (mut answers, mut delay) = (Vec::new(), self.rest_of_pause());
             let mut inside = self.inside.lock().unwrap();
             while let Some(frame) = cut(&requests, &LIMITS).unwrap() {
                 let total = frame.total_bytes;
                 let code = note_topic(&frame, &mut topics);
+                // This server has no thread that responds to report requests.
+                if code == 319 {
+                    break 'reading;
+                }
                 if self.fault == Fault::CloseAtRegistration && code == 103 {
                     return;
                 }
