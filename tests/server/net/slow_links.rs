@@ -65,19 +65,11 @@ fn cold_start_refuses_nobody() {
 #[test]
 #[ignore = "root: makes network namespaces"]
 fn polls_that_the_link_cannot_carry_cost_no_broker() {
-    // TCP shares a full link unevenly, so some responses are late, the more so on a busy machine.
-    let is_met = (0..3).any(|_| brokers_served_in_time() >= 70);
-    assert!(is_met, "three runs served fewer than 70 brokers in time");
-}
-
-/// Lets 100 brokers poll over a saturated link, and checks that none leaves the routes.
-fn brokers_served_in_time() -> usize {
     const NAMES: usize = 5000;
     const LIVING: usize = 100;
     const PERIOD: Duration = Duration::from_secs(5);
     const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
     let link = Link::with_round_trip(ROUND_TRIP).mbit_per_second(20);
-    let mut living = 0;
     link.run(&[], |server, _| {
         let mut others = server.connect();
         register(&mut others, 0..NAMES);
@@ -94,13 +86,13 @@ fn brokers_served_in_time() -> usize {
             }
             Some(peer)
         });
-        living = ends.iter().flatten().count();
+        let living = ends.iter().flatten().count();
         measured(&format!("{living} of {LIVING} were answered in time"));
-        // If the server sent every list, almost all responses would be late.
-        assert!(living > LIVING / 2, "only {living} were answered in time");
+        // TCP shares a full link unevenly, so some responses are late, the more so on a busy machine.
+        // If the server sent every list, almost all would be.
+        assert!(living >= 70, "only {living} were answered in time");
         assert_eq!(count_brokers(&mut others), NAMES + LIVING);
     });
-    living
 }
 
 #[test]
