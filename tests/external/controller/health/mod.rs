@@ -9,7 +9,7 @@ mod firewall;
 mod operations;
 mod verdict;
 
-use std::{env, thread};
+use std::env;
 
 use super::with_release;
 use crate::interop::peers::V5_3_3;
@@ -22,11 +22,13 @@ const STEPS: usize = 8;
 const SEEDS_PER_DECK: usize = 3;
 
 #[test]
-#[ignore = "manual: needs a JDK, Maven and jq, and takes half an hour"]
+#[ignore = "manual: needs a JDK, Maven and jq, and takes an hour"]
 fn status_agrees_with_real_producers() {
     let seeds = env::var("HEALTH_SEEDS").unwrap_or_else(|_| "1,2,3".to_owned());
     with_release(V5_3_3, |peers, directory| {
-        let run = &|seed: usize| {
+        // One cluster at a time: nine brokers starve each other on two CPUs.
+        for seed in seeds.split(',') {
+            let seed: usize = seed.parse().unwrap();
             let (steps, home) = (steps_of(seed), directory.join(format!("seed-{seed}")));
             let mut cluster = Cluster::start(peers, &home, Rng::new(seed as u64, 0));
             cluster.expect_recovery();
@@ -35,16 +37,7 @@ fn status_agrees_with_real_producers() {
                 operation(&mut cluster);
             }
             say(&format!("   seed {seed} has passed"));
-        };
-        // The seeds mostly wait, so they run side by side.
-        thread::scope(|scope| {
-            for seed in seeds.split(',') {
-                let thread = thread::Builder::new().name(format!("seed {seed}"));
-                thread
-                    .spawn_scoped(scope, move || run(seed.parse().unwrap()))
-                    .unwrap();
-            }
-        });
+        }
     });
 }
 
