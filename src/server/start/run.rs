@@ -207,6 +207,9 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         ));
     }
     announce_page(server::start(&shared, Some(plan.tables_path.clone())));
+    if cfg!(debug_assertions) {
+        say("This is a debug build. To measure or deploy the server, build it with --release.");
+    }
     if !checked.addr.ip().is_loopback() {
         events::open_access(&plan.settings);
     }
