@@ -25,7 +25,9 @@ jobs:
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: cargo fmt --all --check
       - run: cargo clippy --workspace --all-targets --locked -- -D warnings
+      - run: cargo clippy --workspace --test external --locked -- -D warnings
       - run: cargo test --workspace --locked
+      - run: cargo test --workspace --locked --test external
       - run: ".ci/group waits -- --skip observe::page::"
       - name: The tests of the ring
         run: |

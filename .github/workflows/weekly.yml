@@ -35,6 +35,12 @@ jobs:
   regression-gate:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        io: [auto, epoll]
+    env:
+      SERVER_IO: ${{ matrix.io }}
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
@@ -60,6 +66,7 @@ jobs:
           java-version: 17
       - run: rustup toolchain install
       - run: ".ci/group manual --test external -- versions:: a_static_topic_follows"
+      - run: DIFF_VERSION=4.9.4 .ci/group java --test external -- answers_of_java
 
   real-clients:
     runs-on: ubuntu-24.04
@@ -91,7 +98,7 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
       FAULTS_SEED: ${{ github.run_number }}
-      RELEASE: 44b8e4a # 0.4.0
+      RELEASE: 5a51406 # 0.5.0
       RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
     steps:
       - uses: actions/checkout@v4

@@ -11,8 +11,6 @@ use std::process::Command;
 
 use testkit::harness::{Home, binary, target};
 
-/// Must be as in the build of the workspace, or the dependencies are built again.
-const DEBUG: &str = "CARGO_PROFILE_DEV_DEBUG";
 const INSTALL: &str = "cargo install --debug --locked --root .";
 
 /// A folder outside the checkout.
@@ -39,12 +37,8 @@ fn run(home: &Home, script: &str) -> String {
         .env("version", env!("CARGO_PKG_VERSION"))
         .env("CARGO_BUILD_BUILD_DIR", target())
         .env("CARGO_TARGET_DIR", home.path("target"))
-        .env(
-            DEBUG,
-            std::env::var(DEBUG)
-                .as_deref()
-                .unwrap_or("line-tables-only"),
-        )
+        // As for the dependencies of the workspace, or they are built again.
+        .env("CARGO_PROFILE_DEV_DEBUG", "0")
         .env("CARGO_INCREMENTAL", "0")
         .output()
         .unwrap();
@@ -71,31 +65,26 @@ fn assert_small_load_is_served(home: &Home, loadgen: &str, server: &Path) {
     assert!(rate > Some(0.0), "{result}");
 }
 
-/// The server's dependency tree when cargo builds `packages`, with the features of each crate. Each
-/// line begins with its depth, and build dependencies are included.
-fn server_dependencies(packages: &str) -> Vec<String> {
+/// The crates that `cargo tree` lists with these arguments, and their features.
+fn crates(arguments: &[&str]) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", packages, "--frozen", "--edges=no-dev"])
-        .args(["--no-dedupe", "--prefix=depth", "--format= {p} [{f}]"])
+        .args(["tree", "--frozen", "--prefix=none", "--format={p} [{f}]"])
+        .args(arguments)
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).unwrap();
-    let tree = text
-        .split("\n\n")
-        .find(|tree| tree.starts_with("0 namesrv "));
-    tree.unwrap().lines().map(str::to_owned).collect()
+    text.lines().map(|line| line.replace(" (*)", "")).collect()
 }
 
 #[test]
-fn server_has_the_same_features_with_and_without_loadgen() {
-    let [alone, with_loadgen] = ["--package=namesrv", "--workspace"].map(server_dependencies);
+fn loadgen_and_the_tests_reuse_the_build_of_the_server() {
+    let changed = &crates(&["--edges=no-dev"]) - &crates(&["--workspace"]);
     assert!(
-        alone == with_loadgen,
-        "`cargo build --workspace` would compile the server again. Add the missing features of \
-         these crates to the feature `server` in Cargo.toml: {:#?}",
-        &BTreeSet::from_iter(&with_loadgen) - &BTreeSet::from_iter(&alone)
+        changed.is_empty(),
+        "The workspace enables more features of these crates, so cargo would compile the server \
+         again. Add them to the feature `server` in Cargo.toml: {changed:#?}"
     );
 }
 

@@ -1,4 +1,5 @@
-//! The command of the CI workflow finds planted regressions, and passes equal servers.
+//! The command of the CI workflow finds planted regressions, and passes equal servers. `SERVER_IO`
+//! chooses the engine.
 
 use loadgen::compare::Comparison;
 use loadgen::compare::ratio::Word;
@@ -15,7 +16,9 @@ const CPU_BY_KIND: [(&str, &str); 4] = [
 ];
 
 fn gate(a: &str, b: &str, exit_code: i32) -> Comparison {
-    compare(a, b, &["--min-effect=3%", "--fail-if=slower"], exit_code)
+    let io = std::env::var("SERVER_IO").unwrap_or_else(|_| "auto".to_owned());
+    let [a, b] = [a, b].map(|server| format!("{server} -Dnamesrv.io={io}"));
+    compare(&a, &b, &["--min-effect=3%", "--fail-if=slower"], exit_code)
 }
 
 fn plant(kinds: &str, percent: u32, sleep_us: u32) -> Comparison {
@@ -23,7 +26,7 @@ fn plant(kinds: &str, percent: u32, sleep_us: u32) -> Comparison {
     let [a, b] = [(&homes[0], "0"), (&homes[1], kinds)].map(|(home, kinds)| {
         let flags = format!("-O -DKINDS={kinds} -DPERCENT={percent} -DSLEEP_US={sleep_us}");
         let flags: Vec<&str> = flags.split(' ').collect();
-        server_behind(&preload(home, "regression.c", &flags)) + " -Dnamesrv.io=epoll"
+        server_behind(&preload(home, "regression.c", &flags))
     });
     gate(&a, &b, 6)
 }

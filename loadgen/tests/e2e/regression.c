@@ -1,6 +1,7 @@
-// Preloaded into namesrv with namesrv.io=epoll: a regression of a known size. Before each response of
+// Preloaded into namesrv: a regression of a known size. Before each response of
 // the KINDS, the thread burns PERCENT of the CPU time that it has used since its last response, and sleeps
 // for SLEEP_US. All three are macros. The other server gets KINDS=0, so both pay for the bookkeeping.
+// With io_uring, only single responses are affected, because batches are sent through the ring.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <string.h>
