@@ -1,4 +1,4 @@
-# Publishes a version when its tag (v0.2.0) is pushed. The scripts in packaging/ do the work, and
+# Publishes a version when its tag (v0.6.0) is pushed. The scripts in packaging/ do the work, and
 # tests/external/packaging runs them.
 name: release
 
@@ -10,19 +10,19 @@ permissions:
   contents: write # the release
   packages: write # the image
 
-env:
-  image: ghcr.io/${{ github.repository_owner }}/namesrv
-
 jobs:
   release:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the notes are made from the commits since the last tag
+          fetch-depth: 0 # the tests build earlier releases
+      - name: Name the image
+        run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/namesrv" >>"$GITHUB_ENV" # registries allow no capital letters
       - name: Test
         run: |
           grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml # the version that the server reports
+          grep -Fx "## ${GITHUB_REF_NAME#v}" CHANGELOG.md # the notes
           sudo --preserve-env env "PATH=$PATH" .ci/run --all
           # The next steps run without root and write to the same folders.
           sudo chown -R "$UID" . ~
@@ -32,8 +32,9 @@ jobs:
         run: |
           pip install cargo-zigbuild==0.24.1 ziglang==0.17.1
           rustup target add aarch64-unknown-linux-gnu
+          rustup component add llvm-tools # for profile-guided optimization
           packaging/build amd64 arm64
-      - name: Packages, bill of materials, notes and signed checksums
+      - name: Packages, manifests, bill of materials, notes and signed checksums
         run: |
           install -m 600 /dev/null signing-key
           printenv SIGNING_KEY >signing-key
@@ -41,17 +42,17 @@ jobs:
           rm signing-key
         env:
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
+          SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}
       - uses: docker/setup-qemu-action@v3 # for the image of the other architecture
       - name: Image
         run: |
-          image=${image,,} # the account's name may have capital letters
           podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           for arch in amd64 arm64; do
             podman build --platform "linux/$arch" --build-arg "binary=target/dist/namesrv-$arch" --format docker \
               --build-arg "loadgen=target/dist/namesrv-loadgen-$arch" \
-              --manifest "$image:${GITHUB_REF_NAME#v}" --file packaging/Containerfile .
+              --manifest "$IMAGE:${GITHUB_REF_NAME#v}" --file packaging/Containerfile .
           done
-          podman manifest push --all "$image:${GITHUB_REF_NAME#v}"
+          podman manifest push --all "$IMAGE:${GITHUB_REF_NAME#v}"
         env:
           TOKEN: ${{ github.token }}
       - name: Publish

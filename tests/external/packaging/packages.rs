@@ -25,6 +25,21 @@ const ARCH: &str = if cfg!(target_arch = "aarch64") {
     "amd64"
 };
 
+const CHANGELOG: &str = "# Changelog
+
+## 1.1.0
+
+### What you gain
+
+- A [page](docs/a.md#b) and a
+  [site](https://example.org).
+- More.
+
+## 1.0.0
+
+The first release.
+";
+
 /// The commands of one kind of package.
 struct Format {
     name: &'static str,
@@ -65,7 +80,7 @@ fn releases_are_installed_upgraded_and_removed() {
             );
         }
         // The server is not on the PATH here, so loadgen must find it in its own folder.
-        let unpack = "tar -xf /release/*.tar.gz && ln -s /namesrv-1.1.0/namesrv-loadgen /usr/bin";
+        let unpack = "tar -xf /release/*-linux-* && ln -s /namesrv-1.1.0/namesrv-loadgen /usr/bin";
         check_loadgen(&fresh_debian, unpack);
     });
 }
@@ -88,6 +103,60 @@ fn packages_take_loadgen_from_a_cargo_build_or_an_archive() {
         );
         directory.remove();
     }
+}
+
+/// Fails unless release 1.1.0 has the alert rules, the dashboards, and manifests that name its image.
+const CHECK_DEPLOY_ARCHIVE: &str = r#"
+grep deploy.tar.gz SHA256SUMS | sha256sum --check
+tar -xf namesrv-1.1.0-deploy.tar.gz
+cd namesrv-1.1.0/tuning
+ls kubernetes.properties prometheus/alerts.yml grafana/nameserver.json grafana/controller.json
+grep 'image: example.com:5000/namesrv:1.1.0$' kubernetes.yaml
+grep 'image: example.com:5000/namesrv:1.1.0$' kubernetes-controller.yaml
+grep 'newTag: "1.1.0"' kustomization.yaml
+! grep localhost/namesrv *.yaml
+"#;
+
+#[test]
+#[ignore = "containers: needs jq"]
+fn a_release_has_its_notes_and_manifests_with_its_image() {
+    let directory = RunDir::new(&target());
+    let folder = directory.path().join("1.1.0");
+    fs::create_dir(&folder).unwrap();
+    succeeds(
+        release_command(directory.path(), "1.1.0")
+            .env("IMAGE", "example.com:5000/namesrv")
+            .env("SOURCE_URL", "https://example.com/v1.1.0"),
+    );
+    assert_eq!(
+        fs::read_to_string(folder.join("notes.md")).unwrap(),
+        "### What you gain\n\n\
+         - A [page](https://example.com/v1.1.0/docs/a.md#b) and a [site](https://example.org).\n\
+         - More.\n"
+    );
+    succeeds(
+        Command::new("sh")
+            .args(["-exc", CHECK_DEPLOY_ARCHIVE])
+            .current_dir(&folder),
+    );
+    directory.remove();
+}
+
+#[test]
+#[ignore = "containers: needs bash"]
+fn a_release_needs_notes_and_an_image_without_a_tag() {
+    let directory = RunDir::new(&target());
+    for (version, image, expected) in [
+        ("1.2.0", "namesrv", "has no text under"),
+        ("1.1.0", "namesrv:1.1.0", "without a tag"),
+    ] {
+        let mut command = release_command(directory.path(), version);
+        let output = command.env("IMAGE", image).output().unwrap();
+        assert!(!output.status.success(), "{output:?}");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains(expected), "{error}");
+    }
+    directory.remove();
 }
 
 /// Runs a test with a Debian that has these releases in `/packages`, and with a folder of its own.
@@ -136,7 +205,7 @@ sha256sum --check SHA256SUMS
 "#;
 
 /// Fails if an archive would be unpacked outside of a folder of its own.
-const UNPACK: &str = "! tar -tf namesrv-*.tar.gz | grep -v ^namesrv-";
+const UNPACK: &str = "! ls *.tar.gz | xargs -n 1 tar -tf 2>&1 | grep -v ^namesrv-";
 
 /// Makes all files of a release in a folder named after it.
 fn release(directory: &Path, version: &str) {
@@ -150,11 +219,7 @@ fn release(directory: &Path, version: &str) {
     for (name, copy) in &programs {
         copy_program(name, copy);
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/release");
-    let mut command = Command::new(script);
-    // Both paths are relative, as in the workflow.
-    command.args([version, version]).current_dir(directory);
-    succeeds(command.env("SIGNING_KEY", "key"));
+    succeeds(release_command(directory, version).env("SIGNING_KEY", "key"));
     for script in [VERIFY, UNPACK] {
         succeeds(Command::new("sh").args(["-c", script]).current_dir(&folder));
     }
@@ -170,6 +235,16 @@ fn release(directory: &Path, version: &str) {
     assert!(bill.contains("pkg:cargo/rustls@"), "{bill}");
     // Only loadgen depends on this crate.
     assert!(bill.contains("pkg:cargo/hdrhistogram@"), "{bill}");
+}
+
+/// Writes [`CHANGELOG`], and prepares the script for the binaries in the folder named after the version.
+fn release_command(directory: &Path, version: &str) -> Command {
+    fs::write(directory.join("changelog"), CHANGELOG).unwrap();
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/release"));
+    // The paths are relative, as in the workflow.
+    command.args([version, version]).current_dir(directory);
+    command.env("CHANGELOG", "changelog");
+    command
 }
 
 fn succeeds(command: &mut Command) {
