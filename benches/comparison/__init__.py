@@ -1,1 +1,0 @@
-"""The code of benches/figures, which compares this server with other NameServers."""
