@@ -147,12 +147,10 @@ fn released_loadgen(commit: &str) -> Home {
     fs::write(home.path("Cargo.toml"), workspace).unwrap();
     let today = format!("{:?}", env!("CARGO_MANIFEST_DIR"));
     // A release asks for the library in its own version, which a later one does not satisfy.
+    let version = root.lines().find(|line| line.starts_with("version = "));
     let manifest = home
         .read("loadgen/Cargo.toml")
-        .replace(r#""..", version = "0.1.1""#, r#""..""#)
-        .replace(r#""..", version = "0.2.0""#, r#""..""#)
-        .replace(r#""..", version = "0.3.0""#, r#""..""#)
-        .replace(r#""..", version = "0.4.0""#, r#""..""#)
+        .replace(&format!(r#""..", {}"#, version.unwrap()), r#""..""#)
         .replace(r#""..""#, &today);
     let lines = manifest.lines().filter(|line| !line.starts_with("testkit"));
     let manifest = lines.collect::<Vec<_>>().join("\n");
@@ -171,8 +169,8 @@ fn released_loadgen_builds_with_todays_library() {
 #[test]
 #[ignore = "release: checks old loadgens, from the history of the repository"]
 fn later_loadgens_compile_with_todays_library() {
-    // 0.1.1, 0.2.0, 0.3.0 and 0.4.0.
-    for commit in ["431775d", "e8b3b44", "dcd4bad", "44b8e4a"] {
+    // 0.1.1, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
+    for commit in ["431775d", "e8b3b44", "dcd4bad", "44b8e4a", "5a51406"] {
         run(&released_loadgen(commit), "cargo check");
     }
 }

@@ -15,6 +15,7 @@ const VERSION_1: &str = include_str!("../released/run-version-1.json");
 const VERSION_3: &str = include_str!("../released/run-version-3.json");
 const VERSION_4: &str = include_str!("../released/run-version-4.json");
 const RELEASE_0_4_0: &str = include_str!("../released/run-0.4.0.json");
+const RELEASE_0_5_0: &str = include_str!("../released/run-0.5.0.json");
 
 /// Runs a command line in a folder with `1.json` and `3.json`, and returns its output.
 fn expect(home: &Home, code: i32, line: &str) -> String {
@@ -42,6 +43,8 @@ fn old_results_keep_their_figures() {
         (VERSION_4, "requests.register.p99_us", 248),
         (RELEASE_0_4_0, "requests.route.p99_us", 6879),
         (RELEASE_0_4_0, "requests.route.without_stalls.p99_us", 1179),
+        (RELEASE_0_5_0, "requests.route.p99_us", 15847),
+        (RELEASE_0_5_0, "requests.route.without_stalls.p99_us", 9175),
     ] {
         let result = RunResult::parse(file).unwrap();
         let again = RunResult::parse(&serde_json::to_string(&result).unwrap()).unwrap();
@@ -162,16 +165,18 @@ fn find_max_finds_the_rate_at_which_the_objective_ends() {
 }
 
 #[test]
-#[ignore = "waits: a run of two seconds"]
-fn a_result_of_0_4_0_is_a_baseline_and_its_fields_are_still_written() {
-    let server = Server::start();
-    let (home, addr, pid) = (&server.home, server.address, server.pid());
-    fs::write(home.path("old.json"), RELEASE_0_4_0).unwrap();
-    expect(home, 0, "report old.json");
-    let flags = "--baseline old.json --slow 60s --late-limit 60s --json new.json";
-    expect(home, 0, &format!("--server {addr} --pid {pid} {flags}"));
-    let parse = |name| serde_json::from_str(&home.read(name)).unwrap();
-    assert_has_fields("", &parse("old.json"), &parse("new.json"));
+#[ignore = "waits: two runs of two seconds"]
+fn a_released_result_is_a_baseline_and_its_fields_are_still_written() {
+    for result in [RELEASE_0_4_0, RELEASE_0_5_0] {
+        let server = Server::start();
+        let (home, addr, pid) = (&server.home, server.address, server.pid());
+        fs::write(home.path("old.json"), result).unwrap();
+        expect(home, 0, "report old.json");
+        let flags = "--baseline old.json --slow 60s --late-limit 60s --json new.json";
+        expect(home, 0, &format!("--server {addr} --pid {pid} {flags}"));
+        let parse = |name| serde_json::from_str(&home.read(name)).unwrap();
+        assert_has_fields("", &parse("old.json"), &parse("new.json"));
+    }
 }
 
 /// Asserts that `new` has each field of `old`, also in nested objects.

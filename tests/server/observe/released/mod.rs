@@ -1,6 +1,7 @@
 //! The flags, keys, pages and stored files of earlier releases keep working. Each release wrote the files in
-//! the folder with its number. 431775d wrote `missing-1`, and 34c2380 the other stored files. The lists of flags,
-//! keys and pages were recorded from the releases. A later release may add lines to them, but never remove one.
+//! the folder with its number, except the secrets, which it only read. 431775d wrote `missing-1`, and 34c2380 the
+//! other stored files. The lists of flags, keys, pages and JSON fields of commands were recorded from the releases.
+//! A later release may add lines to them, but never remove one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,17 +15,20 @@ use namesrv::route::liveness::Source;
 use namesrv::route::recovery::file::read_file;
 use namesrv::route::table::Table;
 use namesrv::settings::limits::Limits;
+use namesrv::wire::codes::response::NO_PERMISSION;
 use serde_json::{Value, json};
 
 use super::site::{Site, url_in_log};
+use crate::controller::protection::{NONCE, peer_message};
 use crate::controller::{
     Member, Node, body_text, form_pair, free_addresses, get_group, home_of, leader_of,
     outlive_master,
 };
 use testkit::harness::{Home, Server, TEST_TIMEOUT, binary, target, wait_until};
 use testkit::ports::free_ports;
+use testkit::request::Request;
 use testkit::requests::{
-    BROKER, SECOND_BROKER, accepted, get_kv, put_kv, route, update_settings, value,
+    BROKER, Broker, SECOND_BROKER, accepted, get_kv, put_kv, route, update_settings, value,
 };
 
 /// A server that starts with the files of the release.
@@ -144,6 +148,40 @@ fn tables_of_0_4_0_open_whole() {
     }
 }
 
+/// The live brokers `ba` and `bb` have announced the same address.
+#[test]
+fn tables_of_0_5_0_keep_both_brokers_of_a_shared_address() {
+    let table = restore(include_bytes!("0.5.0/tables"), 1_798_770_148_000);
+    let snapshot = table.snapshot();
+    assert_eq!(snapshot.counts(), (3, 2, 2));
+    assert_eq!(
+        ["t", "only-a", "only-b"].map(|topic| snapshot.queues_of(topic).count()),
+        [2, 1, 1]
+    );
+    assert!(snapshot.live("c", "127.0.0.1:10911").is_some());
+}
+
+#[test]
+fn secrets_file_of_0_5_0_keeps_each_entry() {
+    let secrets = include_str!("0.5.0/controller-secrets");
+    for (last_line, accepts_unsigned) in [("", false), ("none", true)] {
+        let settings = [("namesrv.controllerSecretFile", "secrets")];
+        let home = home_of(0, &free_addresses::<2>(), &settings);
+        fs::write(home.path("secrets"), [secrets, last_line].concat()).unwrap();
+        let node = Node::in_home(home);
+        let accepts = |message: &Request| node.ask(message).code != NO_PERMISSION;
+        for secret in [
+            "7be41c09d5a2f8366e0b",
+            "k3Vq 9xTm 2LwZ p8Rd",
+            "Xc5+u/Hn#0sJy7Ge4A==",
+        ] {
+            let message = peer_message("request", NONCE, "", secret);
+            assert!(accepts(&message), "{secret}");
+            assert_eq!(accepts(&Request::new(message.code)), accepts_unsigned);
+        }
+    }
+}
+
 /// Starts a single controller on a gzipped store, and waits until it leads.
 fn upgraded_controller(gzipped_store: &[u8]) -> Node {
     let home = home_of(0, &free_addresses::<1>(), &[]);
@@ -157,10 +195,18 @@ fn upgraded_controller(gzipped_store: &[u8]) -> Node {
     node
 }
 
-/// The group has the master 1, and the slave 2 in its sync-state set.
 #[test]
 fn controller_store_of_0_4_0_keeps_its_sync_state_set() {
-    let node = upgraded_controller(include_bytes!("0.4.0/raft.redb.gz"));
+    assert_has_pair(&upgraded_controller(include_bytes!("0.4.0/raft.redb.gz")));
+}
+
+#[test]
+fn controller_store_of_0_5_0_keeps_its_sync_state_set() {
+    assert_has_pair(&upgraded_controller(include_bytes!("0.5.0/raft.redb.gz")));
+}
+
+/// Asserts that `ba` has the master 1, and the slave 2 in its sync-state set.
+fn assert_has_pair(node: &Node) {
     assert_eq!(node.master_of("ba"), (Some(1), 1));
     let response = node.ask(&get_group("ba"));
     let set: Value = serde_json::from_str(body_text(&response)).unwrap();
@@ -212,7 +258,7 @@ fn keys_of_the_release_are_accepted() {
 fn pages_have_the_fields_and_metrics_of_the_release() {
     let site = upgraded();
     let mut peer = site.server.connect();
-    // Some fields and metrics appear only with a change, a lost broker, or many refusals.
+    // Some fields and metrics appear only with a change, a lost broker, a conflict, or many refusals.
     assert_eq!(peer.ask(&put_kv("n", "k", "v")).code, 0);
     assert_eq!(peer.ask(&BROKER.register(1, &["t", "u"])), accepted());
     let mut lost = site.server.connect();
@@ -221,7 +267,12 @@ fn pages_have_the_fields_and_metrics_of_the_release() {
         accepted()
     );
     lost.reset();
+    let mut rivals = ["bx", "by"].map(|name| (name, site.server.connect()));
     assert_pages_have("pages.txt", |today| {
+        for (name, rival) in &mut rivals {
+            let addr = "127.0.0.1:1";
+            rival.ask(&Broker { name, addr }.register(1, &["v", "w"]));
+        }
         assert_eq!(peer.ask(&route("t")).code, 0);
         assert_eq!(peer.ask(&route("absent")).code, 17);
         peer.send(&update_settings("kvConfigPath=x").json_frame().repeat(30));
@@ -249,6 +300,41 @@ fn controller_pages_have_the_fields_and_metrics_of_the_release() {
         let groups = site.json("/controller-groups?search=&offset=0&limit=9&counts=true");
         describe_json("/controller-groups ", &groups, today);
         describe_metrics(&site, today);
+    });
+}
+
+#[test]
+#[ignore = "waits: commands confirm a difference between servers"]
+fn commands_print_the_json_fields_of_the_release() {
+    let (node, empty) = (Node::start(&[]), Server::start());
+    let _members = form_pair(&node, &Member::new("ba", 1), &Member::new("ba", 2));
+    let mut peer = node.server.connect();
+    assert_eq!(peer.ask(&BROKER.register(1, &["t", "u"])), accepted());
+    assert_eq!(peer.ask(&put_kv("NAMESRV_DRAIN", "bb", "readonly")).code, 0);
+    let both = format!("-n {};{}", node.server.address, empty.address);
+    let port = format!("-DlistenPort={}", node.server.address.port());
+    assert_pages_have("commands.txt", |today| {
+        for (command, servers) in [
+            ("status", &both),
+            ("why t", &both),
+            ("diff", &both),
+            ("drain --list", &both),
+            ("health", &port),
+            ("controller status", &port),
+            ("controller health", &port),
+            ("controller health --voting", &port),
+        ] {
+            let line = format!("{command} --json -c namesrv.properties {servers}");
+            let ended = node.server.home.run(&Vec::from_iter(line.split(' ')));
+            // Some objects have the addresses as keys.
+            let text = ended
+                .stdout
+                .replace(&node.server.address.to_string(), "FIRST")
+                .replace(&empty.address.to_string(), "SECOND");
+            let output =
+                serde_json::from_str(&text).unwrap_or_else(|_| panic!("{line}: {ended:?}"));
+            describe_json(&format!("{command} "), &output, today);
+        }
     });
 }
 
