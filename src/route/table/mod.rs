@@ -21,6 +21,8 @@ mod row;
 pub(crate) mod stall;
 mod state;
 mod static_topics;
+#[cfg(test)]
+pub(super) mod testing;
 mod unconfirmed;
 mod unregister;
 

@@ -1,15 +1,14 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use ahash::RandomState;
-
 use super::super::compare::Peer;
 use super::super::import::{ImportedTables, Unusable};
 use super::super::saved::SavedError;
 use super::item::FRAME_HEAD_BYTES;
 use super::*;
-use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Registration};
+use crate::route::command::{Command, Effects, Identity, Registration};
 use crate::route::liveness::Source;
 use crate::route::table::Table;
+use crate::route::table::testing::{apply, table_with};
 use crate::settings::limits::Limits;
 use crate::wire::model::{DataVersion, QueueShape};
 use crate::wire::register::{RegisterBody, TopicConfig, TopicQueueMappingInfo};
@@ -21,25 +20,8 @@ fn at(ms: u64) -> Now {
     }
 }
 
-fn table_with(limits: &Limits) -> Table {
-    let hasher = RandomState::with_seeds(1, 2, 3, 4);
-    Table::new(hasher, Arc::default(), Arc::default(), limits)
-}
-
 fn table() -> Table {
     table_with(&Limits::default())
-}
-
-fn apply(table: &mut Table, conn: u64, command: Command, now: Now) {
-    let origin = Origin {
-        core: 0,
-        conn,
-        code: 0,
-        opaque: 0,
-        oneway: false,
-    };
-    let envelope = Envelope { origin, command };
-    run_to_end(table.apply(now, envelope, &mut Effects::default(), &Pace::default()));
 }
 
 /// The first topic is a static one.

@@ -1,14 +1,12 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use ahash::RandomState;
-
 use super::*;
 use crate::route::Now;
-use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Outcome, Refusal};
+use crate::route::command::{Command, Identity, Outcome, Refusal};
 use crate::route::recovery::footprint::TOO_LARGE;
 use crate::route::recovery::saved::Saved;
 
-use crate::wire::pace::run_to_end;
+use crate::route::table::testing::{apply, table_with};
 use crate::wire::register::{RegisterBody, TopicConfig};
 
 const QUEUES: QueueShape = QueueShape {
@@ -19,25 +17,12 @@ const QUEUES: QueueShape = QueueShape {
 };
 
 fn table(serving_bytes: usize, restoring_bytes: usize) -> Table {
-    let hasher = RandomState::with_seeds(1, 2, 3, 4);
-    let mut table = Table::new(hasher, Arc::default(), Arc::default(), &Limits::default());
+    let mut table = table_with(&Limits::default());
     table.limit_memory(Some(TableMemory {
         serving_bytes,
         restoring_bytes,
     }));
     table
-}
-
-fn apply(table: &mut Table, conn: u64, command: Command) -> Outcome {
-    let origin = Origin {
-        core: 0,
-        conn,
-        code: 0,
-        opaque: 0,
-        oneway: false,
-    };
-    let (envelope, mut effects) = (Envelope { origin, command }, Effects::default());
-    run_to_end(table.apply(Now::default(), envelope, &mut effects, &Pace::default()))
 }
 
 /// A broker with 20 topics of its own and 20 that all have.
@@ -71,7 +56,12 @@ fn register(table: &mut Table, broker: u64) -> bool {
 }
 
 fn is_admitted(table: &mut Table, conn: u64, registration: Registration) -> bool {
-    match apply(table, conn, Command::Register(Box::new(registration))) {
+    match apply(
+        table,
+        conn,
+        Command::Register(Box::new(registration)),
+        Now::default(),
+    ) {
         Outcome::Registered(_) => true,
         Outcome::Refused(_, Refusal::Limit(OUT_OF_MEMORY)) => false,
         other => panic!("{other:?}"),
@@ -96,18 +86,18 @@ fn full_tables_refuse_only_growth() {
         topic: topic.to_owned(),
         queues: vec![("broker-1".to_owned(), QUEUES)],
     };
-    let refused = apply(&mut table, 0, put("new"));
+    let refused = apply(&mut table, 0, put("new"), Now::default());
     assert!(matches!(refused, Outcome::Failed(1, remark) if remark == OUT_OF_MEMORY));
-    let repeated = apply(&mut table, 0, put("topic-1-1"));
+    let repeated = apply(&mut table, 0, put("topic-1-1"), Now::default());
     assert!(matches!(repeated, Outcome::Done));
     assert_eq!(table.kv_limits().kv_total_bytes, 0);
     for broker in 0..10 {
         assert!(register(&mut table, broker));
-        apply(&mut table, broker, Command::Gone);
+        apply(&mut table, broker, Command::Gone, Now::default());
         assert!(register(&mut table, broker), "{broker} cannot return");
     }
     for broker in 0..10 {
-        apply(&mut table, broker, Command::Gone);
+        apply(&mut table, broker, Command::Gone, Now::default());
     }
     assert_eq!(table.next.size.bytes, 0);
 }
@@ -124,7 +114,7 @@ fn tables_grow_into_free_memory_and_keep_that_size() {
     assert!(!register_with(0, 10));
     assert!((10..20).all(|broker| register_with(share, broker)));
     assert!(!register_with(0, 20));
-    apply(&mut table, 19, Command::Gone);
+    apply(&mut table, 19, Command::Gone, Now::default());
     table.follow_free_memory(0);
     assert!(register(&mut table, 19) && !register(&mut table, 20));
 }
@@ -188,7 +178,7 @@ fn master_of(table: &Table) -> Option<&str> {
 #[test]
 fn slave_becomes_master_in_full_tables() {
     let mut table = full_pair();
-    apply(&mut table, 1, Command::Gone);
+    apply(&mut table, 1, Command::Gone, Now::default());
     table.next.size.limit_bytes = Some(table.next.size.bytes);
     assert!(is_admitted(&mut table, 2, second_member(0)));
     assert_eq!(master_of(&table), Some("peer:1"));
@@ -214,7 +204,7 @@ fn topics_of_a_slave_need_no_memory() {
 #[test]
 fn failover_in_full_tables_leaves_out_only_new_topics() {
     let (mut table, promoted) = (full_pair(), with_new_topic(second_member(0)));
-    apply(&mut table, 1, Command::Gone);
+    apply(&mut table, 1, Command::Gone, Now::default());
     table.next.size.limit_bytes = Some(table.next.size.bytes);
     assert!(is_admitted(&mut table, 2, promoted.clone()));
     assert_eq!(
@@ -240,7 +230,7 @@ fn one_old_snapshot_is_included_and_more_reduce_the_headroom() {
     for _ in 0..2 {
         old.push(table.snapshot());
         for broker in 0..10 {
-            apply(&mut table, broker, Command::Gone);
+            apply(&mut table, broker, Command::Gone, Now::default());
         }
         let returns = |broker: &u64| {
             table.count_old_snapshots(old.iter());
@@ -259,7 +249,12 @@ fn a_list_that_is_edited_many_times_is_kept_by_a_snapshot_once() {
     assert!((0..200).all(|broker| register(&mut table, broker)));
     let old = table.snapshot();
     let (topic, cluster) = ("topic-0-39".to_owned(), None);
-    apply(&mut table, 0, Command::DeleteTopic { topic, cluster });
+    apply(
+        &mut table,
+        0,
+        Command::DeleteTopic { topic, cluster },
+        Now::default(),
+    );
     table.count_old_snapshots([&old].into_iter());
     assert!(
         (2000..4000).contains(&table.old_snapshots_bytes),
@@ -293,6 +288,7 @@ fn brokers_at_one_address_are_limited() {
             &mut table,
             broker,
             Command::Register(Box::new(registration)),
+            Now::default(),
         );
         matches!(outcome, Outcome::Registered(_))
     };

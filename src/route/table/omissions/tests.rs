@@ -1,10 +1,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use ahash::RandomState;
-
 use super::*;
-use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Registration};
+use crate::route::command::{Command, Identity, Registration};
 use crate::route::read::inventory::MAX_SHORTFALL_BYTES;
+use crate::route::table::testing::{apply, table_with};
 use crate::settings::limits::{Limits, TableMemory};
 use crate::wire::model::{DataVersion, QueueShape};
 use crate::wire::pace::run_to_end;
@@ -28,9 +27,8 @@ struct Scene {
 impl Scene {
     /// A master and a slave that have [`ALL`] topics. An epoch above 0 means controller mode.
     fn new(master_epoch: i64) -> Self {
-        let hasher = RandomState::with_seeds(1, 2, 3, 4);
         let mut scene = Self {
-            table: Table::new(hasher, Arc::default(), Arc::default(), &Limits::default()),
+            table: table_with(&Limits::default()),
             now: Now::default(),
             version: DataVersion {
                 state_version: master_epoch,
@@ -41,21 +39,6 @@ impl Scene {
         scene.register(0, SLAVE, ALL);
         assert_eq!(scene.table.omission_bytes, 0);
         scene
-    }
-
-    fn apply(&mut self, conn: u64, command: Command) {
-        let origin = Origin {
-            core: 0,
-            conn,
-            code: 0,
-            opaque: 0,
-            oneway: false,
-        };
-        let (envelope, mut effects) = (Envelope { origin, command }, Effects::default());
-        run_to_end(
-            self.table
-                .apply(self.now, envelope, &mut effects, &Pace::default()),
-        );
     }
 
     /// Registers `topics` after a pause, and returns the shortfalls.
@@ -91,7 +74,12 @@ impl Scene {
             },
             digest: None,
         };
-        self.apply(conn, Command::Register(Box::new(registration)));
+        apply(
+            &mut self.table,
+            conn,
+            Command::Register(Box::new(registration)),
+            self.now,
+        );
         self.shortfalls()
     }
 
@@ -115,7 +103,7 @@ impl Scene {
 #[test]
 fn master_with_an_empty_disk_lacks_its_topics_and_keeps_its_routes() {
     let mut scene = Scene::new(0);
-    scene.apply(1, Command::Gone);
+    apply(&mut scene.table, 1, Command::Gone, scene.now);
     assert_eq!(scene.register(5, MASTER, EMPTY_DISK), "");
     assert_eq!(
         scene.register(10, MASTER, EMPTY_DISK),
@@ -212,10 +200,15 @@ fn omissions_end_with_their_topic_or_broker() {
         scene.register(60, sender, "b v w x y");
     }
     let (topic, cluster) = ("t".to_owned(), None);
-    scene.apply(9, Command::DeleteTopic { topic, cluster });
+    apply(
+        &mut scene.table,
+        9,
+        Command::DeleteTopic { topic, cluster },
+        scene.now,
+    );
     assert_eq!(scene.register(1, MASTER, "heir-of-the-id"), "0 lacks u");
-    scene.apply(1, Command::Gone);
-    scene.apply(2, Command::Gone);
+    apply(&mut scene.table, 1, Command::Gone, scene.now);
+    apply(&mut scene.table, 2, Command::Gone, scene.now);
     assert_eq!(scene.table.omission_bytes, 0);
 }
 
