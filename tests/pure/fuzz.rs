@@ -21,6 +21,8 @@
 //! `-minimize_crash=1` makes it small, and once it is understood it belongs into
 //! `fuzz/found/<target>/` under a name that says what was wrong.
 
+mod registrations;
+
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};

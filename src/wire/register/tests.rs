@@ -1,13 +1,15 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod compressed_form;
-mod encode;
 mod json_form;
-mod laws;
+
+use std::io::Write as _;
+
+use flate2::Compression;
+use flate2::write::ZlibEncoder;
 
 use super::*;
 use crate::wire::pace::run_to_end;
-use encode::{plaintext, zlib};
 
 const NOW_MS: i64 = 1_800_000_000_000;
 
@@ -35,6 +37,37 @@ fn decode(version: i32, compressed: bool, body: &[u8]) -> Result<RegisterBody, B
 
 fn json(body: &str) -> Result<RegisterBody, BodyError> {
     decode(479, false, body.as_bytes())
+}
+
+/// A zlib stream as Java's `Deflater` with level 9 makes it.
+fn zlib(plain: &[u8]) -> Vec<u8> {
+    let mut encoder = ZlibEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(plain).unwrap();
+    encoder.finish().unwrap()
+}
+
+/// The counted blocks of a compressed body; without mappings it is one from before 5.0.0.
+fn plaintext(
+    version: &str,
+    topics: &[&str],
+    filter_servers: &str,
+    mappings: Option<&[&str]>,
+) -> Vec<u8> {
+    let mut out = Vec::new();
+    let int = |out: &mut Vec<u8>, value: usize| out.extend((value as i32).to_be_bytes());
+    let block = |out: &mut Vec<u8>, text: &str| {
+        int(out, text.len());
+        out.extend(text.as_bytes());
+    };
+    block(&mut out, version);
+    int(&mut out, topics.len());
+    topics.iter().for_each(|topic| block(&mut out, topic));
+    block(&mut out, filter_servers);
+    if let Some(mappings) = mappings {
+        int(&mut out, mappings.len());
+        mappings.iter().for_each(|mapping| block(&mut out, mapping));
+    }
+    out
 }
 
 fn shape(read_queues: i32, write_queues: i32, perm: i32, topic_sys_flag: i32) -> QueueShape {

@@ -9,6 +9,8 @@ pub mod session;
 pub mod table;
 pub mod transport;
 
+use proptest::test_runner::{Config, RngSeed};
+
 /// A target by its name, which is also its folder's in the corpus.
 pub struct Target {
     pub name: &'static str,
@@ -25,6 +27,16 @@ pub const ALL: [Target; 8] = [
     target("table", table::laws),
     target("transport", transport::laws),
 ];
+
+/// Makes a property test generate the same inputs in each run.
+pub fn seeded(cases: u32) -> Config {
+    Config {
+        cases,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..Config::default()
+    }
+}
 
 const fn target(name: &'static str, laws: fn(&[u8])) -> Target {
     Target { name, laws }

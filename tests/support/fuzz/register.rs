@@ -5,7 +5,7 @@
 //! The first byte chooses the format, the second the sender's version and the limits, the third the
 //! slices; the rest is the body, or the uncompressed content of a compressed one.
 
-mod print;
+pub mod print;
 
 use namesrv::wire::pace::{Pace, run_to_end};
 use namesrv::wire::register::{
@@ -179,7 +179,7 @@ fn only_a_default_is_of_now(
     assert_eq!(later, Ok(expected));
 }
 
-fn written_it_reads_the_same(parse: Parse, body: RegisterBody) {
+pub fn written_it_reads_the_same(parse: Parse, body: RegisterBody) {
     fn input(body: &[u8]) -> RegisterInput<'_> {
         RegisterInput {
             version: 479,
@@ -194,9 +194,19 @@ fn written_it_reads_the_same(parse: Parse, body: RegisterBody) {
         let again = parse(&input(&json), &limits, usize::MAX);
         assert_eq!(again.map(print::normal).as_ref(), Ok(&body), "JSON");
     }
-    if let Some((plain, expected)) = print::blocks(&body) {
+    // The parser also recognises a compressed body that its header does not announce.
+    for (version, compressed, attributes) in [
+        (479, false, Some(r#"{"a":"b c"}"#)),
+        (413, true, Some("")),
+        (409, true, None),
+    ] {
+        let (plain, expected) = print::blocks(&body, attributes);
         let zlib = deflate(&plain, flate2::Compression::fast());
-        let again = parse(&input(&zlib), &limits, usize::MAX);
-        assert_eq!(again, Ok(expected), "zlib");
+        let input = RegisterInput {
+            version,
+            compressed,
+            ..input(&zlib)
+        };
+        assert_eq!(parse(&input, &limits, usize::MAX), Ok(expected), "zlib");
     }
 }

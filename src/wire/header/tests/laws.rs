@@ -1,6 +1,9 @@
-//! Properties of random headers.
+//! Generated headers for the fuzz target `header`, and the share of them that the fast parser accepts.
 
 use proptest::prelude::*;
+use testkit::fuzz::header::laws;
+use testkit::fuzz::seeded;
+use testkit::request::Request;
 
 use super::*;
 
@@ -120,15 +123,10 @@ fn scan(text: &str) -> Option<Header<'_>> {
     json::scan(text, &LIMITS, &mut header).map(|()| header)
 }
 
-/// Whether the fast parser accepted the text. The last test makes sure that it accepts enough for
-/// this to be meaningful.
-fn check_scan(text: &str) -> Result<bool, TestCaseError> {
-    let Some(scanned) = scan(text) else {
-        return Ok(false);
-    };
-    let lenient = json::parse_lenient(text, &LIMITS);
-    prop_assert_eq!(Ok(scanned), lenient, "{}", text);
-    Ok(true)
+/// Compares both JSON parsers. The last test makes sure that the fast one accepts enough for this
+/// to be meaningful.
+fn check_laws(text: &str) {
+    laws(&[&[0], text.as_bytes()].concat());
 }
 
 /// Ext fields as a test writes them.
@@ -144,16 +142,17 @@ fn borrowed(pairs: &[(String, String)]) -> Vec<(&str, &str)> {
 }
 
 proptest! {
+    #![proptest_config(seeded(256))]
+
     #[test]
     fn the_scan_agrees_with_the_lenient_reader(text in header_text()) {
-        check_scan(&text)?;
+        check_laws(&text);
     }
 
     #[test]
     fn the_scan_agrees_on_rubbish(text in soup()) {
-        check_scan(&text)?;
-        check_scan(&format!("{{{text}}}"))?;
-        let _ = json(text.as_bytes());
+        check_laws(&text);
+        check_laws(&format!("{{{text}}}"));
     }
 
     #[test]
@@ -168,53 +167,26 @@ proptest! {
             HeaderFields { code, version, opaque, flag, remark: remark.as_deref(), ext: ext.as_deref() };
         let mut out = Vec::new();
         json::write(&mut out, &fields);
-        prop_assert!(check_scan(str::from_utf8(&out).unwrap())?);
+        let text = str::from_utf8(&out).unwrap();
+        prop_assert!(scan(text).is_some());
+        check_laws(text);
     }
 
     #[test]
-    fn json_headers_read_back(
-        numbers in any::<[i32; 4]>(), ext in ext_pairs(), body in any::<Vec<u8>>(),
-    ) {
-        let [code, version, opaque, flag] = numbers;
-        let ext = borrowed(&ext);
-        let fields = HeaderFields { code, version, opaque, flag, remark: None, ext: Some(&ext) };
-        let mut out = Vec::new();
-        encode_request(&mut out, JSON, &fields, &body).unwrap();
-        let frame = cut(&out, &LIMITS).unwrap().unwrap();
-        prop_assert_eq!(frame.body, &body);
-        let read = Header::parse(&frame, &LIMITS).unwrap();
-        prop_assert_eq!([read.code, read.version, read.opaque, read.flag], numbers);
-        prop_assert_eq!(pairs(&read), ext);
+    fn headers_read_back(code: i32, version: i32, opaque: i32, ext in ext_pairs()) {
+        let request = Request { version, opaque, ext, ..Request::new(code) };
+        let header = &request.json_frame()[8..];
+        let read = json(header).unwrap();
+        prop_assert_eq!([read.code, read.version, read.opaque], [code, version, opaque]);
+        prop_assert_eq!(pairs(&read), borrowed(&request.ext));
+        check_laws(str::from_utf8(header).unwrap());
     }
 
     #[test]
-    fn binary_headers_read_back(
-        code in any::<i16>(), version in any::<i16>(), opaque in any::<i32>(),
-        flag in any::<i32>(), remark in prop::option::of(any::<String>()),
-        mut ext in ext_pairs(), body in any::<Vec<u8>>(),
-    ) {
-        ext.retain(|(_, value)| !value.is_empty());
-        let ext = borrowed(&ext);
-        let (code, version) = (i32::from(code), i32::from(version));
-        let remark = remark.as_deref();
-        let fields = HeaderFields { code, version, opaque, flag, remark, ext: Some(&ext) };
-        let mut out = Vec::new();
-        encode_request(&mut out, BINARY, &fields, &body).unwrap();
-        let frame = cut(&out, &LIMITS).unwrap().unwrap();
-        prop_assert_eq!(frame.body, &body);
-        let read = Header::parse(&frame, &LIMITS).unwrap();
-        prop_assert_eq!(
-            (read.code, read.version, read.opaque, read.flag),
-            (code, version, opaque, flag)
-        );
-        prop_assert_eq!(pairs(&read), ext);
-    }
-
-    #[test]
-    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let _ = json(&bytes);
-        let _ = binary(&bytes);
-        let _ = binary(&[&[0; 17][..], &bytes].concat());
+    fn arbitrary_bytes_keep_the_laws(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        laws(&bytes);
+        // A binary header that is valid up to the length of its ext fields.
+        laws(&[&[1][..], &[0; 17], &bytes].concat());
     }
 }
 

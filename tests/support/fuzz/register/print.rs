@@ -23,7 +23,7 @@ pub(super) fn normal(mut body: RegisterBody) -> RegisterBody {
 }
 
 /// `RegisterBrokerBody` of 5.x; `None` if this body cannot be written in that format.
-pub(super) fn json(body: &RegisterBody) -> Option<Vec<u8>> {
+pub fn json(body: &RegisterBody) -> Option<Vec<u8>> {
     let mut keys = body
         .topics
         .iter()
@@ -54,16 +54,21 @@ pub(super) fn json(body: &RegisterBody) -> Option<Vec<u8>> {
     let mappings = mappings.collect::<Vec<_>>().join(",");
     let text = format!(
         "{{\"filterServerList\":{filters},\"topicConfigSerializeWrapper\":{{\
-         \"dataVersion\":{version},\"mappingDataVersion\":{{\"counter\":0,\"timestamp\":1}},\
+         \"dataVersion\":{version},\
+         \"mappingDataVersion\":{{\"counter\":0,\"stateVersion\":0,\"timestamp\":1}},\
          \"topicConfigTable\":{{{topics}}},\"topicQueueMappingDetailMap\":{{}},\
          \"topicQueueMappingInfoMap\":{{{mappings}}}}}}}"
     );
     Some(text.into_bytes())
 }
 
-/// The uncompressed content of the compressed format of 5.x, and the part of the body that it can
-/// hold: there are no flags, no map keys, and no names with blanks.
-pub(super) fn blocks(body: &RegisterBody) -> Option<(Vec<u8>, RegisterBody)> {
+/// The uncompressed content of the compressed format, and the part of the body that it can
+/// hold: there are no flags, no map keys, and no blanks in names. Without `attributes`, this is the
+/// format of 4.x, which has no mappings either.
+pub fn blocks(body: &RegisterBody, attributes: Option<&str>) -> (Vec<u8>, RegisterBody) {
+    let tail = attributes
+        .map(|text| format!(" {text}"))
+        .unwrap_or_default();
     let mut expected = body.clone();
     let mut out = Vec::new();
     push(
@@ -73,27 +78,29 @@ pub(super) fn blocks(body: &RegisterBody) -> Option<(Vec<u8>, RegisterBody)> {
     out.extend((body.topics.len() as u32).to_be_bytes());
     for topic in &mut expected.topics {
         (topic.key, topic.shape.topic_sys_flag) = (None, 0);
+        topic.name.retain(|char| char != ' ');
         let (name, shape) = (&topic.name, &topic.shape);
-        if name.contains(' ') {
-            return None;
-        }
         let (read, write, perm) = (shape.read_queues, shape.write_queues, shape.perm);
         push(
             &mut out,
-            &format!("{name} {read} {write} {perm} MULTI_TAG {{\"a\":\"b c\"}}"),
+            &format!("{name} {read} {write} {perm} MULTI_TAG{tail}"),
         );
     }
     push(&mut out, &filter_list(&body.filter_servers));
+    if attributes.is_none() {
+        expected.mappings.clear();
+        return (out, expected);
+    }
     out.extend((body.mappings.len() as u32).to_be_bytes());
     for (key, info) in &mut expected.mappings {
-        *key = info.topic.clone()?;
+        *key = info.topic.get_or_insert_default().clone();
         push(&mut out, &mapping(info));
     }
     // The last mapping of each topic counts.
     let mut mappings = BTreeMap::new();
     mappings.extend(expected.mappings);
     expected.mappings = mappings.into_iter().collect();
-    Some((out, expected))
+    (out, expected)
 }
 
 fn key(topic: &TopicConfig) -> &str {

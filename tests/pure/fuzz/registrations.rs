@@ -1,14 +1,31 @@
-//! Properties of all registrations.
+//! Generated registrations for the fuzz target `register`, and the pauses of the parser.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
+use flate2::Compression;
+use namesrv::wire::model::{DataVersion, QueueShape};
+use namesrv::wire::pace::Pace;
+use namesrv::wire::register::{
+    BodyError, BodyLimits, FilterServers, RegisterBody, RegisterInput, TopicConfig,
+    TopicQueueMappingInfo, parse, unread_part,
+};
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 
-use super::encode::{compressed_body, json_body, zlib};
-use super::*;
+use testkit::fuzz::inflate::deflate;
+use testkit::fuzz::register::{self as target, print};
+use testkit::fuzz::seeded;
+
+fn shape([read_queues, write_queues, perm, topic_sys_flag]: [i32; 4]) -> QueueShape {
+    QueueShape {
+        read_queues,
+        write_queues,
+        perm,
+        topic_sys_flag,
+    }
+}
 
 /// Any body that a Java broker could write.
 fn any_body() -> impl Strategy<Value = RegisterBody> {
@@ -18,16 +35,15 @@ fn any_body() -> impl Strategy<Value = RegisterBody> {
         0..6,
     );
     let topics = topics.prop_map(|table| {
-        let topic =
-            |(key, (name, [read, write, perm, flag])): (String, (Option<String>, [i32; 4]))| {
-                let name = name.unwrap_or_else(|| key.clone());
-                let key = Some(key).filter(|key| *key != name);
-                TopicConfig {
-                    key,
-                    name,
-                    shape: shape(read, write, perm, flag),
-                }
-            };
+        let topic = |(key, (name, numbers)): (String, (Option<String>, [i32; 4]))| {
+            let name = name.unwrap_or_else(|| key.clone());
+            let key = Some(key).filter(|key| *key != name);
+            TopicConfig {
+                key,
+                name,
+                shape: shape(numbers),
+            }
+        };
         table.into_iter().map(topic).collect()
     });
     let version = option::of(any::<[i64; 3]>()).prop_map(|version| {
@@ -72,30 +88,20 @@ fn any_mapping() -> impl Strategy<Value = TopicQueueMappingInfo> {
     )
 }
 
-/// Removes from a body what the compressed format does not contain.
-fn without_what_is_lost(mut body: RegisterBody) -> RegisterBody {
-    for topic in &mut body.topics {
-        topic.key = None;
-        topic.name.retain(|char| char != ' ');
-        topic.shape.topic_sys_flag = 0;
-    }
-    for (key, mapping) in &mut body.mappings {
-        mapping.topic = Some(key.clone());
-    }
-    body
+fn compressed_body(body: &RegisterBody) -> Vec<u8> {
+    deflate(&print::blocks(body, Some("{}")).0, Compression::best())
 }
 
 fn decode_paced(
-    version: i32,
     compressed: bool,
     body: &[u8],
     slice: usize,
 ) -> (Result<RegisterBody, BodyError>, usize) {
     let input = RegisterInput {
-        version,
+        version: 479,
         compressed,
         body,
-        now_ms: NOW_MS,
+        now_ms: 0,
     };
     let (limits, pace) = (BodyLimits::default(), Pace::new(slice));
     let mut work = pin!(parse(&input, &limits, &pace));
@@ -110,65 +116,52 @@ fn decode_paced(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(seeded(200))]
 
     #[test]
-    fn json_body_comes_back(body in any_body()) {
-        prop_assert_eq!(json(&json_body(&body)), Ok(body));
+    fn bodies_come_back_in_each_format(body in any_body()) {
+        target::written_it_reads_the_same(target::parse, body);
     }
 
     #[test]
-    fn compressed_body_comes_back(body in any_body()) {
-        let body = without_what_is_lost(body);
-        prop_assert_eq!(decode(413, true, &compressed_body(&body, Some("{}"))), Ok(body.clone()));
-        prop_assert_eq!(decode(479, false, &compressed_body(&body, Some(""))), Ok(body.clone()));
-        let older = RegisterBody { mappings: Vec::new(), ..body };
-        prop_assert_eq!(decode(409, true, &compressed_body(&older, None)), Ok(older));
-    }
-
-    /// This also holds for damaged bodies.
-    #[test]
-    fn slices_do_not_change_the_result(
-        body in any_body(), compressed: bool, slice in 1_usize..3000,
-        at: prop::sample::Index, byte in option::of(any::<u8>()),
+    fn whole_and_damaged_bodies_keep_the_laws(
+        body in any_body(), compressed: bool, slice: u8, damage: Option<(prop::sample::Index, u8)>,
     ) {
-        let mut bytes =
-            if compressed { compressed_body(&body, Some("{}")) } else { json_body(&body).into_bytes() };
-        if let Some(byte) = byte {
-            let at = at.index(bytes.len());
-            bytes[at] = byte;
+        let mut bytes = if compressed { compressed_body(&body) } else { print::json(&body).unwrap() };
+        if let Some((at, byte)) = damage {
+            *at.get_mut(&mut bytes) = byte;
         }
-        let whole = decode_paced(479, compressed, &bytes, usize::MAX / 2);
-        let (sliced, pauses) = decode_paced(479, compressed, &bytes, slice);
-        prop_assert_eq!(whole, (sliced, 0));
-        prop_assert!(compressed || byte.is_some() || pauses >= bytes.len() / (slice + 1024));
+        target::laws(&[&[compressed.into(), 0, slice], &*bytes].concat());
     }
 
+    /// The laws would also hold for a parser that never pauses, or finds no unread part.
     #[test]
-    fn unread_part_changes_nothing(body in any_body(), counter: i64, timestamp: i64) {
-        let text = json_body(&body);
-        let part = unread_part(text.as_bytes());
-        prop_assert_eq!(&text[part.clone()], r#"{"counter":0,"stateVersion":0,"timestamp":1}"#);
-        let other = format!(r#"{{"counter":{counter},"timestamp":{timestamp}}}"#);
-        let changed = [&text[..part.start], &*other, &text[part.end..]].concat();
-        prop_assert_eq!(json(&changed), Ok(body));
-        prop_assert_eq!(unread_part(changed.as_bytes()), part.start..part.start + other.len());
-    }
-
-    #[test]
-    fn never_panics(bytes in any::<Vec<u8>>(), compressed: bool, version in 0..420) {
-        let _ = decode(version, compressed, &bytes);
-        let _ = unread_part(&bytes);
-        let _ = decode(version, true, &zlib(&bytes));
-    }
-
-    #[test]
-    fn never_panics_near_the_format(
-        text in r#"(\{|\}|\[|\]|,|:|"|1|null|true|"topicConfigSerializeWrapper":|"topicConfigTable":|"dataVersion":|"topicName":|"\$ref":"\$\.x"|"topicQueueMappingInfoMap":|"currIdMap":|"x":|"T"){0,30}"#,
-        version in 36..38,
+    fn json_has_pauses_and_an_unread_part(
+        body in any_body(), slice in 1_usize..3000, counter: i64, timestamp: i64,
     ) {
-        let _ = decode(version, false, format!("{{{text}").as_bytes());
-        let _ = decode(version, false, format!("{{\"topicConfigSerializeWrapper\":{{{text}").as_bytes());
+        let bytes = print::json(&body).unwrap();
+        prop_assert_eq!(decode_paced(false, &bytes, usize::MAX / 2).1, 0);
+        prop_assert!(decode_paced(false, &bytes, slice).1 >= bytes.len() / (slice + 1024));
+        let part = unread_part(&bytes);
+        prop_assert_eq!(&bytes[part.clone()], br#"{"counter":0,"stateVersion":0,"timestamp":1}"#);
+        let other = format!(r#"{{"counter":{counter},"timestamp":{timestamp}}}"#);
+        let changed = [&bytes[..part.start], other.as_bytes(), &bytes[part.end..]].concat();
+        prop_assert_eq!(unread_part(&changed), part.start..part.start + other.len());
+    }
+
+    #[test]
+    fn any_bytes_keep_the_laws(bytes: Vec<u8>) {
+        target::laws(&bytes);
+    }
+
+    #[test]
+    fn text_near_the_format_keeps_the_laws(
+        text in r#"(\{|\}|\[|\]|,|:|"|1|null|true|"topicConfigSerializeWrapper":|"topicConfigTable":|"dataVersion":|"topicName":|"\$ref":"\$\.x"|"topicQueueMappingInfoMap":|"currIdMap":|"x":|"T"){0,30}"#,
+        version_and_limits: u8,
+    ) {
+        for start in ["{", r#"{"topicConfigSerializeWrapper":{"#] {
+            target::laws(&[&[0, version_and_limits, 0], start.as_bytes(), text.as_bytes()].concat());
+        }
     }
 }
 
@@ -177,7 +170,7 @@ fn large_bodies_are_read_in_slices() {
     let topics = (0..1000).map(|i| TopicConfig {
         key: None,
         name: format!("BenchTopic{i}"),
-        shape: shape(8, 8, 6, 0),
+        shape: shape([8, 8, 6, 0]),
     });
     let body = RegisterBody {
         topics: topics.collect(),
@@ -185,17 +178,17 @@ fn large_bodies_are_read_in_slices() {
         filter_servers: FilterServers::List(vec![]),
         ..RegisterBody::default()
     };
-    let text = json_body(&body);
-    let (result, pauses) = decode_paced(479, false, text.as_bytes(), 4096);
+    let text = String::from_utf8(print::json(&body).unwrap()).unwrap();
+    let (result, pauses) = decode_paced(false, text.as_bytes(), 4096);
     assert_eq!(result.as_ref(), Ok(&body));
     assert!((4..8).contains(&pauses), "{pauses}");
     // The extra blank makes the parser read token by token.
     let text = text.replace(":{", ": {");
-    let (result, pauses) = decode_paced(479, false, text.as_bytes(), 4096);
+    let (result, pauses) = decode_paced(false, text.as_bytes(), 4096);
     assert_eq!(result.as_ref(), Ok(&body));
     assert!((35..60).contains(&pauses), "{pauses}");
-    let packed = compressed_body(&body, Some("{}"));
-    let (result, pauses) = decode_paced(479, true, &packed, 4096);
+    let packed = compressed_body(&body);
+    let (result, pauses) = decode_paced(true, &packed, 4096);
     assert_eq!(result, Ok(body));
     assert!(pauses >= 2, "{pauses}");
     // Long values that are skipped are also read in slices.
@@ -203,7 +196,7 @@ fn large_bodies_are_read_in_slices() {
         format!("\"{}\"", "é".repeat(100_000)),
         "[{},".repeat(400) + &" ".repeat(200_000),
     ] {
-        let (_, pauses) = decode_paced(479, false, format!("{{\"x\":{long}").as_bytes(), 4096);
+        let (_, pauses) = decode_paced(false, format!("{{\"x\":{long}").as_bytes(), 4096);
         assert!(pauses >= 12, "{pauses}");
     }
 }
