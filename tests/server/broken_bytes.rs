@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::frames::raw_frame;
 use testkit::harness::Server;
 use testkit::peer::End;
+use testkit::request::raw_frame;
 use testkit::requests::{no_route, route};
 
 /// Sends `bytes` alone, and after a valid frame. The server must close the connection both times.

@@ -78,7 +78,7 @@ fn oneway_heartbeats_and_foreign_answers_keep_a_connection() {
     let mut answering = server.connect();
     let heartbeat = oneway(BROKER.heartbeat()).json_frame();
     let header = br#"{"code":0,"flag":1,"opaque":5}"#;
-    let foreign = crate::frames::raw_frame(0, header, b"");
+    let foreign = testkit::request::raw_frame(0, header, b"");
     for _ in 0..20 {
         sleep(Duration::from_millis(250));
         broker.send(&heartbeat);

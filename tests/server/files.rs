@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use crate::frames::raw_frame;
 use testkit::answer::Answer;
 use testkit::harness::{Home, Server};
 use testkit::peer::Peer;
-use testkit::request::Request;
+use testkit::request::{Request, raw_frame};
 use testkit::requests::{delete_kv, get_kv, put_kv, value};
 
 const KV: &str = "kv/kvConfig.json";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use testkit::answer::Answer;
 use testkit::harness::{Server, TEST_TIMEOUT};
 use testkit::peer::End;
-use testkit::request::Request;
+use testkit::request::{Request, raw_frame};
 use testkit::requests::{
     BROKER, accepted, get_kv, no_route, oneway, put_kv, route, route_of, value,
 };
@@ -193,17 +193,4 @@ fn no_half_frame_is_ever_applied() {
     peer.is_closed_silently();
     server.wait_until_idle();
     assert_eq!(other.ask(&get_kv("n", "k")).code, 22);
-}
-
-/// Builds a frame, valid or not, from its parts.
-pub(crate) fn raw_frame(kind: u8, header: &[u8], body: &[u8]) -> Vec<u8> {
-    let length = 4 + header.len() as u32 + body.len() as u32;
-    let header_word = u32::from(kind) << 24 | header.len() as u32;
-    [
-        &length.to_be_bytes()[..],
-        &header_word.to_be_bytes(),
-        header,
-        body,
-    ]
-    .concat()
 }

@@ -1,12 +1,10 @@
 //! The log: a line for each change of state, in its file or on standard error.
 
 use std::fs;
-use std::io::Write;
-use std::net::TcpListener;
-use std::thread;
 
+use serde_json::json;
 use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
-use testkit::peer::Peer;
+use testkit::mock::{listen, response_with};
 use testkit::requests::{BROKER, accepted, no_route, route};
 
 #[test]
@@ -133,23 +131,11 @@ fn last_lines_are_in_the_file_after_a_stop() {
 
 #[test]
 fn remark_of_another_server_stays_text_on_one_line() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let source = listener.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        let mut peer = Peer::from_stream(listener.accept().unwrap().0);
-        while let Ok(frame) = peer.read_frame() {
-            let text = String::from_utf8_lossy(&frame);
-            let (_, rest) = text.split_once("\"opaque\":").unwrap();
-            let opaque = rest.split([',', '}']).next().unwrap();
-            let remark = r"no\nforged\r\u202e\u2028end";
-            let header = format!(r#"{{"code":1,"flag":1,"opaque":{opaque},"remark":"{remark}"}}"#);
-            let lengths =
-                [header.len() + 4, header.len()].map(|bytes| (bytes as u32).to_be_bytes());
-            let _ = peer
-                .stream
-                .write_all(&[lengths.as_flattened(), header.as_bytes()].concat());
-        }
-    });
+    let source = listen(|request, _| {
+        let header = json!({"code": 1, "remark": "no\nforged\r\u{202e}\u{2028}end"});
+        Some(response_with(request, header, ""))
+    })
+    .to_string();
     let server = Server::with(&[("namesrv.warmFrom", &source)]);
     server.wait_for_log(&["starting with empty tables"]);
     let log = server.log();

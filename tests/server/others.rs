@@ -4,18 +4,19 @@ mod kv_copy;
 pub(crate) mod switch;
 
 use std::collections::HashSet;
-use std::fs;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 use std::thread;
 use std::time::Instant;
+use std::{fs, io};
 
 use serde_json::{Value, json};
 
 use crate::secure::{Authority, SecurePeer};
 use testkit::answer::Answer;
 use testkit::harness::{Ended, Home, Server, TEST_TIMEOUT, measured};
+use testkit::mock::{forward, response_with, serve};
+use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{
     BROKER, CLUSTER_INFO, Large, SECOND_BROKER, accepted, get_kv, no_route, put_kv, route,
@@ -202,16 +203,9 @@ impl Refusal {
         }
     }
 
-    fn frame(self, opaque: &Value) -> Vec<u8> {
-        let header = json!({"code": self.code, "flag": 1, "opaque": opaque, "remark": self.remark});
-        let header = header.to_string();
-        [
-            &((4 + header.len() + self.body_bytes) as u32).to_be_bytes(),
-            &(header.len() as u32).to_be_bytes(),
-            header.as_bytes(),
-            &vec![b' '; self.body_bytes],
-        ]
-        .concat()
+    fn frame(self, request: &Value) -> Vec<u8> {
+        let header = json!({"code": self.code, "remark": self.remark});
+        response_with(request, header, vec![b' '; self.body_bytes])
     }
 }
 
@@ -237,34 +231,20 @@ fn behind(
 ) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let mut to = TcpStream::connect(server.address).unwrap();
+    let mut to = server.connect();
     thread::spawn(move || {
-        let (mut from, _) = listener.accept().unwrap();
-        while let Ok(mut frame) = read_frame(&mut from) {
+        serve(Peer::over(listener.accept().unwrap().0), |header, frame| {
+            let mut frame = frame.to_vec();
             if let Some(at) = frame.windows(10).position(|part| part == b"copyTables") {
                 frame[at] = b'_';
             }
-            // The requests have no bodies.
-            let header: Value = serde_json::from_slice(&frame[8..]).unwrap();
-            let answer = if let Some(refusal) = refuse(header["code"].as_i64().unwrap()) {
-                refusal.frame(&header["opaque"])
-            } else {
-                to.write_all(&frame).unwrap();
-                read_frame(&mut to).unwrap()
-            };
-            from.write_all(&answer).unwrap();
-        }
+            match refuse(header["code"].as_i64().unwrap()) {
+                Some(refusal) => Some(refusal.frame(header)),
+                None => forward(&frame, &mut to),
+            }
+        });
     });
     address
-}
-
-fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut frame = vec![0; 4];
-    stream.read_exact(&mut frame)?;
-    let length = u32::from_be_bytes([frame[0], frame[1], frame[2], frame[3]]);
-    frame.resize(4 + length as usize, 0);
-    stream.read_exact(&mut frame[4..])?;
-    Ok(frame)
 }
 
 #[test]

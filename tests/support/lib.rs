@@ -3,6 +3,7 @@
 //! - [`harness`] starts the real binary, and [`peer`] is the client that talks to it.
 //! - [`server`] is the same server without sockets; [`node`] drives it one request at a time.
 //! - [`request`] and [`answer`] write and read the protocol without the code under test.
+//! - [`mock`] stands in for brokers and other servers.
 //! - [`oracle`] says what Java would answer.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![allow(
@@ -16,6 +17,7 @@ pub mod fuzz;
 pub mod harness;
 pub mod hash_order;
 pub mod java;
+pub mod mock;
 pub mod model;
 pub mod no_io_uring;
 pub mod node;

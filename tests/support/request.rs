@@ -184,7 +184,7 @@ impl Request {
             self.opaque,
             self.version
         );
-        frame(0, header.as_bytes(), &self.body_bytes())
+        raw_frame(0, header.as_bytes(), &self.body_bytes())
     }
 
     /// The frame with the binary header (`RocketMQSerializable`). Code and version are cut to
@@ -206,7 +206,7 @@ impl Request {
         header.extend(0_u32.to_be_bytes());
         header.extend((map.len() as u32).to_be_bytes());
         header.extend(map);
-        frame(1, &header, &self.body_bytes())
+        raw_frame(1, &header, &self.body_bytes())
     }
 
     /// The bytes of the body; empty for none.
@@ -239,7 +239,8 @@ impl Request {
     }
 }
 
-fn frame(kind: u8, header: &[u8], body: &[u8]) -> Vec<u8> {
+/// Builds a frame, valid or not, from its parts.
+pub fn raw_frame(kind: u8, header: &[u8], body: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(8 + header.len() + body.len());
     out.extend((4 + header.len() as u32 + body.len() as u32).to_be_bytes());
     out.extend((u32::from(kind) << 24 | header.len() as u32).to_be_bytes());

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex};
-use std::thread;
 
 use loadgen::node::Node;
 use loadgen::options::Options;
@@ -16,10 +14,9 @@ use loadgen::plan::Plan;
 use loadgen::plan::encode::encode;
 use loadgen::plan::request::{Op, Part, Registration, Request};
 use namesrv::wire::codes::response;
-use namesrv::wire::frame::SerializeType;
-use namesrv::wire::reply::{Output, ReplyExt};
 use serde_json::Value;
 use testkit::harness::{Home, Server, binary};
+use testkit::mock;
 use testkit::requests::Broker;
 
 use crate::tool::{loadgen, output, server_behind};
@@ -41,47 +38,19 @@ fn serve_cluster(words: &str, refusal: Refusal) -> (SocketAddr, Receiver<i64>) {
         encode(&mut frame, &plan, &request, Op::Register, 1).unwrap();
         node.receive(connection, &frame, 0);
     }
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (addr, (codes, received)) = (listener.local_addr().unwrap(), channel());
-    let node = Arc::new(Mutex::new(node));
-    thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let (node, codes) = (Arc::clone(&node), codes.clone());
-            thread::spawn(move || {
-                let (connection, mut length) = (node.lock().unwrap().connect(), [0; 4]);
-                while stream.read_exact(&mut length).is_ok() {
-                    let mut frame = length.to_vec();
-                    frame.resize(4 + u32::from_be_bytes(length) as usize, 0);
-                    stream.read_exact(&mut frame[4..]).unwrap();
-                    let mut header =
-                        serde_json::Deserializer::from_slice(&frame[8..]).into_iter::<Value>();
-                    let header = header.next().unwrap().unwrap();
-                    let [code, opaque] =
-                        ["code", "opaque"].map(|key| header[key].as_i64().unwrap());
-                    codes.send(code).unwrap();
-                    let response = match refusal(code, opaque as i32) {
-                        Some(error) => error_response(opaque as i32, error),
-                        None => node.lock().unwrap().receive(connection, &frame, 0),
-                    };
-                    stream.write_all(&response).unwrap();
-                }
-            });
-        }
+    let (node, (codes, received)) = (Mutex::new(node), channel());
+    let addr = mock::accept_at(1, move |peer| {
+        let connection = node.lock().unwrap().connect();
+        mock::serve(peer, |header, frame| {
+            let [code, opaque] = ["code", "opaque"].map(|key| header[key].as_i64().unwrap());
+            codes.send(code).unwrap();
+            Some(match refusal(code, opaque as i32) {
+                Some(error) => mock::response(header, error, ""),
+                None => node.lock().unwrap().receive(connection, frame, 0),
+            })
+        });
     });
     (addr, received)
-}
-
-fn error_response(opaque: i32, code: i32) -> Vec<u8> {
-    let mut out = Output::default();
-    let _ = out.reply(
-        SerializeType::Json,
-        opaque,
-        code,
-        None,
-        ReplyExt::None,
-        |_| (),
-    );
-    out.buf
 }
 
 /// Returns the output and the result file.

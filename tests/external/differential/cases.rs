@@ -5,7 +5,7 @@ use std::io::Write as _;
 use crate::differential::dice::Dice;
 use crate::differential::excuse::{DIGITS, LENGTHS, NO_ID, NULL_COUNTER, OTHER_MAPPING, UNREAD};
 use crate::differential::json::Json;
-use testkit::request::{Body, Request};
+use testkit::request::{Body, Request, raw_frame};
 
 const DATA_VERSION: [&str; 3] = ["counter", "stateVersion", "timestamp"];
 
@@ -74,7 +74,7 @@ fn odd_header(dice: &mut Dice, tag: &str) -> Case {
     }
     Case {
         any_opaque: !String::from_utf8_lossy(&text).contains("\"opaque\":77"),
-        frames: vec![frame(0, &text, b"")],
+        frames: vec![raw_frame(0, &text, b"")],
         code: code as i32,
         version: 479,
         damaged,
@@ -537,14 +537,4 @@ fn mutate(bytes: &mut Vec<u8>, dice: &mut Dice) {
         3 => bytes.truncate(at),
         _ => bytes[at] ^= 1 << dice.below(8),
     }
-}
-
-fn frame(kind: u8, header: &[u8], body: &[u8]) -> Vec<u8> {
-    let mut out = (4 + header.len() as u32 + body.len() as u32)
-        .to_be_bytes()
-        .to_vec();
-    out.extend((u32::from(kind) << 24 | header.len() as u32).to_be_bytes());
-    out.extend(header);
-    out.extend(body);
-    out
 }

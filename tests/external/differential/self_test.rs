@@ -3,7 +3,7 @@
 use crate::differential::compare::{check, read_any};
 use crate::differential::dialect::Dialect;
 use testkit::answer::Answer;
-use testkit::request::Request;
+use testkit::request::{Request, raw_frame};
 
 const HEADER: &str = r#"{"code":0,"extFields":{"haServerAddr":"h:1","masterAddr":"m:1"},"flag":1,"language":"JAVA","opaque":7,"serializeTypeCurrentRPC":"JSON","version":479}"#;
 const ROUTE: &str = r#"{"brokerDatas":[{"brokerAddrs":{0:"a:1",1:"b:1"},"brokerName":"x","cluster":"C/é","enableActingMaster":false,"zoneName":"z"},{"brokerAddrs":{2:"c:1"},"brokerName":"y","cluster":"C","enableActingMaster":true}],"filterServerTable":{"a:1":["f:1","g:1"],"b:1":[]},"queueDatas":[{"brokerName":"x","perm":6,"readQueueNums":8,"topicSysFlag":0,"writeQueueNums":8},{"brokerName":"y","perm":4,"readQueueNums":4,"topicSysFlag":1,"writeQueueNums":4}]}"#;
@@ -77,20 +77,15 @@ fn expected() -> Answer {
 /// Compares an answer with this header and body with the expected one.
 fn verdict(name: &str, header: &str, body: &str) -> Result<(), String> {
     let dialect = Dialect::V5_3_3;
-    let (opaque, answer) = read_any(&frame(0, header.as_bytes(), body), name == "Java", dialect)?;
+    let (opaque, answer) = read_any(
+        &raw_frame(0, header.as_bytes(), body.as_bytes()),
+        name == "Java",
+        dialect,
+    )?;
     if opaque != 7 {
         return Err(format!("opaque {opaque}"));
     }
     check(name, &Request::new(105), &expected(), &answer, dialect)
-}
-
-fn frame(kind: u8, header: &[u8], body: &str) -> Vec<u8> {
-    let mut frame = (4 + header.len() as u32 + body.len() as u32)
-        .to_be_bytes()
-        .to_vec();
-    frame.extend((u32::from(kind) << 24 | header.len() as u32).to_be_bytes());
-    frame.extend(header.iter().copied().chain(body.bytes()));
-    frame
 }
 
 #[test]
@@ -216,12 +211,15 @@ fn an_answer_of_4_9_is_in_its_own_words() {
     let binary = b"\0\0\0\x01\x91\0\0\0\x07\0\0\0\x01\0\0\0\0\0\0\0\0";
     for (code, new, old) in OLD {
         let expected = Answer::success().body(new);
-        let frame = |version| frame(0, header(version).as_bytes(), old);
+        let frame = |version| raw_frame(0, header(version).as_bytes(), old.as_bytes());
         assert_eq!(judge(code, &expected, &frame(401)), Ok(()), "{old}");
         assert!(judge(code, &expected, &frame(479)).is_err(), "{old}");
-        assert_eq!(judge(code, &expected, &self::frame(1, binary, old)), Ok(()));
+        assert_eq!(
+            judge(code, &expected, &raw_frame(1, binary, old.as_bytes())),
+            Ok(())
+        );
         if new != old {
-            let new = self::frame(0, header(401).as_bytes(), new);
+            let new = raw_frame(0, header(401).as_bytes(), new.as_bytes());
             assert!(judge(code, &expected, &new).is_err(), "{old}");
         }
     }

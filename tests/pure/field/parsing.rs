@@ -3,13 +3,11 @@
 use super::world::{World, change, query, register, route, route_of, set, version};
 use namesrv::settings::limits::Limits;
 use testkit::answer::{Answer, Remark};
-use testkit::request::{Body, RegisterForm, Request};
+use testkit::request::{Body, RegisterForm, Request, raw_frame};
 
 /// A frame with this JSON header and no body.
 fn framed(header: &str) -> Vec<u8> {
-    let len = header.len() as u32;
-    let head = [(4 + len).to_be_bytes(), len.to_be_bytes()];
-    [head.concat(), header.as_bytes().to_vec()].concat()
+    raw_frame(0, header.as_bytes(), b"")
 }
 
 fn crc(request: &Request) -> u32 {

@@ -1,18 +1,14 @@
 //! The binary as a test environment's server, and the production environment around it.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-use namesrv::settings::limits::Limits;
-use namesrv::wire::frame::{self, SerializeType};
-use namesrv::wire::header::Header;
-use namesrv::wire::reply::{Output, ReplyExt};
-
 use testkit::harness::Server;
+use testkit::mock::{accept_at, header_of, response};
 use testkit::request::{Body, RegisterSpec, Request};
 
 /// REGISTER_BROKER (103) of a master with these topics.
@@ -111,7 +107,7 @@ pub(crate) enum Reaction {
     Silence,
     /// These bytes instead of a frame.
     Raw(Vec<u8>),
-    /// A fake NameServer, which answers each topic as its test says.
+    /// Code and body, and then the end of the connection.
     AnswerAndClose(i32, Vec<u8>),
 }
 
@@ -126,17 +122,26 @@ pub(crate) struct Fake {
 
 impl Fake {
     pub(crate) fn start(react: impl Fn(&str) -> Reaction + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let addr = listener.local_addr().unwrap();
         let (sender, questions) = channel();
         let connections = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&connections);
-        let react = Arc::new(react);
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                counter.fetch_add(1, Ordering::Relaxed);
-                let (sender, react) = (sender.clone(), Arc::clone(&react));
-                thread::spawn(move || serve(stream.unwrap(), &sender, &*react));
+        let addr = accept_at(1, move |mut peer| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            while let Ok(frame) = peer.read_frame() {
+                let request = &header_of(&frame);
+                assert_eq!(request["code"], 105);
+                let topic = request["extFields"]["topic"].as_str().unwrap();
+                let version = request["version"].as_i64().unwrap() as i32;
+                let _ = sender.send((topic.to_owned(), version));
+                match react(topic) {
+                    Reaction::Silence => {}
+                    Reaction::Raw(bytes) => peer.offer(&bytes),
+                    Reaction::Answer(code, body) => peer.offer(&response(request, code, body)),
+                    Reaction::AnswerAndClose(code, body) => {
+                        peer.offer(&response(request, code, body));
+                        break;
+                    }
+                }
             }
         });
         Self {
@@ -145,39 +150,4 @@ impl Fake {
             connections,
         }
     }
-}
-
-fn serve(mut stream: TcpStream, sender: &Sender<(String, i32)>, react: &dyn Fn(&str) -> Reaction) {
-    let limits = Limits::default().frame;
-    let mut input = Vec::new();
-    let mut chunk = [0; 4096];
-    while let Ok(received @ 1..) = stream.read(&mut chunk) {
-        input.extend_from_slice(&chunk[..received]);
-        let mut used = 0;
-        while let Some(frame) = frame::cut(&input[used..], &limits).unwrap() {
-            used += frame.total_bytes;
-            let header = Header::parse(&frame, &limits).unwrap();
-            assert_eq!(header.code, 105);
-            let topic = header.ext.get("topic").unwrap();
-            let _ = sender.send((topic.to_owned(), header.version));
-            let (bytes, goes_on) = match react(topic) {
-                Reaction::Silence => continue,
-                Reaction::Raw(bytes) => (bytes, true),
-                Reaction::Answer(code, body) => (answer(header.opaque, code, &body), true),
-                Reaction::AnswerAndClose(code, body) => (answer(header.opaque, code, &body), false),
-            };
-            if stream.write_all(&bytes).is_err() || !goes_on {
-                return;
-            }
-        }
-        input.drain(..used);
-    }
-}
-
-fn answer(opaque: i32, code: i32, body: &[u8]) -> Vec<u8> {
-    let mut out = Output::default();
-    let json = SerializeType::Json;
-    let write = |out: &mut Vec<u8>| out.extend_from_slice(body);
-    let _ = out.reply(json, opaque, code, None, ReplyExt::None, write);
-    out.buf
 }

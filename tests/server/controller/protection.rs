@@ -1,9 +1,7 @@
 //! Who may use the controller's port: allow lists, signatures, TLS, and the checks of other controllers.
 
 use std::fs;
-use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::thread;
 
 use super::{
     Member, Node, connect_from, form_pair, free_addresses, get_group, home_of, leader_of, remark,
@@ -11,6 +9,7 @@ use super::{
 };
 use crate::secure::{Authority, SecurePeer};
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
+use testkit::mock::{listen, response};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::signed;
@@ -358,19 +357,8 @@ fn messages_of_raft_need_the_secret_of_the_controllers() {
 
 /// Starts `n0`, whose peer responds to everything with this code, and waits until its status says `reason`.
 fn waits_beside_a_peer_with(code: i32, settings: &[(&str, &str)], reason: &str) {
-    let other = TcpListener::bind("127.0.0.1:0").unwrap();
-    let addresses = [free_addresses::<1>()[0], other.local_addr().unwrap()];
-    let header = format!(r#"{{"code":{code},"flag":1,"opaque":0}}"#);
-    let lengths = [header.len() + 4, header.len()].map(|length| (length as u32).to_be_bytes());
-    let response = [lengths.as_flattened(), header.as_bytes()].concat();
-    thread::spawn(move || {
-        for stream in other.incoming().flatten() {
-            let mut peer = Peer::from_stream(stream);
-            let _ = peer
-                .read_frame()
-                .and_then(|_| peer.stream.write_all(&response));
-        }
-    });
+    let other = listen(move |request, _| Some(response(request, code, "")));
+    let addresses = [free_addresses::<1>()[0], other];
     let node = Node::in_home(home_of(0, &addresses, settings));
     wait_until(reason, TEST_TIMEOUT, || {
         super::body_text(&node.ask(&Request::new(30002))).contains(reason)

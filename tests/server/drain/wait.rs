@@ -1,16 +1,15 @@
 //! `drain --wait`, with a scripted broker. Its state depends on the number of the round, never on
 //! time.
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::thread;
 
 use serde_json::{Value, json};
 
 use super::{MARKS, assert_ended, perms, run};
 use crate::views::register;
 use testkit::harness::{Ended, Server};
+use testkit::mock::{accept_at, response_with, serve};
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::requests::{Broker, SECOND_BROKER, delete_kv};
@@ -46,16 +45,14 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(server: Server, script: impl Fn(u64) -> State + Send + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let addr = listener.local_addr().unwrap().to_string();
+    fn new(server: Server, script: impl Fn(u64) -> State + Send + Sync + 'static) -> Self {
         let rounds = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&rounds);
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                serve(Peer::over(stream), &script(counter.fetch_add(1, SeqCst)));
-            }
-        });
+        let addr = accept_at(1, move |peer| {
+            let state = script(counter.fetch_add(1, SeqCst));
+            serve(peer, |request, _| Some(respond(request, &state)));
+        })
+        .to_string();
         Self {
             brokers: register_at(&server, &addr),
             addr,
@@ -81,37 +78,29 @@ fn register_at(server: &Server, addr: &str) -> [Peer; 2] {
     brokers.map(|broker| register(server.connect(), broker, &TOPICS))
 }
 
-fn serve(mut peer: Peer, state: &State) {
-    while let Ok(frame) = peer.read_frame() {
-        let request: Value = serde_json::from_slice(&frame[8..]).unwrap();
-        let table = json!({"table": {
-            "commitLogMaxOffset": state.log_end.to_string(),
-            "scheduleMessageOffset_3": "4,6",
-            "timerCongestNum": "1",
-        }});
-        let topic = request["extFields"]["topic"].as_str();
-        let code = request["code"].as_i64().unwrap();
-        let (code, body) = match (code, topic) {
-            _ if let Some(body) = (state.bodies)(code, &request["extFields"]) => (0, body),
-            (21, _) => (0, r#"{"topicConfigTable":{}}"#.to_owned()),
-            (203, _) => (206, String::new()),
-            (28, _) => (0, table.to_string()),
-            (43, _) => (0, format!("{{\"offsetTable\":{{{}}}}}", state.offsets)),
-            (26 | 30 | 31, _) => (0, String::new()),
-            (202, Some("deleted")) => (17, String::new()),
-            (202, Some("empty")) => (0, r#"{"offsetTable":{}}"#.to_owned()),
-            (202, _) => (0, state.stats.to_owned()),
-            _ => (3, String::new()),
-        };
-        // A queue that is not listed has the messages 1 to 8.
-        let ext = json!({"offset": if request["code"] == 30 { "9" } else { "1" }});
-        let header =
-            json!({"code": code, "flag": 1, "opaque": request["opaque"], "extFields": ext});
-        let header = header.to_string();
-        let lengths = [4 + header.len() + body.len(), header.len()];
-        let lengths = lengths.map(|length| (length as u32).to_be_bytes()).concat();
-        peer.offer(&[&lengths, header.as_bytes(), body.as_bytes()].concat());
-    }
+fn respond(request: &Value, state: &State) -> Vec<u8> {
+    let table = json!({"table": {
+        "commitLogMaxOffset": state.log_end.to_string(),
+        "scheduleMessageOffset_3": "4,6",
+        "timerCongestNum": "1",
+    }});
+    let topic = request["extFields"]["topic"].as_str();
+    let code = request["code"].as_i64().unwrap();
+    let (code, body) = match (code, topic) {
+        _ if let Some(body) = (state.bodies)(code, &request["extFields"]) => (0, body),
+        (21, _) => (0, r#"{"topicConfigTable":{}}"#.to_owned()),
+        (203, _) => (206, String::new()),
+        (28, _) => (0, table.to_string()),
+        (43, _) => (0, format!("{{\"offsetTable\":{{{}}}}}", state.offsets)),
+        (26 | 30 | 31, _) => (0, String::new()),
+        (202, Some("deleted")) => (17, String::new()),
+        (202, Some("empty")) => (0, r#"{"offsetTable":{}}"#.to_owned()),
+        (202, _) => (0, state.stats.to_owned()),
+        _ => (3, String::new()),
+    };
+    // A queue that is not listed has the messages 1 to 8.
+    let ext = json!({"offset": if request["code"] == 30 { "9" } else { "1" }});
+    response_with(request, json!({"code": code, "extFields": ext}), body)
 }
 
 #[test]

@@ -2,15 +2,18 @@
 //! `namesrv.warmFrom` cover all key-value tables, or say what they could not see.
 
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
+use std::sync::Mutex;
 use std::thread;
 
 use serde_json::{Value, json};
 
-use super::{ORDER, read_frame};
+use super::ORDER;
 use testkit::answer::Answer;
 use testkit::harness::{Ended, Home, Server};
+use testkit::mock::{forward, listen, response_with};
 use testkit::peer::Peer;
+use testkit::request::raw_frame;
 use testkit::requests::{BROKER, get_kv, put_kv, route, route_of, value};
 
 fn diff(one: &str, other: &str) -> Ended {
@@ -33,38 +36,20 @@ fn put(server: &Server, namespace: &str, key: &str, value: &str) {
     assert_eq!(answer, Answer::success());
 }
 
-/// Forwards the requests of one connection at a time to a server, and returns the address for it. `intercept`
+/// Forwards requests to a server, and returns the address for it. `intercept`
 /// may change the header of a request, or return the header of a response to send instead.
 pub(crate) fn proxy(
     server: &Server,
-    intercept: impl Fn(&mut Value) -> Option<Value> + Send + 'static,
+    intercept: impl Fn(&mut Value) -> Option<Value> + Send + Sync + 'static,
 ) -> String {
-    let frame = |header: &Value| {
-        let header = header.to_string();
-        let length = header.len() as u32;
-        let lengths = [(length + 4).to_be_bytes(), length.to_be_bytes()];
-        [lengths.as_flattened(), header.as_bytes()].concat()
-    };
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let mut to = TcpStream::connect(server.address).unwrap();
-    thread::spawn(move || {
-        while let Ok((mut from, _)) = listener.accept() {
-            while let Ok(request) = read_frame(&mut from) {
-                let mut header: Value = serde_json::from_slice(&request[8..]).unwrap();
-                let response = if let Some(mut response) = intercept(&mut header) {
-                    response["flag"] = 1.into();
-                    response["opaque"] = header["opaque"].clone();
-                    frame(&response)
-                } else {
-                    to.write_all(&frame(&header)).unwrap();
-                    read_frame(&mut to).unwrap()
-                };
-                if from.write_all(&response).is_err() {
-                    break;
-                }
-            }
+    let to = Mutex::new(server.connect());
+    let address = listen(move |request, _| {
+        let mut header = request.clone();
+        if let Some(response) = intercept(&mut header) {
+            return Some(response_with(request, response, ""));
         }
+        let frame = raw_frame(0, header.to_string().as_bytes(), b"");
+        forward(&frame, &mut to.lock().unwrap())
     });
     address.to_string()
 }

@@ -4,13 +4,12 @@
 //! member number N. So the three groups of a run show the assignment of one group with three members.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::thread;
 
 use serde_json::{Value, json};
 
-use testkit::peer::Peer;
+use testkit::mock::{listen, response_with};
 
 const MEMBERS: usize = 3;
 
@@ -51,21 +50,11 @@ pub(super) struct Brokers(Arc<Mutex<State>>);
 impl Brokers {
     /// Starts a broker, which listens until the tests end.
     pub(super) fn add(&self, name: &str) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
         let (state, name) = (Arc::clone(&self.0), name.to_owned());
-        thread::spawn(move || {
-            for mut peer in listener.incoming().flatten().map(Peer::over) {
-                let (state, name) = (Arc::clone(&state), name.clone());
-                thread::spawn(move || {
-                    while let Ok(frame) = peer.read_frame() {
-                        let response = state.lock().unwrap().respond(&name, &frame);
-                        peer.offer(&response.unwrap_or_default());
-                    }
-                });
-            }
-        });
-        address
+        listen(move |header, frame| {
+            let response = state.lock().unwrap().respond(&name, header, frame);
+            Some(response.unwrap_or_default())
+        })
     }
 
     pub(super) fn pulled_queues(&self, run: &str) -> usize {
@@ -79,10 +68,9 @@ impl Brokers {
 }
 
 impl State {
-    fn respond(&mut self, broker: &str, frame: &[u8]) -> Option<Vec<u8>> {
+    fn respond(&mut self, broker: &str, header: &Value, frame: &[u8]) -> Option<Vec<u8>> {
         let header_len = u32::from_be_bytes(frame[4..8].try_into().unwrap());
-        let (header, body) = frame[8..].split_at(header_len as usize);
-        let header: Value = serde_json::from_slice(header).unwrap();
+        let body = &frame[8 + header_len as usize..];
         let field = |name: &str| match &header["extFields"][name] {
             Value::String(text) => text.clone(),
             other => other.to_string(),
@@ -129,14 +117,8 @@ impl State {
             _ => {}
         }
         let is_oneway = header["flag"].as_i64().unwrap() & 2 != 0;
-        let header = json!({
-            "code": code, "extFields": ext, "flag": 1, "language": "JAVA", "opaque": header["opaque"],
-            "version": 479,
-        });
-        let header = header.to_string();
-        let lengths = [4 + header.len() + text.len(), header.len()];
-        let lengths = lengths.map(|len| (len as u32).to_be_bytes());
-        (!is_oneway).then(|| [lengths.as_flattened(), header.as_bytes(), text.as_bytes()].concat())
+        let fields = json!({"code": code, "extFields": ext, "language": "JAVA", "version": 479});
+        (!is_oneway).then(|| response_with(header, fields, text))
     }
 
     /// Clients sort the ids. Theirs lie between `!` and `~`.

@@ -1,8 +1,9 @@
 //! Switches that fail after the drain, and the drains that they leave.
 
-use super::scene::{ELECTED, MARKS, Scene, listen, response};
+use super::scene::{ELECTED, MARKS, Scene};
 use crate::controller::{NOT_LEADER, ask_all};
 use testkit::harness::binary;
+use testkit::mock::{forward, listen, response};
 use testkit::peer::Peer;
 use testkit::requests::{Broker, delete_kv, put_kv};
 
@@ -208,9 +209,7 @@ fn through_relay(scene: &Scene, code: Option<i32>) -> String {
         if let Some(code) = code.filter(|_| is_election) {
             return Some(response(request, code, ""));
         }
-        let mut peer = Peer::connect(controller);
-        peer.send(frame);
-        peer.read_frame().ok().filter(|_| !is_election)
+        forward(frame, &mut Peer::connect(controller)).filter(|_| !is_election)
     });
     format!("ba -DcontrollerDLegerPeers=n0-{relay}")
 }

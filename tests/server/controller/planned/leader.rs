@@ -2,9 +2,10 @@
 
 use std::array;
 
-use super::scene::{Scene, listen, response};
+use super::scene::Scene;
 use crate::controller::{Node, ask_all, free_addresses, home_of, leader_of, remark};
 use testkit::harness::{TEST_TIMEOUT, wait_until};
+use testkit::mock::{forward, listen, response};
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::request::Request;
@@ -73,9 +74,7 @@ fn a_leader_that_cannot_be_moved_gets_a_warning() {
         if request["code"] == 30005 {
             return Some(response(request, 3, ""));
         }
-        let mut peer = Peer::connect(controller);
-        peer.send(frame);
-        peer.read_frame().ok()
+        forward(frame, &mut Peer::connect(controller))
     });
     let peers = format!("n0-{java};n1-127.0.0.2:{}", refusing_address().port());
     let run = scene.start(&format!(

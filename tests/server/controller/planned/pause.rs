@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::scene::{MARKS, OWNERS, Scene, listen, response};
+use super::scene::{MARKS, OWNERS, Scene};
 use testkit::harness::{TEST_TIMEOUT, wait_until};
+use testkit::mock::{forward, listen, response};
 use testkit::peer::Peer;
 use testkit::requests::put_kv;
 
@@ -114,9 +115,7 @@ fn a_server_that_is_too_old_gets_a_warning_and_no_lease() {
         if request["extFields"]["listExpiredLeases"] == "true" {
             return Some(response(request, 0, r#"{"table":{}}"#));
         }
-        let mut peer = Peer::connect(second);
-        peer.send(frame);
-        peer.read_frame().ok()
+        forward(frame, &mut Peer::connect(second))
     });
     let mut run = scene.start(&format!("ba --pause-consumers -n {first};{old}"));
     run.wait_for(HIDDEN);

@@ -1,7 +1,6 @@
 //! Two real NameServers, one with a controller, and a master and a slave whose state the test sets.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
@@ -12,6 +11,7 @@ use serde_json::{Value, json};
 use crate::controller::{Member, Node, ask_all, field, form_pair};
 use crate::views::body;
 use testkit::harness::Server;
+use testkit::mock::{accept_at, response, response_with, serve};
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::process::send_signal;
@@ -67,7 +67,7 @@ impl State {
                 let is_known =
                     ext["statsName"] == "SNDBCK_PUT_NUMS" && ext["statsKey"] == self.retrying;
                 let Some(sum) = self.retries.filter(|_| is_known) else {
-                    return frame(
+                    return response_with(
                         request,
                         json!({"code": 1, "remark": "The stats <a> <b> not exist"}),
                         "",
@@ -78,56 +78,12 @@ impl State {
             }
             _ => String::new(),
         };
-        frame(
+        response_with(
             request,
             json!({"code": self.code, "version": self.version}),
-            &body,
+            body,
         )
     }
-}
-
-pub(super) fn response(request: &Value, code: i32, body: &str) -> Vec<u8> {
-    frame(request, json!({"code": code}), body)
-}
-
-fn frame(request: &Value, mut header: Value, body: &str) -> Vec<u8> {
-    (header["flag"], header["opaque"]) = (1.into(), request["opaque"].clone());
-    let header = header.to_string();
-    let lengths = [4 + header.len() + body.len(), header.len()];
-    let lengths = lengths.map(|length| (length as u32).to_be_bytes()).concat();
-    [&lengths, header.as_bytes(), body.as_bytes()].concat()
-}
-
-/// `respond` gets the header and the frame of each request. `None` closes the connection.
-pub(super) fn listen(
-    respond: impl Fn(&Value, &[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
-) -> SocketAddr {
-    listen_at(1, respond)
-}
-
-/// On 127.0.0.`host`.
-fn listen_at(
-    host: u8,
-    respond: impl Fn(&Value, &[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
-) -> SocketAddr {
-    let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, host], 0))).unwrap();
-    let address = listener.local_addr().unwrap();
-    thread::spawn(move || {
-        let respond = Arc::new(respond);
-        for mut peer in listener.incoming().flatten().map(Peer::over) {
-            let respond = Arc::clone(&respond);
-            thread::spawn(move || {
-                while let Ok(frame) = peer.read_frame() {
-                    let mut values = serde_json::Deserializer::from_slice(&frame[8..]).into_iter();
-                    match respond(&values.next().unwrap().unwrap(), &frame) {
-                        Some(response) => peer.offer(&response),
-                        None => break,
-                    }
-                }
-            });
-        }
-    });
-    address
 }
 
 pub(super) struct Mock {
@@ -157,8 +113,10 @@ impl Mock {
             code: 0,
         }));
         let shared = Arc::clone(&state);
-        let address = listen_at(id as u8, move |request, _| {
-            Some(shared.lock().unwrap().respond(request))
+        let address = accept_at(id as u8, move |peer| {
+            serve(peer, |request, _| {
+                Some(shared.lock().unwrap().respond(request))
+            });
         });
         let member = Member::at(name, id, address);
         Self { member, state }
