@@ -236,13 +236,10 @@ fn retry_topic(name: &str) -> Vec<u8> {
         write: 1,
         ..topic(name)
     };
-    let request = Request {
-        body: Body::Register(RegisterSpec {
-            topics: vec![topic],
-            ..RegisterSpec::new(&[], 3)
-        }),
-        ..Request::new(103)
-    };
+    let request = Request::new(103).with_body(Body::Register(RegisterSpec {
+        topics: vec![topic],
+        ..RegisterSpec::new(&[], 3)
+    }));
     let fields = [
         ("brokerId", "0"),
         ("clusterName", "C1"),

@@ -180,11 +180,9 @@ fn filter_servers_of_all_brokers() {
     });
     let with = |broker: &Broker<'_>, names: &[&str]| {
         let list = names.iter().map(|name| (*name).to_owned()).collect();
-        let mut request = broker.register(1, &["t", "u"]);
-        if let Body::Register(spec) = &mut request.body {
+        broker.register(1, &["t", "u"]).with_spec(|spec| {
             spec.filters = FilterSpec::List(list);
-        }
-        request
+        })
     };
     setup.is_accepted_twice(&with(&BROKER, &["f1:1", "f2:2"]));
     setup.is_refused(&with(&SECOND_BROKER, &["f3:3"]), "too many filter servers");
@@ -211,18 +209,18 @@ fn clusters_of_a_broker_name() {
 
 /// A registration with a static mapping of the topic "t" for `bname`.
 fn with_mapping(broker: &Broker<'_>, bname: &str, queues: i32) -> Request {
-    let mut request = broker.register(i64::from(queues), &["t", "u"]);
-    if let Body::Register(spec) = &mut request.body {
-        let mapping = MappingSpec {
-            topic: "t".to_owned(),
-            bname: bname.to_owned(),
-            total_queues: 8,
-            epoch: 1,
-            ids: (0..queues).map(|id| (id, id)).collect(),
-        };
-        spec.mappings = vec![("t".to_owned(), mapping)];
-    }
-    request
+    broker
+        .register(i64::from(queues), &["t", "u"])
+        .with_spec(|spec| {
+            let mapping = MappingSpec {
+                topic: "t".to_owned(),
+                bname: bname.to_owned(),
+                total_queues: 8,
+                epoch: 1,
+                ids: (0..queues).map(|id| (id, id)).collect(),
+            };
+            spec.mappings = vec![("t".to_owned(), mapping)];
+        })
 }
 
 #[test]

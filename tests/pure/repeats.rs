@@ -7,10 +7,9 @@ use testkit::requests::Broker;
 
 fn member(id: i64, zone: &str) -> Request {
     let addr = &format!("10.0.0.{id}:10911");
-    let mut request = Broker { name: "b", addr }.register(1, &["t", "u"]);
-    request.ext.retain(|(key, _)| key != "brokerId");
+    let request = Broker { name: "b", addr }.register(1, &["t", "u"]);
     request
-        .with("brokerId", &id.to_string())
+        .set("brokerId", &id.to_string())
         .with("enableActingMaster", "true")
         .with("__ZONE_NAME", zone)
 }

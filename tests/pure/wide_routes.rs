@@ -224,8 +224,7 @@ fn new_cluster_with_the_name_of_the_topic_replaces_the_bodies_of_clients() {
     let mut twins = Twins::new();
     twins.send(&put_kv(MARKS, "ba", "hide"));
     twins.read();
-    let mut request = OTHER.register(2, &["narrow", "own"]);
-    request.ext.retain(|(key, _)| key != "clusterName");
-    twins.send(&request.with("clusterName", "wide"));
+    let request = OTHER.register(2, &["narrow", "own"]);
+    twins.send(&request.set("clusterName", "wide"));
     assert_eq!(twins.read(), 4);
 }

@@ -22,12 +22,13 @@ fn request(code: i32) -> Request {
 }
 
 fn changes() -> Vec<Request> {
-    let mut register = BROKER.register(1, &["t", "unit", "subscribed", "both"]);
-    if let Body::Register(spec) = &mut register.body {
-        for (sys_flag, topic) in (0..).zip(&mut spec.topics) {
-            topic.sys_flag = sys_flag;
-        }
-    }
+    let register = BROKER
+        .register(1, &["t", "unit", "subscribed", "both"])
+        .with_spec(|spec| {
+            for (sys_flag, topic) in (0..).zip(&mut spec.topics) {
+                topic.sys_flag = sys_flag;
+            }
+        });
     let queues = QueueSpec {
         broker: BROKER.name.to_owned(),
         read: 2,
@@ -42,10 +43,7 @@ fn changes() -> Vec<Request> {
         request(205),
         request(327),
         request(216),
-        Request {
-            body: Body::Route(vec![queues]),
-            ..request(217)
-        },
+        request(217).with_body(Body::Route(vec![queues])),
         BROKER.heartbeat(),
         delete_kv("ORDER_TOPIC_CONFIG", "t"),
         BROKER.unregister(),
@@ -56,10 +54,7 @@ fn reads() -> Vec<Request> {
     let mut reads = vec![
         route("t"),
         get_kv("ORDER_TOPIC_CONFIG", "t"),
-        Request {
-            body: Body::DataVersion(version(1)),
-            ..request(322)
-        },
+        request(322).with_body(Body::DataVersion(version(1))),
     ];
     reads.extend([106, 206, 219, 224, 304, 311, 312, 313, 901].map(request));
     reads

@@ -15,7 +15,7 @@ use socket2::{Domain, Socket, Type};
 
 use testkit::harness::{Server, TEST_TIMEOUT, measured, wait_until};
 use testkit::peer::Peer;
-use testkit::request::{Body, FilterSpec, Request};
+use testkit::request::{FilterSpec, Request};
 use testkit::requests::{BROKER, Broker, CLUSTER_INFO, accepted, no_route, route};
 
 /// A filter server's name, so long that few are needed.
@@ -33,12 +33,10 @@ pub(crate) fn with_filters(
     bytes: usize,
     letter: &str,
 ) -> Request {
-    let mut request = broker.register(counter, &["t", "u"]);
-    if let Body::Register(spec) = &mut request.body {
+    broker.register(counter, &["t", "u"]).with_spec(|spec| {
         let name = letter.repeat(NAME_BYTES / letter.len());
         spec.filters = FilterSpec::List(vec![name; bytes / NAME_BYTES + 1]);
-    }
-    request
+    })
 }
 
 /// The start of a frame. Its body of `body_bytes` bytes is sent separately.
@@ -158,13 +156,12 @@ fn unread_answers_to_106_are_one_body_for_all() {
 fn unread_routes_beyond_512_mib_cost_the_oldest_connections() {
     let server = Server::with(&[("serverSocketSndBufSize", "65536")]);
     let mut broker = server.connect();
-    let in_zone = |request: Request| request.with("__ZONE_MODE", "true").with("__ZONE_NAME", "z");
-    let registration = in_zone(with_filters(BROKER, 1, 8 << 20, "f"));
+    let registration = with_filters(BROKER, 1, 8 << 20, "f").in_zone("z");
     assert_eq!(broker.ask(&registration), accepted());
     // Outside of zone mode, the connections would share one body.
-    let frame = in_zone(route("t")).json_frame();
+    let frame = route("t").in_zone("z").json_frame();
     let _peers = send_and_do_not_read(&server, 75, |_| frame.clone());
-    is_served_by_evicting_slow_consumers(&server, &in_zone(route("t")));
+    is_served_by_evicting_slow_consumers(&server, &route("t").in_zone("z"));
     assert!(
         server.peak_growth_mib() < 850,
         "{} MiB",

@@ -33,10 +33,9 @@ pub(crate) fn lose_master(server: &Server, slaves: impl IntoIterator<Item = Stri
             name: "b",
             addr: &addr,
         };
-        let mut register = broker.register(1, &["t", "u"]);
-        register.ext.retain(|(key, _)| key != "brokerId");
+        let register = broker.register(1, &["t", "u"]);
         let register = register
-            .with("brokerId", &id.to_string())
+            .set("brokerId", &id.to_string())
             .with("enableActingMaster", "true");
         let mut peer = server.connect();
         assert_eq!(peer.ask(&register).code, 0);

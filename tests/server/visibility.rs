@@ -6,7 +6,7 @@ use std::thread;
 use testkit::answer::Answer;
 use testkit::harness::Server;
 use testkit::peer::Peer;
-use testkit::request::{Body, Request};
+use testkit::request::Request;
 use testkit::requests::{
     BROKER, Broker, accepted, get_kv, no_route, put_kv, route, route_of, value,
 };
@@ -95,11 +95,9 @@ fn queues(answer: &Answer) -> i64 {
 }
 
 fn register_queues(counter: i64) -> Request {
-    let mut request = BROKER.register(counter, &["t", "u"]);
-    if let Body::Register(spec) = &mut request.body {
+    BROKER.register(counter, &["t", "u"]).with_spec(|spec| {
         spec.topics[0].read = i32::try_from(counter).unwrap();
-    }
-    request
+    })
 }
 
 #[test]

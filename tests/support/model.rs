@@ -180,10 +180,7 @@ impl Run {
     fn compare(&mut self, touched: &Touched) -> Result<(), String> {
         for topic in &touched.topics {
             for version in [317, 479] {
-                self.ask(Request {
-                    version,
-                    ..Request::new(105).with("topic", topic)
-                })?;
+                self.ask(Request::new(105).with("topic", topic).with_version(version))?;
             }
         }
         self.ask(Request::new(106))?;
@@ -203,10 +200,7 @@ impl Run {
     fn compare_everything(&mut self) -> Result<(), String> {
         self.compare(&Touched::everything())?;
         for topic in TOPICS.iter().chain(&["unknown"]) {
-            let route = |version| Request {
-                version,
-                ..Request::new(105).with("topic", topic)
-            };
+            let route = |version| Request::new(105).with("topic", topic).with_version(version);
             self.ask(route(0).with("acceptStandardJsonOnly", "true"))?;
             for (mode, zone) in [
                 ("true", "east"),

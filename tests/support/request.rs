@@ -157,6 +157,48 @@ impl Request {
         self
     }
 
+    /// Removes an ext field.
+    pub fn without(mut self, key: &str) -> Self {
+        self.ext.retain(|(other, _)| other != key);
+        self
+    }
+
+    /// Replaces an ext field.
+    pub fn set(self, key: &str, value: &str) -> Self {
+        self.without(key).with(key, value)
+    }
+
+    pub fn with_version(self, version: i32) -> Self {
+        Self { version, ..self }
+    }
+
+    pub fn with_body(self, body: Body) -> Self {
+        Self { body, ..self }
+    }
+
+    pub fn with_bytes(self, body: impl Into<Vec<u8>>) -> Self {
+        self.with_body(Body::Raw(body.into()))
+    }
+
+    /// Changes the body of a registration.
+    pub fn with_spec(mut self, change: impl FnOnce(&mut RegisterSpec)) -> Self {
+        let Body::Register(spec) = &mut self.body else {
+            panic!("{self:?} is no registration");
+        };
+        change(spec);
+        self
+    }
+
+    /// Sets the state version of a registration, which is the master epoch in controller mode.
+    pub fn with_state(self, state: i64) -> Self {
+        self.with_spec(|spec| spec.data_version.as_mut().unwrap().state = state)
+    }
+
+    /// Adds the fields of a broker in this zone, or of a client that wants only its brokers.
+    pub fn in_zone(self, zone: &str) -> Self {
+        self.with("__ZONE_MODE", "true").with("__ZONE_NAME", zone)
+    }
+
     /// The last value of an ext field with this name.
     pub fn field(&self, key: &str) -> Option<&str> {
         self.ext

@@ -50,11 +50,9 @@ impl Broker<'_> {
 
     /// Registers with any body.
     pub fn register_body(&self, body: Body) -> Request {
-        let mut request = self
-            .request(REGISTER)
-            .with("haServerAddr", "10.9.9.9:10912");
-        request.body = body;
-        request
+        self.request(REGISTER)
+            .with("haServerAddr", "10.9.9.9:10912")
+            .with_body(body)
     }
 
     pub fn unregister(&self) -> Request {
@@ -117,9 +115,7 @@ pub fn delete_kv(namespace: &str, key: &str) -> Request {
 }
 
 pub fn update_settings(text: &str) -> Request {
-    let mut request = Request::new(318);
-    request.body = Body::Raw(text.as_bytes().to_vec());
-    request
+    Request::new(318).with_bytes(text)
 }
 
 /// The answer to a master whose registration was accepted.

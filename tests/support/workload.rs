@@ -336,11 +336,7 @@ impl Ask {
                 state,
                 body,
                 missing,
-            } => {
-                let mut req = fields(322, &at.fields(), missing);
-                req.body = version_body(counter, state, body);
-                req
-            }
+            } => fields(322, &at.fields(), missing).with_body(version_body(counter, state, body)),
             Self::DeleteTopic { topic, cluster } => {
                 let req = Request::new(216).with("topic", TOPICS[usize::from(topic)]);
                 match cluster {
@@ -356,11 +352,9 @@ impl Ask {
                 brokers,
                 shape,
                 body,
-            } => {
-                let mut req = Request::new(217).with("topic", TOPICS[usize::from(topic)]);
-                req.body = route_body(brokers, shape, body);
-                req
-            }
+            } => Request::new(217)
+                .with("topic", TOPICS[usize::from(topic)])
+                .with_body(route_body(brokers, shape, body)),
             Self::Wipe(name) => Request::new(205).with("brokerName", name_or_unknown(name)),
             Self::Add(name) => Request::new(327).with("brokerName", name_or_unknown(name)),
             Self::Put {
@@ -579,10 +573,7 @@ fn kv(code: i32, namespace: u8, key: u8) -> Request {
 
 fn config(key: &str, value: &str) -> Request {
     let body = Body::Raw(format!("{key}={value}\n").into_bytes());
-    Request {
-        body,
-        ..Request::new(318)
-    }
+    Request::new(318).with_body(body)
 }
 
 /// The `bodyCrc32` of a body.

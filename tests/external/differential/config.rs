@@ -206,10 +206,7 @@ impl Side {
 
     fn update(&mut self, text: &[u8]) -> Answer {
         let body = Body::Raw(text.to_vec());
-        self.ask(&Request {
-            body,
-            ..Request::new(318)
-        })
+        self.ask(&Request::new(318).with_body(body))
     }
 
     /// The lines of 319 without the keys that differ on purpose.

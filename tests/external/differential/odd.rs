@@ -215,10 +215,7 @@ fn tables(
         .collect();
     for name in names {
         for version in [317, 479] {
-            let req = Request {
-                version,
-                ..Request::new(105).with("topic", name)
-            };
+            let req = Request::new(105).with("topic", name).with_version(version);
             ask(&format!("105 {name} {version}"), &req);
         }
     }

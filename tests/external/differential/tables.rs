@@ -26,10 +26,7 @@ pub(crate) fn preparation(fresh: bool) -> Vec<Request> {
                     supportActingMaster=false\nenableAllTopicList=true\nenableTopicList=true\n\
                     deleteTopicWithBrokerRegistration=false\nneedWaitForService=false\n\
                     waitSecondsForService=0\n";
-    let config = Request {
-        body: Body::Raw(switches.into()),
-        ..Request::new(318)
-    };
+    let config = Request::new(318).with_bytes(switches);
     if fresh {
         return vec![config];
     }
@@ -39,9 +36,10 @@ pub(crate) fn preparation(fresh: bool) -> Vec<Request> {
 /// All read requests. If there are several variants of a request, each call uses some of them.
 pub(crate) fn everything(suffix: &str, turn: usize) -> Vec<Request> {
     let topic = |topic: &str| format!("{topic}{suffix}");
-    let route = |version, name: &str| Request {
-        version,
-        ..Request::new(105).with("topic", &topic(name))
+    let route = |version, name: &str| {
+        Request::new(105)
+            .with("topic", &topic(name))
+            .with_version(version)
     };
     let mut asks = Vec::new();
     for (i, name) in TOPICS.iter().enumerate() {

@@ -30,10 +30,7 @@ fn the_setting_and_the_load_select_the_response() {
 
 #[test]
 fn only_java_brokers_of_known_releases_get_changes() {
-    let poll = |version| Request {
-        version,
-        ..Request::new(CLUSTER_INFO)
-    };
+    let poll = |version| Request::new(CLUSTER_INFO).with_version(version);
     let kind = |world: &mut World, frame: Vec<u8>| {
         let mut broker = world.connect_broker();
         world.poll_with(&mut broker, &frame).kind

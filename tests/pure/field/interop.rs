@@ -1,8 +1,9 @@
 //! Other languages and versions.
 
-use super::world::{World, change, put, register, route, route_of, set};
+use super::world::{World, register};
 use testkit::answer::Answer;
 use testkit::request::Request;
+use testkit::requests::{put_kv, route};
 
 const PAIR: [(&str, i64, usize); 2] = [("b-1", 0, 1), ("b-1", 1, 2)];
 
@@ -19,26 +20,38 @@ fn f60_route_keys_are_quoted_from_4_9_4_on_or_if_asked() {
     };
     let (bare, quoted) = (body("0", "1"), body("\"0\"", "\"1\""));
     for version in [0, 317, 399, 400] {
-        assert_eq!(world.text(&route_of(version, "t1")), bare, "{version}");
-        let strict = route_of(version, "t1").with("acceptStandardJsonOnly", "true");
+        assert_eq!(
+            world.text(&route("t1").with_version(version)),
+            bare,
+            "{version}"
+        );
+        let strict = route("t1")
+            .with_version(version)
+            .with("acceptStandardJsonOnly", "true");
         assert_eq!(world.text(&strict), quoted, "{version}");
-        let lenient = route_of(version, "t1").with("acceptStandardJsonOnly", "1");
+        let lenient = route("t1")
+            .with_version(version)
+            .with("acceptStandardJsonOnly", "1");
         assert_eq!(world.text(&lenient), bare, "{version}");
     }
     for version in [401, 413, 479] {
-        assert_eq!(world.text(&route_of(version, "t1")), quoted, "{version}");
+        assert_eq!(
+            world.text(&route("t1").with_version(version)),
+            quoted,
+            "{version}"
+        );
     }
 }
 
 #[test]
 fn f61_flags_have_their_current_name() {
     let mut world = World::new(&[]);
-    let request = change(register("b-1", 0, 1, &["t1", "t2"]), |spec| {
+    let request = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| {
         spec.topics[0].sys_flag = 3;
     });
     world.join(&request);
     for version in [0, 479] {
-        let text = world.text(&route_of(version, "t1"));
+        let text = world.text(&route("t1").with_version(version));
         assert!(
             text.contains(r#""topicSysFlag":3"#) && !text.contains("Syn"),
             "{text}"
@@ -51,7 +64,7 @@ fn f62_order_configuration_is_returned_as_it_was_put() {
     let mut world = World::new(&[("orderMessageEnable", "true")]);
     let conn = world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     for value in ["b-1:", "b-1;;", "b-1:4;", ":::", " "] {
-        world.join(&put("ORDER_TOPIC_CONFIG", "t1", value));
+        world.join(&put_kv("ORDER_TOPIC_CONFIG", "t1", value));
         let text = world.text(&route("t1"));
         assert!(
             text.contains(&format!("\"orderTopicConf\":\"{value}\",\"queueDatas\"")),
@@ -70,7 +83,7 @@ fn f62_order_configuration_is_returned_as_it_was_put() {
 fn f63_a_null_key_is_refused_and_reaches_no_broker() {
     let mut world = World::new(&[]);
     for key in ["namespace", "key"] {
-        let request = set(put("ORDER_TOPIC_CONFIG", "t1", "b-1:4"), key, None);
+        let request = put_kv("ORDER_TOPIC_CONFIG", "t1", "b-1:4").without(key);
         assert_eq!(
             world.ask(&request),
             Answer::failure(1, "namespace or key is null")
@@ -92,11 +105,7 @@ fn f64_addresses_are_never_taken_apart() {
         "x",
     ] {
         let mut world = World::new(&[]);
-        let request = set(
-            register("b-1", 0, 1, &["t1", "t2"]),
-            "brokerAddr",
-            Some(addr),
-        );
+        let request = register("b-1", 0, 1, &["t1", "t2"]).set("brokerAddr", addr);
         let conn = world.join(&request);
         assert_eq!(world.brokers(), [format!("b-1 0 {addr}")]);
         assert_eq!(world.route_members("t1"), [format!("b-1 0 {addr}")]);

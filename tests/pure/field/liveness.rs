@@ -2,9 +2,10 @@
 
 use namesrv::route::command::{Event, RemovalReason};
 
-use super::world::{World, addr, one, query, register, route, set, unregister, version, versioned};
+use super::world::{World, addr, one, query, register, unregister, version, versioned};
 use testkit::answer::Answer;
 use testkit::request::{Request, VersionSpec};
+use testkit::requests::route;
 use testkit::stepped_connection::SteppedConnection;
 
 const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a while";
@@ -93,11 +94,7 @@ fn f25_one_name_in_two_clusters_is_as_in_java_but_not_silent() {
     let mut world = World::new(&[]);
     world.join(&register("b-a", 0, 1, &["t1", "t2"]));
     assert!(!world.node.events().iter().any(is_conflict));
-    let other = set(
-        register("b-a", 0, 2, &["t1", "t2"]),
-        "clusterName",
-        Some("c2"),
-    );
+    let other = register("b-a", 0, 2, &["t1", "t2"]).set("clusterName", "c2");
     let conn = world.join(&other);
     let info = r#"{"brokerAddrTable":{"b-a":{"brokerAddrs":{0:"10.0.0.2:10911"},"brokerName":"b-a","cluster":"c1","enableActingMaster":false}},"clusterAddrTable":{"c1":["b-a"],"c2":["b-a"]}}"#;
     assert_eq!(world.text(&Request::new(106)), info);
@@ -273,7 +270,7 @@ fn repeated_registration_of_a_slave_names_the_current_ha_address() {
     let [master, slave] = [world.node.connect(), world.node.connect()];
     for address in ["first:1", "second:1"] {
         let registration = register("b", 0, 1, &["t1", "t2"]);
-        world.join_on(master, &set(registration, "haServerAddr", Some(address)));
+        world.join_on(master, &registration.set("haServerAddr", address));
         for _ in 0..2 {
             let response = world.ask_on(slave, &register("b", 1, 2, &["t1", "t2"]));
             assert!(response.to_string().contains(address), "{response}");

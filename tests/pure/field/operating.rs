@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use namesrv::route::JsonFormat;
 use serde_json::Value;
 
-use super::world::{World, change, one, register, route, set, unregister};
+use super::world::{World, one, register, unregister};
 use testkit::answer::Answer;
 use testkit::request::{FilterSpec, Request};
+use testkit::requests::route;
 use testkit::stepped_connection::SteppedConnection;
 
 #[test]
@@ -28,7 +29,7 @@ fn f77_a_zone_sees_its_brokers_and_groups_without_a_master() {
         ("b-2", 0, 2, "z2"),
         ("b-3", 1, 3, "z2"),
     ] {
-        let request = change(register(name, id, n, &["t1", "t2"]), |spec| {
+        let request = register(name, id, n, &["t1", "t2"]).with_spec(|spec| {
             spec.filters = FilterSpec::List(vec![format!("f-{n}")]);
         });
         world.join(&request.with("__ZONE_NAME", zone));
@@ -77,7 +78,7 @@ fn f79_not_ready_and_not_there_are_told_apart() {
 
 #[test]
 fn f81_cluster_info_is_of_one_moment() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for n in 0..100 {
         world.join(&register(&format!("b-{n}"), 0, n, &["t1", "t2"]));
     }
@@ -87,7 +88,7 @@ fn f81_cluster_info_is_of_one_moment() {
     for n in 0..50 {
         world.join(&unregister(&format!("b-{n}"), 0, n));
         let other = register(&format!("c-{n}"), 0, 500 + n, &["t1", "t2"]);
-        world.join(&set(other, "clusterName", Some("c2")));
+        world.join(&other.set("clusterName", "c2"));
         check_cluster_info(
             &world.text(&Request::new(106).with("acceptStandardJsonOnly", "true")),
             100,

@@ -3,9 +3,10 @@
 use namesrv::settings::Settings;
 use serde_json::Value;
 
-use super::world::{World, addr, change, put, register, route, route_of, unregister};
+use super::world::{World, addr, register, unregister};
 use testkit::hash_order::{of_brokers, of_queues};
 use testkit::request::Request;
+use testkit::requests::{put_kv, route};
 
 /// The names in `brokerDatas`, and in `queueDatas`.
 fn names(world: &mut World, request: &Request) -> [Vec<String>; 2] {
@@ -83,7 +84,7 @@ fn zones_and_drains_keep_the_order_of_the_whole_route() {
         ("hide", only(&is_east)),
     ] {
         for name in all.iter().filter(|name| !is_east(name)) {
-            world.ask(&put("NAMESRV_DRAIN", name, mark));
+            world.ask(&put_kv("NAMESRV_DRAIN", name, mark));
         }
         assert_eq!(names(&mut world, &route("t")), expected);
     }
@@ -111,10 +112,10 @@ fn a_drain_takes_only_the_permission_to_write() {
         for name in ["a", "drained", "z"] {
             let n = usize::from(name.as_bytes()[0]);
             let request = register(name, 0, n, &[&format!("t{perm}"), "u"]);
-            world.join(&change(request, |spec| spec.topics[0].perm = perm));
+            world.join(&request.with_spec(|spec| spec.topics[0].perm = perm));
         }
     }
-    world.ask(&put("NAMESRV_DRAIN", "drained", "readonly"));
+    world.ask(&put_kv("NAMESRV_DRAIN", "drained", "readonly"));
     for perm in 0..16 {
         let text = world.text(&route(&format!("t{perm}")));
         for (name, perm) in [("a", perm), ("drained", perm & !2), ("z", perm)] {
@@ -141,7 +142,7 @@ fn queues_are_exact_with_names_and_numbers_of_any_length() {
     let mut expected = std::collections::BTreeMap::new();
     for n in 0..40 {
         let (name, count) = ("x".repeat(n + 1), 10_i32.pow(n as u32 % 10));
-        world.join(&change(register(&name, 0, n, &["t", "u"]), |spec| {
+        world.join(&register(&name, 0, n, &["t", "u"]).with_spec(|spec| {
             (spec.topics[0].read, spec.topics[0].write) = (count, count);
         }));
         let text = format!(
@@ -152,7 +153,7 @@ fn queues_are_exact_with_names_and_numbers_of_any_length() {
     let texts = of_queues(expected.keys()).into_iter();
     let texts: Vec<_> = texts.map(|name| &*expected[name]).collect();
     for version in [400, 479] {
-        let text = world.text(&route_of(version, "t"));
+        let text = world.text(&route("t").with_version(version));
         let (_, queues) = text.split_once("\"queueDatas\":").unwrap();
         assert_eq!(queues, format!("[{}]}}", texts.join(",")));
     }

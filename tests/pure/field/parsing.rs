@@ -1,9 +1,10 @@
 //! Hostile and malformed input.
 
-use super::world::{World, change, query, register, route, route_of, set, version};
+use super::world::{World, query, register, version};
 use namesrv::settings::limits::Limits;
 use testkit::answer::{Answer, Remark};
-use testkit::request::{Body, RegisterForm, Request, raw_frame};
+use testkit::request::{RegisterForm, Request, raw_frame};
+use testkit::requests::route;
 
 /// A frame with this JSON header and no body.
 fn framed(header: &str) -> Vec<u8> {
@@ -83,7 +84,7 @@ fn f53_a_request_without_fields_is_told_what_is_missing() {
     let answer = world.ask(&Request::new(103));
     assert_eq!(answer, Answer::failure(1, "brokerName is missing"));
     for key in ["brokerName", "brokerAddr", "clusterName"] {
-        let request = set(register("b-1", 0, 1, &["t1", "t2"]), key, None);
+        let request = register("b-1", 0, 1, &["t1", "t2"]).without(key);
         assert_eq!(
             world.ask(&request),
             Answer::failure(1, &format!("{key} is missing"))
@@ -102,10 +103,7 @@ fn f54_a_missing_body_changes_nothing() {
         assert_eq!(world.ask(&request), Answer::success());
     }
     assert!(world.queues("t3").is_empty());
-    let unnamed = Request {
-        body: Body::Raw(b"{}".to_vec()),
-        ..Request::new(217)
-    };
+    let unnamed = Request::new(217).with_bytes(b"{}");
     assert_eq!(world.ask(&unnamed), Answer::success());
 }
 
@@ -116,11 +114,12 @@ fn f55_a_compressed_body_cannot_take_the_memory() {
         inflated_bytes: 1 << 20,
         ..Limits::default()
     });
-    let with = |body: Vec<u8>| Request {
-        body: Body::Raw(body),
-        ..register("b-1", 0, 1, &[]).with("compressed", "true")
+    let with = |body: Vec<u8>| {
+        register("b-1", 0, 1, &[])
+            .with("compressed", "true")
+            .with_bytes(body)
     };
-    let empty = change(register("b-1", 0, 1, &["t1", "t2"]), |spec| {
+    let empty = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| {
         spec.form = RegisterForm::Zlib;
     });
     let mut plain = inflated(&empty.body_bytes());
@@ -187,9 +186,7 @@ fn f56_a_checksum_has_31_bits() {
 #[test]
 fn f57_a_missing_version_is_no_crash() {
     let mut world = World::new(&[]);
-    let request = change(register("b-1", 0, 1, &["t1", "t2"]), |spec| {
-        spec.data_version = None
-    });
+    let request = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| spec.data_version = None);
     assert!(
         request
             .body_bytes()
@@ -201,10 +198,7 @@ fn f57_a_missing_version_is_no_crash() {
     let unknown = Answer::success().ext(&[("changed", "true")]);
     assert_eq!(world.ask(&query("b-1", 0, 1, version(1))), unknown);
     let wrapper = r#"{"topicConfigSerializeWrapper":{"topicConfigTable":{"t3":{"topicName":"t3"},"t4":{"topicName":"t4"}}}}"#;
-    let absent = Request {
-        body: Body::Raw(wrapper.as_bytes().to_vec()),
-        ..register("b-2", 0, 2, &[])
-    };
+    let absent = register("b-2", 0, 2, &[]).with_bytes(wrapper);
     world.join(&absent);
     assert_eq!(world.queues("t3"), ["b-2 6"]);
     let now = r#"{"counter":0,"stateVersion":0,"timestamp":1000}"#;
@@ -217,20 +211,17 @@ fn f58_versions_of_the_future_are_the_newest_known() {
     let mut world = World::new(&[]);
     for (n, version) in [500, 700, i32::MAX].into_iter().enumerate() {
         let name = format!("b-{n}");
-        let zlib = change(register(&name, 0, n, &["t1", "t2"]), |spec| {
+        let zlib = register(&name, 0, n, &["t1", "t2"]).with_spec(|spec| {
             spec.form = RegisterForm::Zlib;
         });
         // A 5.x body. In the older format, the part for static topics would be missing.
-        let request = Request { version, ..zlib };
+        let request = zlib.with_version(version);
         assert_eq!(world.ask(&request.with("compressed", "true")).code, 0);
-        let route = world.text(&route_of(version, "t1"));
+        let route = world.text(&route("t1").with_version(version));
         assert!(route.contains(r#"{"0":"10.0.0."#), "{route}");
     }
     assert_eq!(world.queues("t2").len(), 3);
-    let negative = Request {
-        version: -1,
-        ..register("b-9", 0, 9, &["t1", "t2"])
-    };
+    let negative = register("b-9", 0, 9, &["t1", "t2"]).with_version(-1);
     let answer = world.ask(&negative);
     assert_eq!((answer.code, answer.ext.is_some()), (1, false));
     assert!(matches!(answer.remark, Remark::Text(text) if text.contains("-1")));

@@ -19,12 +19,11 @@ use namesrv::wire::model::{DataVersion, QueueShape};
 use namesrv::wire::pace::Pace;
 use namesrv::wire::register::{RegisterBody, TopicConfig};
 
-use super::world::{
-    World, addr, change, one, put, query, register, route, route_of, set, topic, version, versioned,
-};
+use super::world::{World, addr, one, query, register, topic, version, versioned};
 use testkit::answer::{Answer, read_answers};
 use testkit::hash_order::of_queues;
 use testkit::request::{RegisterForm, Request};
+use testkit::requests::{delete_kv, put_kv, route};
 use testkit::stepped_connection::SteppedConnection;
 
 fn names(prefix: &str, count: usize) -> Vec<String> {
@@ -33,7 +32,7 @@ fn names(prefix: &str, count: usize) -> Vec<String> {
 
 /// A registration (103) with these topics.
 fn large(name: &str, n: usize, topics: &[String]) -> Request {
-    change(register(name, 0, n, &[]), |spec| {
+    register(name, 0, n, &[]).with_spec(|spec| {
         spec.topics = topics.iter().map(|name| topic(name)).collect();
     })
 }
@@ -208,7 +207,7 @@ fn f09_a_slow_sender_blocks_nobody() {
 #[test]
 fn f11_brokers_may_ask_before_they_register() {
     let mut world = World::new(&[]);
-    let body = change(register("b-1", 0, 1, &["t1", "t2"]), |spec| {
+    let body = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| {
         spec.form = RegisterForm::Zlib;
     });
     let sum = crc32fast::hash(&body.body_bytes()) & 0x7FFF_FFFF;
@@ -240,20 +239,10 @@ fn f12_a_route_is_never_stale() {
         ("orderMessageEnable", "true"),
         ("supportActingMaster", "true"),
     ]);
-    let acting = |id, n| {
-        set(
-            register("b-1", id, n, &["t1", "t2"]),
-            "enableActingMaster",
-            Some("true"),
-        )
-    };
+    let acting = |id, n| register("b-1", id, n, &["t1", "t2"]).set("enableActingMaster", "true");
     let master = world.join(&acting(0, 1).with("__ZONE_NAME", "z1"));
     let slave = world.join(&acting(1, 2).with("__ZONE_NAME", "z1"));
-    let zone = |name| {
-        route("t1")
-            .with("__ZONE_MODE", "true")
-            .with("__ZONE_NAME", name)
-    };
+    let zone = |name| route("t1").in_zone(name);
     let text = world.text(&route("t1"));
     assert!(
         text.contains(r#"{"0":"10.0.0.1:10911","1":"10.0.0.2:10911"}"#),
@@ -266,16 +255,12 @@ fn f12_a_route_is_never_stale() {
     assert_eq!(world.text(&zone("Z1")), text);
     let nothing = r#"{"brokerDatas":[],"filterServerTable":{},"queueDatas":[]}"#;
     assert_eq!(world.text(&zone("z2")), nothing);
-    let bare = world.text(&route_of(317, "t1"));
+    let bare = world.text(&route("t1").with_version(317));
     assert_eq!(bare, text.replace("\"0\":", "0:").replace("\"1\":", "1:"));
-    world.join(&put("ORDER_TOPIC_CONFIG", "t1", "b-1:8"));
+    world.join(&put_kv("ORDER_TOPIC_CONFIG", "t1", "b-1:8"));
     let ordered = text.replace("\"queueDatas\"", r#""orderTopicConf":"b-1:8","queueDatas""#);
     assert_eq!(world.text(&route("t1")), ordered);
-    world.join(
-        &Request::new(102)
-            .with("namespace", "ORDER_TOPIC_CONFIG")
-            .with("key", "t1"),
-    );
+    world.join(&delete_kv("ORDER_TOPIC_CONFIG", "t1"));
     assert_eq!(world.text(&route("t1")), text);
     world.join(&Request::new(205).with("brokerName", "b-1"));
     assert_eq!(
@@ -307,9 +292,7 @@ fn f13_a_shared_topic_is_updated_in_constant_time() {
         conns.push(world.join(&register(&format!("b-{n:03}"), 0, n, &["t1", "t2"])));
     }
     let before = world.text(&route("t1"));
-    let wider = change(register("b-150", 0, 150, &["t1", "t2"]), |spec| {
-        spec.topics[0].read = 9
-    });
+    let wider = register("b-150", 0, 150, &["t1", "t2"]).with_spec(|spec| spec.topics[0].read = 9);
     world.join_on(conns[150], &versioned(wider, version(2)));
     let own = r#"{"brokerName":"b-150","perm":6,"readQueueNums":8,"#;
     assert_eq!(

@@ -1,8 +1,9 @@
 //! Permission to change tables and settings.
 
-use super::world::{World, configure, one, put, query, register, route, unregister, version};
+use super::world::{World, one, query, register, unregister, version};
 use testkit::answer::{Answer, Remark};
 use testkit::request::Request;
+use testkit::requests::{delete_kv, put_kv, route, update_settings};
 use testkit::stepped_connection::SteppedConnection;
 
 #[test]
@@ -11,7 +12,7 @@ fn f66_changes_can_need_a_signature() {
         ("namesrv.requireSignature", "changes"),
         ("namesrv.accounts", "file"),
     ]);
-    let unsigned = world.ask(&put("n", "k", "v"));
+    let unsigned = world.ask(&put_kv("n", "k", "v"));
     assert_eq!(unsigned.code, 16, "{unsigned}");
     assert_eq!(world.ask(&route("t1")).code, 17);
 }
@@ -20,12 +21,12 @@ fn f66_changes_can_need_a_signature() {
 fn f67_changes_can_be_refused_to_an_address() {
     let named = |code| Request::new(code).with("brokerName", "b-1");
     let administration = [
-        put("n", "k", "v"),
-        Request::new(102).with("namespace", "n").with("key", "k"),
+        put_kv("n", "k", "v"),
+        delete_kv("n", "k"),
         named(205),
         named(327),
         Request::new(216).with("topic", "t1"),
-        configure("clientRequestThreadPoolNums=1"),
+        update_settings("clientRequestThreadPoolNums=1"),
         Request::new(319),
     ];
     let registration = [
@@ -66,7 +67,7 @@ fn f67_no_setting_can_starve_the_server() {
     let mut world = World::new(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     // The server has no such pool, so any number has the same effect.
-    let one_thread = configure("clientRequestThreadPoolNums=1");
+    let one_thread = update_settings("clientRequestThreadPoolNums=1");
     assert_eq!(world.ask(&one_thread), Answer::success());
     assert_eq!(world.queues("t1"), ["b-1 6"]);
     let before = world.text(&Request::new(319));
@@ -80,7 +81,7 @@ fn f67_no_setting_can_starve_the_server() {
         "clientRequestThreadPoolNums=many",
         "enableTopicList=false\nscanNotActiveBrokerInterval=-1",
     ] {
-        let answer = world.ask(&configure(text));
+        let answer = world.ask(&update_settings(text));
         let key = text.rsplit('\n').next().unwrap().split('=').next().unwrap();
         assert_eq!(answer.code, 1, "{text}");
         assert!(
@@ -90,5 +91,5 @@ fn f67_no_setting_can_starve_the_server() {
         assert_eq!(world.text(&Request::new(319)), before);
     }
     let black = Answer::failure(16, "Can not update config in black list.");
-    assert_eq!(world.ask(&configure("kvConfigPath=/tmp/x")), black);
+    assert_eq!(world.ask(&update_settings("kvConfigPath=/tmp/x")), black);
 }

@@ -1,7 +1,8 @@
 //! Start, restart, stop.
 
-use super::world::{World, addr, query, register, route, set, version};
+use super::world::{World, addr, query, register, version};
 use testkit::answer::{Answer, read_notification};
+use testkit::requests::route;
 
 #[test]
 fn f43_routes_wait_for_brokers_if_so_configured() {
@@ -27,7 +28,7 @@ fn has(answer: &Answer, key: &str, value: &str) -> bool {
 fn f43_a_restart_changes_no_route() {
     let mut world = World::new(&[("needWaitForService", "true")]);
     world.now = 100_000;
-    let acting = |request| set(request, "enableActingMaster", Some("true"));
+    let acting = |request| request.set("enableActingMaster", "true");
     let master = acting(register("b-1", 0, 1, &["t1", "t2"]));
     let slave = acting(register("b-1", 1, 2, &["t1", "t2"]));
     world.join(&master);
@@ -90,7 +91,7 @@ fn f47_nobody_is_called_unless_notifications_are_on() {
         let mut world = World::new(&[("notifyMinBrokerIdChanged", switch)]);
         let acting = |id, n| {
             let request = register("b-1", id, n, &["t1", "t2"]);
-            set(request, "enableActingMaster", Some("true"))
+            request.set("enableActingMaster", "true")
         };
         let master = world.join(&acting(0, 1));
         world.join(&acting(1, 2));

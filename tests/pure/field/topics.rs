@@ -1,8 +1,9 @@
 //! The life of topics, and their permissions.
 
-use super::world::{World, change, register, route, version, versioned};
+use super::world::{World, register, version, versioned};
 use testkit::answer::Answer;
 use testkit::request::{MappingSpec, Request};
+use testkit::requests::route;
 
 #[test]
 fn f38_a_topic_that_a_broker_no_longer_sends_goes_only_if_so_configured() {
@@ -53,9 +54,7 @@ fn f39_wiped_permissions_last_until_the_version_changes() {
 #[test]
 fn f40_write_permission_can_be_given_back() {
     let mut world = World::new(&[]);
-    let broker = change(register("b-1", 0, 1, &["t1", "t2"]), |spec| {
-        spec.topics[1].perm = 4
-    });
+    let broker = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| spec.topics[1].perm = 4);
     world.join(&broker);
     world.ask(&Request::new(205).with("brokerName", "b-1"));
     let add = Request::new(327).with("brokerName", "b-1");
@@ -87,9 +86,9 @@ fn f42_a_deleted_static_topic_leaves_no_mapping() {
         ids: vec![(0, 0), (1, 1)],
     };
     let plain = register("b-1", 0, 1, &["t1", "t2"]);
-    let fixed = change(plain.clone(), |spec| {
-        spec.mappings.push(("t1".to_owned(), mapping))
-    });
+    let fixed = plain
+        .clone()
+        .with_spec(|spec| spec.mappings.push(("t1".to_owned(), mapping)));
     let conn = world.join(&fixed);
     assert!(
         world

@@ -7,6 +7,7 @@ use testkit::answer::{Answer, read_answers};
 use testkit::node::Node;
 use testkit::request::{Body, RegisterSpec, Request, VersionSpec};
 pub(crate) use testkit::request::{topic, version};
+use testkit::requests::route;
 
 /// A server, its clock, and one connection that never registers anything by itself.
 pub(crate) struct World {
@@ -130,19 +131,6 @@ pub(crate) fn one(bytes: &[u8]) -> Answer {
     answers.remove(0).1
 }
 
-/// GET_ROUTEINFO_BY_TOPIC (105) of a 5.3.3 client.
-pub(crate) fn route(topic: &str) -> Request {
-    Request::new(105).with("topic", topic)
-}
-
-/// GET_ROUTEINFO_BY_TOPIC (105) of a client with this version.
-pub(crate) fn route_of(version: i32, topic: &str) -> Request {
-    Request {
-        version,
-        ..route(topic)
-    }
-}
-
 pub(crate) fn addr(n: usize) -> String {
     format!("10.0.{}.{}:10911", n / 250, n % 250)
 }
@@ -150,11 +138,10 @@ pub(crate) fn addr(n: usize) -> String {
 /// REGISTER_BROKER (103) of a 5.x broker in cluster c1, with address number `n` and DataVersion (0,
 /// 1, 1000).
 pub(crate) fn register(name: &str, id: i64, n: usize, topics: &[&str]) -> Request {
-    let mut request = broker(Request::new(103), name, id, n)
+    broker(Request::new(103), name, id, n)
         .with("haServerAddr", &format!("10.0.0.{n}:10912"))
-        .with("enableActingMaster", "false");
-    request.body = Body::Register(RegisterSpec::new(topics, 1));
-    request
+        .with("enableActingMaster", "false")
+        .with_body(Body::Register(RegisterSpec::new(topics, 1)))
 }
 
 /// Unregisters the same broker (104).
@@ -164,10 +151,7 @@ pub(crate) fn unregister(name: &str, id: i64, n: usize) -> Request {
 
 /// QUERY_DATA_VERSION (322) of the same broker.
 pub(crate) fn query(name: &str, id: i64, n: usize, version: VersionSpec) -> Request {
-    Request {
-        body: Body::DataVersion(version),
-        ..broker(Request::new(322), name, id, n)
-    }
+    broker(Request::new(322), name, id, n).with_body(Body::DataVersion(version))
 }
 
 fn broker(request: Request, name: &str, id: i64, n: usize) -> Request {
@@ -178,40 +162,7 @@ fn broker(request: Request, name: &str, id: i64, n: usize) -> Request {
         .with("clusterName", "c1")
 }
 
-/// The same request with another value in one field, or without the field.
-pub(crate) fn set(mut request: Request, key: &str, value: Option<&str>) -> Request {
-    request.ext.retain(|(k, _)| k != key);
-    match value {
-        Some(value) => request.with(key, value),
-        None => request,
-    }
-}
-
-/// The same registration with another part in its body.
-pub(crate) fn change(mut request: Request, change: impl FnOnce(&mut RegisterSpec)) -> Request {
-    if let Body::Register(spec) = &mut request.body {
-        change(spec);
-    }
-    request
-}
-
 /// The same registration under another DataVersion.
 pub(crate) fn versioned(request: Request, version: VersionSpec) -> Request {
-    change(request, |spec| spec.data_version = Some(version))
-}
-
-/// PUT_KV_CONFIG (100)
-pub(crate) fn put(namespace: &str, key: &str, value: &str) -> Request {
-    Request::new(100)
-        .with("namespace", namespace)
-        .with("key", key)
-        .with("value", value)
-}
-
-/// UPDATE_NAMESRV_CONFIG (318)
-pub(crate) fn configure(text: &str) -> Request {
-    Request {
-        body: Body::Raw(text.as_bytes().to_vec()),
-        ..Request::new(318)
-    }
+    request.with_spec(|spec| spec.data_version = Some(version))
 }

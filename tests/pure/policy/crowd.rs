@@ -245,12 +245,13 @@ impl Crowd {
 
     /// Registers a broker in zone `z`, whose topic has a route of about `bytes`.
     pub(super) fn add_route(&mut self, topic: &str, bytes: usize) -> u64 {
-        let mut request = broker(topic).register(1, &[topic, "other"]);
-        if let Body::Register(spec) = &mut request.body {
-            spec.filters = FilterSpec::List(vec!["f".repeat(1000); bytes / 1000]);
-        }
+        let request = broker(topic)
+            .register(1, &[topic, "other"])
+            .with_spec(|spec| {
+                spec.filters = FilterSpec::List(vec!["f".repeat(1000); bytes / 1000]);
+            });
         let conn = self.connect();
-        assert_eq!(self.ask(conn, &frame(&in_zone(request))).0.code, 0);
+        assert_eq!(self.ask(conn, &frame(&request.in_zone("z"))).0.code, 0);
         conn
     }
 
@@ -270,11 +271,6 @@ pub(super) fn broker(name: &str) -> Broker<'_> {
 
 pub(super) fn frame(request: &Request) -> Bytes {
     request.json_frame().into()
-}
-
-/// A route in zone mode is made for each request.
-pub(super) fn in_zone(request: Request) -> Request {
-    request.with("__ZONE_MODE", "true").with("__ZONE_NAME", "z")
 }
 
 /// A registration of this size, mostly blanks.

@@ -5,7 +5,7 @@ use testkit::requests::{CLUSTER_INFO, route};
 use testkit::rng::Rng;
 use testkit::server::setup::{Container, Setup};
 
-use super::crowd::{Crowd, MIB, ballast, frame, in_zone, v1, v2};
+use super::crowd::{Crowd, MIB, ballast, frame, v1, v2};
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
@@ -23,7 +23,7 @@ fn run(seed: u64, container: Option<Container>, starved_ms: u64) -> (usize, Vec<
     let start_ms = crowd.server.now_ms + Rng::new(seed, 2).below(500);
     crowd.starved_ms = start_ms..start_ms + starved_ms;
     let kinds = [
-        (frame(&in_zone(route("wide"))), 150),
+        (frame(&route("wide").in_zone("z")), 150),
         (frame(&route("wide")), 150),
         (frame(&Request::new(CLUSTER_INFO)), 150),
         (frame(&route(&"x".repeat(200_000))), 30),

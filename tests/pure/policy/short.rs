@@ -6,7 +6,7 @@ use testkit::request::{RegisterForm, Request, topic};
 use testkit::requests::{CLUSTER_INFO, get_kv, put_kv, route};
 use testkit::server::setup::Setup;
 
-use super::crowd::{Crowd, MIB, TICK_MS, ballast, broker, frame, in_zone, registration, v1, v2};
+use super::crowd::{Crowd, MIB, TICK_MS, ballast, broker, frame, registration, v1, v2};
 
 fn with_connections(max_connections: usize) -> Crowd {
     let setup = Setup {
@@ -78,7 +78,7 @@ fn a_healthy_reader_stays_while_slow_consumers_are_evicted() {
     crowd.peer(reader).is_lagging = true;
     for tick in 0..800 {
         if tick % 20 == 0 {
-            crowd.add_slow_consumers(2, &frame(&in_zone(route("wide"))));
+            crowd.add_slow_consumers(2, &frame(&route("wide").in_zone("z")));
         }
         crowd.send(reader, &read);
         crowd.pass(TICK_MS);
@@ -94,7 +94,7 @@ fn slow_consumers_then_idle_clients_are_evicted_for_a_broker() {
     let mut crowd = Crowd::new(v1(64));
     crowd.add_route("wide", 540_000);
     let idle: Vec<_> = (0..3000).map(|_| crowd.connect()).collect();
-    crowd.add_slow_consumers(100, &frame(&in_zone(route("wide"))));
+    crowd.add_slow_consumers(100, &frame(&route("wide").in_zone("z")));
     crowd.pass(500);
     let conn = crowd.connect();
     assert_eq!(crowd.ask(conn, &ballast(10 * MIB)).0.code, 17);
@@ -242,7 +242,7 @@ fn routes_without_memory_hold_up_no_list_and_no_short_value() {
     for number in 0..100 {
         crowd.ask(conn, &registration(&number.to_string(), 1000));
     }
-    let wide = frame(&in_zone(route("wide")));
+    let wide = frame(&route("wide").in_zone("z"));
     crowd.add_slow_consumers(100, &wide);
     crowd.pass(100);
     for request in [Request::new(CLUSTER_INFO), get_kv("n", "k")] {

@@ -5,7 +5,7 @@ use namesrv::wire::codes::request::GET_TOPICS_BY_CLUSTER;
 use testkit::request::Request;
 use testkit::requests::route;
 
-use super::crowd::{Crowd, frame, in_zone, v2};
+use super::crowd::{Crowd, frame, v2};
 
 #[test]
 fn a_starved_server_serves_all_routes_and_some_lists() {
@@ -37,7 +37,7 @@ fn slow_consumers_are_evicted_only_after_the_server_has_caught_up() {
     for (starved_ms, should_evict) in [(0..u64::MAX, false), (0..0, true)] {
         crowd.starved_ms = starved_ms;
         for _ in 0..6 {
-            crowd.add_slow_consumers(10, &frame(&in_zone(route("wide"))));
+            crowd.add_slow_consumers(10, &frame(&route("wide").in_zone("z")));
             crowd.pass(1000);
         }
         assert_eq!(crowd.ended(EndReason::Memory) > 0, should_evict);

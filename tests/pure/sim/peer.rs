@@ -1,6 +1,7 @@
 //! The requests of the simulation, as values for the auditor and as frames of a Java peer.
 
 use testkit::request::{Body, QueueSpec, RegisterSpec, Request, TopicSpec, VersionSpec, topic};
+use testkit::requests::{get_kv, put_kv};
 
 /// Namespace of all key-value pairs of the simulation.
 pub(crate) const NAMESPACE: &str = "N";
@@ -95,42 +96,25 @@ impl Ask {
     fn request(&self) -> Request {
         match self {
             Self::Register(r) => r.request(),
-            Self::Nameless(r) => {
-                let mut request = r.request();
-                request.ext.retain(|(key, _)| key != "clusterName");
-                request
-            }
+            Self::Nameless(r) => r.request().without("clusterName"),
             Self::Corrupt(r) => r.request().with("bodyCrc32", "1"),
             Self::Unregister(who) => who.request(104),
             Self::Heartbeat(who) => who.request(904),
             Self::Version(who, version) => {
                 let body = Body::DataVersion(spec(*version));
-                Request {
-                    body,
-                    ..who.request(322)
-                }
+                who.request(322).with_body(body)
             }
             Self::Route { topic, legacy } => {
                 let version = if *legacy { 317 } else { 479 };
-                Request {
-                    version,
-                    ..Request::new(105).with("topic", topic)
-                }
+                Request::new(105).with("topic", topic).with_version(version)
             }
             Self::Members(name) => {
                 let request = Request::new(901).with("brokerName", name);
                 request.with("clusterName", "C")
             }
             Self::ClusterInfo => Request::new(106),
-            Self::Value(key) => Request::new(101)
-                .with("namespace", NAMESPACE)
-                .with("key", key),
-            Self::Put(key, value) => {
-                let request = Request::new(100)
-                    .with("namespace", NAMESPACE)
-                    .with("key", key);
-                request.with("value", value)
-            }
+            Self::Value(key) => get_kv(NAMESPACE, key),
+            Self::Put(key, value) => put_kv(NAMESPACE, key, value),
             Self::Wipe(name) => Request::new(205).with("brokerName", name),
             Self::Add(name) => Request::new(327).with("brokerName", name),
             Self::DeleteTopic { topic, cluster } => {
@@ -149,10 +133,7 @@ impl Ask {
                     sys_flag: 0,
                 };
                 let body = Body::Route(vec![queue]);
-                Request {
-                    body,
-                    ..Request::new(217).with("topic", topic)
-                }
+                Request::new(217).with("topic", topic).with_body(body)
             }
         }
     }

@@ -8,7 +8,7 @@ use namesrv::route::command::{Event, RemovalReason};
 use super::peer::{Ask, Identity, Register};
 use super::scene::{Scene, master};
 use testkit::answer::Answer;
-use testkit::request::{Body, Request};
+use testkit::request::Request;
 use testkit::server::setup::{Setup, Want};
 
 const BUSY: &str = "[OVERLOAD]system busy, start flow control for a while";
@@ -500,20 +500,13 @@ fn what_is_refused_leaves_nothing_behind() {
         .with("brokerId", "0")
         .with("haServerAddr", "a:3");
     let mut requests: Vec<_> = ["brokerName", "brokerAddr", "clusterName", "brokerId"]
-        .map(|key| {
-            let mut request = whole.clone();
-            request.ext.retain(|(k, _)| k != key);
-            request
-        })
+        .map(|key| whole.clone().without(key))
         .into();
     for body in [
         "{\"topicConfigSerializeWrapper\":null}",
         "{\"topicConfigSerializeWrapper\":{",
     ] {
-        requests.push(Request {
-            body: Body::Raw(body.into()),
-            ..whole.clone()
-        });
+        requests.push(whole.clone().with_bytes(body));
     }
     requests.push(whole.with("bodyCrc32", "5"));
     let number = requests.len();

@@ -2,7 +2,8 @@
 
 use super::peer::{Ask, Identity, Queue, Register};
 use testkit::answer::{Answer, read_answers};
-use testkit::request::{Body, Request};
+use testkit::request::Request;
+use testkit::requests::update_settings;
 use testkit::server::SimServer;
 use testkit::server::setup::{Setup, Want};
 
@@ -66,14 +67,7 @@ impl Scene {
     }
 
     pub(crate) fn send_requests_of_318(&mut self, line: &str) {
-        let body = Body::Raw(line.as_bytes().to_vec());
-        self.send_requests(
-            self.observer,
-            &[Request {
-                body,
-                ..Request::new(318)
-            }],
-        );
+        self.send_requests(self.observer, &[update_settings(line)]);
         self.settle();
         assert_eq!(self.answers(self.observer), [Answer::success()]);
     }

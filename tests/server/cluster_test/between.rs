@@ -30,10 +30,7 @@ fn two_servers_of_ours_are_one_to_a_client() {
         "the local route wins"
     );
 
-    let old = Request {
-        version: 300,
-        ..route("P")
-    };
+    let old = route("P").with_version(300);
     let legacy = producer.ask(&old);
     assert_eq!(legacy.code, 0);
     assert!(String::from_utf8_lossy(legacy.body.as_ref().unwrap()).contains("{0:"));
@@ -61,10 +58,7 @@ fn a_318_does_not_switch_a_running_server() {
     let fake = Fake::start(|_| Reaction::Answer(0, b"{}".to_vec()));
     let server = Server::with(&[("rocketmq.namesrv.addr", &fake.addr.to_string())]);
     let mut client = server.connect();
-    let change = Request {
-        body: testkit::request::Body::Raw(b"clusterTest=true".to_vec()),
-        ..Request::new(318)
-    };
+    let change = Request::new(318).with_bytes("clusterTest=true");
     assert_eq!(client.ask(&change).code, 0);
     assert_eq!(client.ask(&route("P")), no_route("P"));
     assert!(fake.questions.try_recv().is_err());

@@ -37,10 +37,7 @@ fn a_known_topic_is_answered_from_the_tables_in_the_legacy_form() {
     let mut node = node();
     let new = route("T");
     let strict = route("T").with("acceptStandardJsonOnly", "true");
-    let old = Request {
-        version: 300,
-        ..route("T")
-    };
+    let old = route("T").with_version(300);
     for request in [new, strict, old] {
         assert_eq!(answer(&mut node, &request), Answer::success().body(LOCAL));
     }

@@ -9,28 +9,20 @@ use std::thread;
 
 use testkit::harness::Server;
 use testkit::mock::{accept_at, header_of, response};
-use testkit::request::{Body, RegisterSpec, Request};
+use testkit::request::Request;
+use testkit::requests::{BROKER, Broker, put_kv};
 
 /// REGISTER_BROKER (103) of a master with these topics.
-pub(crate) fn register(broker: &str, topics: &[&str]) -> Request {
-    Request {
-        body: Body::Register(RegisterSpec::new(topics, 1)),
-        ..Request::new(103)
-    }
-    .with("clusterName", "C")
-    .with("brokerName", broker)
-    .with("brokerAddr", "10.0.0.1:10911")
-    .with("brokerId", "0")
-    .with("haServerAddr", "10.0.0.1:10912")
-    .with("enableActingMaster", "false")
+pub(crate) fn register(name: &str, topics: &[&str]) -> Request {
+    let request = Broker { name, ..BROKER }.register(1, topics);
+    request
+        .set("clusterName", "C")
+        .with("enableActingMaster", "false")
 }
 
 /// PUT_KV_CONFIG (100) in the namespace of order topics.
 pub(crate) fn order_conf(topic: &str, conf: &str) -> Request {
-    Request::new(100)
-        .with("namespace", "ORDER_TOPIC_CONFIG")
-        .with("key", topic)
-        .with("value", conf)
+    put_kv("ORDER_TOPIC_CONFIG", topic, conf)
 }
 
 /// The server of a test environment whose production environment the page at `page` lists.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use super::{Member, Node, ask_all, body_text, free_addresses, home_of, with_body};
+use super::{Member, Node, ask_all, body_text, free_addresses, home_of};
 use crate::observe::site::get;
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
 use testkit::peer::Peer;
@@ -60,7 +60,7 @@ fn controller_alone_has_no_routes_and_stops_cleanly() {
     wait_until("a leader", TEST_TIMEOUT, || {
         peer.ask(&member.claim_id()).code == 0
     });
-    let update = with_body(Request::new(1009), "notifyBrokerRoleChanged=false");
+    let update = Request::new(1009).with_bytes("notifyBrokerRoleChanged=false");
     ask_all(&mut peer, &[member.heartbeat(-1), member.elect(), update]);
     assert!(
         body_text(&peer.ask(&Request::new(1010))).contains("\nnotifyBrokerRoleChanged=false\n")

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::{
     Member, Node, ask_all, body_text, form_pair, free_addresses, home_of, leader_of,
-    outlive_master, remark, with_body,
+    outlive_master, remark,
 };
 use crate::net::link::Namespace;
 use crate::observe::site::get;
@@ -163,7 +163,7 @@ fn switch_takes_effect_although_its_file_is_read_only() {
             r#"exec unshare --mount sh -c 'mount --bind -o ro {mounted} {mounted} && exec "$0" "$@"' "$0" "$@""#
         );
         let node = Node::of(Server::in_shell(home, &shell));
-        let update = |line: &str| node.ask(&with_body(Request::new(1009), line));
+        let update = |line: &str| node.ask(&Request::new(1009).with_bytes(line));
         let answer = update("enableElectUncleanMaster=true");
         assert!(
             answer.code == 0 && remark(&answer).contains("is not stored"),
@@ -195,7 +195,7 @@ fn retry_count_of_0_pauses_elections_and_is_a_problem() {
     assert_eq!(node.master_of("a"), (Some(1), 1));
     ask_all(
         &mut peer,
-        &[with_body(Request::new(1009), "electMasterMaxRetryCount=3")],
+        &[Request::new(1009).with_bytes("electMasterMaxRetryCount=3")],
     );
     outlive_master(&node, &slave, &mut peer);
 }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use super::{
     Member, Node, ask_many, connect_from, form_pair, free_addresses, get_group, home_of, leader_of,
-    with_body,
 };
 use crate::stuck::Stuck;
 use testkit::harness::{Server, TEST_TIMEOUT, measured, need_descriptors, wait_until};
@@ -80,7 +79,7 @@ fn only_controllers_may_send_more_than_a_list_of_names() {
     announce(&node, 2, 16 * MIB).is_closed_silently();
     node.server
         .wait_for_log(&["connection closed", "frame of 16777216 bytes"]);
-    let large = with_body(Request::new(30001), vec![0; 2 * MIB as usize]);
+    let large = Request::new(30001).with_bytes(vec![0; 2 * MIB as usize]);
     assert_eq!(connect_from(2, node.address).ask(&large).code, 0);
     let long_header = Request::new(1005).with("a", &"x".repeat(64 * 1024));
     assert!(node.connect().try_ask(&long_header).is_err());
@@ -102,7 +101,7 @@ fn large_frames_and_responses_share_a_budget_that_brokers_and_controllers_do_not
     let node = Node::start(&[PEER_HOST, ("long", &"x".repeat(5000))]);
     let (listing, large) = (
         Request::new(1010),
-        with_body(Request::new(30001), vec![0; 5000]),
+        Request::new(30001).with_bytes(vec![0; 5000]),
     );
     let strangers = use_up_budget(&node, 1, 64 * MIB, MIB);
     assert!(node.connect().try_ask(&listing).is_err());
@@ -124,7 +123,7 @@ fn budgets_of_the_controller_follow_the_memory_limit() {
     let node = Node::of(groups.serve(home_of(0, &free_addresses::<1>(), &[PEER_HOST])));
     leader_of(&[&node]);
     for (host, code, bytes) in [(1, 1005, MIB), (2, 30001, 15 * MIB)] {
-        let largest = with_body(Request::new(code), vec![0; bytes as usize]);
+        let largest = Request::new(code).with_bytes(vec![0; bytes as usize]);
         assert_eq!(connect_from(host, node.address).ask(&largest).code, 0);
     }
     use_up_budget(&node, 1, 8 * MIB, MIB);
@@ -150,7 +149,7 @@ fn closing_an_idle_connection_replaces_no_master() {
     let (master, slave) = (Member::new("a", 1), Member::new("a", 2));
     let [mut idle, mut of_slave] = form_pair(&node, &master, &slave);
     // The slave's connection waits with the old limit already.
-    let shorter = with_body(Request::new(1009), "serverChannelMaxIdleTimeSeconds=1");
+    let shorter = Request::new(1009).with_bytes("serverChannelMaxIdleTimeSeconds=1");
     assert_eq!(idle.ask(&shorter).code, 0);
     idle.send(&testkit::requests::oneway(master.heartbeat(1)).binary_frame());
     idle.is_closed_silently();
@@ -168,7 +167,7 @@ fn closing_an_idle_connection_replaces_no_master() {
 fn refused_of_a_burst(node: &Node, request: &Request, count: usize) -> usize {
     let mut peer = node.connect();
     // A large request opens the receive window, so that the whole burst fits into it.
-    peer.ask(&with_body(Request::new(1005), vec![0; MIB as usize]));
+    peer.ask(&Request::new(1005).with_bytes(vec![0; MIB as usize]));
     node.server.signal("STOP");
     peer.send(&request.binary_frame().repeat(count));
     node.server.signal("CONT");
@@ -184,7 +183,7 @@ fn connection_has_1024_requests_in_flight_and_the_port_8_commands() {
     let node = Node::start(&[]);
     assert_eq!(refused_of_a_burst(&node, &get_group("a"), 1030), 6);
     assert_eq!(
-        refused_of_a_burst(&node, &with_body(Request::new(1009), "#"), 10),
+        refused_of_a_burst(&node, &Request::new(1009).with_bytes("#"), 10),
         2
     );
 }
@@ -206,7 +205,7 @@ fn notices_to_a_broker_that_does_not_accept_replace_each_other() {
         Member::at("a", 2, dead.listener.local_addr().unwrap()),
     ];
     let mut peers = form_pair(&node, &members[0], &members[1]);
-    let unclean = with_body(Request::new(1009), "enableElectUncleanMaster=true");
+    let unclean = Request::new(1009).with_bytes("enableElectUncleanMaster=true");
     assert_eq!(peers[0].ask(&unclean).code, 0);
     // One notice is being sent, and 16 wait.
     for round in 1..=20 {

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
 
-use super::{Member, Node, form_pair, free_addresses, home_of, leader_of, with_body};
+use super::{Member, Node, form_pair, free_addresses, home_of, leader_of};
 use crate::container::Groups;
 use testkit::harness::{measured, need_descriptors};
 use testkit::request::Request;
@@ -60,7 +60,8 @@ fn clients_that_do_not_read_leave_little_in_the_controllers_sockets() {
 #[ignore = "root: makes control groups"]
 fn requests_that_wait_unread_leave_little_in_the_controllers_sockets() {
     under_limit(|node| {
-        let requests = with_body(Request::new(1005), vec![0; 3000])
+        let requests = Request::new(1005)
+            .with_bytes(vec![0; 3000])
             .binary_frame()
             .repeat(50);
         let connect = |_| TcpStream::connect(node.address).unwrap();
@@ -94,7 +95,7 @@ fn invented_brokers_and_names_are_refused_before_the_memory_is_full() {
         }
         for (count, code) in [(10_000, 0), (100_000, 1)] {
             let names: Vec<_> = (0..count).map(|at| at.to_string()).collect();
-            let details = with_body(Request::new(1006), serde_json::to_vec(&names).unwrap());
+            let details = Request::new(1006).with_bytes(serde_json::to_vec(&names).unwrap());
             assert_eq!(peer.ask(&details).code, code);
         }
     });

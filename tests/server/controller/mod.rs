@@ -22,7 +22,7 @@ use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
 use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::process::poll;
-use testkit::request::{Body, Request};
+use testkit::request::Request;
 
 pub(crate) const NOT_LEADER: i32 = 2007;
 
@@ -156,7 +156,7 @@ pub(crate) fn address_in(home: &Home) -> SocketAddr {
 
 /// Waits until one of these nodes leads and decides requests, and returns its index.
 pub(crate) fn leader_of(nodes: &[&Node]) -> usize {
-    let details = with_body(Request::new(1006), r#"["none"]"#);
+    let details = Request::new(1006).with_bytes(r#"["none"]"#);
     // A node that refuses unsigned requests can only say that it leads.
     let decides = |node: &Node| node.ask(&details).code != NOT_LEADER;
     let leader = poll(TEST_TIMEOUT, || {
@@ -181,11 +181,6 @@ pub(crate) fn remark(answer: &Answer) -> &str {
 
 pub(crate) fn body_text(answer: &Answer) -> &str {
     str::from_utf8(answer.body.as_deref().unwrap_or_default()).unwrap()
-}
-
-pub(crate) fn with_body(mut request: Request, body: impl Into<Vec<u8>>) -> Request {
-    request.body = Body::Raw(body.into());
-    request
 }
 
 pub(crate) fn get_group(name: &str) -> Request {
@@ -245,10 +240,9 @@ impl Member {
             .request(1001)
             .with("masterBrokerId", &self.id.to_string());
         let body: Value = serde_json::json!({"syncStateSet": set, "syncStateSetEpoch": set_epoch});
-        with_body(
-            request.with("masterEpoch", &master_epoch.to_string()),
-            body.to_string(),
-        )
+        request
+            .with("masterEpoch", &master_epoch.to_string())
+            .with_bytes(body.to_string())
     }
 }
 

@@ -158,9 +158,8 @@ fn dead_master_is_missing_under_its_own_id_until_that_is_cleaned() {
     let [of_old, mut of_new] = form_pair(&node, &old, &new);
     let register = |member: &Member, id: &str| {
         let addr = &member.address.to_string();
-        let mut request = Broker { name: "a", addr }.register(1, &["t", "a"]);
-        request.ext.retain(|(key, _)| key != "brokerId");
-        request.with("brokerId", id)
+        let request = Broker { name: "a", addr }.register(1, &["t", "a"]);
+        request.set("brokerId", id)
     };
     let mut brokers = node.server.connect();
     ask_all(

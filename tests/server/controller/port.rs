@@ -4,7 +4,7 @@ use std::net::{TcpListener, TcpStream};
 
 use super::{
     Member, NOT_LEADER, Node, body_text, field, form_pair, free_addresses, get_group, home_of,
-    leader_of, outlive_master, with_body,
+    leader_of, outlive_master,
 };
 use testkit::harness::{Server, TEST_TIMEOUT, wait_until};
 use testkit::request::Request;
@@ -71,7 +71,7 @@ fn followers_name_the_leader_and_decide_nothing() {
 #[test]
 fn settings_are_listed_changed_and_stored() {
     let node = Node::start(&[]);
-    let update = |text: &str| node.ask(&with_body(Request::new(1009), text)).code;
+    let update = |text: &str| node.ask(&Request::new(1009).with_bytes(text)).code;
     let lists = |line: &str| {
         body_text(&node.ask(&Request::new(1010)))
             .lines()

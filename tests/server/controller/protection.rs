@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use super::{
     Member, Node, connect_from, form_pair, free_addresses, get_group, home_of, leader_of, remark,
-    with_body,
 };
 use crate::secure::{Authority, SecurePeer};
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
@@ -29,7 +28,7 @@ fn requests() -> Vec<(Request, &'static str)> {
     };
     vec![
         (Request::new(1005), "client"),
-        (with_body(Request::new(1006), r#"["a"]"#), "client"),
+        (Request::new(1006).with_bytes(r#"["a"]"#), "client"),
         (named(1012), "broker"),
         (member.claim_id(), "broker"),
         (
@@ -47,7 +46,7 @@ fn requests() -> Vec<(Request, &'static str)> {
         (named(1002), "admin"),
         (named(1011), "admin"),
         (
-            with_body(Request::new(1009), "notifyBrokerRoleChanged=false"),
+            Request::new(1009).with_bytes("notifyBrokerRoleChanged=false"),
             "admin",
         ),
         (Request::new(1010), "admin"),
@@ -104,7 +103,7 @@ fn each_request_needs_a_signature_of_its_role() {
         assert_eq!(is_allowed(&request), is_read, "{request:?}");
         assert_eq!(is_allowed(&by("admin", "b-key")), is_read, "{request:?}");
         assert_eq!(
-            is_allowed(&with_body(by("admin", "a-key"), "[]")),
+            is_allowed(&by("admin", "a-key").with_bytes("[]")),
             is_read,
             "{request:?}"
         );
@@ -313,7 +312,7 @@ pub(crate) fn peer_message(direction: &str, nonce: &str, body: &str, secret: &st
     let fields = Request::new(PEER_MESSAGE)
         .with("direction", direction)
         .with("nonce", nonce);
-    signed(with_body(fields, body), "", secret)
+    signed(fields.with_bytes(body), "", secret)
 }
 
 #[test]
@@ -337,7 +336,7 @@ fn messages_of_raft_need_the_secret_of_the_controllers() {
             "wrong",
         ),
         (peer_message("response", NONCE, "body", SECRET), "wrong"),
-        (with_body(right.clone(), "bodY"), "wrong"),
+        (right.clone().with_bytes("bodY"), "wrong"),
         // This one has the same signature as the right one.
         (
             peer_message("request", &format!("{NONCE}b"), "ody", SECRET),

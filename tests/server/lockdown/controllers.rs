@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::{ACCOUNTS, NO_PERMISSION, PAGE, append_settings, assert_has, check, reload};
 use crate::controller::protection::{NONCE, borrowed, mutual_tls, peer_message};
 use crate::controller::{
-    Member, Node, body_text, connect_from, free_addresses, home_of, leader_of, with_body,
+    Member, Node, body_text, connect_from, free_addresses, home_of, leader_of,
 };
 use crate::observe::site::get;
 use crate::secure::Authority;
@@ -252,7 +252,7 @@ fn controller_logs_only_verified_accounts_and_reports_rejected_brokers() {
     let node = Node::in_home(home);
     let update = |key| {
         signed(
-            with_body(Request::new(1009), "notifyBrokerRoleChanged=false"),
+            Request::new(1009).with_bytes("notifyBrokerRoleChanged=false"),
             "ops",
             key,
         )

@@ -9,9 +9,7 @@ use testkit::request::Request;
 use testkit::requests::route;
 
 fn old_route(topic: &str) -> Request {
-    let mut request = route(topic).with("AccessKey", "shop");
-    request.version = 401;
-    request
+    route(topic).with("AccessKey", "shop").with_version(401)
 }
 
 /// 127.0.0.2 is busy, with two connections. 127.0.0.3 is old, and names an account.

@@ -23,9 +23,8 @@ pub(crate) fn registration_with(
     spec.topics[0].perm = 1;
     spec.topics[2..].iter_mut().for_each(change);
     let addr = &address(name, id);
-    let mut request = Broker { name, addr }.register_body(Body::Register(spec));
-    request.ext.retain(|(key, _)| key != "brokerId");
-    request.with("brokerId", &id.to_string())
+    let request = Broker { name, addr }.register_body(Body::Register(spec));
+    request.set("brokerId", &id.to_string())
 }
 
 pub(super) fn address(name: &str, id: i64) -> String {

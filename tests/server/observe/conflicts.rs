@@ -6,16 +6,14 @@ use std::time::Duration;
 use super::cluster::problems;
 use super::site::Site;
 use testkit::harness::{TEST_TIMEOUT, wait_until};
-use testkit::request::{Body, Request};
+use testkit::request::Request;
 use testkit::requests::Broker;
 
 fn registration(name: &str, id: i64, addr: &str, state: i64) -> Request {
-    let mut request = Broker { name, addr }.register(1, &["t", name]);
-    if let Body::Register(spec) = &mut request.body {
-        spec.data_version.as_mut().unwrap().state = state;
-    }
-    request.ext.retain(|(key, _)| key != "brokerId");
-    request.with("brokerId", &id.to_string())
+    let request = Broker { name, addr }
+        .register(1, &["t", name])
+        .with_state(state);
+    request.set("brokerId", &id.to_string())
 }
 
 /// The first broker name of each conflict.

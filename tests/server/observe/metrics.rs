@@ -34,13 +34,6 @@ impl Site {
     }
 }
 
-fn with_state(mut register: Request, state: i64) -> Request {
-    if let Body::Register(spec) = &mut register.body {
-        spec.data_version.as_mut().unwrap().state = state;
-    }
-    register
-}
-
 #[test]
 fn requests_are_counted_by_code_and_result_with_their_time() {
     let site = Site::start();
@@ -111,7 +104,7 @@ fn registrations_are_counted_by_result() {
     let mut peer = site.server.connect();
     peer.ask(&BROKER.register(1, &["one"]));
     registrations("single_topic", 1.0);
-    let register = with_state(BROKER.register(2, &["t", "u"]), 2);
+    let register = BROKER.register(2, &["t", "u"]).with_state(2);
     peer.ask(&register);
     registrations("applied", 1.0);
     peer.ask(&register);
@@ -120,7 +113,7 @@ fn registrations_are_counted_by_result() {
         addr: "10.0.0.2:10911",
         ..BROKER
     };
-    peer.ask(&with_state(twin.register(3, &["t", "u"]), 1));
+    peer.ask(&twin.register(3, &["t", "u"]).with_state(1));
     registrations("conflict", 1.0);
     peer.ask(&BROKER.register_body(Body::Raw(b"{".to_vec())));
     registrations("malformed", 1.0);
@@ -410,9 +403,8 @@ fn cluster_names_stay_text_and_stay_apart() {
     ];
     for (index, (cluster, label)) in clusters.into_iter().enumerate() {
         let name = &format!("broker-{index}");
-        let mut request = Broker { name, addr: name }.register(1, &["t", "u"]);
-        request.ext.retain(|(key, _)| key != "clusterName");
-        assert_eq!(peer.ask(&request.with("clusterName", cluster)).code, 0);
+        let request = Broker { name, addr: name }.register(1, &["t", "u"]);
+        assert_eq!(peer.ask(&request.set("clusterName", cluster)).code, 0);
         let brokers = site.metric("rocketmq_nameserver_brokers", &[("cluster", label)]);
         assert_eq!(brokers as u64, 1, "{label}");
     }

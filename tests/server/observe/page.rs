@@ -17,25 +17,13 @@ fn marked(name: &str) -> String {
     format!("{name}\"'><img src=x onerror=alert(1)>&amp;#/?%")
 }
 
-fn with_fields(mut request: Request, fields: &[(&str, &str)]) -> Request {
-    request
-        .ext
-        .retain(|(key, _)| fields.iter().all(|(other, _)| other != key));
-    fields
-        .iter()
-        .fold(request, |request, (key, value)| request.with(key, value))
-}
-
 fn marked_broker(name: &str, id: i64, counter: i64, topics: &[&str]) -> Request {
     let topics: Vec<_> = topics.iter().map(|topic| marked(topic)).collect();
     let topics: Vec<_> = topics.iter().map(String::as_str).collect();
-    let keys = ["clusterName", "__ZONE_NAME", "haServerAddr"];
-    let values = ["cluster", "zone", "ha"].map(marked);
-    let fields: Vec<_> = keys
-        .into_iter()
-        .zip(values.iter().map(String::as_str))
-        .collect();
-    with_fields(registration(&marked(name), id, counter, &topics), &fields)
+    registration(&marked(name), id, counter, &topics)
+        .set("clusterName", &marked("cluster"))
+        .set("__ZONE_NAME", &marked("zone"))
+        .set("haServerAddr", &marked("ha"))
 }
 
 /// Waits for a view, and checks that its names have stayed text, and that it fits a phone.
@@ -234,13 +222,11 @@ fn large_cluster(site: &Site) -> Vec<Peer> {
         let topics = topics.each_ref().map(String::as_str);
         let request = registration(&format!("{cluster}-{number:04}"), id as i64, 1, &topics);
         let addr = format!("10.{}.{}.{}:10911", 20 + id, number / 250, number % 250 + 1);
-        let fields = [
-            ("clusterName", cluster),
-            ("brokerAddr", &addr),
-            ("haServerAddr", &addr.replace("10911", "10912")),
-            ("heartbeatTimeoutMillis", "3600000"),
-        ];
-        with_fields(request, &fields)
+        request
+            .set("clusterName", cluster)
+            .set("brokerAddr", &addr)
+            .set("haServerAddr", &addr.replace("10911", "10912"))
+            .set("heartbeatTimeoutMillis", "3600000")
     };
     let rack = |(rack, id): (usize, usize)| send(site, (0..50).map(|n| member(rack * 50 + n, id)));
     (0..50)

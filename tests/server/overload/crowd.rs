@@ -11,7 +11,6 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ClientConnection};
 use testkit::harness::{Home, Server, TEST_TIMEOUT, cores, measured, need_descriptors};
 use testkit::peer::Peer;
-use testkit::request::Request;
 use testkit::requests::{BROKER, accepted, no_route, route};
 
 use crate::container::Groups;
@@ -72,7 +71,7 @@ impl Limited {
         authority.sign().write_settings(&home, &settings);
         let site = Site::of(serve(&groups, home));
         let mut broker = site.server.connect();
-        let wide = in_zone(with_filters(BROKER, 1, 540_000, "f"));
+        let wide = with_filters(BROKER, 1, 540_000, "f").in_zone("z");
         assert_eq!(
             broker.ask(&wide.with("heartbeatTimeoutMillis", "3600000")),
             accepted()
@@ -115,10 +114,6 @@ impl Limited {
             "{heap} MiB of growth, {sockets} MiB in uncharged sockets"
         ));
     }
-}
-
-pub(super) fn in_zone(request: Request) -> Request {
-    request.with("__ZONE_MODE", "true").with("__ZONE_NAME", "z")
 }
 
 /// The body of a registration with so many topics, of about 200 bytes each.

@@ -8,7 +8,7 @@ use testkit::harness::{TEST_TIMEOUT, measured, wait_until};
 use testkit::peer::Peer;
 use testkit::requests::{BROKER, accepted, route};
 
-use super::crowd::{Limited, Member, in_zone, registration, run, topics_body};
+use super::crowd::{Limited, Member, registration, run, topics_body};
 use crate::net::brokers::{register, with_broker};
 
 #[test]
@@ -21,7 +21,7 @@ fn slow_readers_of_a_wide_route_harm_only_each_other() {
     ] {
         let mut server = Limited::start(mib, cores, io);
         let mut readers: Vec<Peer> = (0..clients).map(|_| server.site.server.connect()).collect();
-        let request = in_zone(route("t"));
+        let request = route("t").in_zone("z");
         readers
             .iter_mut()
             .for_each(|peer| peer.offer(&request.json_frame()));
@@ -186,7 +186,7 @@ fn the_writer_does_not_wait_for_idle_cores_to_drop_their_snapshots() {
         }
         let began = Instant::now();
         let request = with_broker(number, |broker| broker.register(2, &["t", "u"]));
-        assert_eq!(brokers.ask(&in_zone(request)), accepted());
+        assert_eq!(brokers.ask(&request.in_zone("z")), accepted());
         waits.push(began.elapsed());
     }
     let longest = waits.into_iter().max().unwrap();

@@ -11,7 +11,7 @@ use testkit::request::{Body, RegisterForm, Request, topic};
 use testkit::requests::{BROKER, CLUSTER_INFO, get_kv, put_kv, route};
 use testkit::rng::Rng;
 
-use super::crowd::{Limited, Member, in_zone, registration, run, topics_body};
+use super::crowd::{Limited, Member, registration, run, topics_body};
 use crate::net::brokers::register;
 
 fn variable(name: &str, default: u64) -> u64 {
@@ -69,7 +69,7 @@ fn kinds(mib: u64) -> Vec<Kind> {
     };
     let small = [102, 104, 205, 216, 217, 318, 319, 322, 327, 901, 904, 9999];
     vec![
-        kind("zone routes", 300, &[in_zone(route("t"))]),
+        kind("zone routes", 300, &[route("t").in_zone("z")]),
         kind("shared routes", 200, &[route("t"), route("u")]),
         kind("short reads", 100, &vec![route(&"x".repeat(200)); 300]),
         kind("long names", 60, &[route(&"x".repeat(200_000))]),
@@ -214,7 +214,7 @@ fn survive(mib: u64, max_peers: u64, cores: usize, io: &str) {
         };
         ["kept", "large_frames", "changes"].map(used) == [0.0; 3]
     });
-    assert_eq!(server.broker.ask(&in_zone(route("t"))).code, 0);
+    assert_eq!(server.broker.ask(&route("t").in_zone("z")).code, 0);
     server.print_peaks();
 }
 

@@ -8,7 +8,6 @@ use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{Broker, route};
 
-use super::with_state_version;
 use crate::controller::{
     Member, Node, ask_all, body_text, form_pair, free_addresses, leader_of, outlive_master,
 };
@@ -33,7 +32,7 @@ impl Case {
     fn registration(&self, id: i64, broker: usize, epoch: i64) -> Request {
         let (name, addr) = (self.name, &self.addresses[broker].to_string());
         let request = Broker { name, addr }.register(1, &[name, "other"]);
-        with_state_version(request.with("brokerId", &id.to_string()), epoch)
+        request.with("brokerId", &id.to_string()).with_state(epoch)
     }
 
     fn member(&self, broker: usize) -> Member {

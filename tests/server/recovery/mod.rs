@@ -21,7 +21,7 @@ use serde_json::Value;
 use crate::observe::site::Site;
 use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
 use testkit::peer::Peer;
-use testkit::request::{Body, Request};
+use testkit::request::Request;
 use testkit::requests::{BROKER, Broker, accepted, route};
 
 /// The port in this name is 0, because the kernel chooses the real one.
@@ -82,13 +82,6 @@ fn register(site: &Site, request: &Request) -> Peer {
     let mut peer = site.server.connect();
     assert_eq!(peer.ask(request).code, accepted().code);
     peer
-}
-
-fn with_state_version(mut registration: Request, state: i64) -> Request {
-    if let Body::Register(spec) = &mut registration.body {
-        spec.data_version.as_mut().unwrap().state = state;
-    }
-    registration
 }
 
 fn route_data(site: &Site, topic: &str) -> RouteData {

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 
 use super::*;
-use testkit::request::RegisterSpec;
+use testkit::request::{Body, RegisterSpec};
 
 fn with_queues(counter: i64, topics: &[(&str, i32)]) -> Request {
     let names: Vec<_> = topics.iter().map(|(name, _)| *name).collect();
@@ -12,11 +12,6 @@ fn with_queues(counter: i64, topics: &[(&str, i32)]) -> Request {
         (topic.read, topic.write) = (*queues, *queues);
     }
     BROKER.register_body(Body::Register(spec))
-}
-
-fn with_field(mut request: Request, key: &str, value: &str) -> Request {
-    request.ext.retain(|(known, _)| known != key);
-    request.with(key, value)
 }
 
 #[test]
@@ -39,7 +34,7 @@ fn restored_broker_leaves_when_another_cluster_registers_its_address() {
     };
     let _other = register(
         &site,
-        &with_field(other.register(1, &["v", "w"]), "clusterName", "d"),
+        &other.register(1, &["v", "w"]).set("clusterName", "d"),
     );
     assert!(has_route(&site, "v") && !has_route(&site, "t"));
 }
@@ -49,7 +44,7 @@ fn restored_broker_takes_the_cluster_that_it_registers() {
     let site = ready_site(&[]);
     let _broker = register(
         &site,
-        &with_field(BROKER.register(1, &["t", "u"]), "clusterName", "d"),
+        &BROKER.register(1, &["t", "u"]).set("clusterName", "d"),
     );
     assert_eq!(route_data(&site, "t").brokers[BROKER.name].cluster, "d");
 }

@@ -138,19 +138,13 @@ fn wipe_after_a_restart_takes_effect() {
 #[test]
 fn deposed_master_does_not_displace_the_new_one_after_a_restart() {
     let site = ready_site(&[]);
-    let _new = register(
-        &site,
-        &with_state_version(BROKER.register(1, &["t", "u"]), 2),
-    );
+    let _new = register(&site, &BROKER.register(1, &["t", "u"]).with_state(2));
     let site = site.restart();
     let deposed = Broker {
         addr: "10.0.0.9:10911",
         ..BROKER
     };
-    let _old = register(
-        &site,
-        &with_state_version(deposed.register(1, &["t", "u"]), 1),
-    );
+    let _old = register(&site, &deposed.register(1, &["t", "u"]).with_state(1));
     assert_eq!(
         route_data(&site, "t").brokers[BROKER.name].addrs[&0],
         BROKER.addr

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use testkit::harness::{TEST_TIMEOUT, wait_until};
 use testkit::peer::Peer;
-use testkit::request::{Body, Request};
+use testkit::request::Request;
 use testkit::requests::Broker;
 
 #[derive(Default)]
@@ -49,11 +49,9 @@ impl Master {
         self.connections.fetch_add(1, SeqCst);
         let mut peer = Peer::over(stream);
         // The server reads only the code, which requests and responses write alike.
-        let response = Request {
-            body: Body::Raw(vec![0; self.body_bytes]),
-            ..Request::new(0)
-        }
-        .json_frame();
+        let response = Request::new(0)
+            .with_bytes(vec![0; self.body_bytes])
+            .json_frame();
         while peer.read_frame().is_ok() {
             while self.is_frozen.load(SeqCst) {
                 thread::sleep(Duration::from_millis(10));

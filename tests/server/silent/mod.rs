@@ -264,9 +264,7 @@ fn mark_spares_ordered_topics_and_last_queues() {
         &["may fail", "the topic is ordered: ba"],
     );
 
-    let in_east = route("t")
-        .with("__ZONE_MODE", "true")
-        .with("__ZONE_NAME", "east");
+    let in_east = route("t").in_zone("east");
     assert!(pair.is_a_writable(&in_east));
     wait_for_text(
         &pair.site,

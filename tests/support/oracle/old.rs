@@ -118,12 +118,10 @@ mod tests {
     }
 
     fn registration(at: [&str; 3], id: i64, topics: &[&str], counter: i64) -> Request {
-        let mut req = who(103, at, id);
-        req.body = Body::Register(RegisterSpec {
+        who(103, at, id).with_body(Body::Register(RegisterSpec {
             form: RegisterForm::V4,
             ..RegisterSpec::new(topics, counter)
-        });
-        req
+        }))
     }
 
     #[test]

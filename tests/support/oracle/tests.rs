@@ -7,6 +7,7 @@ use crate::request::{
     Body, FilterSpec, RegisterForm, RegisterSpec, Request, TopicSpec, VersionSpec,
 };
 pub(super) use crate::request::{topic, version};
+use crate::requests::route;
 
 /// An oracle with a clock and one connection.
 pub(super) struct World {
@@ -64,42 +65,24 @@ impl World {
     }
 }
 
-pub(super) fn route(topic: &str) -> Request {
-    Request::new(105).with("topic", topic)
-}
-
 pub(super) fn body(topics: &[&str]) -> RegisterSpec {
     RegisterSpec::new(topics, 1)
 }
 
 /// A 103 of cluster C1 with address 10.0.0.N:10911 and DataVersion (1, 0, 1000).
 pub(super) fn register(name: &str, id: i64, n: u8, body: RegisterSpec) -> Request {
-    let mut req = Request::new(103)
+    Request::new(103)
         .with("brokerName", name)
         .with("brokerId", &id.to_string())
         .with("brokerAddr", &addr(n))
         .with("clusterName", "C1")
         .with("haServerAddr", &format!("10.0.0.{n}:10912"))
-        .with("enableActingMaster", "false");
-    req.body = Body::Register(body);
-    req
-}
-
-/// The same request with another value for one of its fields, or without it.
-pub(super) fn set(mut req: Request, key: &str, value: Option<&str>) -> Request {
-    req.ext.retain(|(k, _)| k != key);
-    match value {
-        Some(value) => req.with(key, value),
-        None => req,
-    }
+        .with("enableActingMaster", "false")
+        .with_body(Body::Register(body))
 }
 
 pub(super) fn acting(name: &str, id: i64, n: u8, body: RegisterSpec) -> Request {
-    set(
-        register(name, id, n, body),
-        "enableActingMaster",
-        Some("true"),
-    )
+    register(name, id, n, body).set("enableActingMaster", "true")
 }
 
 pub(super) fn unregister(name: &str, id: i64, n: u8) -> Request {
@@ -132,18 +115,10 @@ pub(super) fn pair() -> World {
 }
 
 fn query_version(n: u8, version: Option<VersionSpec>) -> Request {
-    let mut req = Request::new(322)
+    Request::new(322)
         .with("clusterName", "C1")
-        .with("brokerAddr", &addr(n));
-    req.body = version.map_or(Body::None, Body::DataVersion);
-    req
-}
-
-pub(super) fn put(namespace: &str, key: &str, value: &str) -> Request {
-    Request::new(100)
-        .with("namespace", namespace)
-        .with("key", key)
-        .with("value", value)
+        .with("brokerAddr", &addr(n))
+        .with_body(version.map_or(Body::None, Body::DataVersion))
 }
 
 #[test]
@@ -241,11 +216,7 @@ fn escapes_of_both_forms() {
 fn who_contributes_topics() {
     // only a slave of 4.x: the group is listed, its topics are not
     let mut world = World::new(&[]);
-    world.ask(&set(
-        register("ba", 1, 1, body(&["T1", "T2"])),
-        "enableActingMaster",
-        None,
-    ));
+    world.ask(&register("ba", 1, 1, body(&["T1", "T2"])).without("enableActingMaster"));
     assert_eq!(world.perm("T1"), None);
     assert!(world.info().contains(r#"{1:"10.0.0.1:10911"}"#));
     // only a slave of 5.x, without acting masters: all permissions, only the key 1
@@ -327,11 +298,7 @@ fn single_topic_guard_changes_nothing() {
     );
     assert_eq!(world.ask(&one), Answer::success().ext(&[]));
     assert_eq!(world.perm("T1"), Some(6));
-    let slave = set(
-        register("ba", 1, 1, body(&["T1"])),
-        "enableActingMaster",
-        Some("true"),
-    );
+    let slave = register("ba", 1, 1, body(&["T1"])).set("enableActingMaster", "true");
     let before = world.info();
     assert_eq!(world.ask(&slave.with("__ZONE_NAME", "z")), refused);
     assert_eq!(world.info(), before);
@@ -399,10 +366,7 @@ fn forms_of_a_registration() {
     assert_eq!(world.text(&Request::new(312)), r#"{"topicList":[]}"#);
     assert!(world.route("T1").contains(r#""filterServerTable":{}"#));
     // no body: no topics, DataVersion of zeros
-    let none = Request {
-        body: Body::None,
-        ..register("ba", 0, 1, body(&[]))
-    };
+    let none = register("ba", 0, 1, body(&[])).with_body(Body::None);
     assert_eq!(world.ask(&none), Answer::success().ext(&[]));
     let zeros = r#"{"counter":0,"stateVersion":0,"timestamp":0}"#;
     assert_eq!(world.text(&query_version(1, None)), zeros);
@@ -426,19 +390,13 @@ fn refusals() {
     let mut world = World::new(&[]);
     let good = register("ba", 0, 1, body(&["T1", "T2"]));
     for key in ["brokerName", "brokerAddr", "clusterName", "brokerId"] {
-        assert_eq!(world.ask(&set(good.clone(), key, None)), Answer::refused());
+        assert_eq!(world.ask(&good.clone().without(key)), Answer::refused());
     }
     assert_eq!(
-        world.ask(&set(good.clone(), "brokerId", Some("x"))),
+        world.ask(&good.clone().set("brokerId", "x")),
         Answer::refused()
     );
-    assert_eq!(
-        world.ask(&Request {
-            version: -1,
-            ..good.clone()
-        }),
-        Answer::refused()
-    );
+    assert_eq!(world.ask(&good.clone().with_version(-1)), Answer::refused());
     for raw in [
         "null",
         "[]",
@@ -446,10 +404,7 @@ fn refusals() {
         "x",
         r#"{"topicConfigSerializeWrapper":null}"#,
     ] {
-        let bad = Request {
-            body: Body::Raw(raw.as_bytes().to_vec()),
-            ..good.clone()
-        };
+        let bad = good.clone().with_bytes(raw);
         assert_eq!(world.ask(&bad), Answer::refused());
     }
     let wrong = world.ask(&good.clone().with("bodyCrc32", "1"));

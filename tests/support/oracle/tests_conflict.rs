@@ -1,8 +1,9 @@
 //! Conflicts over ids and addresses, how members leave, and which brokers are notified.
 
-use super::tests::{World, acting, addr, body, pair, register, route, set, unregister, version};
+use super::tests::{World, acting, addr, body, pair, register, unregister, version};
 use crate::answer::Answer;
 use crate::request::{FilterSpec, RegisterSpec, Request, VersionSpec};
+use crate::requests::route;
 
 fn with_state(state: i64, topics: &[&str]) -> RegisterSpec {
     let version = VersionSpec {
@@ -115,11 +116,7 @@ fn a_renamed_master_leaves_an_acting_group_read_only() {
 #[test]
 fn one_name_in_two_clusters() {
     let mut world = pair();
-    let guest = set(
-        register("ba", 2, 1, body(&["T1", "T2"])),
-        "clusterName",
-        Some("C2"),
-    );
+    let guest = register("ba", 2, 1, body(&["T1", "T2"])).set("clusterName", "C2");
     // same address: the id moves, and with it the live entry to the other cluster
     assert_eq!(world.ask(&guest), Answer::success().ext(&[]));
     assert!(
@@ -129,11 +126,7 @@ fn one_name_in_two_clusters() {
     );
     assert!(!live(&mut world, 1));
     world.ask(&register("ba", 0, 1, body(&["T1", "T2"])));
-    let slave = set(
-        register("ba", 3, 3, body(&["T1", "T2"])),
-        "clusterName",
-        Some("C2"),
-    );
+    let slave = register("ba", 3, 3, body(&["T1", "T2"])).set("clusterName", "C2");
     assert_eq!(world.ask(&slave), Answer::success().ext(&[])); // no master in its cluster
     let conn = world.conn;
     world.oracle.close(conn);
@@ -146,10 +139,10 @@ fn one_name_in_two_clusters() {
 #[test]
 fn unregister_is_by_name_and_address() {
     for req in [
-        unregister("ba", 7, 1),                        // wrong id
-        set(unregister("ba", 0, 1), "brokerId", None), // no id
-        set(unregister("ba", 0, 1), "clusterName", Some("C9")),
-        set(unregister("ba", 0, 1), "clusterName", None),
+        unregister("ba", 7, 1),                     // wrong id
+        unregister("ba", 0, 1).without("brokerId"), // no id
+        unregister("ba", 0, 1).set("clusterName", "C9"),
+        unregister("ba", 0, 1).without("clusterName"),
     ] {
         let mut world = pair();
         assert_eq!(world.ask(&req), Answer::success());
@@ -163,14 +156,12 @@ fn unregister_is_by_name_and_address() {
     }
     for req in [
         unregister("ba", 0, 9), // unknown address
-        set(unregister("ba", 0, 1), "brokerName", Some("bx")),
-        set(unregister("ba", 0, 1), "brokerName", None),
-        set(unregister("ba", 0, 1), "brokerAddr", None),
-        set(
-            set(unregister("ba", 0, 1), "brokerName", None),
-            "clusterName",
-            None,
-        ),
+        unregister("ba", 0, 1).set("brokerName", "bx"),
+        unregister("ba", 0, 1).without("brokerName"),
+        unregister("ba", 0, 1).without("brokerAddr"),
+        unregister("ba", 0, 1)
+            .without("brokerName")
+            .without("clusterName"),
     ] {
         let mut world = pair();
         let before = world.info();
@@ -238,7 +229,7 @@ fn expiry_uses_each_entrys_timeout() {
         r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#
     );
     // negative and huge timeouts
-    let odd = |timeout| set(short.clone(), "heartbeatTimeoutMillis", Some(timeout));
+    let odd = |timeout| short.clone().set("heartbeatTimeoutMillis", timeout);
     world.ask(&odd("9223372036854775807"));
     assert!(world.oracle.tick(u64::MAX / 4).is_empty());
     world.ask(&odd("-1"));
@@ -284,9 +275,7 @@ fn acting_master_after_a_loss() {
 fn acting_master_of_another_zone_is_filtered() {
     let mut world = World::new(&[("supportActingMaster", "true")]);
     world.ask(&acting("ba", 1, 1, body(&["T1", "T2"])).with("__ZONE_NAME", "east"));
-    let ask = route("T1")
-        .with("__ZONE_MODE", "true")
-        .with("__ZONE_NAME", "west");
+    let ask = route("T1").in_zone("west");
     assert!(world.text(&ask).starts_with(r#"{"brokerDatas":[],"#));
 }
 

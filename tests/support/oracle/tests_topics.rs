@@ -1,17 +1,18 @@
 //! Topic operations, static topics, zones, key-values, and the worked frames of the wire.
 
 use super::register::crc32;
-use super::tests::{World, addr, body, pair, put, register, route, set, topic, unregister};
+use super::tests::{World, addr, body, pair, register, topic, unregister};
 use crate::answer::{Answer, Remark, read_answers, read_notification};
 use crate::request::{
     Body, FilterSpec, MappingSpec, QueueSpec, RegisterForm, RegisterSpec, Request, TopicSpec,
     VersionSpec,
 };
+use crate::requests::{delete_kv, get_kv, put_kv, route};
 
 #[test]
 fn order_configuration() {
     let mut world = World::new(&[("orderMessageEnable", "true")]);
-    world.ask(&put("ORDER_TOPIC_CONFIG", "T1", "ba:4"));
+    world.ask(&put_kv("ORDER_TOPIC_CONFIG", "T1", "ba:4"));
     let answer = world.ask(&register("ba", 0, 1, body(&["T1", "T2"])));
     assert_eq!(
         answer,
@@ -22,11 +23,7 @@ fn order_configuration() {
     let with = r#""filterServerTable":{},"orderTopicConf":"ba:4","queueDatas""#;
     assert!(world.route("T1").contains(with));
     assert!(!world.route("T2").contains("orderTopicConf"));
-    world.ask(
-        &Request::new(102)
-            .with("namespace", "ORDER_TOPIC_CONFIG")
-            .with("key", "T1"),
-    );
+    world.ask(&delete_kv("ORDER_TOPIC_CONFIG", "T1"));
     let again = register("ba", 0, 1, body(&["T1", "T2"]));
     assert_eq!(world.ask(&again).body.unwrap(), br#"{"table":{}}"#);
     world
@@ -48,15 +45,15 @@ fn key_values() {
         world.ask(&list),
         Answer::failure(22, "No config item, Namespace: N")
     );
-    assert_eq!(world.ask(&put("N", "K", "v")), Answer::success());
-    let get = Request::new(101).with("namespace", "N").with("key", "K");
+    assert_eq!(world.ask(&put_kv("N", "K", "v")), Answer::success());
+    let get = get_kv("N", "K");
     assert_eq!(world.ask(&get), Answer::success().ext(&[("value", "v")]));
     assert_eq!(
-        world.ask(&set(put("N", "K", ""), "value", None)),
+        world.ask(&put_kv("N", "K", "").without("value")),
         Answer::failure(1, "value is null")
     );
     assert_eq!(world.ask(&get), Answer::success().ext(&[("value", "v")]));
-    let delete = Request::new(102).with("namespace", "N").with("key", "K");
+    let delete = delete_kv("N", "K");
     assert_eq!(world.ask(&delete), Answer::success());
     let miss = Answer::failure(22, "No config item, Namespace: N Key: K").ext(&[]);
     assert_eq!(world.ask(&get), miss);
@@ -79,10 +76,7 @@ fn topic_operations() {
     };
     let put = |topic: &str, queues: &[QueueSpec]| {
         let req = Request::new(217).with("topic", topic);
-        Request {
-            body: Body::Route(queues.to_vec()),
-            ..req
-        }
+        req.with_body(Body::Route(queues.to_vec()))
     };
     // an existing topic gets the entries before the unknown broker; a new topic is not added
     world.ask(&put("T1", &[queue("ba"), queue("??"), queue("bb")]));
@@ -103,10 +97,7 @@ fn topic_operations() {
         world.text(&Request::new(311)),
         r#"{"topicList":["N","T1"]}"#
     );
-    let bad = Request {
-        body: Body::Raw(b"{".to_vec()),
-        ..put("N", &[])
-    };
+    let bad = put("N", &[]).with_bytes(b"{");
     assert_eq!(world.ask(&bad), Answer::refused());
     // deletion
     let delete = |topic: &str| Request::new(216).with("topic", topic);
@@ -131,10 +122,7 @@ fn disabled_lists_and_waiting() {
     world.oracle.set_switch("enableAllTopicList", "false");
     assert_eq!(world.ask(&Request::new(206)), Answer::failure(1, "disable"));
     let off = Body::Raw(b"enableTopicList=false\nneedWaitForService=true\n".to_vec());
-    world.ask(&Request {
-        body: off,
-        ..Request::new(318)
-    });
+    world.ask(&Request::new(318).with_body(off));
     for code in [224, 311, 312, 313] {
         assert_eq!(
             world.ask(&Request::new(code)),
@@ -279,10 +267,7 @@ fn worked_registration() {
         data_version: Some(version),
         ..body(&[])
     };
-    let mut req = Request {
-        body: Body::Register(spec),
-        ..Request::new(103)
-    };
+    let mut req = Request::new(103).with_body(Body::Register(spec));
     assert_eq!(req.body_bytes().len(), 579);
     assert_eq!(crc32(&req.body_bytes()) & 0x7fff_ffff, 865_161_605);
     let Body::Register(spec) = &mut req.body else {

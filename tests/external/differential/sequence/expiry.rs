@@ -78,14 +78,14 @@ fn who(code: i32, name: usize, id: i64, addr: usize) -> Request {
 
 fn registration(name: usize, id: i64, addr: usize, suffix: &str) -> Request {
     let topics = TOPICS[..2].iter();
-    let mut req = who(103, name, id, addr).with("haServerAddr", ADDRS[addr]);
-    req.body = Body::Register(RegisterSpec {
-        form: RegisterForm::V4,
-        topics: topics
-            .map(|name| topic(&format!("{name}{suffix}")))
-            .collect(),
-        filters: FilterSpec::List(vec!["f:1".to_owned()]),
-        ..RegisterSpec::new(&[], 1)
-    });
-    req
+    who(103, name, id, addr)
+        .with("haServerAddr", ADDRS[addr])
+        .with_body(Body::Register(RegisterSpec {
+            form: RegisterForm::V4,
+            topics: topics
+                .map(|name| topic(&format!("{name}{suffix}")))
+                .collect(),
+            filters: FilterSpec::List(vec!["f:1".to_owned()]),
+            ..RegisterSpec::new(&[], 1)
+        }))
 }

@@ -173,9 +173,8 @@ fn register(brokers: &Brokers, links: &mut [Peer; 2]) -> Vec<(String, usize)> {
                 (topic.read, topic.write) = (QUEUES, QUEUES);
             }
             let addr = &brokers.add(name).to_string();
-            let mut request = Broker { name, addr }.register_body(Body::Register(spec));
-            request.ext.retain(|(key, _)| key != "clusterName");
-            let request = request.with("clusterName", cluster);
+            let request = Broker { name, addr }.register_body(Body::Register(spec));
+            let request = request.set("clusterName", cluster);
             let request = request.with("heartbeatTimeoutMillis", "3600000");
             for link in &mut *links {
                 assert_eq!(link.ask(&request).code, 0);

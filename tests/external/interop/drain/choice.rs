@@ -117,10 +117,9 @@ fn create(topic: &str, peer: &mut Peer, rng: &mut Rng, masters: &mut Masters) {
             addr: &addrs[id],
         });
         for (id, broker) in [("0", master), ("1", slave)] {
-            let mut request = broker.register_body(Body::Register(spec.clone()));
-            request.ext.retain(|(key, _)| key != "brokerId");
+            let request = broker.register_body(Body::Register(spec.clone()));
             let request = request
-                .with("brokerId", id)
+                .set("brokerId", id)
                 .with("heartbeatTimeoutMillis", "3600000")
                 .with("enableActingMaster", &acts.to_string());
             send(if zone.is_empty() {

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::history::{History, Roles, Set};
 use super::network::{BROKERS, ip_of};
-use crate::controller::{Member, body_text, field, get_group, with_body};
+use crate::controller::{Member, body_text, field, get_group};
 use testkit::answer::Answer;
 use testkit::peer::Peer;
 use testkit::request::Request;
@@ -260,7 +260,7 @@ pub(super) fn claim_groups(rng: Rng, claimed: &Mutex<Vec<String>>, done: &Atomic
 /// Returns whether the node responded as the leader.
 pub(super) fn check_claims(node: usize, claimed: &[String]) -> bool {
     claimed.chunks(200).all(|names| {
-        let request = with_body(Request::new(1006), serde_json::to_string(names).unwrap());
+        let request = Request::new(1006).with_bytes(serde_json::to_string(names).unwrap());
         let Some(answer) = ask(node, &request).filter(|answer| answer.code == 0) else {
             return false;
         };
