@@ -7,6 +7,10 @@ use testkit::requests::{put_kv, route};
 
 const PAIR: [(&str, i64, usize); 2] = [("b-1", 0, 1), ("b-1", 1, 2)];
 
+fn route_of(version: i32) -> Request {
+    route("t1").with_version(version)
+}
+
 #[test]
 fn f60_route_keys_are_quoted_from_4_9_4_on_or_if_asked() {
     let mut world = World::new(&[]);
@@ -20,26 +24,14 @@ fn f60_route_keys_are_quoted_from_4_9_4_on_or_if_asked() {
     };
     let (bare, quoted) = (body("0", "1"), body("\"0\"", "\"1\""));
     for version in [0, 317, 399, 400] {
-        assert_eq!(
-            world.text(&route("t1").with_version(version)),
-            bare,
-            "{version}"
-        );
-        let strict = route("t1")
-            .with_version(version)
-            .with("acceptStandardJsonOnly", "true");
+        assert_eq!(world.text(&route_of(version)), bare, "{version}");
+        let strict = route_of(version).with("acceptStandardJsonOnly", "true");
         assert_eq!(world.text(&strict), quoted, "{version}");
-        let lenient = route("t1")
-            .with_version(version)
-            .with("acceptStandardJsonOnly", "1");
+        let lenient = route_of(version).with("acceptStandardJsonOnly", "1");
         assert_eq!(world.text(&lenient), bare, "{version}");
     }
     for version in [401, 413, 479] {
-        assert_eq!(
-            world.text(&route("t1").with_version(version)),
-            quoted,
-            "{version}"
-        );
+        assert_eq!(world.text(&route_of(version)), quoted, "{version}");
     }
 }
 
@@ -51,7 +43,7 @@ fn f61_flags_have_their_current_name() {
     });
     world.join(&request);
     for version in [0, 479] {
-        let text = world.text(&route("t1").with_version(version));
+        let text = world.text(&route_of(version));
         assert!(
             text.contains(r#""topicSysFlag":3"#) && !text.contains("Syn"),
             "{text}"
@@ -112,7 +104,7 @@ fn f64_addresses_are_never_taken_apart() {
         let slave = world.ask(&register("b-1", 1, 2, &["t1", "t2"]));
         let master = [("haServerAddr", "10.0.0.1:10912"), ("masterAddr", addr)];
         assert_eq!(slave, Answer::success().ext(&master));
-        world.node.close(conn, world.now);
+        world.close(conn);
         assert_eq!(world.brokers(), ["b-1 1 10.0.0.2:10911"]);
     }
 }

@@ -4,18 +4,12 @@ use namesrv::route::command::{Event, RemovalReason};
 
 use super::world::{World, addr, one, query, register, unregister, version, versioned};
 use testkit::answer::Answer;
-use testkit::request::{Request, VersionSpec};
+use testkit::request::Request;
 use testkit::requests::route;
 use testkit::stepped_connection::SteppedConnection;
 
+const NOBODY: &str = r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#;
 const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a while";
-
-fn state(state: i64) -> VersionSpec {
-    VersionSpec {
-        state,
-        ..version(1)
-    }
-}
 
 #[test]
 fn f20_refused_commands_are_never_answered_with_success() {
@@ -75,18 +69,29 @@ fn f23_an_incremental_registration_does_not_hide_the_other_topics() {
     for topic in ["t1", "t2", "t3"] {
         assert_eq!(world.queues(topic), ["b-1 6"]);
     }
+    // A single topic is an update only under an id that is registered.
+    world.join_on(conn, &first);
+    assert_eq!(world.ask_on(conn, &first.set("brokerId", "1")), refused);
+    assert_eq!(world.brokers(), ["b-1 0 10.0.0.1:10911"]);
 }
 
 #[test]
 fn f24_a_renamed_broker_leaves_its_old_name() {
-    let mut world = World::new(&[]);
-    let conn = world.join(&register("b-old", 0, 1, &["t1", "t2"]));
-    world.join_on(conn, &register("b-new", 0, 1, &["t1", "t3"]));
-    assert_eq!(world.brokers(), ["b-new 0 10.0.0.1:10911"]);
-    assert_eq!(world.queues("t1"), ["b-new 6"]);
-    assert!(world.queues("t2").is_empty());
-    world.node.close(conn, world.now);
-    assert!(world.brokers().is_empty());
+    for has_expired in [false, true] {
+        let mut world = World::new(&[]);
+        let conn = world.join(&register("b-old", 0, 1, &["t1", "t2"]));
+        world.join_on(conn, &register("b-new", 0, 1, &["t1", "t3"]));
+        assert_eq!(world.brokers(), ["b-new 0 10.0.0.1:10911"]);
+        assert_eq!(world.queues("t1"), ["b-new 6"]);
+        assert!(world.queues("t2").is_empty());
+        if has_expired {
+            world.pass(120_001);
+        } else {
+            world.close(conn);
+        }
+        assert_eq!(world.text(&Request::new(106)), NOBODY);
+        assert_eq!(world.node.snapshot().counts(), (0, 0, 0));
+    }
 }
 
 #[test]
@@ -99,9 +104,33 @@ fn f25_one_name_in_two_clusters_is_as_in_java_but_not_silent() {
     let info = r#"{"brokerAddrTable":{"b-a":{"brokerAddrs":{0:"10.0.0.2:10911"},"brokerName":"b-a","cluster":"c1","enableActingMaster":false}},"clusterAddrTable":{"c1":["b-a"],"c2":["b-a"]}}"#;
     assert_eq!(world.text(&Request::new(106)), info);
     assert!(world.node.events().iter().any(is_conflict));
-    world.node.close(conn, world.now);
-    let nobody = r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#;
-    assert_eq!(world.text(&Request::new(106)), nobody);
+    world.close(conn);
+    assert_eq!(world.text(&Request::new(106)), NOBODY);
+}
+
+#[test]
+fn a_member_of_a_second_cluster_leaves_alone() {
+    for reason in [
+        RemovalReason::ConnectionClosed,
+        RemovalReason::Expired { silent_ms: 1001 },
+    ] {
+        let mut world = World::new(&[]);
+        world.join(&register("b-a", 0, 1, &["t1", "t2"]));
+        let guest = register("b-a", 1, 2, &["t1", "t2"]).set("clusterName", "c2");
+        let conn = world.join(&guest.with("heartbeatTimeoutMillis", "1000"));
+        assert_eq!(
+            world.node.events().into_iter().filter(is_conflict).count(),
+            1
+        );
+        match reason {
+            RemovalReason::Expired { silent_ms } => world.pass(silent_ms),
+            _ => world.close(conn),
+        }
+        assert_eq!(world.brokers(), ["b-a 0 10.0.0.1:10911"]);
+        let left = world.node.events();
+        assert!(matches!(&left[..], [Event::BrokerLeft(broker, why)]
+            if &*broker.cluster == "c2" && *broker.addr == addr(2) && *why == reason));
+    }
 }
 
 fn is_conflict(event: &Event) -> bool {
@@ -112,30 +141,47 @@ fn is_conflict(event: &Event) -> bool {
 #[test]
 fn f26_the_last_of_equal_masters_counts() {
     let mut world = World::new(&[]);
-    world.join(&versioned(register("b-1", 0, 1, &["t1", "t2"]), state(3)));
-    world.join(&versioned(register("b-1", 0, 2, &["t1", "t2"]), state(3)));
+    world.join(&register("b-1", 0, 1, &["t1", "t2"]).with_state(3));
+    world.join(&register("b-1", 0, 2, &["t1", "t2"]).with_state(3));
     assert_eq!(world.brokers(), ["b-1 0 10.0.0.2:10911"]);
-    world.join(&versioned(register("b-1", 0, 3, &["t1", "t2"]), state(4)));
+    world.join(&register("b-1", 0, 3, &["t1", "t2"]).with_state(4));
     assert_eq!(world.brokers(), ["b-1 0 10.0.0.3:10911"]);
+    // The counter decides nothing.
+    world.join(&versioned(register("b-1", 0, 4, &["t1", "t2"]), version(0)).with_state(4));
+    assert_eq!(world.brokers(), ["b-1 0 10.0.0.4:10911"]);
 }
 
 #[test]
 fn f27_a_master_of_an_older_epoch_is_ignored() {
     let mut world = World::new(&[]);
-    world.join(&versioned(register("b-1", 0, 1, &["t1", "t2"]), state(2)));
+    world.join(&register("b-1", 0, 1, &["t1", "t2"]).with_state(2));
     world.node.events();
-    let old = versioned(register("b-1", 0, 2, &["t1", "t2", "t3"]), state(1));
+    let old = register("b-1", 0, 2, &["t1", "t2", "t3"]).with_state(1);
     let conn = world.node.connect();
     assert_eq!(world.ask_on(conn, &old), Answer::success().ext(&[]));
     assert_eq!(world.brokers(), ["b-1 0 10.0.0.1:10911"]);
     assert!(world.queues("t3").is_empty());
     // Without a live entry the broker has no version here
     let unknown = Answer::success().ext(&[("changed", "true")]);
-    assert_eq!(world.ask(&query("b-1", 0, 2, state(1))), unknown);
+    assert_eq!(world.ask(&query("b-1", 0, 2, version(1))), unknown);
     let told = world.node.events();
     assert!(told.iter().any(|event| matches!(event,
-        Event::StateVersionConflict { holder, state_versions: (2, 1), .. }
-            if **holder == addr(1))));
+        Event::StateVersionConflict { broker, holder, state_versions: (2, 1) }
+            if **holder == addr(1) && *broker.addr == addr(2))));
+
+    // A slave that loses the conflict is no longer a slave, either. As in Java, its zone is stored.
+    world.join_on(conn, &old.clone().set("brokerId", "1"));
+    world.now += 120_000;
+    world.join_on(conn, &old.clone().with("__ZONE_NAME", "z"));
+    assert_eq!(world.brokers(), ["b-1 0 10.0.0.1:10911"]);
+    assert_eq!(world.node.snapshot().counts(), (2, 1, 1));
+    assert!(world.text(&route("t1")).contains(r#""zoneName":"z""#));
+
+    // The holder has expired, but no tick has removed it yet.
+    world.now += 1;
+    world.join_on(conn, &old);
+    assert_eq!(world.brokers(), ["b-1 0 10.0.0.2:10911"]);
+    assert_eq!(world.node.snapshot().counts(), (3, 1, 1));
 }
 
 #[test]
@@ -158,11 +204,17 @@ fn f29_a_broker_that_moved_is_not_taken_along_by_its_old_address() {
         let moved = [format!("b-1 {id} 10.0.0.2:10911")];
         assert_eq!(world.brokers(), moved);
         assert_eq!(world.route_members("t1"), moved);
+        let unknown = Answer::success().ext(&[("changed", "true")]);
+        assert_eq!(world.ask(&query("b-1", id, 1, version(1))), unknown);
+        world.node.events();
         world.pass(119_000);
         let alive = query("b-1", id, 2, version(1));
         assert_eq!(world.ask_on(new, &alive).code, 0);
         world.pass(60_000);
-        world.node.close(old, world.now);
+        // The old address has left no entry that expires.
+        assert_eq!(world.node.events(), []);
+        assert!(world.node.is_open(old));
+        world.close(old);
         assert_eq!(world.brokers(), moved);
         assert_eq!(world.queues("t1"), ["b-1 6"]);
     }
@@ -178,6 +230,8 @@ fn f30_an_address_has_one_id() {
         world.brokers(),
         ["b-1 0 10.0.0.1:10911", "b-1 2 10.0.0.2:10911"]
     );
+    world.join(&register("b-1", 0, 2, &["t1", "t2"]));
+    assert_eq!(world.brokers(), ["b-1 0 10.0.0.2:10911"]);
 }
 
 #[test]
@@ -204,7 +258,7 @@ fn f33_a_server_without_brokers_knows_it() {
     assert_eq!(world.node.snapshot().counts(), (0, 0, 0));
     let conn = world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     assert_eq!(world.node.snapshot().counts(), (2, 1, 1));
-    world.node.close(conn, world.now);
+    world.close(conn);
     assert_eq!(world.node.snapshot().counts(), (0, 0, 0));
 }
 
@@ -213,7 +267,7 @@ fn f36_a_closed_connection_takes_its_broker_at_once() {
     let mut world = World::new(&[]);
     let conn = world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     assert_eq!(world.queues("t1"), ["b-1 6"]);
-    world.node.close(conn, world.now);
+    world.close(conn);
     assert_eq!(world.ask(&route("t1")).code, 17);
     assert!(world.brokers().is_empty());
 }
@@ -228,9 +282,10 @@ fn f37_a_closed_connection_takes_all_its_brokers() {
     // b-20 has registered over another connection in the meantime
     world.join(&register("b-20", 0, 20, &["t1", "t2"]));
     assert_eq!(world.queues("t1").len(), 20);
-    world.node.close(shared, world.now);
+    world.close(shared);
     assert_eq!(world.brokers(), ["b-20 0 10.0.0.20:10911"]);
     assert_eq!(world.queues("t1"), ["b-20 6"]);
+    assert_eq!(world.node.snapshot().counts(), (2, 1, 1));
 }
 
 #[test]
@@ -253,7 +308,7 @@ fn f86_two_names_at_one_address_both_stay_and_leave_separately() {
         }
         for _ in 0..2 {
             match way {
-                "close" if world.node.is_open(conns[0]) => world.node.close(conns[0], world.now),
+                "close" if world.node.is_open(conns[0]) => world.close(conns[0]),
                 "unregistration" => world.join_on(conns[0], &with_code(104, &a)),
                 "timeout" => world.pass(70_000),
                 _ => {}

@@ -33,7 +33,7 @@ fn cluster_of(world: &mut World, count: usize) -> Vec<String> {
 
 #[test]
 fn f84_routes_have_the_order_of_java_at_every_width() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let mut joined = Vec::new();
     let letters = ["broker-a", "broker-b", "代理-😀", "a/b", &"long-".repeat(9)].map(String::from);
     for name in letters.into_iter().chain((0..95).map(|n| format!("b-{n}"))) {
@@ -51,7 +51,7 @@ fn f84_routes_have_the_order_of_java_at_every_width() {
 
 #[test]
 fn f85_servers_agree_on_the_order_whatever_their_history() {
-    let (mut fresh, mut old) = (World::new(&[]), World::new(&[]));
+    let (mut fresh, mut old) = (World::without_oracle(&[]), World::without_oracle(&[]));
     cluster_of(&mut fresh, 12);
     for n in (0..60).rev() {
         old.join(&register(&format!("b-{n}"), 0, n, &["t", "u"]));
@@ -67,7 +67,7 @@ fn f85_servers_agree_on_the_order_whatever_their_history() {
 
 #[test]
 fn zones_and_drains_keep_the_order_of_the_whole_route() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let all = cluster_of(&mut world, 30);
     let only = |is_kept: &dyn Fn(&String) -> bool| {
         let kept = in_order_of_java(&all).map(|list| list.into_iter().filter(is_kept));
@@ -92,7 +92,7 @@ fn zones_and_drains_keep_the_order_of_the_whole_route() {
 
 #[test]
 fn a_view_keeps_the_order() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let all = cluster_of(&mut world, 30);
     let mut settings = Settings::default();
     let views = format!("[v]\nclients=::/0\n{}=outside:1\n", addr(7));
@@ -107,7 +107,7 @@ fn a_view_keeps_the_order() {
 /// A permission of one digit is changed in its text.
 #[test]
 fn a_drain_takes_only_the_permission_to_write() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for perm in 0..16 {
         for name in ["a", "drained", "z"] {
             let n = usize::from(name.as_bytes()[0]);
@@ -127,7 +127,7 @@ fn a_drain_takes_only_the_permission_to_write() {
 
 #[test]
 fn queue_order_name_sorts_routes() {
-    let mut world = World::new(&[("namesrv.queueOrder", "name")]);
+    let mut world = World::without_oracle(&[("namesrv.queueOrder", "name")]);
     let mut all = cluster_of(&mut world, 24);
     all.sort();
     assert_eq!(names(&mut world, &route("t")), [&all[..]; 2]);
@@ -138,7 +138,7 @@ fn queue_order_name_sorts_routes() {
 /// Short names and numbers are copied in another way than long ones.
 #[test]
 fn queues_are_exact_with_names_and_numbers_of_any_length() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let mut expected = std::collections::BTreeMap::new();
     for n in 0..40 {
         let (name, count) = ("x".repeat(n + 1), 10_i32.pow(n as u32 % 10));

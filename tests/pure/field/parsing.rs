@@ -17,7 +17,7 @@ fn crc(request: &Request) -> u32 {
 
 #[test]
 fn f48_short_and_untyped_frames_close_their_connection() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for bytes in [
         &[0, 0, 0, 0][..],
         &[0, 0, 0, 1],
@@ -38,14 +38,14 @@ fn f48_short_and_untyped_frames_close_their_connection() {
 /// The first four bytes claim more than 1 GB.
 #[test]
 fn f49_http2_is_known_by_its_first_bytes() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     assert!(!world.survives(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"));
     assert!(!world.survives(b"PRI "));
 }
 
 #[test]
 fn f50_scanners_are_known_by_their_first_bytes() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for bytes in [&b"\x03\x00\x00\x2f\x2a\xe0"[..], b"GET / HTTP/1.1\r\n\r\n"] {
         assert!(!world.survives(bytes));
         assert!(!world.survives(&bytes[..4]));
@@ -54,7 +54,7 @@ fn f50_scanners_are_known_by_their_first_bytes() {
 
 #[test]
 fn f51_any_language_is_served() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for language in ["NODE_JS", "KLINGON", ""] {
         let header = format!(
             r#"{{"code":105,"extFields":{{"topic":"t1"}},"language":"{language}","opaque":1,"version":479}}"#
@@ -71,7 +71,7 @@ fn f51_any_language_is_served() {
 /// The binary format has a signed 16-bit length for a key, JSON has no limit.
 #[test]
 fn f52_a_long_key_is_never_a_negative_one() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let long = |bytes| route("t1").with(&"k".repeat(bytes), "v");
     assert!(!world.survives(&long(32_768).binary_frame()));
     assert!(world.survives(&long(32_767).binary_frame()));
@@ -80,7 +80,7 @@ fn f52_a_long_key_is_never_a_negative_one() {
 
 #[test]
 fn f53_a_request_without_fields_is_told_what_is_missing() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let answer = world.ask(&Request::new(103));
     assert_eq!(answer, Answer::failure(1, "brokerName is missing"));
     for key in ["brokerName", "brokerAddr", "clusterName"] {
@@ -97,7 +97,7 @@ fn f53_a_request_without_fields_is_told_what_is_missing() {
 
 #[test]
 fn f54_a_missing_body_changes_nothing() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     for request in [Request::new(217).with("topic", "t3"), Request::new(318)] {
         assert_eq!(world.ask(&request), Answer::success());
@@ -162,7 +162,7 @@ fn deflated(plain: &[u8]) -> Vec<u8> {
 
 #[test]
 fn f56_a_checksum_has_31_bits() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let named = |n: usize| register("b-1", 0, 1, &["t1", &format!("topic-{n}")]);
     let request = (0..100).map(named).find(|r| crc(r) > 0x7FFF_FFFF).unwrap();
     let masked = crc(&request) & 0x7FFF_FFFF;
@@ -185,7 +185,7 @@ fn f56_a_checksum_has_31_bits() {
 
 #[test]
 fn f57_a_missing_version_is_no_crash() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let request = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| spec.data_version = None);
     assert!(
         request
@@ -208,7 +208,7 @@ fn f57_a_missing_version_is_no_crash() {
 
 #[test]
 fn f58_versions_of_the_future_are_the_newest_known() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for (n, version) in [500, 700, i32::MAX].into_iter().enumerate() {
         let name = format!("b-{n}");
         let zlib = register(&name, 0, n, &["t1", "t2"]).with_spec(|spec| {
@@ -229,7 +229,7 @@ fn f58_versions_of_the_future_are_the_newest_known() {
 
 #[test]
 fn f59_strict_json_for_whoever_asks_for_it() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     let info = |key| {
         format!(

@@ -39,7 +39,7 @@ fn large(name: &str, n: usize, topics: &[String]) -> Request {
 
 #[test]
 fn f01_a_frame_over_the_limit_closes_at_its_first_bytes() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     for length in [16_777_213_u32, 20_000_000, u32::MAX] {
         assert!(!world.survives(&length.to_be_bytes()));
     }
@@ -64,7 +64,7 @@ fn f01_a_frame_over_the_limit_closes_at_its_first_bytes() {
 #[test]
 fn f02_registrations_in_parts_add_up() {
     for (switch, others) in [("false", 1), ("true", 0)] {
-        let mut world = World::new(&[("deleteTopicWithBrokerRegistration", switch)]);
+        let mut world = World::without_oracle(&[("deleteTopicWithBrokerRegistration", switch)]);
         let conn = world.node.connect();
         let parts = ["x", "y", "z"].map(|prefix| names(prefix, 800));
         for part in &parts {
@@ -84,7 +84,7 @@ fn f02_registrations_in_parts_add_up() {
 /// of a changed topic depends only on the size of the request.
 #[test]
 fn f04_a_registration_costs_nothing_for_other_brokers() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let conn = world.join(&large("b-1", 1, &names("t", 1000)));
     let before = world.node.commands;
     world.join_on(conn, &large("b-1", 1, &names("t", 1000)));
@@ -104,7 +104,7 @@ fn f04_a_registration_costs_nothing_for_other_brokers() {
 /// Also on the connection that sends the registration.
 #[test]
 fn f05_routes_are_answered_while_registrations_wait() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     let mut hand = SteppedConnection::new(world.node.snapshot());
     let _held = hand.submission(&register("b-2", 0, 2, &["t1", "t2"]));
@@ -155,7 +155,7 @@ fn a_list_that_is_too_large_is_refused_before_it_is_sorted() {
 
 #[test]
 fn f07_a_mass_loss_is_gone_at_once() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let mut conns = Vec::new();
     for n in 0..1000 {
         conns.push(world.join(&register(
@@ -167,7 +167,7 @@ fn f07_a_mass_loss_is_gone_at_once() {
     }
     assert_eq!(world.queues("t1").len(), 1000);
     for conn in conns.iter().step_by(2) {
-        world.node.close(*conn, world.now);
+        world.close(*conn);
     }
     assert_eq!(world.queues("t1").len(), 500);
     assert!(world.queues("own-0").is_empty());
@@ -186,7 +186,7 @@ fn f07_a_mass_loss_is_gone_at_once() {
 
 #[test]
 fn f09_a_slow_sender_blocks_nobody() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     let slow = world.node.connect();
     let frame = large("b-2", 2, &names("t", 1000)).json_frame();
@@ -206,7 +206,7 @@ fn f09_a_slow_sender_blocks_nobody() {
 
 #[test]
 fn f11_brokers_may_ask_before_they_register() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let body = register("b-1", 0, 1, &["t1", "t2"]).with_spec(|spec| {
         spec.form = RegisterForm::Zlib;
     });
@@ -235,7 +235,7 @@ fn f11_brokers_may_ask_before_they_register() {
 /// Everything that changes a route. A cached answer would be wrong after one of these changes.
 #[test]
 fn f12_a_route_is_never_stale() {
-    let mut world = World::new(&[
+    let mut world = World::without_oracle(&[
         ("orderMessageEnable", "true"),
         ("supportActingMaster", "true"),
     ]);
@@ -269,7 +269,7 @@ fn f12_a_route_is_never_stale() {
     );
     world.join_on(slave, &acting(1, 2).with("__ZONE_NAME", "z2"));
     assert_ne!(world.text(&zone("z2")), nothing);
-    world.node.close(master, world.now);
+    world.close(master);
     assert_eq!(world.route_members("t1"), ["b-1 0 10.0.0.2:10911"]);
     assert_eq!(world.queues("t1"), ["b-1 4"]);
     world.node.set_settings(&[("orderMessageEnable", "true")]);
@@ -286,7 +286,7 @@ fn f13_a_shared_topic_is_updated_in_constant_time() {
         writer.register_topics(brokers / 2, [("t1", 9), ("t2", 8)].into_iter(), 2)
     };
     assert_eq!(cost(1000), cost(10));
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let mut conns = Vec::new();
     for n in 0..300 {
         conns.push(world.join(&register(&format!("b-{n:03}"), 0, n, &["t1", "t2"])));
@@ -303,7 +303,7 @@ fn f13_a_shared_topic_is_updated_in_constant_time() {
 
 #[test]
 fn f14_no_more_than_64_changes_of_a_connection_wait() {
-    let world = World::new(&[]);
+    let world = World::without_oracle(&[]);
     let wipe = Request::new(205).with("brokerName", "b-1").json_frame();
     let mut hand = SteppedConnection::new(world.node.snapshot());
     assert_eq!(hand.receive(&wipe.repeat(200)).len(), 64);
@@ -313,7 +313,7 @@ fn f14_no_more_than_64_changes_of_a_connection_wait() {
 
 #[test]
 fn f15_a_turn_ends_when_its_answers_are_large() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&large("b-1", 1, &names("t", 1000)));
     let answer = world.text(&Request::new(206)).len();
     let ask = Request::new(206).json_frame();
@@ -329,7 +329,7 @@ fn f15_a_turn_ends_when_its_answers_are_large() {
 
 #[test]
 fn f16_twenty_thousand_pipelined_routes() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     let ask = |opaque| {
         let asked = if opaque % 2 == 0 {
@@ -352,7 +352,7 @@ fn f16_twenty_thousand_pipelined_routes() {
 
 #[test]
 fn f17_a_route_of_177_groups_has_exactly_the_expected_text() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let (mut groups, mut queues) = (Vec::new(), Vec::new());
     for name in of_queues((0..177).map(|n| format!("b-{n:03}"))) {
         let n: usize = name[2..].parse().unwrap();
@@ -378,7 +378,7 @@ fn f17_a_route_of_177_groups_has_exactly_the_expected_text() {
 /// The topics cross the widths at which the tables store them in another way, up and down.
 #[test]
 fn routes_are_exact_at_every_width() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let topics = [("all", 1), ("half", 2), ("rare", 40)];
     let order: Vec<usize> = (0..1100).map(|n| n * 7 % 1100).collect();
     let check = |world: &mut World, brokers: &[usize]| {
@@ -405,7 +405,7 @@ fn routes_are_exact_at_every_width() {
         }
     }
     for (done, conn) in conns.into_iter().enumerate() {
-        world.node.close(conn, world.now);
+        world.close(conn);
         if done % 120 == 0 || done == 1099 {
             check(&mut world, &order[done + 1..]);
         }
@@ -414,7 +414,7 @@ fn routes_are_exact_at_every_width() {
 
 #[test]
 fn f19_misses_leave_no_trace() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     let frame = route("t9").json_frame();
     let answers = read_answers(&world.node.send(world.conn, &frame.repeat(10_000), 0)).unwrap();
     assert_eq!(answers.len(), 10_000);

@@ -8,7 +8,7 @@ use testkit::stepped_connection::SteppedConnection;
 
 #[test]
 fn f66_changes_can_need_a_signature() {
-    let mut world = World::new(&[
+    let mut world = World::without_oracle(&[
         ("namesrv.requireSignature", "changes"),
         ("namesrv.accounts", "file"),
     ]);
@@ -44,7 +44,7 @@ fn f67_changes_can_be_refused_to_an_address() {
             &administration[..],
         ),
     ] {
-        let world = World::new(&[(key, "10.0.0.0/8")]);
+        let world = World::without_oracle(&[(key, "10.0.0.0/8")]);
         let codes_of = |peer: &str, requests: &[Request]| {
             let ask = |request: &Request| {
                 let mut hand = SteppedConnection::new(world.node.snapshot());
@@ -64,7 +64,7 @@ fn f67_changes_can_be_refused_to_an_address() {
 
 #[test]
 fn f67_no_setting_can_starve_the_server() {
-    let mut world = World::new(&[]);
+    let mut world = World::without_oracle(&[]);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     // The server has no such pool, so any number has the same effect.
     let one_thread = update_settings("clientRequestThreadPoolNums=1");

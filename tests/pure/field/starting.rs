@@ -2,6 +2,7 @@
 
 use super::world::{World, addr, query, register, version};
 use testkit::answer::{Answer, read_notification};
+use testkit::request::Request;
 use testkit::requests::route;
 
 #[test]
@@ -28,7 +29,7 @@ fn has(answer: &Answer, key: &str, value: &str) -> bool {
 fn f43_a_restart_changes_no_route() {
     let mut world = World::new(&[("needWaitForService", "true")]);
     world.now = 100_000;
-    let acting = |request| request.set("enableActingMaster", "true");
+    let acting = |request: Request| request.set("enableActingMaster", "true");
     let master = acting(register("b-1", 0, 1, &["t1", "t2"]));
     let slave = acting(register("b-1", 1, 2, &["t1", "t2"]));
     world.join(&master);
@@ -96,7 +97,7 @@ fn f47_nobody_is_called_unless_notifications_are_on() {
         let master = world.join(&acting(0, 1));
         world.join(&acting(1, 2));
         assert!(world.node.notifications().is_empty());
-        world.node.close(master, world.now);
+        world.close(master);
         let sent = world.node.notifications();
         assert_eq!(sent.len(), calls);
         for (to, frame) in sent {

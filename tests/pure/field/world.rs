@@ -1,10 +1,12 @@
-//! A server without sockets, used like an operator uses it.
+//! A server without sockets, used like an operator uses it. The oracle must give the same responses, so
+//! each scenario tests both.
 
 use namesrv::settings::limits::Limits;
 use serde_json::Value;
 
 use testkit::answer::{Answer, read_answers};
 use testkit::node::Node;
+use testkit::oracle::Oracle;
 use testkit::request::{Body, RegisterSpec, Request, VersionSpec};
 pub(crate) use testkit::request::{topic, version};
 use testkit::requests::route;
@@ -12,12 +14,21 @@ use testkit::requests::route;
 /// A server, its clock, and one connection that never registers anything by itself.
 pub(crate) struct World {
     pub(crate) node: Node,
+    oracle: Option<Oracle>,
     pub(crate) now: u64,
     pub(crate) conn: u64,
 }
 
 impl World {
     pub(crate) fn new(settings: &[(&str, &str)]) -> Self {
+        Self {
+            oracle: Some(Oracle::new(settings)),
+            ..Self::without_oracle(settings)
+        }
+    }
+
+    /// For scenarios that the oracle does not model, such as raw bytes, drains and access rules, and for large tables.
+    pub(crate) fn without_oracle(settings: &[(&str, &str)]) -> Self {
         Self::of(Node::new(settings, true))
     }
 
@@ -29,6 +40,7 @@ impl World {
         let conn = node.connect();
         Self {
             node,
+            oracle: None,
             now: 1000,
             conn,
         }
@@ -39,7 +51,20 @@ impl World {
     }
 
     pub(crate) fn ask_on(&mut self, conn: u64, request: &Request) -> Answer {
-        one(&self.node.send(conn, &request.json_frame(), self.now))
+        let answer = one(&self.node.send(conn, &request.json_frame(), self.now));
+        if let Some(oracle) = &mut self.oracle {
+            let expected = oracle.request(conn, request, self.now).unwrap();
+            oracle.check();
+            assert!(expected.admits(&answer), "{answer}\noracle: {expected}");
+        }
+        answer
+    }
+
+    pub(crate) fn close(&mut self, conn: u64) {
+        self.node.close(conn, self.now);
+        if let Some(oracle) = &mut self.oracle {
+            oracle.close(conn);
+        }
     }
 
     /// Sends a registration over a connection of its own, which must be a success.
@@ -68,11 +93,17 @@ impl World {
     pub(crate) fn pass(&mut self, ms: u64) {
         self.now += ms;
         self.node.tick(self.now);
+        if let Some(oracle) = &mut self.oracle {
+            oracle.tick(self.now);
+        }
     }
 
     /// The server is killed and starts again.
     pub(crate) fn restart(&mut self) {
         self.node.restart(self.now);
+        if let Some(oracle) = &mut self.oracle {
+            oracle.restart(self.now);
+        }
         self.conn = self.node.connect();
     }
 

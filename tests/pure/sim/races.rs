@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use namesrv::route::command::{Event, RemovalReason};
-
 use super::peer::{Ask, Identity, Register};
 use super::scene::{Scene, master};
 use testkit::answer::Answer;
@@ -141,58 +139,6 @@ fn a_104_and_the_103_after_it_keep_their_order() {
 }
 
 #[test]
-fn all_brokers_of_a_connection_leave_with_it() {
-    let mut scene = Scene::new();
-    let (shared, own) = (scene.connect(0), scene.connect(0));
-    let brokers = ["b1", "b2", "b3"].map(|name| master(name, &format!("{name}:1")));
-    scene.send(shared, &brokers.clone().map(Ask::Register));
-    scene.settle();
-    // One of them has moved to its own connection.
-    scene.send(own, &[Ask::Register(brokers[1].clone())]);
-    scene.settle();
-    scene.server.end(shared);
-    scene.settle();
-    assert_eq!(scene.server.snapshot().counts(), (2, 1, 1));
-    assert_eq!(scene.members("b2"), "0:\"b2:1\"");
-}
-
-#[test]
-fn a_replaced_address_leaves_no_orphan() {
-    let mut scene = Scene::new();
-    let (old, new) = (scene.connect(0), scene.connect(1));
-    let broker = Register {
-        timeout_ms: Some(10_000),
-        ..master("b", "a:1")
-    };
-    let moved = Register {
-        timeout_ms: Some(10_000),
-        ..master("b", "a:2")
-    };
-    scene.send(old, &[Ask::Register(broker.clone())]);
-    scene.settle();
-    scene.send(new, &[Ask::Register(moved.clone())]);
-    scene.settle();
-    assert_eq!(scene.members("b"), "0:\"a:2\"");
-    let unknown = Answer::success().ext(&[("changed", "true")]);
-    assert_eq!(scene.ask(&Ask::Version(broker.who, (0, 1))), unknown);
-    assert_eq!(scene.server.snapshot().counts(), (2, 1, 1));
-
-    // No entry may be left that expires and is logged again and again.
-    scene.server.now_ms = 10_001;
-    scene.send(new, &[Ask::Heartbeat(moved.who)]);
-    scene.server.events.clear();
-    for _ in 0..3 {
-        scene.server.tick(0);
-        scene.settle();
-    }
-    assert_eq!(scene.server.events, []);
-    assert!(scene.server.is_open(old));
-    scene.server.end(old);
-    scene.settle();
-    assert_eq!(scene.members("b"), "0:\"a:2\"");
-}
-
-#[test]
 fn a_large_answer_is_not_disturbed_by_changes() {
     let mut scene = Scene::new();
     let (broker, reader) = (scene.connect(0), scene.connect(1));
@@ -299,75 +245,6 @@ fn no_number_of_ends_at_once_is_too_many() {
     assert_eq!(scene.server.snapshot().counts(), (0, 0, 0));
 }
 
-/// As in Java, a broker that loses a conflict gets a successful answer without a master. Here the
-/// conflict is logged, and a holder that has expired does not count.
-#[test]
-fn the_loser_of_a_conflict_is_told_nothing_and_the_log_all() {
-    let mut scene = Scene::new();
-    let (holder, rival) = (scene.connect(0), scene.connect(1));
-    let new = Register {
-        version: (3, 1),
-        timeout_ms: Some(10_000),
-        ..master("b", "a:1")
-    };
-    let old = Register {
-        version: (2, 9),
-        ..master("b", "a:2")
-    };
-    scene.send(holder, &[Ask::Register(new)]);
-    scene.settle();
-    scene.server.events.clear();
-    scene.send(rival, &[Ask::Register(old.clone())]);
-    scene.settle();
-    assert_eq!(scene.answers(rival), [Answer::success().ext(&[])]);
-    assert_eq!(scene.members("b"), "0:\"a:1\"");
-    let [
-        Event::StateVersionConflict {
-            broker,
-            holder,
-            state_versions,
-        },
-    ] = &scene.server.events[..]
-    else {
-        panic!("{:?}", scene.server.events);
-    };
-    assert_eq!(
-        (&*broker.broker_name, &*broker.addr, &**holder),
-        ("b", "a:2", "a:1")
-    );
-    assert_eq!(*state_versions, (3, 2));
-
-    // A slave registers with the id of the master, and loses the conflict. Then it is no longer
-    // listed as a slave, either.
-    let mut slave = Register {
-        version: (0, 1),
-        ..master("b", "a:3")
-    };
-    slave.who.id = 1;
-    scene.send(rival, &[Ask::Register(slave.clone())]);
-    scene.settle();
-    assert_eq!(scene.members("b"), "0:\"a:1\",1:\"a:3\"");
-    slave.who.id = 0;
-    scene.send(rival, &[Ask::Register(slave)]);
-    scene.settle();
-    assert_eq!(scene.members("b"), "0:\"a:1\"");
-
-    // Its heartbeats have no effect, and its next registration loses again.
-    scene.send(
-        rival,
-        &[Ask::Heartbeat(old.who.clone()), Ask::Register(old.clone())],
-    );
-    scene.settle();
-    assert_eq!(scene.server.snapshot().counts(), (2, 1, 1));
-
-    // The holder has expired, but no tick has removed it yet.
-    scene.server.now_ms = 10_001;
-    scene.send(rival, &[Ask::Register(old)]);
-    scene.settle();
-    assert_eq!(scene.members("b"), "0:\"a:2\"");
-    assert_eq!(scene.server.snapshot().counts(), (2, 1, 1));
-}
-
 #[test]
 fn a_notice_leaves_after_the_publish() {
     let mut scene = Scene::new();
@@ -442,46 +319,6 @@ fn pipelined_changes_are_applied_in_their_order() {
 }
 
 #[test]
-fn a_name_in_two_clusters_loses_each_of_its_members() {
-    for by_expiry in [false, true] {
-        let mut scene = Scene::new();
-        let (first, second) = (scene.connect(0), scene.connect(1));
-        let mut other = master("b", "a:2");
-        (other.who.cluster, other.who.id) = ("D".to_owned(), 1);
-        other.timeout_ms = Some(1000);
-        scene.send(first, &[Ask::Register(master("b", "a:1"))]);
-        scene.settle();
-        scene.send(second, &[Ask::Register(other)]);
-        scene.settle();
-        assert_eq!(scene.members("b"), "0:\"a:1\",1:\"a:2\"");
-        let two = |e: &Event| matches!(e, Event::NameInTwoClusters { .. });
-        assert_eq!(scene.server.events.iter().filter(|e| two(e)).count(), 1);
-        scene.server.events.clear();
-        if by_expiry {
-            scene.server.now_ms = 1001;
-            scene.server.tick(0);
-        } else {
-            scene.server.end(second);
-        }
-        scene.settle();
-        assert_eq!(scene.members("b"), "0:\"a:1\"");
-        let [Event::BrokerLeft(broker, why)] = &scene.server.events[..] else {
-            panic!("{:?}", scene.server.events);
-        };
-        let silent_ms = 1001;
-        let expected = if by_expiry {
-            RemovalReason::Expired { silent_ms }
-        } else {
-            RemovalReason::ConnectionClosed
-        };
-        assert_eq!(
-            (&*broker.cluster, &*broker.addr, *why),
-            ("D", "a:2", expected)
-        );
-    }
-}
-
-#[test]
 fn what_is_refused_leaves_nothing_behind() {
     let mut scene = Scene::new();
     let conn = scene.connect(0);
@@ -529,39 +366,4 @@ fn what_is_refused_leaves_nothing_behind() {
     );
     assert_eq!(scene.ask(&Ask::ClusterInfo), tables);
     assert_eq!(scene.server.snapshot().counts(), (2, 1, 1));
-}
-
-#[test]
-fn a_renamed_broker_leaves_no_ghost_group() {
-    for by_expiry in [false, true] {
-        let mut scene = Scene::new();
-        let conn = scene.connect(0);
-        let broker = Register {
-            timeout_ms: Some(1000),
-            ..master("old", "a:1")
-        };
-        let renamed = Register {
-            timeout_ms: Some(1000),
-            ..master("new", "a:1")
-        };
-        scene.send(conn, &[Ask::Register(broker)]);
-        scene.settle();
-        scene.send(conn, &[Ask::Register(renamed)]);
-        scene.settle();
-        assert_eq!(
-            (scene.members("old"), scene.members("new")),
-            (String::new(), "0:\"a:1\"".into())
-        );
-        assert_eq!(scene.route("old.t0").code, 17);
-        if by_expiry {
-            scene.server.now_ms = 1001;
-            scene.server.tick(0);
-        } else {
-            scene.server.end(conn);
-        }
-        scene.settle();
-        assert_eq!(scene.server.snapshot().counts(), (0, 0, 0));
-        let empty = Answer::success().body("{\"brokerAddrTable\":{},\"clusterAddrTable\":{}}");
-        assert_eq!(scene.ask(&Ask::ClusterInfo), empty);
-    }
 }

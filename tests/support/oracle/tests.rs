@@ -264,59 +264,6 @@ fn prime_slave_is_the_lowest_id() {
 }
 
 #[test]
-fn equal_version_leaves_topics_alone() {
-    let mut world = pair();
-    let first = register("ba", 0, 1, body(&["T1", "T2"]));
-    world.ask(&Request::new(205).with("brokerName", "ba"));
-    world.ask(&first);
-    assert_eq!(world.perm("T1"), Some(4));
-    world.ask(&register("ba", 0, 1, body(&["T1", "T3"])));
-    assert_eq!((world.perm("T1"), world.perm("T3")), (Some(4), Some(6)));
-    let changed = RegisterSpec {
-        data_version: Some(version(2)),
-        ..body(&["T1"])
-    };
-    world.ask(&register("ba", 0, 1, changed));
-    assert_eq!((world.perm("T1"), world.perm("T2")), (Some(6), Some(4)));
-    let ask = query_version(1, Some(version(2)));
-    assert_eq!(world.ask(&ask).ext.unwrap()[0].1, "false");
-}
-
-#[test]
-fn single_topic_guard_changes_nothing() {
-    let mut world = World::new(&[]);
-    let one = register("ba", 0, 1, body(&["T1"]));
-    let refused = Answer::failure(1, "register broker failed").ext(&[]);
-    assert_eq!(world.ask(&one), refused);
-    assert_eq!(
-        world.info(),
-        r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#
-    );
-    assert_eq!(
-        world.ask(&register("ba", 0, 1, body(&[]))),
-        Answer::success().ext(&[])
-    );
-    assert_eq!(world.ask(&one), Answer::success().ext(&[]));
-    assert_eq!(world.perm("T1"), Some(6));
-    let slave = register("ba", 1, 1, body(&["T1"])).set("enableActingMaster", "true");
-    let before = world.info();
-    assert_eq!(world.ask(&slave.with("__ZONE_NAME", "z")), refused);
-    assert_eq!(world.info(), before);
-}
-
-#[test]
-fn deletes_topics_that_a_registration_lacks() {
-    let mut world = World::new(&[("deleteTopicWithBrokerRegistration", "true")]);
-    world.ask(&register("ba", 0, 1, body(&["T1", "T2"])));
-    world.ask(&register("bb", 0, 2, body(&["T2", "T3"])));
-    world.ask(&register("ba", 0, 1, body(&["T1"])));
-    assert_eq!(world.perm("T2"), Some(6)); // at bb only
-    assert!(world.route("T2").contains(r#""brokerName":"bb""#));
-    world.ask(&register("bb", 0, 2, body(&[])));
-    assert_eq!(world.text(&Request::new(206)), r#"{"topicList":["T1"]}"#);
-}
-
-#[test]
 fn forms_of_a_registration() {
     let mut world = World::new(&[]);
     let unit = TopicSpec {

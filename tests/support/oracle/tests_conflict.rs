@@ -1,40 +1,15 @@
 //! Conflicts over ids and addresses, how members leave, and which brokers are notified.
 
-use super::tests::{World, acting, addr, body, pair, register, unregister, version};
+use super::tests::{World, acting, addr, body, pair, register, unregister};
 use crate::answer::Answer;
-use crate::request::{FilterSpec, RegisterSpec, Request, VersionSpec};
+use crate::request::Request;
 use crate::requests::route;
-
-fn with_state(state: i64, topics: &[&str]) -> RegisterSpec {
-    let version = VersionSpec {
-        state,
-        counter: 9,
-        timestamp: Some(1),
-    };
-    RegisterSpec {
-        data_version: Some(version),
-        ..body(topics)
-    }
-}
 
 fn live(world: &mut World, n: u8) -> bool {
     let ask = Request::new(322)
         .with("clusterName", "C1")
         .with("brokerAddr", &addr(n));
     world.ask(&ask).body.is_some()
-}
-
-#[test]
-fn an_address_has_one_id() {
-    let mut world = pair();
-    world.ask(&register("ba", 0, 2, body(&["T1", "T2"])));
-    assert!(
-        world
-            .info()
-            .contains(r#"{"brokerAddrs":{0:"10.0.0.2:10911"},"#)
-    );
-    assert!(!live(&mut world, 1));
-    assert!(live(&mut world, 2));
 }
 
 #[test]
@@ -47,61 +22,6 @@ fn role_switch_compares_with_its_own_live_entry() {
     // a new id always overwrites
     world.ask(&register("ba", 1, 2, body(&["T1", "T2"])));
     assert_eq!(world.perm("T1"), Some(6));
-}
-
-#[test]
-fn higher_state_version_keeps_the_id() {
-    let mut world = World::new(&[]);
-    world.ask(&register("ba", 0, 1, with_state(5, &["T1", "T2"])));
-    world.ask(&register("ba", 1, 2, with_state(4, &["T1", "T2"])));
-    let loser = register("ba", 0, 2, with_state(4, &["T1", "T3"])).with("__ZONE_NAME", "z");
-    assert_eq!(world.ask(&loser), Answer::success().ext(&[]));
-    assert!(
-        world
-            .info()
-            .contains(r#"{"brokerAddrs":{0:"10.0.0.1:10911"},"#)
-    );
-    assert!(world.info().contains(r#""zoneName":"z""#)); // the conflict does not undo this
-    assert!(!live(&mut world, 2));
-    assert_eq!(world.perm("T3"), None);
-    // an equal version is enough
-    world.ask(&register("ba", 0, 2, with_state(5, &["T1", "T3"])));
-    assert_eq!(world.perm("T3"), Some(6));
-    assert!(!live(&mut world, 1));
-}
-
-#[test]
-fn an_expired_holder_loses_its_id() {
-    let mut world = World::new(&[]);
-    let old = register("ba", 0, 1, with_state(5, &["T1", "T2"]));
-    world.ask(&old.with("heartbeatTimeoutMillis", "100"));
-    let new = register("ba", 0, 2, with_state(1, &["T1", "T2"]));
-    world.now = 1100;
-    world.ask(&new);
-    assert!(!live(&mut world, 2));
-    assert!(live(&mut world, 1)); // and is refreshed
-    world.now = 1201;
-    world.ask(&new);
-    assert!(live(&mut world, 2));
-}
-
-#[test]
-fn a_renamed_broker_leaves_its_old_name() {
-    let mut world = World::new(&[]);
-    let spec = RegisterSpec {
-        filters: FilterSpec::List(vec!["f".to_owned()]),
-        ..body(&["T1", "T2"])
-    };
-    world.ask(&register("ba", 0, 1, spec));
-    let spec = RegisterSpec {
-        filters: FilterSpec::Null,
-        ..body(&["T2", "T3"])
-    };
-    world.ask(&register("bb", 0, 1, spec));
-    let info = r#"{"brokerAddrTable":{"bb":{"brokerAddrs":{0:"10.0.0.1:10911"},"brokerName":"bb","cluster":"C1","enableActingMaster":false}},"clusterAddrTable":{"C1":["bb"]}}"#;
-    assert_eq!(world.info(), info);
-    assert_eq!(world.perm("T1"), None);
-    assert!(world.route("T2").contains(r#""filterServerTable":{}"#));
 }
 
 #[test]
@@ -168,37 +88,6 @@ fn unregister_is_by_name_and_address() {
         assert_eq!(world.ask(&req), Answer::success());
         assert_eq!(world.info(), before);
     }
-}
-
-#[test]
-fn last_member_takes_topics_and_cluster() {
-    let mut world = pair();
-    world.ask(&unregister("ba", 1, 2));
-    assert_eq!(world.perm("T1"), Some(6));
-    world.ask(&unregister("ba", 0, 1));
-    assert_eq!(
-        world.info(),
-        r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#
-    );
-    assert_eq!(world.text(&Request::new(304)), r#"{"topicList":[]}"#);
-    assert_eq!(world.perm("T1"), None);
-}
-
-#[test]
-fn close_takes_what_the_connection_registered_last() {
-    let mut world = pair();
-    let other = world.oracle.connect();
-    world.ask(&register("bb", 0, 3, body(&["T1", "T2"])));
-    world.ask_on(other, &register("ba", 0, 1, body(&["T1", "T2"])));
-    world.oracle.close(world.conn);
-    world.oracle.check();
-    let info = world.info();
-    assert!(info.contains(r#"{"brokerAddrs":{0:"10.0.0.1:10911"},"#) && !info.contains("bb"));
-    world.oracle.close(other);
-    assert_eq!(
-        world.info(),
-        r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#
-    );
 }
 
 #[test]
@@ -318,19 +207,4 @@ fn notifications_of_the_lowest_id() {
     world.ask(&register("bb", 1, 8, body(&["T1", "T2"])));
     world.ask(&unregister("bb", -1, 9));
     assert_eq!(told(&mut world), []);
-}
-
-#[test]
-fn counter_and_timestamp_decide_no_conflict() {
-    let mut world = pair();
-    let older = RegisterSpec {
-        data_version: Some(version(0)),
-        ..body(&["T1", "T2"])
-    };
-    world.ask(&register("ba", 0, 3, older));
-    assert!(
-        world
-            .info()
-            .contains(r#"{0:"10.0.0.3:10911",1:"10.0.0.2:10911"}"#)
-    );
 }

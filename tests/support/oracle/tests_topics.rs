@@ -4,8 +4,7 @@ use super::register::crc32;
 use super::tests::{World, addr, body, pair, register, topic, unregister};
 use crate::answer::{Answer, Remark, read_answers, read_notification};
 use crate::request::{
-    Body, FilterSpec, MappingSpec, QueueSpec, RegisterForm, RegisterSpec, Request, TopicSpec,
-    VersionSpec,
+    Body, MappingSpec, QueueSpec, RegisterForm, RegisterSpec, Request, TopicSpec, VersionSpec,
 };
 use crate::requests::{delete_kv, get_kv, put_kv, route};
 
@@ -164,35 +163,6 @@ fn static_topics_go_with_topic_and_broker() {
     world.ask(&unregister("st", 0, 3));
     world.ask(&register("st", 0, 3, body(&["SA", "T9"])));
     assert!(!world.route("SA").contains("Mapping"));
-}
-
-#[test]
-fn zones() {
-    let mut world = World::new(&[]);
-    let in_zone = |n: u8, id, zone: &str| {
-        let filters = FilterSpec::List(vec![format!("f:{n}")]);
-        let spec = RegisterSpec {
-            filters,
-            ..body(&["T1", "T2"])
-        };
-        register(&format!("b{n}"), id, n, spec).with("__ZONE_NAME", zone)
-    };
-    world.ask(&in_zone(1, 0, "east"));
-    world.ask(&in_zone(2, 0, "west"));
-    world.ask(&in_zone(3, 1, "west")); // no master: kept whatever the zone
-    let ask = |zone: &str| {
-        route("T1")
-            .with("__ZONE_MODE", "TRUE")
-            .with("__ZONE_NAME", zone)
-    };
-    let body = world.text(&ask("EAST"));
-    assert!(body.contains(r#""zoneName":"east""#) && body.contains(r#"{"0":"10.0.0.1:10911"}"#));
-    assert!(!body.contains("b2") && !body.contains("f:2"));
-    assert!(body.contains(r#""brokerName":"b3""#) && body.contains("f:3"));
-    assert_eq!(world.text(&ask(" ")), world.route("T1"));
-    world.ask(&unregister("b3", 1, 3));
-    let nothing = r#"{"brokerDatas":[],"filterServerTable":{},"queueDatas":[]}"#;
-    assert_eq!(world.text(&ask("north")), nothing);
 }
 
 #[test]
