@@ -17,6 +17,7 @@ use crate::wire::register::{MESSAGE_TYPE, ORDERED_TYPES};
 
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
 const GET_BROKER_CONFIG: i32 = 26;
+const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: i32 = 201;
 const GET_CONSUMER_CONNECTION_LIST: i32 = 203;
 
 /// The broker's response code for a consumer group that has no connected client.
@@ -121,6 +122,16 @@ pub(crate) struct ClientKind {
     pub(crate) client_id: String,
     pub(crate) language: Option<String>,
     pub(crate) version: i32,
+}
+
+/// Returns the consumer groups that exist on the broker, connected or not.
+pub(crate) fn group_names(broker: &mut Client) -> io::Result<Vec<String>> {
+    let body = ask(broker, GET_ALL_SUBSCRIPTIONGROUP_CONFIG)?;
+    let names = table(&body, "subscriptionGroupTable", |group| {
+        Some((group.key.to_string(), ()))
+    });
+    let names = names.ok_or_else(|| unreadable("its consumer groups"))?;
+    Ok(names.into_keys().collect())
 }
 
 /// Returns those of the named groups that have a connected member.

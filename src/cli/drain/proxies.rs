@@ -4,7 +4,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::metadata::consumer_groups;
+use super::metadata::{BrokerSettings, consumer_groups, group_names};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity};
 use crate::wire::answers::{ClusterInfo, RouteData};
@@ -28,7 +28,7 @@ const MAX_ASKED_MASTERS: usize = 3;
 const MASTER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns whether proxies may be running. Their topic outlives them, so this asks its masters for their
-/// consumer group, and assumes proxies if no master responds. Without that topic, it contacts no broker.
+/// consumer group, and assumes proxies if no master can tell. Without that topic, it contacts no broker.
 ///
 /// `read_brokers` supplies the addresses. The broker names in `preferred` come first, because the command
 /// must reach those anyway.
@@ -53,8 +53,20 @@ pub(crate) fn detect(
     let brokers = read_brokers(server)?.brokers;
     let masters = (holders.iter()).filter_map(|name| brokers.get(name)?.addrs.get(&MASTER_ID));
     let results = on_each(masters.take(MAX_ASKED_MASTERS), |addr| {
-        let mut master = Client::connect(addr, Instant::now() + MASTER_TIMEOUT, identity)?;
-        consumer_groups(&mut master, [GROUP]).map(|connected| !connected.is_empty())
+        let mut master = Client::connect(addr, Instant::now() + MASTER_TIMEOUT, identity).ok()?;
+        sees_proxies(&mut master)
     });
     Ok(results.into_iter().flatten().max().unwrap_or(true))
+}
+
+/// Returns `None` if the master cannot tell. Proxies do not create their group, and a broker that may not
+/// create it either ignores their heartbeats (`ClientManageProcessor`).
+fn sees_proxies(master: &mut Client) -> Option<bool> {
+    if !consumer_groups(master, [GROUP]).ok()?.is_empty() {
+        return Some(true);
+    }
+    let settings = BrokerSettings::read(master).ok()?;
+    let would_see = settings.value("autoCreateSubscriptionGroup") != "false"
+        || group_names(master).ok()?.iter().any(|name| name == GROUP);
+    would_see.then_some(false)
 }

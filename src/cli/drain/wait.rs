@@ -41,8 +41,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Number of consecutive failed rounds after which `--wait` gives up.
 const MAX_FAILURES: u32 = 6;
-const LATE_MESSAGES: &str = "all clients should know the drain by now. The new messages may be delayed ones, or \
-    come from a producer that ignores drains, such as Go's gRPC client behind a proxy in local mode";
+const LATE_MESSAGES: &str = "messages still arrive after a client poll. They may be delayed ones, or come from \
+    a producer that has old routes, or that ignores drains, as Go's gRPC client does behind a proxy in local mode";
 
 /// The options of `--wait`.
 #[derive(Clone, Copy)]

@@ -263,6 +263,31 @@ fn wait_that_is_too_short_for_running_proxies_gets_a_warning() {
 }
 
 #[test]
+fn proxies_are_assumed_if_the_master_cannot_show_them() {
+    fn with_only_group(group: &str, code: i64) -> Option<String> {
+        match code {
+            26 => Some("autoCreateSubscriptionGroup=false\n".to_owned()),
+            201 => Some(json!({"subscriptionGroupTable": {group: {}}}).to_string()),
+            _ => None,
+        }
+    }
+    let assumes_proxies = |bodies: fn(i64, &Value) -> Option<String>| {
+        let scene = Scene::new(Server::start(), move |_| State { bodies, ..IDLE });
+        let ended = scene
+            .with_topic(PROXIES_TOPIC)
+            .wait("--force --client-poll 1ms");
+        assert_ended(&ended, 0, &[]);
+        ended.stdout.contains("has proxies")
+    };
+    assert!(assumes_proxies(|code, _| (code == 203).then(String::new)));
+    assert!(assumes_proxies(|code, _| with_only_group("billing", code)));
+    assert!(!assumes_proxies(|code, _| with_only_group(
+        &format!("CID_{PROXIES_TOPIC}"),
+        code
+    )));
+}
+
+#[test]
 #[ignore = "waits: the default client poll takes 30 seconds"]
 fn wait_behind_proxies_outlasts_a_client_poll() {
     let server = Server::start();

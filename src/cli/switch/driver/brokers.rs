@@ -5,14 +5,13 @@ use std::io;
 use std::time::Duration;
 
 use crate::cli::drain::broker::{GET_ALL_CONSUMER_OFFSET, ask, consumer_offsets, unreadable};
-use crate::cli::drain::metadata::{BrokerSettings, consumer_groups, table};
+use crate::cli::drain::metadata::{BrokerSettings, consumer_groups, group_names, table};
 use crate::cli::switch::machine::model::{Config, Consumers, Offsets, Reader, Subscription};
 use crate::server::remote::client::{Client, Request};
 use crate::wire::codes::response::SYSTEM_ERROR;
 use crate::wire::json;
 
 const GET_ALL_DELAY_OFFSET: i32 = 45;
-const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: i32 = 201;
 const VIEW_BROKER_STATS_DATA: i32 = 315;
 const GET_BROKER_EPOCH_CACHE: i32 = 1007;
 
@@ -48,12 +47,8 @@ pub(super) fn log_end(broker: &mut Client) -> io::Result<u64> {
 }
 
 pub(super) fn consumers(broker: &mut Client) -> io::Result<Consumers> {
-    let body = ask(broker, GET_ALL_SUBSCRIPTIONGROUP_CONFIG)?;
-    let names = table(&body, "subscriptionGroupTable", |group| {
-        Some((group.key.to_string(), ()))
-    });
-    let names = names.ok_or_else(|| unreadable("its consumer groups"))?;
-    consumer_groups(broker, names.keys().map(String::as_str))
+    let names = group_names(broker)?;
+    consumer_groups(broker, names.iter().map(String::as_str))
 }
 
 /// Returns the consumer groups that have asked this broker to redeliver a message in about the last minute.
