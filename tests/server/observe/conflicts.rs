@@ -126,3 +126,27 @@ fn check_shared_ids(accept_order: [u8; 2]) {
         conflicts(&site) == ["cloned", "one-port"]
     });
 }
+
+#[test]
+#[ignore = "waits: a conflict must last eight seconds"]
+fn second_connection_is_no_conflict_and_a_deposed_master_has_its_own_check() {
+    let site = Site::start();
+    let mut peers = [(); 4].map(|()| site.connect_from(2));
+    let requests = [
+        registration("twice", 0, "twice:1", 0),
+        registration("twice", 0, "twice:1", 0),
+        registration("pair", 0, "new:1", 2),
+        registration("pair", 0, "old:1", 1),
+    ];
+    for pause_ms in [0, 20, 8100, 20] {
+        sleep(Duration::from_millis(pause_ms));
+        for (peer, request) in peers.iter_mut().zip(&requests) {
+            peer.ask(request);
+        }
+    }
+    let problems = problems(&site);
+    assert!(
+        matches!(&problems[..], [text] if text.starts_with("The deposed master pair (id 0 at old:1")),
+        "{problems:?}"
+    );
+}

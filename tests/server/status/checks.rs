@@ -295,3 +295,47 @@ fn queues_count_only_where_the_broker_has_the_topic() {
     scene.expect(0, &[]);
     assert_output(&scene.run("drain ba"), 0, &[]);
 }
+
+#[test]
+#[ignore = "waits: a slave without a controller may omit a topic for 75 seconds"]
+fn slave_without_a_topic_is_a_problem_only_if_it_can_take_over() {
+    let cases = [
+        ("false", 0, "REPLICA_LACKS_TOPICS"),
+        ("true", 1, "SLAVE_LACKS_TOPICS"),
+    ];
+    let cases = cases.map(|(can_act, exit_code, check)| {
+        let scene = Scene::new();
+        let requests = [
+            registration("bb", 0, 1, &["t"]),
+            registration("bb", 1, 1, &[]),
+        ]
+        .map(|request| request.with("enableActingMaster", can_act));
+        let peers = requests.each_ref().map(|request| scene.send(request));
+        move || {
+            let [_master, mut slave] = peers;
+            slave.ask(&requests[1]);
+            scene.expect(exit_code, &[check]);
+        }
+    });
+    sleep(Duration::from_millis(75_100));
+    for repeat_and_check in cases {
+        repeat_and_check();
+    }
+}
+
+#[test]
+#[ignore = "waits: a master must omit a topic for eight seconds"]
+fn version_query_proves_that_a_master_lacks_a_topic() {
+    let scene = Scene::new();
+    let mut master = scene.send(&registration("bb", 0, 1, &["t", "u"]));
+    let mut request = registration("bb", 0, 2, &["t"]);
+    master.ask(&request);
+    sleep(Duration::from_millis(8100));
+    scene.expect(0, &[]);
+    if let Body::Register(spec) = &mut request.body {
+        request.body = Body::DataVersion(spec.data_version.take().unwrap());
+    }
+    request.code = 322;
+    master.ask(&request);
+    scene.expect(1, &["MASTER_LACKS_TOPICS"]);
+}

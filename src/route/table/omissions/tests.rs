@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::route::command::{Command, Identity, Registration};
+use crate::route::read::digest::Coverage;
 use crate::route::read::inventory::MAX_SHORTFALL_BYTES;
 use crate::route::table::testing::{apply, table_with};
 use crate::settings::limits::{Limits, TableMemory};
@@ -228,4 +229,28 @@ fn omissions_and_their_list_are_limited() {
     }));
     scene.register(0, SLAVE, ALL);
     assert_eq!(scene.table.omission_bytes, limit_bytes);
+}
+
+#[test]
+fn master_may_delete_a_topic_shortly_before_the_server_does() {
+    let mut scene = Scene::new(0);
+    for pause_seconds in [0, 1, 1, 5] {
+        assert_eq!(
+            scene.register(pause_seconds, MASTER, "b TBW102 u v w x y"),
+            ""
+        );
+    }
+}
+
+#[test]
+fn lacking_topic_makes_no_disagreement_with_a_server_that_never_had_it() {
+    let mut scenes = [Scene::new(0), Scene::new(0)];
+    scenes[0].register(0, MASTER, "dropped");
+    let digests = scenes.map(|mut scene| {
+        scene.register(10, MASTER, ALL);
+        scene.register(10, MASTER, ALL);
+        let snapshot = &scene.table.next;
+        run_to_end(snapshot.topic_digests(Coverage::Applications, &Pace::default()))["b"]
+    });
+    assert_eq!(digests[0], digests[1]);
 }
