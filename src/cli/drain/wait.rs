@@ -293,9 +293,9 @@ impl Waiter<'_> {
         if is_quiet {
             history.growing.clear();
         } else if !history.growing.is_empty() {
-            let growth = format!("these topics still grow: {}", abbreviate(&history.growing));
-            state = format!("{state}; {growth}");
-            lines.push(growth);
+            // Even a healthy group lags behind new messages, so this replaces the advice to ignore it.
+            state = format!("these topics still grow: {}", abbreviate(&history.growing));
+            lines.push(state.clone());
             let has_producers = |topic: &String| purpose_of(&round.cluster, topic).has_producers();
             if has_grown && have_routes && history.growing.iter().any(has_producers) {
                 lines.push(LATE_MESSAGES.to_owned());

@@ -104,7 +104,10 @@ fn drain_finds_ordered_growing_and_dropped_topics() {
         ask(cluster.master(), &offset);
         assert!(drain(cluster, "").stdout.contains("ordered topics: fifo."));
         let ended = drain(cluster, WAIT);
-        assert!(ended.code == Some(3) && !ended.stdout.contains("no longer subscribe"));
+        assert_eq!(ended.code, Some(3));
+        // A backlog in the other topic can cause that timeout too.
+        let progress = ended.stdout.lines().rfind(|it| it.contains("group mixed"));
+        assert!(progress.unwrap().contains(&format!("{dropped} (8)")));
 
         client.ask("leave old", LIMIT);
         let ended = drain(cluster, "--wait --client-poll 3s --timeout 2m");
@@ -114,7 +117,8 @@ fn drain_finds_ordered_growing_and_dropped_topics() {
 
         client.ask("send pinned", LIMIT);
         let ended = drain(cluster, WAIT);
-        assert!(ended.code == Some(3) && ended.stderr.contains(&format!("still grow: {kept}")));
+        let cause = format!("the drain stays: these topics still grow: {kept}");
+        assert!(ended.code == Some(3) && ended.stderr.contains(&cause));
     });
 }
 
