@@ -31,8 +31,13 @@ const PLAIN: &str = "exec \"$0\" \"$@\"";
 #[test]
 fn boot_lines_name_the_file_and_the_bound_port() {
     let server = Server::start();
+    let notice = if binary().ends_with("debug/namesrv") {
+        "This is a debug build. To measure or deploy the server, build it with --release.\n"
+    } else {
+        ""
+    };
     let expected = format!(
-        "load config properties file OK, {}\n\
+        "load config properties file OK, {}\n{notice}\
          The Name Server boot success. serializeType=JSON, address 127.0.0.1:{}\n",
         server.home.path("namesrv.properties").display(),
         server.address.port()

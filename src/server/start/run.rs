@@ -197,6 +197,9 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     let is_port_stored = checked.port.store(plan.socket_buffers());
     let serialize = plan.settings.serialize_type;
     let (host, port) = (&plan.settings.bind_address, checked.port.port);
+    if cfg!(debug_assertions) {
+        say("This is a debug build. To measure or deploy the server, build it with --release.");
+    }
     // Scripts wait for exactly this line of Java's.
     let line =
         format!("The Name Server boot success. serializeType={serialize}, address {host}:{port}");
@@ -207,9 +210,6 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         ));
     }
     announce_page(server::start(&shared, Some(plan.tables_path.clone())));
-    if cfg!(debug_assertions) {
-        say("This is a debug build. To measure or deploy the server, build it with --release.");
-    }
     if !checked.addr.ip().is_loopback() {
         events::open_access(&plan.settings);
     }
