@@ -23,8 +23,8 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of unregister requests pipelined in one batch. Responses are read only after the whole batch is
 /// sent, so they must all fit into the socket buffers.
 const UNREGISTER_BATCH: usize = 32;
-/// Time limit of [`forget_all`].
-const FORGET_TIMEOUT: Duration = Duration::from_secs(10);
+/// Broker names in one request of [`forget_all`]. The server reads its whole record for each request.
+const FORGET_BATCH: usize = 128;
 
 pub(crate) trait Transport: Read + Write {}
 
@@ -189,18 +189,17 @@ pub(crate) fn unregister_all(run: &Run) -> io::Result<()> {
 /// Makes namesrv forget the simulated brokers, whose topics it would report as lost. Stops at the first
 /// response of a server that cannot do that.
 fn forget_all(run: &Run, stream: &mut impl Transport) -> io::Result<()> {
-    let deadline = Instant::now() + FORGET_TIMEOUT;
     let brokers = 0..run.plan.options.brokers;
     let groups: HashSet<u32> = brokers
         .map(|broker| run.plan.topology.group(broker))
         .collect();
-    for group in groups {
+    for batch in Vec::from_iter(groups).chunks(FORGET_BATCH) {
         let (mut request, mut is_forgotten) = (Vec::new(), false);
-        encode_forget(&mut request, &run.access, group).map_err(io::Error::other)?;
+        encode_forget(&mut request, &run.access, batch).map_err(io::Error::other)?;
         exchange(stream, &request, 1, |answer| {
             is_forgotten = answer.body.to_vec().starts_with(br#"{"report""#);
         })?;
-        if !is_forgotten || Instant::now() > deadline {
+        if !is_forgotten {
             break;
         }
     }

@@ -105,9 +105,10 @@ pub(crate) fn encode_frame(
 pub(crate) fn encode_forget(
     out: &mut Vec<u8>,
     access: &Access,
-    group: u32,
+    groups: &[u32],
 ) -> Result<(), EncodeError> {
-    let ext = vec![("report", format!("forget {}", group_name(group)))];
+    let names = Vec::from_iter(groups.iter().copied().map(group_name));
+    let ext = vec![("report", format!("forget {}", names.join("\n")))];
     encode_code(
         out,
         access,

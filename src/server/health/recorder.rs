@@ -2,7 +2,7 @@
 //! own thread touches the file, so a slow disk does not delay the start, and a page only by
 //! [`LOAD_TIMEOUT`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -16,6 +16,7 @@ use super::absent::file::{self, RecordFile};
 use super::absent::topics::AbsentTopic;
 use super::absent::{Absent, Forgotten};
 use super::rejected::RejectedBrokers;
+use crate::collect::CollectTree as _;
 use crate::controller::{Health, MemberReport};
 use crate::route::read::purpose::{Purpose, is_private_to};
 use crate::route::snapshot::Snapshot;
@@ -182,15 +183,17 @@ impl Recorder {
         }
     }
 
-    /// Ends the record of the brokers with this name or address, and of their topics.
-    pub(crate) fn forget(&self, broker: &str) -> Forgotten {
+    /// Ends the record of the brokers whose names or addresses are in `lines`, and of their topics.
+    pub(crate) fn forget(&self, lines: &str) -> Forgotten {
+        let brokers: BTreeSet<_> = lines.lines().collect_tree();
         self.wait_for_load();
         let mut state = self.lock();
         self.collect(&mut state, self.shared.clock.now().wall_ms);
-        let is_meant = |it: &AbsentBroker| *it.name == *broker || *it.addr == *broker;
+        let is_meant =
+            |it: &AbsentBroker| brokers.contains(&*it.name) || brokers.contains(&*it.addr);
         state
             .absent
-            .forget(Some(broker), is_meant, &self.shared.published.load())
+            .forget(&brokers, is_meant, &self.shared.published.load())
     }
 
     /// Forgets the brokers whose ids were cleaned at the embedded controller.
@@ -221,7 +224,7 @@ impl Recorder {
         };
         state
             .absent
-            .forget(None, is_cleaned, &self.shared.published.load());
+            .forget(&BTreeSet::new(), is_cleaned, &self.shared.published.load());
     }
 
     fn wait_for_load(&self) {

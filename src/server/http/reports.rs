@@ -55,8 +55,8 @@ impl Reporter {
     }
 
     async fn respond(self, query: String) -> Bytes {
-        if let Some(broker) = query.strip_prefix(FORGET) {
-            return report_body(&self.recorder.forget(broker)).unwrap_or_else(error_body);
+        if let Some(brokers) = query.strip_prefix(FORGET) {
+            return report_body(&self.recorder.forget(brokers)).unwrap_or_else(error_body);
         }
         let body = match serde_json::from_str(&query) {
             Ok(ReportQuery::Status { lists }) => match self.status(lists).await {

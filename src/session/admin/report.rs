@@ -11,7 +11,8 @@ use crate::wire::reply::Output;
 /// Java and older releases ignore the field, and respond with their settings.
 pub(crate) const REPORT: &str = "report";
 
-/// A query of this word and a broker's name or address ends the record of that broker.
+/// A query of this word and a broker's name or address ends the record of that broker. Each further line
+/// names another broker.
 pub(crate) const FORGET: &str = "forget ";
 
 const MAX_QUERY_BYTES: usize = 8 * 1024;
@@ -35,7 +36,7 @@ impl Session {
             reply.error(out, "the report query is too long");
         } else if header.is_oneway() {
             reply.success(out);
-        } else if retired.is_some_and(is_registered) {
+        } else if retired.is_some_and(|brokers| brokers.lines().any(is_registered)) {
             reply.error(out, "the broker is still registered");
         } else {
             if retired.is_some() {

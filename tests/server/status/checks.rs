@@ -73,7 +73,7 @@ fn stopped_broker_has_lost_its_topic_until_it_is_forgotten() {
     assert_output(&scene.run("forget bb"), 1, &["bb is still registered"]);
     assert_eq!(
         broker
-            .ask(&Request::new(319).with("report", "forget bb"))
+            .ask(&Request::new(319).with("report", "forget gone\nbb"))
             .code,
         1
     );

@@ -112,10 +112,10 @@ impl Absent {
     }
 
     /// Removes the brokers that `is_retired` accepts, and the topics of each of their names that has no broker left
-    /// here or in `snapshot`. `name` counts among those names, because a renamed broker leaves only topics behind.
+    /// here or in `snapshot`. The `given` names count too, because a renamed broker leaves only topics behind.
     pub(super) fn forget(
         &mut self,
-        name: Option<&str>,
+        given: &BTreeSet<&str>,
         is_retired: impl Fn(&AbsentBroker) -> bool,
         snapshot: &Snapshot,
     ) -> Forgotten {
@@ -123,7 +123,7 @@ impl Absent {
         let mut names: BTreeSet<_> = brokers
             .iter()
             .map(|broker| &*broker.name)
-            .chain(name)
+            .chain(given.iter().copied())
             .collect_tree();
         names.retain(|name| {
             self.brokers.named(name).next().is_none() && snapshot.group_named(name).is_none()
