@@ -1,4 +1,4 @@
-//! The binaries of a release, for both architectures. Building them takes a quarter of an hour.
+//! The binaries of a release, for both architectures. Building them takes an hour on two CPUs.
 //! It needs the tools that `packaging/build` names, and Debian's
 //! `qemu-user-static` and `libc6-arm64-cross`.
 
