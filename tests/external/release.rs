@@ -65,22 +65,44 @@ fn assert_small_load_is_served(home: &Home, loadgen: &str, server: &Path) {
     assert!(rate > Some(0.0), "{result}");
 }
 
-/// The crates that `cargo tree` lists with these arguments, and their features.
-fn crates(arguments: &[&str]) -> BTreeSet<String> {
+/// Lists crates with their features.
+fn cargo_tree(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--frozen", "--prefix=none", "--format={p} [{f}]"])
+        .args(["tree", "--frozen", "--no-dedupe", "--format= {p} [{f}]"])
         .args(arguments)
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
-    text.lines().map(|line| line.replace(" (*)", "")).collect()
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// The server's dependency tree when cargo builds `packages`. Each line begins with its depth, and build
+/// dependencies are included.
+fn server_dependencies(packages: &str) -> Vec<String> {
+    let text = cargo_tree(&[packages, "--edges=no-dev", "--prefix=depth"]);
+    let tree = text
+        .split("\n\n")
+        .find(|tree| tree.starts_with("0 namesrv "));
+    tree.unwrap().lines().map(str::to_owned).collect()
 }
 
 #[test]
-fn loadgen_and_the_tests_reuse_the_build_of_the_server() {
-    let changed = &crates(&["--edges=no-dev"]) - &crates(&["--workspace"]);
+fn server_has_the_same_features_with_and_without_loadgen() {
+    let [alone, with_loadgen] = ["--package=namesrv", "--workspace"].map(server_dependencies);
+    assert!(
+        alone == with_loadgen,
+        "`cargo build --workspace` would compile the server again. Add the missing features of \
+         these crates to the feature `server` in Cargo.toml: {:#?}",
+        &BTreeSet::from_iter(&with_loadgen) - &BTreeSet::from_iter(&alone)
+    );
+}
+
+#[test]
+fn tests_reuse_the_build_of_the_server() {
+    let [server, tests] =
+        ["--edges=no-dev", "--workspace"].map(|scope| cargo_tree(&[scope, "--prefix=none"]));
+    let changed = &BTreeSet::from_iter(server.lines()) - &BTreeSet::from_iter(tests.lines());
     assert!(
         changed.is_empty(),
         "The workspace enables more features of these crates, so cargo would compile the server \
