@@ -177,7 +177,7 @@ fn f27_a_master_of_an_older_epoch_is_ignored() {
     assert_eq!(world.node.snapshot().counts(), (2, 1, 1));
     assert!(world.text(&route("t1")).contains(r#""zoneName":"z""#));
 
-    // The holder has expired, but no tick has removed it yet.
+    // The current master has expired, but no tick has removed it yet.
     world.now += 1;
     world.join_on(conn, &old);
     assert_eq!(world.brokers(), ["b-1 0 10.0.0.2:10911"]);

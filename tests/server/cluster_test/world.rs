@@ -99,7 +99,7 @@ pub(crate) enum Reaction {
     Silence,
     /// These bytes instead of a frame.
     Raw(Vec<u8>),
-    /// Code and body, and then the end of the connection.
+    /// Responds with this code and body, and then closes the connection.
     AnswerAndClose(i32, Vec<u8>),
 }
 

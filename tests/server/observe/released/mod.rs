@@ -267,11 +267,11 @@ fn pages_have_the_fields_and_metrics_of_the_release() {
         accepted()
     );
     lost.reset();
-    let mut rivals = ["bx", "by"].map(|name| (name, site.server.connect()));
+    let mut peers = ["bx", "by"].map(|name| (name, site.server.connect()));
     assert_pages_have("pages.txt", |today| {
-        for (name, rival) in &mut rivals {
+        for (name, peer) in &mut peers {
             let addr = "127.0.0.1:1";
-            rival.ask(&Broker { name, addr }.register(1, &["v", "w"]));
+            peer.ask(&Broker { name, addr }.register(1, &["v", "w"]));
         }
         assert_eq!(peer.ask(&route("t")).code, 0);
         assert_eq!(peer.ask(&route("absent")).code, 17);
