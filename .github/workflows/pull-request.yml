@@ -78,5 +78,5 @@ jobs:
         shell: bash # with pipefail
         run: |
           target/release/loadgen compare --a ../base/target/release/namesrv --b target/release/namesrv \
-            --min-effect 3% --fail-if slower --json comparison.json | tee --append "$GITHUB_STEP_SUMMARY"
+            --min-effect 2% --fail-if slower --json comparison.json | tee --append "$GITHUB_STEP_SUMMARY"
           jq -r '.notes[] | select(startswith("Inconclusive")) | "::warning::" + .' comparison.json

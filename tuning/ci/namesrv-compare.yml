@@ -39,14 +39,14 @@ jobs:
           sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
           cargo bench --bench icount --no-default-features --locked
 
-      # Fails when one kind of request needs significantly more CPU time or takes longer. A minimum effect
-      # of 3 % finds a regression of 5 %. An inconclusive result is a warning.
+      # Fails when one kind of request needs significantly more CPU time or takes longer.
+      # An inconclusive result is a warning.
       - name: Compare
         if: always() && steps.build.outcome == 'success'
         run: |
           target/release/loadgen compare \
             --a ../base-target/release/namesrv --b target/release/namesrv \
-            --min-effect 3% --fail-if slower --json comparison.json --html comparison.html --out comparison \
+            --min-effect 2% --fail-if slower --json comparison.json --html comparison.html --out comparison \
             >> "$GITHUB_STEP_SUMMARY"
           jq -r '.notes[] | select(startswith("Inconclusive")) | "::warning::" + .' comparison.json
 

@@ -18,7 +18,7 @@ const CPU_BY_KIND: [(&str, &str); 4] = [
 fn gate(a: &str, b: &str, exit_code: i32) -> Comparison {
     let io = std::env::var("SERVER_IO").unwrap_or_else(|_| "auto".to_owned());
     let [a, b] = [a, b].map(|server| format!("{server} -Dnamesrv.io={io}"));
-    compare(&a, &b, &["--min-effect=3%", "--fail-if=slower"], exit_code)
+    compare(&a, &b, &["--min-effect=2%", "--fail-if=slower"], exit_code)
 }
 
 fn plant(kinds: &str, percent: u32, sleep_us: u32) -> Comparison {
