@@ -77,6 +77,23 @@ fn run_like_server(target: &str, more: &[&str]) -> (String, Value) {
 }
 
 #[test]
+fn pgo_script_reads_the_derived_options() {
+    let cluster =
+        "--brokers=12 --replicas=3 --clusters=2 --topics=20 --same-topics --acting-master";
+    let (addr, _codes) = serve_cluster(cluster, |_, _| None);
+    let script = r#"eval "$(sed -n '/^fail()/,/^}/p; /^read_shape()/,/^}/p' ../tuning/pgo)"
+        read_shape >/dev/null
+        echo "${shape[*]}""#;
+    let mut shell = Command::new("bash");
+    shell
+        .args(["-euc", script])
+        .env("loadgen", loadgen().get_program())
+        .env("like", addr.to_string());
+    let options = format!("{cluster} --heartbeat-timeout=10s\n");
+    assert_eq!(output(&mut shell), (0, options));
+}
+
+#[test]
 fn the_options_of_a_simulated_cluster_are_recovered_by_reading_alone() {
     let cluster =
         "--brokers=12 --replicas=3 --clusters=2 --topics=20 --same-topics --acting-master";
