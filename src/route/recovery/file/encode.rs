@@ -1,6 +1,5 @@
 //! Writes the difference between two snapshots as a frame. The parts that they share are not read.
 
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
@@ -194,12 +193,12 @@ impl<'a> Frame<'a> {
             old_list.skip_equal(&mut new_list);
             let (is_before, record) = match (old_list.peek(), new_list.peek()) {
                 (None, None) => return,
-                (Some(a), Some(b)) => match name_of(old, a).cmp(&name_of(new, b)) {
-                    Ordering::Less | Ordering::Equal => (true, a),
-                    Ordering::Greater => (false, b),
-                },
+                // Comparing names is slow, and needless for a group that has left or joined.
+                (Some(a), Some(_)) if new.group(a.group).is_none() => (true, a),
+                (Some(_), Some(b)) if old.group(b.group).is_none() => (false, b),
+                (Some(a), Some(b)) if name_of(old, a) <= name_of(new, b) => (true, a),
                 (Some(a), None) => (true, a),
-                (None, Some(b)) => (false, b),
+                (_, Some(b)) => (false, b),
             };
             if is_before {
                 old_list.next();
