@@ -1,8 +1,8 @@
-//! A map of past events with a limit of memory and of age. Clones share their entries.
+//! A map of past events with a limit of memory and of age. Clones share their entries until one changes.
 
 use std::borrow::Borrow;
-
-use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Memory that an entry takes beside its texts.
 const ENTRY_BYTES: usize = 256;
@@ -22,7 +22,7 @@ pub(crate) trait Entry: Clone {
 
 #[derive(Clone)]
 pub(crate) struct Ledger<E: Entry> {
-    entries: RedBlackTreeMapSync<E::Key, E>,
+    entries: Arc<BTreeMap<E::Key, E>>,
     bytes: usize,
     limit_bytes: usize,
     /// No entry is older.
@@ -31,7 +31,7 @@ pub(crate) struct Ledger<E: Entry> {
     pub(super) dropped_time: Option<i64>,
     /// The keys that were inserted or removed since [`Self::take_changes`]. `None` if they are so
     /// many that saving the whole ledger is about as cheap.
-    changed: Option<RedBlackTreeSetSync<E::Key>>,
+    changed: Option<Arc<Vec<E::Key>>>,
     changed_bytes: usize,
 }
 
@@ -44,12 +44,12 @@ pub(super) struct LedgerChanges<E: Entry> {
 impl<E: Entry> Ledger<E> {
     pub(super) fn new(limit_bytes: usize) -> Self {
         Self {
-            entries: RedBlackTreeMapSync::new_sync(),
+            entries: Arc::default(),
             bytes: 0,
             limit_bytes,
             oldest_time: i64::MAX,
             dropped_time: None,
-            changed: Some(RedBlackTreeSetSync::new_sync()),
+            changed: Some(Arc::default()),
             changed_bytes: 0,
         }
     }
@@ -78,28 +78,23 @@ impl<E: Entry> Ledger<E> {
         self.bytes += ENTRY_BYTES + entry.text_bytes();
         self.oldest_time = self.oldest_time.min(entry.time());
         self.note_change(&entry);
-        self.entries.insert_mut(key, entry);
+        Arc::make_mut(&mut self.entries).insert(key, entry);
         if self.bytes > self.limit_bytes {
             self.evict_over_budget();
         }
     }
 
     pub(super) fn remove(&mut self, key: &E::Key) -> Option<E> {
-        let entry = self.entries.get(key)?.clone();
-        self.entries.remove_mut(key);
+        self.entries.get(key)?;
+        let entry = Arc::make_mut(&mut self.entries).remove(key)?;
         self.bytes -= ENTRY_BYTES + entry.text_bytes();
         self.note_change(&entry);
         Some(entry)
     }
 
     fn note_change(&mut self, entry: &E) {
-        let key = entry.key();
-        if let Some(changed) = self
-            .changed
-            .as_mut()
-            .filter(|changed| !changed.contains(&key))
-        {
-            changed.insert_mut(key);
+        if let Some(changed) = &mut self.changed {
+            Arc::make_mut(changed).push(entry.key());
             self.changed_bytes += ENTRY_BYTES + entry.text_bytes();
             self.changed
                 .take_if(|_| self.changed_bytes > self.limit_bytes / CHANGED_SHARE);
@@ -109,7 +104,9 @@ impl<E: Entry> Ledger<E> {
     /// The changes since the last call, or `None` if there were too many to remember.
     pub(super) fn take_changes(&mut self) -> Option<LedgerChanges<E>> {
         self.changed_bytes = 0;
-        let keys = self.changed.replace(RedBlackTreeSetSync::new_sync())?;
+        let mut keys = Arc::unwrap_or_clone(self.changed.replace(Arc::default())?);
+        keys.sort_unstable();
+        keys.dedup();
         let removed = keys.iter().filter(|key| self.get(*key).is_none());
         Some(LedgerChanges {
             inserted: keys
@@ -122,7 +119,7 @@ impl<E: Entry> Ledger<E> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.entries.size()
+        self.entries.len()
     }
 
     /// Returns the removed entries.
