@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::queues::Update;
 use super::row::Row;
-use super::{CHANGE_UNITS, Table};
+use super::{STEP_UNITS, Table};
 use crate::route::command::Outcome;
 use crate::route::snapshot::group::PermOverride;
 use crate::wire::codes::response::SYSTEM_ERROR;
@@ -33,6 +33,7 @@ impl Table {
                 None => return Outcome::Done,
             },
         };
+        self.update_pages(pace).await;
         for entry in self.next.entries(id).collect::<Vec<_>>() {
             let Some(name) = self.next.group(entry.group).map(|g| g.name.clone()) else {
                 continue;
@@ -43,9 +44,9 @@ impl Table {
                 .is_none_or(|c| c.brokers.get(hash, |n| *n == name).is_some())
             {
                 self.stop_following_group(entry.group);
-                self.remove_queues(entry.group, id);
+                self.remove_queues(entry.group, id, pace).await;
             }
-            pace.step(CHANGE_UNITS).await;
+            pace.step(STEP_UNITS).await;
         }
         Outcome::Done
     }

@@ -50,6 +50,7 @@ impl Table {
         }
         self.notify_offline(effects);
         self.settle();
+        self.commit(pace).await;
     }
 
     /// `None` if the tables agree with the controller, or may know better.

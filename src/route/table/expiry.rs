@@ -42,6 +42,7 @@ impl Table {
         self.end_grace_periods(now, pace).await;
         self.notify_offline(effects);
         self.settle();
+        self.commit(pace).await;
     }
 
     /// Adds a live entry, and removes an older one with the same key.

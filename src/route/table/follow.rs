@@ -70,6 +70,7 @@ impl Table {
         }
         self.notify_offline(effects);
         self.settle();
+        self.commit(pace).await;
     }
 
     async fn remove_imported(
@@ -167,7 +168,7 @@ impl Table {
             if let Some(id) = self.next.topic_id(topic)
                 && self.next.unconfirmed_in_page(group, page_of(id)) & bit_of(id) != 0
             {
-                pace.step(self.remove_queues(group, id)).await;
+                self.remove_queues(group, id, pace).await;
             }
         }
         let topics = &content.topics;

@@ -55,7 +55,7 @@ impl Table {
                 .filter(|period| period.until_ms < now.mono_ms);
             for topic in ended.flat_map(|period| period.topics.ids()) {
                 self.stop_following_group(group);
-                pace.step(self.remove_queues(group, topic)).await;
+                self.remove_queues(group, topic, pace).await;
             }
         }
         for name in self.recovery.take_due_cleanups(now.mono_ms) {

@@ -1,12 +1,11 @@
 //! Creates, changes and removes groups (broker names), and lists them in their clusters.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use ahash::RandomState;
 use smallvec::SmallVec;
 
 use super::Table;
+use super::state::rows::GroupRows;
 use crate::route::Name;
 use crate::route::collections::index::Index;
 use crate::route::snapshot::group::Group;
@@ -15,8 +14,7 @@ use crate::route::snapshot::{Cluster, GroupName, memory};
 /// The topics and clusters of a group, so that removing it does not search all tables.
 #[derive(Debug)]
 pub(super) struct Membership {
-    /// Pages of topics with a queue entry of the group.
-    pub(super) pages: HashSet<u32, RandomState>,
+    pub(super) rows: GroupRows,
     /// The number of its queue entries.
     pub(super) entries: usize,
     /// The number of topics in the parts that its master has registered since the part with its own topic.
@@ -51,11 +49,10 @@ impl Table {
         self.queues.add_group(&group.name, id);
         self.next.route_names.set(id, name);
         self.next.groups.set(id, Arc::new(group));
-        let pages = HashSet::with_hasher(self.next.hasher.clone());
         self.memberships.insert(
             id,
             Membership {
-                pages,
+                rows: GroupRows::default(),
                 entries: 0,
                 listed_in_round: 0,
                 clusters: SmallVec::new(),
@@ -88,8 +85,7 @@ impl Table {
         self.next.size.discarded_bytes += memory::DISCARDED_BY_GROUP;
         self.next.groups.clear(id);
         self.set_perm_override(id, None);
-        self.group_ids.give(id);
-        self.queues.remove_group(&group.name);
+        self.staged.remove_group(group.name.clone(), id);
         self.broker_list.remove_group(&group.name);
         self.overlay
             .update_group(id, &self.next.groups, &self.next.kv);

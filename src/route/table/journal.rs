@@ -6,16 +6,14 @@
 use std::mem::take;
 
 use super::row::Row;
+use super::state::queues::QueueIndex;
 use crate::route::Name;
 use crate::route::command::{Command, RemovalReason};
 use crate::route::snapshot::Snapshot;
 use crate::route::topics::records::{Mask, bit_of, ids_of};
-use crate::wire::model::{PERM_READ, QueueShape};
 
 /// Topics that each list of a [`TopicChange`] names. The others are only counted.
 const NAMED_TOPICS: usize = 5;
-/// Tables with more queue shapes are assumed to have a read-only one.
-const SCANNED_SHAPES: usize = 64;
 /// Memory that a note takes beside its names.
 const NOTE_BYTES: usize = 128;
 
@@ -78,8 +76,6 @@ pub(crate) struct Journal {
     activity: Activity,
     /// The group whose last broker the current command has removed.
     leaving: Option<(u32, RemovalReason)>,
-    /// Whether the tables had any read-only queues when that broker left. If not, no topic becomes read-only.
-    has_read_only_queues: bool,
 }
 
 /// The current command, as far as it explains a change of topics.
@@ -133,17 +129,7 @@ impl Journal {
         self.notes.list.push(note);
     }
 
-    pub(super) fn last_broker_left(
-        &mut self,
-        group: u32,
-        reason: RemovalReason,
-        snapshot: &Snapshot,
-    ) {
-        let mut shapes = snapshot.shapes.iter().map(|(_, shape)| shape.queues);
-        let is_read_only =
-            |queues: QueueShape| queues.perm & PERM_READ != 0 && !queues.is_writable();
-        self.has_read_only_queues =
-            shapes.by_ref().take(SCANNED_SHAPES).any(is_read_only) || shapes.next().is_some();
+    pub(super) fn last_broker_left(&mut self, group: u32, reason: RemovalReason) {
         self.leaving = Some((group, reason));
     }
 
@@ -199,8 +185,7 @@ impl Journal {
         }
     }
 
-    /// Called before the queues of a group in one page change from `old` to `new`. `widths` has the
-    /// number of entries of each topic.
+    /// Called before the queues of a group in one page change from `old` to `new`.
     pub(super) fn note_row(
         &mut self,
         group: u32,
@@ -208,7 +193,7 @@ impl Journal {
         old: &Row,
         new: &Row,
         snapshot: &Snapshot,
-        widths: &[u32],
+        queues: &QueueIndex,
     ) {
         if self.limit_bytes == 0 {
             return;
@@ -226,16 +211,11 @@ impl Journal {
                 ids_of(page, topics).for_each(|id| list.add(|| name_of(id)));
             }
         }
-        let may_strand =
-            self.has_read_only_queues && self.leaving.is_some_and(|(left, _)| left == group);
-        let writable = old
-            .0
-            .iter()
-            .filter(|(queues, _)| may_strand && queues.is_writable());
-        let writable = writable.fold(0, |all, (_, topics)| all | topics);
+        let is_leaving = self.leaving.is_some_and(|(left, _)| left == group);
+        let writable = if is_leaving { old.writable() } else { 0 };
         let is_last = |id: &u32| {
-            widths[*id as usize] == 1
-                || writable & bit_of(*id) != 0 && snapshot.writable_groups(*id).eq([group])
+            let entries = queues.entries_of(*id);
+            entries.all == 1 || entries.writable == 1 && writable & bit_of(*id) != 0
         };
         for id in ids_of(page, had & !has).filter(is_last) {
             let (Some(topic), Some(found)) = (name_of(id), snapshot.group(group)) else {

@@ -2,6 +2,9 @@
 //!
 //! [`Table::apply`] works on a private copy of the last snapshot; [`Table::publish`] hands that
 //! copy out. Between the two nothing is visible, so a batch of commands appears at once.
+//!
+//! The writer stages the commands of a batch, and then commits them. Only the commit rebuilds the pages of
+//! queue entries and the broker list. Each public method is a batch of one, and commits at its end.
 
 mod admin;
 mod admission;
@@ -18,6 +21,7 @@ mod register;
 mod register_topics;
 mod restore;
 mod row;
+mod staged;
 pub(crate) mod stall;
 mod state;
 mod static_topics;
@@ -47,6 +51,7 @@ use crate::wire::pace::Pace;
 use crate::wire::register::TopicList;
 use groups::Membership;
 use journal::Journal;
+use staged::Staged;
 use stall::Stalls;
 use state::brokers::BrokerIndex;
 use state::mappings::MappingIndex;
@@ -57,6 +62,8 @@ use state::recovery::Recovery;
 const STEP_UNITS: usize = 128;
 /// [`Pace`] units for a change, which copies nodes that a published snapshot shares: about 2 µs.
 const CHANGE_UNITS: usize = 640;
+/// [`Pace`] units for a command apart from its topics: rendering a group, and updating the indices.
+const COMMAND_UNITS: usize = 8 * CHANGE_UNITS;
 
 /// The tables as their writer sees them.
 #[derive(Debug)]
@@ -81,6 +88,7 @@ pub struct Table {
     memberships: HashMap<u32, Membership, RandomState>,
     brokers: BrokerIndex,
     queues: QueueIndex,
+    staged: Staged,
     mappings: MappingIndex,
     recovery: Recovery,
     broker_list: BrokerListWriter,
@@ -115,6 +123,7 @@ impl Table {
             memberships: HashMap::with_hasher(hasher.clone()),
             brokers: BrokerIndex::default(),
             queues: QueueIndex::new(hasher.clone()),
+            staged: Staged::default(),
             mappings: MappingIndex::new(hasher),
             recovery: Recovery::default(),
             broker_list: BrokerListWriter::default(),
@@ -140,6 +149,19 @@ impl Table {
 
     /// Like [`Table::apply`], with the details that only a [`Submission`] has.
     pub async fn apply_submission(
+        &mut self,
+        now: Now,
+        submission: Submission,
+        effects: &mut Effects,
+        pace: &Pace,
+    ) -> Outcome {
+        let outcome = self.stage(now, submission, effects, pace).await;
+        self.commit(pace).await;
+        outcome
+    }
+
+    /// Applies one command of a batch. The batch must end with [`Table::commit`].
+    pub(super) async fn stage(
         &mut self,
         now: Now,
         submission: Submission,
@@ -181,16 +203,22 @@ impl Table {
         };
         self.notify_offline(effects);
         self.settle();
+        pace.step(COMMAND_UNITS).await;
         outcome
     }
 
-    /// Ends a command: `next` is then complete, and can be published.
+    /// Ends a command.
     fn settle(&mut self) {
         self.settled_epoch = self.epoch;
         self.journal.end_command();
         self.next.size.bytes = self.estimated_bytes();
         self.overlay
             .settle(&mut self.next.overlay, &self.next.options);
+    }
+
+    /// Ends a batch: `next` is then complete, and can be published.
+    pub(super) async fn commit(&mut self, pace: &Pace) {
+        self.update_pages(pace).await;
         if let Some(list) = self.broker_list.take_changed() {
             self.next.broker_list = list;
             self.next.cluster_info = PerFormat::default();

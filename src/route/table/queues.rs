@@ -10,15 +10,13 @@ use super::row::Row;
 use super::{CHANGE_UNITS, STEP_UNITS, Table};
 use crate::route::snapshot::group::PermOverride;
 use crate::route::snapshot::memory;
-
-use crate::route::topics::page::EMPTY_PAGE;
 use crate::route::topics::records::{Mask, Record, bit_of, ids_of, page_of};
 use crate::wire::model::QueueShape;
 use crate::wire::pace::Pace;
 
 /// Topics of a request that are sorted by page together, without a pause.
 const SORTED_TOPICS: usize = 4096;
-/// Entries to prefetch in one batch.
+/// Names that are looked up or hashed together.
 const PREFETCHED: usize = 32;
 
 /// [`Pace`] units for comparing a name with a stored one.
@@ -135,31 +133,27 @@ impl Table {
         update: Update,
         pace: &Pace,
     ) {
-        let rows = topics.chunk_by(|a, b| page_of(a.0) == page_of(b.0));
-        let rows: Vec<_> = rows.map(|row| (page_of(row[0].0), row)).collect();
-        for some in rows.chunks(PREFETCHED) {
-            self.next.topics.prefetch(some.iter().map(|row| row.0));
-            for &(page, topics) in some {
-                let (mut listed, unconfirmed) = (0, self.next.unconfirmed_in_page(group, page));
-                let units = self.edit_row(group, page, |row| {
-                    let confirmed = row.topics() & !unconfirmed;
-                    for same in topics.chunk_by(|a, b| a.1 == b.1) {
-                        let bits = same.iter().fold(0, |all, (id, _)| all | bit_of(*id));
-                        let kept = if update.replaces_confirmed {
-                            0
-                        } else {
-                            confirmed | listed
-                        };
-                        row.set(bits & !kept, same[0].1);
-                        listed |= bits;
-                    }
-                    if let Some(mark) = update.mark {
-                        row.change_perm(listed & unconfirmed, |perm| mark.apply(perm));
-                    }
-                });
-                self.confirm_topics(group, page, listed);
-                pace.step(units).await;
-            }
+        for topics in topics.chunk_by(|a, b| page_of(a.0) == page_of(b.0)) {
+            let page = page_of(topics[0].0);
+            let (mut listed, unconfirmed) = (0, self.next.unconfirmed_in_page(group, page));
+            let edit = |_: &Self, row: &mut Row| {
+                let confirmed = row.topics() & !unconfirmed;
+                for same in topics.chunk_by(|a, b| a.1 == b.1) {
+                    let bits = same.iter().fold(0, |all, (id, _)| all | bit_of(*id));
+                    let kept = if update.replaces_confirmed {
+                        0
+                    } else {
+                        confirmed | listed
+                    };
+                    row.set(bits & !kept, same[0].1);
+                    listed |= bits;
+                }
+                if let Some(mark) = update.mark {
+                    row.change_perm(listed & unconfirmed, |perm| mark.apply(perm));
+                }
+            };
+            self.edit_row(group, page, edit, pace).await;
+            self.confirm_topics(group, page, listed);
         }
     }
 
@@ -170,33 +164,28 @@ impl Table {
         mut edit: impl FnMut(&Self, u32, &mut Row),
         pace: &Pace,
     ) {
-        for some in self.pages_of(group).chunks(PREFETCHED) {
-            self.next.topics.prefetch(some.iter().copied());
-            for &page in some {
-                let units = self.edit_row_with(group, page, |table, row| edit(table, page, row));
-                pace.step(units).await;
-            }
+        for page in self.pages_of(group) {
+            self.edit_row(group, page, |table, row| edit(table, page, row), pace)
+                .await;
         }
     }
 
-    /// Removes a group's entry of a topic. Returns the work, as [`Self::edit_row`] does.
-    pub(super) fn remove_queues(&mut self, group: u32, topic: u32) -> usize {
-        self.edit_row(group, page_of(topic), |row| row.remove(bit_of(topic)))
+    /// Removes a group's entry of a topic.
+    pub(super) async fn remove_queues(&mut self, group: u32, topic: u32, pace: &Pace) {
+        let remove = |_: &Self, row: &mut Row| row.remove(bit_of(topic));
+        self.edit_row(group, page_of(topic), remove, pace).await;
     }
 
-    /// The pages in which a group has entries, in no order.
+    /// The pages in which a group has entries.
     pub(super) fn pages_of(&self, group: u32) -> Vec<u32> {
-        let membership = self.memberships.get(&group).into_iter();
-        membership.flat_map(|m| &m.pages).copied().collect()
+        let membership = self.memberships.get(&group);
+        membership.map_or_else(Vec::new, |it| it.rows.pages())
     }
 
     pub(super) fn topics_in_page(&self, group: u32, page: u32) -> Mask {
-        let found = self
-            .next
-            .topics
-            .page(page)
-            .find(group, |group| self.queues.rank(group));
-        found.records().fold(0, |all, record| all | record.topics)
+        let membership = self.memberships.get(&group).into_iter();
+        let cells = membership.flat_map(|it| it.rows.get(page));
+        cells.fold(0, |all, (_, topics)| all | topics)
     }
 
     pub(super) fn has_queues(&self, group: u32, topic: u32) -> bool {
@@ -204,83 +193,74 @@ impl Table {
     }
 
     /// Edits the queues of a group in one page. A topic is removed with its last entry, and a static
-    /// mapping with its entry. If entries come or go, the group gets a new epoch. Returns the work in
-    /// units of a [`Pace`].
-    fn edit_row(&mut self, group: u32, page: u32, edit: impl FnOnce(&mut Row)) -> usize {
-        self.edit_row_with(group, page, |_, row| edit(row))
-    }
-
-    fn edit_row_with(
+    /// mapping with its entry. If entries come or go, the group gets a new epoch.
+    pub(super) async fn edit_row(
         &mut self,
         group: u32,
         page: u32,
         edit: impl FnOnce(&Self, &mut Row),
-    ) -> usize {
-        let stored = self.next.topics.page(page);
-        let found = stored.find(group, |group| self.queues.rank(group));
-        let mut old = Row::default();
-        for record in found.records() {
-            if let Some(shape) = self.next.shapes.get(record.shape) {
-                old.set(record.topics, shape.queues);
-            }
+        pace: &Pace,
+    ) {
+        let units = self.stage_row(group, page, edit);
+        pace.step(units).await;
+        if self.staged.is_full() {
+            self.update_pages(pace).await;
         }
-        let mut new = old.clone();
-        edit(self, &mut new);
-        if new == old {
-            return STEP_UNITS;
-        }
-        if let Some(membership) = self.memberships.get_mut(&group) {
-            membership.stored_digest = None;
-        }
-        let record = |&(queues, topics): &(QueueShape, Mask)| Record {
-            topics,
-            group,
-            shape: self
-                .queues
-                .acquire_shape(&mut self.next.shapes, queues, topics.count_ones()),
-        };
-        let records: SmallVec<[Record; 4]> = new.0.iter().map(record).collect();
-        for record in found.records() {
-            self.queues.release_shape(
-                &mut self.next.shapes,
-                record.shape,
-                record.topics.count_ones(),
-            );
-        }
-        self.journal
-            .note_row(group, page, &old, &new, &self.next, self.queues.widths());
-        let (old, new) = (old.topics(), new.topics());
-        if new != old {
-            self.count_entries(group, page, old, new);
-            self.renew_epoch(group);
-        }
-        let pages = &mut self.next.topics.pages;
-        let edited = pages.get_or_insert(page, || EMPTY_PAGE.clone());
-        let replaced = edited.replace(&found, &records);
-        let widths = self.queues.widths_of_page(page);
-        edited.rebalance(old ^ new, widths, |group| self.queues.rank(group));
-        if edited.lists().next().is_none() {
-            pages.remove(page);
-        }
-        self.next.size.discarded_bytes += memory::discarded_by_edit(replaced);
-        self.changed();
-        CHANGE_UNITS + self.entries_removed(group, page, old & !new)
     }
 
-    /// Notes that a group had the topics `old` of a page, and now has `new`.
-    pub(super) fn count_entries(&mut self, group: u32, page: u32, old: Mask, new: Mask) {
-        self.queues.count_entries(page, old, new);
-        let (added, removed) = (new.count_ones() as usize, old.count_ones() as usize);
-        self.next.size.entries = self.next.size.entries + added - removed;
+    /// Returns the work in units of a [`Pace`].
+    fn stage_row(&mut self, group: u32, page: u32, edit: impl FnOnce(&Self, &mut Row)) -> usize {
+        let mut old = Row::default();
+        let membership = self.memberships.get(&group).into_iter();
+        for (shape, topics) in membership.flat_map(|it| it.rows.get(page)) {
+            if let Some(shape) = self.next.shapes.get(shape) {
+                old.0.push((shape.queues, topics));
+            }
+        }
+        let mut new = Row(SmallVec::from_slice(&old.0));
+        edit(self, &mut new);
+        match new == old {
+            true => STEP_UNITS / 2,
+            false => STEP_UNITS + self.replace_row(group, page, &old, &new),
+        }
+    }
+
+    fn replace_row(&mut self, group: u32, page: u32, old: &Row, new: &Row) -> usize {
         let Some(membership) = self.memberships.get_mut(&group) else {
-            return;
+            return 0;
         };
+        let (shapes, mut records) = (&mut self.next.shapes, SmallVec::<[Record; 4]>::new());
+        for &(queues, topics) in &new.0 {
+            let shape = self
+                .queues
+                .acquire_shape(shapes, queues, topics.count_ones());
+            records.push(Record {
+                topics,
+                group,
+                shape,
+            });
+        }
+        for &(queues, topics) in &old.0 {
+            self.queues
+                .release_shape(shapes, queues, topics.count_ones());
+        }
+        membership.rows.set(page, &records);
+        membership.stored_digest = None;
+        self.staged.set_row(group, page, &records);
+        let (had, has) = (old.topics(), new.topics());
+        let (added, removed) = (has.count_ones() as usize, had.count_ones() as usize);
         membership.entries = membership.entries + added - removed;
-        let pages = &mut membership.pages;
-        if new != 0 {
-            pages.insert(page);
-        } else if pages.remove(&page) && pages.capacity() > 8 * pages.len() + 512 {
-            pages.shrink_to_fit();
+        self.next.size.entries = self.next.size.entries + added - removed;
+        self.journal
+            .note_row(group, page, old, new, &self.next, &self.queues);
+        self.queues.count_entries(page, old, new);
+        if has != had {
+            self.renew_epoch(group);
+        }
+        self.changed();
+        match had & !has {
+            0 => 0,
+            gone => self.entries_removed(group, page, gone),
         }
     }
 
@@ -294,7 +274,7 @@ impl Table {
         }
         let mut units = 0;
         for id in ids_of(page, topics) {
-            let is_last = self.queues.widths()[id as usize] == 0;
+            let is_last = self.queues.entries_of(id).all == 0;
             if !self.next.mappings.is_empty()
                 && let Some(topic) = self.next.topics.names.name(id)
                 && let Some(topic) = self.next.mappings(topic).map(|m| m.topic.clone())

@@ -10,17 +10,18 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::Table;
+use super::row::Row;
 use crate::route::liveness::Source;
 use crate::route::recovery::footprint::TOO_LARGE;
 use crate::route::recovery::import::{Ages, ImportedBroker, ImportedTables, Report};
 use crate::route::recovery::saved::{Saved, SavedGroup};
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::names_bytes;
-use crate::route::topics::entry::{Mapping, mapping_entries};
-use crate::route::topics::page::Page;
-use crate::route::topics::records::{Record, bit_of, page_of};
+use crate::route::topics::entry::{Mapping, QueueEntry, mapping_entries};
+use crate::route::topics::records::{PAGE_TOPICS, bit_of, page_of};
 use crate::route::topics::set::TopicSet;
 use crate::route::{Name, Now};
+use crate::wire::pace::{Pace, run_to_end};
 
 impl Table {
     /// As [`Self::import`], for tables in format 1.
@@ -74,7 +75,8 @@ impl Table {
                 }
             }
         }
-        self.restore_topics(saved, &groups);
+        let pace = Pace::new(usize::MAX / 2);
+        run_to_end(self.restore_topics(saved, &groups, &pace));
         for period in &ages.grace_periods {
             let names = period
                 .topics
@@ -98,6 +100,7 @@ impl Table {
             }
         }
         self.settle();
+        run_to_end(self.commit(&pace));
         Ok(())
     }
 
@@ -179,48 +182,36 @@ impl Table {
         });
     }
 
-    /// Adds the entries of each page of topics in one step, because there may be millions.
-    fn restore_topics(&mut self, saved: &Saved<'_>, groups: &[u32]) {
+    /// Adds the entries a row at a time, because there may be millions.
+    async fn restore_topics(&mut self, saved: &Saved<'_>, groups: &[u32], pace: &Pace) {
         let mut topics_of = vec![TopicSet::default(); groups.len()];
-        let (mut page, mut records) = (0, Vec::new());
-        for (name, pairs) in saved.topics.iter().filter(|(_, pairs)| !pairs.is_empty()) {
-            let id = self.insert_topic(self.next.hash(name), name);
-            if page_of(id) != page {
-                self.restore_page(page, std::mem::take(&mut records));
-                page = page_of(id);
+        let mut topics = saved.topics.iter().filter(|(_, pairs)| !pairs.is_empty());
+        let mut entries = Vec::new();
+        loop {
+            for (name, pairs) in topics.by_ref().take(PAGE_TOPICS as usize) {
+                let id = self.insert_topic(self.next.hash(name), name);
+                let row = |entry: &QueueEntry| (page_of(id), entry.group as usize);
+                entries.extend(pairs.iter().map(|it| (row(it), bit_of(id), it.shape)));
             }
-            for entry in pairs {
-                let (group, topics) = (groups[entry.group as usize], bit_of(id));
-                let shape = self.queues.acquire_shape(
-                    &mut self.next.shapes,
-                    saved.shapes[entry.shape as usize],
-                    1,
-                );
-                self.count_entries(group, page, 0, topics);
-                topics_of[entry.group as usize].insert(page, topics);
-                records.push(Record {
-                    topics,
-                    group,
-                    shape,
-                });
+            if entries.is_empty() {
+                break;
             }
+            entries.sort_by_key(|(row, ..)| *row);
+            for of_row in entries.chunk_by(|a, b| a.0 == b.0) {
+                let (page, group) = of_row[0].0;
+                let edit = |_: &Self, row: &mut Row| {
+                    for (_, topic, shape) in of_row {
+                        row.set(*topic, saved.shapes[*shape as usize]);
+                    }
+                    topics_of[group].insert(page, row.topics());
+                };
+                self.edit_row(groups[group], page, edit, pace).await;
+            }
+            entries.clear();
         }
-        self.restore_page(page, records);
         for (group, waiting) in groups.iter().zip(topics_of) {
             self.edit_unconfirmed(*group, |all| all.waiting = waiting);
             self.list_unconfirmed(*group);
         }
-    }
-
-    /// Adds `records` to a page.
-    fn restore_page(&mut self, page: u32, mut records: Vec<Record>) {
-        if records.is_empty() {
-            return;
-        }
-        let earlier = self.next.topics.page(page).lists();
-        records.extend(earlier.flat_map(|list| list.iter()));
-        let widths = self.queues.widths_of_page(page);
-        let restored = Page::new(records, widths, |group| self.queues.rank(group));
-        self.next.topics.pages.set(page, restored);
     }
 }

@@ -15,6 +15,11 @@ impl Row {
         self.0.iter().fold(0, |all, (_, topics)| all | topics)
     }
 
+    pub(super) fn writable(&self) -> Mask {
+        let writable = self.0.iter().filter(|(queues, _)| queues.is_writable());
+        writable.fold(0, |all, (_, topics)| all | topics)
+    }
+
     pub(super) fn set(&mut self, topics: Mask, queues: QueueShape) {
         if topics == 0 {
             return;

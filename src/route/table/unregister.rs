@@ -154,7 +154,7 @@ impl Table {
         drop(current);
         self.report_departure(group, &member, why, effects);
         if alone {
-            self.journal.last_broker_left(group, why, &self.next);
+            self.journal.last_broker_left(group, why);
             self.remove_group_and_topics(group, pace).await;
             return;
         }

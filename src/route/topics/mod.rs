@@ -7,8 +7,6 @@ pub(super) mod page;
 pub(super) mod records;
 pub(super) mod set;
 
-use std::hint::black_box;
-
 use super::collections::sparse_array::Tree;
 use entry::QueueEntry;
 use names::TopicNames;
@@ -54,23 +52,9 @@ impl Topics {
         own.zip(other).is_some_and(|(own, other)| own.ptr_eq(other))
     }
 
-    /// Prefetches the reference counts that changes of these pages update, so that their cache misses
-    /// overlap.
-    pub(super) fn prefetch(&self, pages: impl Iterator<Item = u32> + Clone) {
-        load_lists(
-            pages
-                .clone()
-                .flat_map(|page| self.pages.neighbourhood(page)),
-        );
-        let lists = pages.flat_map(|page| self.page(page).lists());
-        black_box(lists.fold(0, |all, list| all ^ list.prefetch()));
-    }
-
     /// Frees what no other version uses. Each step frees a few values.
     pub(super) fn free_in_steps(self) -> impl Iterator<Item = ()> {
-        let pages = self.pages.into_unshared().map(|pages| {
-            load_lists(pages.iter().flatten());
-        });
+        let pages = self.pages.into_unshared().map(drop);
         pages.chain(self.names.free_in_steps())
     }
 }
@@ -98,16 +82,6 @@ impl Iterator for Entries<'_> {
                 _ => step(state, pair_of(record)),
             })
     }
-}
-
-/// Loads the reference counts of the lists of these pages.
-fn load_lists<'a>(pages: impl Iterator<Item = &'a Page>) {
-    black_box(
-        pages
-            .flat_map(Page::lists)
-            .map(Records::stored_len)
-            .sum::<usize>(),
-    );
 }
 
 #[inline]

@@ -4,9 +4,7 @@
 //! brokers must not share a list with one on thousands: a page has one list for each of three
 //! ranges of width, the number of a topic's entries.
 
-use smallvec::SmallVec;
-
-use super::records::{Found, Iter, Mask, Record, Records, ids_of};
+use super::records::{Iter, Mask, NewRow, Record, Records, only};
 
 /// A wider topic moves to the next list. It moves back below half of that.
 const MAX_WIDTHS: [u32; TIERS] = [64, 1024, u32::MAX];
@@ -20,33 +18,12 @@ pub(in crate::route) struct Page {
     topics: [Mask; TIERS],
 }
 
-/// The records of one group in each list.
-pub(in crate::route) struct FoundInPage([Found; TIERS]);
-
-impl FoundInPage {
-    pub(in crate::route) fn records(&self) -> impl Iterator<Item = &Record> {
-        self.0.iter().flat_map(|found| &found.records)
-    }
-}
-
 pub(in crate::route) static EMPTY_PAGE: Page = Page {
     lists: [None, None, None],
     topics: [Mask::MAX, 0, 0],
 };
 
 impl Page {
-    /// A page of these records, which may be in any order. `rank` sorts groups by name.
-    pub(in crate::route) fn new(
-        records: Vec<Record>,
-        widths: &[u32],
-        rank: impl Fn(u32) -> u64,
-    ) -> Self {
-        let mut page = EMPTY_PAGE.clone();
-        page.lists[0] = sorted_list(records, &rank);
-        page.rebalance(Mask::MAX, widths, rank);
-        page
-    }
-
     pub(in crate::route) fn lists(&self) -> impl Iterator<Item = &Records> {
         self.lists.iter().flatten()
     }
@@ -70,48 +47,35 @@ impl Page {
         self.lists[self.tier_of(topic)].as_ref()
     }
 
-    /// The records of `group`. `rank` sorts groups by name.
-    pub(in crate::route) fn find(&self, group: u32, rank: impl Fn(u32) -> u64) -> FoundInPage {
-        let own = rank(group);
-        FoundInPage(self.lists.each_ref().map(|list| match list {
-            Some(list) => list.find(group, |other| rank(other) < own),
-            None => Found::default(),
-        }))
-    }
-
-    /// Replaces the records that were found. Returns the length of the replaced lists that other
+    /// Replaces the records of some groups. `rows` must ascend by `rank`, which sorts groups by name. `widths`
+    /// has those of this page after the change. Returns the length of the replaced lists that other
     /// snapshots keep.
-    pub(in crate::route) fn replace(&mut self, found: &FoundInPage, new: &[Record]) -> usize {
+    pub(in crate::route) fn edit(
+        &mut self,
+        rows: &[NewRow<'_>],
+        widths: &[u32],
+        rank: impl Fn(u32) -> u64,
+    ) -> usize {
         let mut replaced = 0;
-        for ((list, topics), found) in self.lists.iter_mut().zip(self.topics).zip(&found.0) {
-            let new: SmallVec<[Record; 4]> = only(new.iter().copied(), topics).collect();
-            if new[..] == found.records[..] {
-                continue;
+        let tiers = self.lists.iter_mut().zip(self.topics);
+        for (list, topics) in tiers.filter(|(_, topics)| *topics != 0) {
+            if let Some(edited) = Records::edited(list.as_ref(), rows, topics, &rank) {
+                let old = std::mem::replace(list, (!edited.is_empty()).then_some(edited));
+                replaced += old.filter(Records::is_shared).map_or(0, |old| old.len());
             }
-            replaced += list
-                .iter()
-                .filter(|old| old.is_shared())
-                .map(Records::len)
-                .sum::<usize>();
-            let edited = match list {
-                Some(list) => list.edited(found, &new),
-                None => Records::new(&new),
-            };
-            *list = (!edited.is_empty()).then_some(edited);
         }
+        self.rebalance(widths, rank);
         replaced
     }
 
-    /// Moves those of `topics` to another list whose width needs that. `widths` begins at this page.
-    pub(in crate::route) fn rebalance(
-        &mut self,
-        topics: Mask,
-        widths: &[u32],
-        rank: impl Fn(u32) -> u64,
-    ) {
+    /// Moves each topic to another list if its width needs that.
+    fn rebalance(&mut self, widths: &[u32], rank: impl Fn(u32) -> u64) {
+        if self.topics[0] == Mask::MAX && widths.iter().max() <= Some(&MAX_WIDTHS[0]) {
+            return;
+        }
         let mut wanted = self.topics;
-        for slot in ids_of(0, topics) {
-            let (topic, width) = (1 << slot, widths.get(slot as usize).map_or(0, |w| *w));
+        for (slot, &width) in widths.iter().enumerate() {
+            let topic = 1 << slot;
             let mut tier = self.tier_of(topic);
             wanted[tier] &= !topic;
             while width > MAX_WIDTHS[tier] {
@@ -144,14 +108,6 @@ impl Page {
     }
 }
 
-/// The parts of `records` that belong to `topics`.
-fn only(records: impl Iterator<Item = Record>, topics: Mask) -> impl Iterator<Item = Record> {
-    records.filter_map(move |record| {
-        let topics = record.topics & topics;
-        (topics != 0).then_some(Record { topics, ..record })
-    })
-}
-
 fn sorted_list(mut records: Vec<Record>, rank: impl Fn(u32) -> u64) -> Option<Records> {
     // The stable sort merges runs that are sorted already.
     records.sort_by_key(|record| (rank(record.group), record.shape));
@@ -168,23 +124,22 @@ fn sorted_list(mut records: Vec<Record>, rank: impl Fn(u32) -> u64) -> Option<Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::route::topics::records::ids_of;
 
     /// Gives a group exactly these topics, as the writer does.
     fn set(page: &mut Page, widths: &mut [u32; 2], group: u32, topics: Mask) {
-        let found = page.find(group, u64::from);
-        let old = found.records().fold(0, |all, record| all | record.topics);
-        let shape = 0;
-        page.replace(
-            &found,
-            &[Record {
-                topics,
-                group,
-                shape,
-            }],
-        );
+        let own = page.lists().flat_map(Records::iter);
+        let own = own.filter(|record| { record.group } == group);
+        let old = own.fold(0, |all, record| all | record.topics);
         ids_of(0, topics).for_each(|slot| widths[slot as usize] += 1);
         ids_of(0, old).for_each(|slot| widths[slot as usize] -= 1);
-        page.rebalance(old ^ topics, widths, u64::from);
+        let (rank, shape) = (u64::from(group), 0);
+        let records = &[Record {
+            topics,
+            group,
+            shape,
+        }];
+        page.edit(&[NewRow { rank, records }], widths, u64::from);
     }
 
     fn groups_of(page: &Page, topic: Mask) -> Vec<u32> {

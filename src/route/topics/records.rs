@@ -8,6 +8,7 @@
 //! pieces, which refer to runs of an older list. When the pieces number about the square root of
 //! the length, they are joined into a new list.
 
+use std::ops::Range;
 use std::slice;
 
 use smallvec::SmallVec;
@@ -20,9 +21,6 @@ pub(in crate::route) const PAGE_TOPICS: u32 = Mask::BITS;
 
 /// A list up to this length has no pieces.
 const SHORT: usize = 128;
-/// Reading a list of this length in order takes about as long as a binary search in cold memory.
-const PREFETCHED: usize = 3 * SHORT;
-const CACHE_LINE: usize = 64;
 
 pub(in crate::route) fn page_of(topic: u32) -> u32 {
     topic / PAGE_TOPICS
@@ -67,33 +65,81 @@ pub(in crate::route) struct Piece {
     end: u32,
 }
 
-/// The place behind `offset` records of a piece. A flat list counts as one piece.
-#[derive(Clone, Copy, Debug, Default)]
-struct Position {
-    piece: usize,
-    offset: usize,
+/// All records that a group now has in a page.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::route) struct NewRow<'a> {
+    /// Sorts as the group's broker name does. No other group has the same.
+    pub(in crate::route) rank: u64,
+    pub(in crate::route) records: &'a [Record],
 }
 
-/// The records of one group, and where they are or would be inserted.
-#[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) records: SmallVec<[Record; 4]>,
-    from: Position,
-    to: Position,
+/// The rest of a list: a run of its base, and the pieces behind that.
+#[derive(Clone)]
+struct Cursor<'a> {
+    base: &'a [Record],
+    run: Range<u32>,
+    pieces: &'a [Piece],
+}
+
+type Pieces = SmallVec<[Piece; 128]>;
+
+/// The parts of `records` that belong to `topics`.
+pub(super) fn only(
+    records: impl Iterator<Item = Record>,
+    topics: Mask,
+) -> impl Iterator<Item = Record> {
+    records.filter_map(move |record| {
+        let topics = record.topics & topics;
+        (topics != 0).then_some(Record { topics, ..record })
+    })
 }
 
 impl Piece {
-    /// The piece of `start..end` of the older list, unless that is empty.
-    fn of(base: &[Record], start: u32, end: u32) -> Option<Self> {
-        (start < end).then(|| Self {
-            first: base[start as usize],
-            start: start + 1,
-            end,
-        })
-    }
-
     fn rest<'a>(&self, base: &'a [Record]) -> &'a [Record] {
         &base[self.start as usize..self.end as usize]
+    }
+}
+
+impl Cursor<'_> {
+    /// Moves the leading records for which `is_before` holds to `out`.
+    fn move_while(&mut self, is_before: impl Fn(&Record) -> bool, out: &mut Pieces) {
+        let begun = self.pieces.partition_point(|piece| is_before(&piece.first));
+        if let Some((last, whole)) = self.pieces[..begun].split_last() {
+            self.move_run(self.run.end, out);
+            out.extend_from_slice(whole);
+            let end = last.start;
+            out.push(Piece { end, ..*last });
+            (self.run, self.pieces) = (last.start..last.end, &self.pieces[begun..]);
+        }
+        let run = &self.base[self.run.start as usize..self.run.end as usize];
+        self.move_run(self.run.start + run.partition_point(is_before) as u32, out);
+    }
+
+    /// Moves the run to `out`, up to `end`.
+    fn move_run(&mut self, end: u32, out: &mut Pieces) {
+        let start = std::mem::replace(&mut self.run.start, end);
+        match out.last_mut() {
+            _ if start == end => {}
+            Some(last) if last.start == last.end => (last.start, last.end) = (start, end),
+            Some(last) if last.end == start => last.end = end,
+            _ => out.push(Piece {
+                first: self.base[start as usize],
+                start: start + 1,
+                end,
+            }),
+        }
+    }
+
+    fn next_if(&mut self, is_wanted: impl Fn(&Record) -> bool) -> Option<Record> {
+        if !self.run.is_empty() {
+            let record = Some(self.base[self.run.start as usize]).filter(is_wanted)?;
+            self.run.start += 1;
+            return Some(record);
+        }
+        let (piece, rest) = self.pieces.split_first()?;
+        let record = Some(piece.first).filter(is_wanted)?;
+        (self.run, self.pieces) = (piece.start..piece.end, rest);
+        Some(record)
     }
 }
 
@@ -127,34 +173,7 @@ impl Records {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.stored_len() == 0
-    }
-
-    /// The number of records or pieces. Reading it loads the first bytes of the list.
-    #[inline]
-    pub(super) fn stored_len(&self) -> usize {
-        match self {
-            Self::Flat(flat) => flat.slice.len(),
-            Self::Pieces(all) => all.slice.len(),
-        }
-    }
-
-    /// Reads each cache line that a search may need, unless the list is long. The result has no
-    /// meaning.
-    pub(super) fn prefetch(&self) -> Mask {
-        let (records, pieces): (&[Record], &[Piece]) = match self {
-            Self::Flat(flat) => (&flat.slice, &[]),
-            Self::Pieces(all) => (&all.header.header.slice, &all.slice),
-        };
-        let records = if records.len() <= PREFETCHED {
-            records
-        } else {
-            &[]
-        };
-        let records = records.iter().step_by(CACHE_LINE / size_of::<Record>());
-        let pieces = pieces.iter().step_by(CACHE_LINE / size_of::<Piece>());
-        let all = records.chain(pieces.map(|piece| &piece.first));
-        all.fold(0, |all, record| all ^ record.topics)
+        matches!(self, Self::Flat(flat) if flat.slice.is_empty())
     }
 
     #[inline]
@@ -170,88 +189,54 @@ impl Records {
         }
     }
 
-    /// The records of `group`. `is_before` says whether another group sorts before it.
-    pub(super) fn find(&self, group: u32, is_before: impl Fn(u32) -> bool) -> Found {
-        let is_before = |record: &Record| is_before(record.group);
-        let mut rest = self.iter();
-        let mut from = Position::default();
-        let pieces = rest.pieces.as_slice();
-        if let Some(piece) = pieces
-            .partition_point(|piece| is_before(&piece.first))
-            .checked_sub(1)
-        {
-            from = Position { piece, offset: 1 };
-            rest.run = pieces[piece].rest(rest.base).iter();
-            rest.pieces = pieces[piece + 1..].iter();
-        }
-        let skipped = rest.run.as_slice().partition_point(is_before);
-        from.offset += skipped;
-        rest.run = rest.run.as_slice()[skipped..].iter();
-        let (mut records, mut to) = (SmallVec::new(), from);
-        loop {
-            let begins_piece = rest.run.len() == 0;
-            let Some(record) = rest.next().filter(|record| { record.group } == group) else {
-                return Found { records, from, to };
-            };
-            records.push(record);
-            if begins_piece {
-                to.piece = pieces.len() - rest.pieces.len() - 1;
-                to.offset = 0;
-            }
-            to.offset += 1;
-        }
-    }
-
-    /// The list with `new` instead of the records that were found.
-    pub(super) fn edited(&self, found: &Found, new: &[Record]) -> Self {
-        let Found { from, to, .. } = *found;
-        let whole;
-        let (base, pieces) = match self {
-            Self::Flat(flat) if flat.slice.len() <= SHORT => {
-                let mut records = SmallVec::<[Record; 2 * SHORT]>::new();
-                records.extend_from_slice(&flat.slice[..from.offset]);
-                records.extend_from_slice(new);
-                records.extend_from_slice(&flat.slice[to.offset..]);
-                return Self::new(&records);
-            }
-            Self::Flat(flat) => {
-                whole = Piece::of(&flat.slice, 0, flat.slice.len() as u32);
-                (flat, whole.as_slice())
-            }
-            Self::Pieces(all) => (&all.header.header, &all.slice),
+    /// The list in which `rows`, as far as they belong to `topics`, replace the records of their groups.
+    /// Returns `None` if that changes nothing. `rows` must ascend by rank.
+    pub(super) fn edited(
+        list: Option<&Self>,
+        rows: &[NewRow<'_>],
+        topics: Mask,
+        rank: impl Fn(u32) -> u64,
+    ) -> Option<Self> {
+        let (flat, end, pieces) = match list {
+            None => (None, 0, &[][..]),
+            Some(Self::Flat(flat)) => (Some(flat), flat.slice.len() as u32, &[][..]),
+            Some(Self::Pieces(all)) => (Some(&all.header.header), 0, &all.slice),
         };
-        let mut edited = SmallVec::<[Piece; 128]>::from_slice(&pieces[..from.piece]);
-        if let Some(kept) = (from.offset as u32).checked_sub(1) {
-            let head = pieces[from.piece];
-            let end = head.start + kept;
-            edited.push(Piece { end, ..head });
-        }
-        let (start, end) = (0, 0);
-        edited.extend(new.iter().map(|&first| Piece { first, start, end }));
-        let tail = pieces[to.piece];
-        if let Some(skipped) = (to.offset as u32).checked_sub(1) {
-            let (start, end) = (tail.start + skipped, tail.end);
-            match edited.last_mut().filter(|_| !new.is_empty()) {
-                Some(last) => (last.start, last.end) = (start, end),
-                None => edited.extend(Piece::of(&base.slice, start, end)),
+        let base = flat.map_or(&[][..], |flat| &flat.slice);
+        let run = 0..end;
+        let mut rest = Cursor { base, run, pieces };
+        let (mut out, mut has_changed) = (Pieces::new(), false);
+        for row in rows {
+            rest.move_while(|record| rank(record.group) < row.rank, &mut out);
+            let is_own = |record: &Record| rank(record.group) == row.rank;
+            let new = || only(row.records.iter().copied(), topics);
+            let mut behind = rest.clone();
+            if std::iter::from_fn(|| behind.next_if(is_own)).eq(new()) {
+                continue;
             }
-        } else {
-            edited.push(tail);
+            while rest.next_if(is_own).is_some() {}
+            let (start, end) = (0, 0);
+            new().for_each(|first| out.push(Piece { first, start, end }));
+            has_changed = true;
         }
-        edited.extend_from_slice(&pieces[to.piece + 1..]);
-        Self::of_pieces(base, &edited)
+        rest.move_run(rest.run.end, &mut out);
+        out.extend_from_slice(rest.pieces);
+        has_changed.then(|| Self::of_pieces(flat, &out))
     }
 
-    /// Joins the pieces if they are too many, or keep too much of `base` in memory.
-    fn of_pieces(base: &Flat, pieces: &[Piece]) -> Self {
-        let len = len_of(pieces);
-        if pieces.len() <= len.isqrt() && base.slice.len() <= len + len / 4 {
-            return Self::Pieces(ThinArc::from_header_and_slice(base.clone(), pieces));
+    /// Joins the pieces if the list is short, if they are too many, or if they keep too much of `flat` in
+    /// memory.
+    fn of_pieces(flat: Option<&Flat>, pieces: &[Piece]) -> Self {
+        let (len, base) = (len_of(pieces), flat.map_or(&[][..], |flat| &flat.slice));
+        let is_worthwhile =
+            len > SHORT && pieces.len() <= len.isqrt() && base.len() <= len + len / 4;
+        if let Some(flat) = flat.filter(|_| is_worthwhile) {
+            return Self::Pieces(ThinArc::from_header_and_slice(flat.clone(), pieces));
         }
-        let mut records = Vec::with_capacity(len);
+        let mut records = SmallVec::<[Record; 2 * SHORT]>::with_capacity(len);
         for piece in pieces {
             records.push(piece.first);
-            records.extend_from_slice(piece.rest(&base.slice));
+            records.extend_from_slice(piece.rest(base));
         }
         Self::new(&records)
     }
@@ -361,26 +346,45 @@ mod tests {
         records.flatten().collect()
     }
 
+    /// Gives each group this many records.
+    fn edited(
+        list: &Records,
+        counts: &BTreeMap<u32, u32>,
+        rank: impl Fn(u32) -> u64,
+    ) -> Option<Records> {
+        let new = counts
+            .iter()
+            .map(|(group, count)| (*group, of_group(*group, *count)));
+        let new = Vec::from_iter(new);
+        let rows = new.iter().map(|(group, records)| NewRow {
+            rank: u64::from(*group),
+            records,
+        });
+        Records::edited(Some(list), &Vec::from_iter(rows), Mask::MAX, rank)
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
         fn edits_give_what_a_sorted_map_gives(
             start in 0..300_u32,
-            edits in prop::collection::vec((prop_oneof![0..9_u32, 0..620_u32], 0..4_u32), 1..200),
+            batches in prop::collection::vec(
+                prop::collection::btree_map(prop_oneof![0..9_u32, 0..620_u32], 0..4_u32, 1..5),
+                1..100,
+            ),
         ) {
             let mut model: BTreeMap<u32, u32> = (0..start).map(|n| (2 * n + 3, 1 + n % 2)).collect();
             let mut records = Records::new(&listed(&model));
-            for (group, count) in edits {
-                let found = records.find(group, |other| {
+            for batch in batches {
+                let new = edited(&records, &batch, |other| {
                     // The number of a removed group may belong to another name by now.
                     assert!(model[&other] > 0);
-                    other < group
+                    u64::from(other)
                 });
-                let old = model.insert(group, count).unwrap_or(0);
-                prop_assert_eq!(&found.records[..], of_group(group, old));
-                let before = records.clone();
-                records = records.edited(&found, &of_group(group, count));
-                let expected = listed(&model);
+                model.extend(batch);
+                let (before, expected) = (records.clone(), listed(&model));
+                prop_assert_eq!(new.is_none(), before.iter().eq(expected.iter().copied()));
+                records = new.unwrap_or(records);
                 let (mut old, mut new) = (before.iter(), records.iter());
                 let equal = before.iter().zip(&expected).take_while(|(a, b)| a == *b).count();
                 old.skip_equal(&mut new);
@@ -399,7 +403,7 @@ mod tests {
     fn a_shrinking_list_lets_go_of_its_base() {
         let mut records = Records::new(&listed(&(0..3000).map(|group| (group, 1)).collect()));
         for group in 0..3000 {
-            records = records.edited(&records.find(group, |other| other < group), &[]);
+            records = edited(&records, &[(group, 0)].into(), u64::from).expect("a change");
             assert!(records.iter().base.len() <= 2 * records.len());
         }
         assert_eq!(records.len(), 0);

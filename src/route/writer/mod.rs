@@ -32,7 +32,7 @@ const BATCH_MS: u64 = 2;
 /// Each snapshot copies the nodes that its batch changes, so longer batches cost less for each command.
 /// Where commands queue up, a batch may take the wait of its first command, divided by this.
 const WAIT_PER_BATCH: u64 = 4;
-const MAX_BATCH_MS: u64 = 16;
+const MAX_BATCH_MS: u64 = 48;
 
 pub struct Writer {
     table: Table,
@@ -105,6 +105,13 @@ impl Writer {
         self.batch.as_ref().is_none_or(has_room)
     }
 
+    /// Whether the current batch should wait for more commands, if registrations have been queued for the
+    /// parsers for `backlog_ms`. Without a backlog it never waits.
+    #[cfg(feature = "server")]
+    pub(crate) fn should_await_more(&self, now_ms: u64, backlog_ms: u64) -> bool {
+        backlog_ms / WAIT_PER_BATCH > BATCH_MS && self.has_room_after_wait(now_ms, backlog_ms)
+    }
+
     /// Adds a command to the current batch.
     pub async fn apply(&mut self, envelope: Envelope, now: Now, phase: Phase, pace: &Pace) {
         self.apply_submission(envelope.into(), now, phase, pace)
@@ -141,10 +148,7 @@ impl Writer {
             _ => {
                 let is_request = !matches!(submission.envelope.command, Command::Gone);
                 let effects = self.effects.get_or_insert_default();
-                let outcome = self
-                    .table
-                    .apply_submission(now, submission, effects, pace)
-                    .await;
+                let outcome = self.table.stage(now, submission, effects, pace).await;
                 is_request.then_some(outcome)
             }
         };
@@ -256,6 +260,7 @@ impl Writer {
     /// Ends the current batch, and returns what the caller must do next.
     pub async fn next_action(&mut self, pace: &Pace) -> Option<Action> {
         self.batch = None;
+        self.table.commit(pace).await;
         if let Some(snapshot) = self.table.publish() {
             let snapshot = Arc::new(snapshot);
             if let Some(old) = self.published.upgrade() {

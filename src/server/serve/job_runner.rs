@@ -19,6 +19,10 @@ impl Core {
     pub(crate) async fn parse_jobs(self: Rc<Self>) {
         let (pace, keys) = (Pace::default(), &self.shared.keys);
         loop {
+            let oldest_ms = self.jobs.registrations.oldest_ms();
+            let backlog_ms =
+                oldest_ms.map_or(0, |ms| self.shared.clock.mono_ms().saturating_sub(ms));
+            (self.shared.writer_inbox).report_parser_backlog(self.index, backlog_ms);
             let (connection, job) = self.jobs.registrations.next().await;
             let wall_ms = self.now().wall_ms;
             let Some(bytes) = in_slices(self.shared.load.parsed_bytes(&job, &pace)).await else {

@@ -19,6 +19,8 @@ use crate::settings::Settings;
 const WAITING_CORRECTIONS: usize = 4;
 /// With this many waiting commands, the writer is behind.
 const BEHIND_COMMANDS: usize = 128;
+/// The same if registrations have waited this long for a parser.
+const BEHIND_BACKLOG_MS: u64 = 100;
 /// Pause between two checks whether the writer has caught up.
 const BEHIND_CHECK: Duration = Duration::from_millis(10);
 
@@ -44,10 +46,12 @@ pub(crate) struct WriterInbox {
     reloads: Reloads,
     /// The longest stall of a core that the writer does not know of yet.
     core_stall_ms: AtomicU64,
+    /// By core: see [`Self::report_parser_backlog`].
+    parser_backlogs_ms: Box<[AtomicU64]>,
 }
 
 impl WriterInbox {
-    pub(crate) fn new(command_capacity: usize) -> Self {
+    pub(crate) fn new(command_capacity: usize, cores: usize) -> Self {
         Self {
             commands: Mailbox::new(command_capacity.max(1)),
             corrections: Mailbox::new(WAITING_CORRECTIONS),
@@ -55,6 +59,7 @@ impl WriterInbox {
             silent_masters: Mailbox::new(1),
             reloads: Reloads::new(),
             core_stall_ms: AtomicU64::new(0),
+            parser_backlogs_ms: (0..cores).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
@@ -92,6 +97,25 @@ impl WriterInbox {
         self.core_stall_ms.fetch_max(late_ms, Ordering::Relaxed);
     }
 
+    /// The oldest unparsed registration of a core has waited for `waited_ms`. 0 means that none waits.
+    pub(crate) fn report_parser_backlog(&self, core: usize, waited_ms: u64) {
+        let backlog_ms = &self.parser_backlogs_ms[core];
+        // The cores share this cache line, and at rest they only read it.
+        if backlog_ms.load(Ordering::Relaxed) != waited_ms {
+            backlog_ms.store(waited_ms, Ordering::Relaxed);
+        }
+    }
+
+    /// The longest wait of an unparsed registration. If the writer shares its CPU with a parser, a mass start
+    /// queues up before the parser, and reaches the writer one command at a time.
+    pub(crate) fn parser_backlog_ms(&self) -> u64 {
+        let backlogs_ms = self.parser_backlogs_ms.iter();
+        backlogs_ms
+            .map(|ms| ms.load(Ordering::Relaxed))
+            .max()
+            .unwrap_or(0)
+    }
+
     pub(crate) fn waiting_commands(&self) -> usize {
         self.commands.queue.len()
     }
@@ -101,7 +125,11 @@ impl WriterInbox {
     /// many changes together is cheaper.
     pub(crate) fn wait_while_behind(&self, limit: Duration, is_urgent: impl Fn() -> bool) {
         let end = Instant::now() + limit;
-        while self.waiting_commands() >= BEHIND_COMMANDS && Instant::now() < end && !is_urgent() {
+        let is_behind = || {
+            self.waiting_commands() >= BEHIND_COMMANDS
+                || self.parser_backlog_ms() >= BEHIND_BACKLOG_MS
+        };
+        while is_behind() && Instant::now() < end && !is_urgent() {
             thread::sleep(BEHIND_CHECK);
         }
     }
@@ -154,7 +182,7 @@ mod tests {
     use crate::route::command::{Command, Envelope, Origin};
 
     fn inbox_with(commands: usize) -> WriterInbox {
-        let inbox = WriterInbox::new(commands);
+        let inbox = WriterInbox::new(commands, 2);
         for conn in 0..commands as u64 {
             let origin = Origin {
                 core: 0,
@@ -177,6 +205,18 @@ mod tests {
             inbox.pop_command().is_none()
         });
         assert_eq!(checks.get(), 3);
+    }
+
+    #[test]
+    fn a_save_waits_for_the_backlog_of_any_parser() {
+        let (inbox, checks) = (inbox_with(0), Cell::new(0));
+        inbox.report_parser_backlog(1, BEHIND_BACKLOG_MS + 1);
+        inbox.wait_while_behind(Duration::from_secs(3600), || {
+            checks.update(|checks| checks + 1);
+            inbox.report_parser_backlog(1, inbox.parser_backlog_ms() - 1);
+            false
+        });
+        assert_eq!(checks.get(), 2);
     }
 
     #[test]

@@ -61,7 +61,7 @@ pub(super) fn share(
     let shared = Arc::new(Shared {
         clock,
         published: Arc::new(ArcSwap::from_pointee(table.snapshot())),
-        writer_inbox: WriterInbox::new(command_capacity),
+        writer_inbox: WriterInbox::new(command_capacity, capacity.cores),
         release_snapshots: Mailbox::new(1),
         report_queries: Mailbox::new(MAX_QUEUED_REPORTS),
         writer_beat: ProgressCounter::default(),

@@ -32,6 +32,10 @@ use crate::wire::pace::Pace;
 
 /// While there are brokers, the writer wakes this often, so that it knows when a stall began.
 const STALL_RESOLUTION: Duration = Duration::from_millis(500);
+/// Pause between two checks of the queue while a batch waits for the parsers.
+const BACKLOG_POLL: Duration = Duration::from_millis(1);
+/// Responses or log events that are passed on without yielding. A large batch has a thousand of each.
+const OUTPUTS_PER_SLICE: usize = 16;
 
 pub(crate) struct WriterTask {
     pub(crate) shared: SharedRef,
@@ -198,11 +202,28 @@ impl WriterTask {
             if let Some(cost) = cost {
                 self.shared.load.budgets.release(cost);
             }
-            if self.writer.has_room_after_wait(clock.mono_ms(), waited_ms) {
-                next = self.shared.writer_inbox.pop_command();
-            }
+            next = self.next_of_batch(waited_ms).await;
         }
         self.act().await;
+    }
+
+    /// The next command for a batch whose first one has waited for `waited_ms`.
+    async fn next_of_batch(&self, waited_ms: u64) -> Option<Submitted> {
+        loop {
+            let backlog_ms = self.shared.writer_inbox.parser_backlog_ms();
+            let now_ms = self.shared.clock.mono_ms();
+            if !self
+                .writer
+                .has_room_after_wait(now_ms, waited_ms.max(backlog_ms))
+            {
+                return None;
+            }
+            let next = self.shared.writer_inbox.pop_command();
+            if next.is_some() || !self.writer.should_await_more(now_ms, backlog_ms) {
+                return next;
+            }
+            rt::sleep(BACKLOG_POLL).await;
+        }
     }
 
     async fn tick(&mut self, now: Now) {
@@ -245,6 +266,11 @@ impl WriterTask {
 
     /// Performs all actions that are due.
     async fn act(&mut self) {
+        let clock = self.shared.clock;
+        self.busy_ms += busy_ms(|| clock.mono_ms(), self.perform_actions()).await;
+    }
+
+    async fn perform_actions(&mut self) {
         let (pace, before) = (Pace::default(), self.shared.published.load_full());
         while let Some(action) = in_slices(self.writer.next_action(&pace)).await {
             // Notes follow the snapshot that they describe, and precede the responses.
@@ -269,9 +295,9 @@ impl WriterTask {
                 }
                 Action::Answer(responses) => {
                     self.time_publication();
-                    self.respond(responses, &before);
+                    self.respond(responses, &before).await;
                 }
-                Action::Perform(effects) => self.perform(effects),
+                Action::Perform(effects) => self.perform(effects).await,
                 Action::Write(write) => self.files.write(write),
                 Action::ReadSettings => self.shared.writer_inbox.permit_settings_read(),
             }
@@ -288,8 +314,9 @@ impl WriterTask {
     }
 
     /// Sends the outcomes to their cores. `before` is the snapshot that preceded their commands.
-    fn respond(&self, responses: Vec<AddressedOutcome>, before: &Snapshot) {
-        for (origin, outcome) in responses {
+    async fn respond(&self, responses: Vec<AddressedOutcome>, before: &Snapshot) {
+        for (index, (origin, outcome)) in responses.into_iter().enumerate() {
+            yield_between_slices(index).await;
             match &outcome {
                 Outcome::Failed(response::SYSTEM_BUSY, _) => {
                     self.shared.counters.refused.add("change")
@@ -310,8 +337,9 @@ impl WriterTask {
         }
     }
 
-    fn perform(&mut self, effects: Effects) {
-        for event in effects.events {
+    async fn perform(&mut self, effects: Effects) {
+        for (index, event) in effects.events.into_iter().enumerate() {
+            yield_between_slices(index).await;
             table_changed(&self.shared, event);
         }
         for conn in effects.close {
@@ -320,6 +348,12 @@ impl WriterTask {
             core.waker.wake();
         }
         self.notifier.send(effects.notices);
+    }
+}
+
+async fn yield_between_slices(index: usize) {
+    if index > 0 && index.is_multiple_of(OUTPUTS_PER_SLICE) {
+        rt::yield_to_io().await;
     }
 }
 

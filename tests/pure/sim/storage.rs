@@ -291,7 +291,7 @@ fn batch_ends_after_its_time_or_1024_commands() {
     let command = Command::Gone;
     let envelope = Envelope { origin, command };
     run_to_end(writer.apply(envelope, Now::default(), Phase::Serving, &pace));
-    for (waited_ms, batch_ms) in [(0, 2), (40, 10), (60_000, 16)] {
+    for (waited_ms, batch_ms) in [(0, 2), (40, 10), (60_000, 48)] {
         assert!(writer.has_room_after_wait(batch_ms - 1, waited_ms));
         assert!(!writer.has_room_after_wait(batch_ms, waited_ms));
     }

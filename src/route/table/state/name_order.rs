@@ -1,8 +1,7 @@
 //! Gives each group a number that sorts as its broker name does, so that a search in a list of records
 //! compares numbers instead of strings. Only the writer uses the numbers, so it can reassign them.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
+use std::collections::BTreeSet;
 
 use crate::route::Name;
 
@@ -11,19 +10,19 @@ const GAP: u64 = 1 << 32;
 
 #[derive(Debug, Default)]
 pub(super) struct GroupOrder {
-    by_name: BTreeMap<Name, u32>,
+    /// With the group id, because a name may return before its old id is released.
+    by_name: BTreeSet<(Name, u32)>,
     /// By group id.
     ranks: Vec<u64>,
 }
 
 impl GroupOrder {
     pub(super) fn insert(&mut self, name: &Name, group: u32) {
-        let rank = |(_, group): (&Name, &u32)| self.ranks[*group as usize];
-        let mut before = self.by_name.range::<str, _>((Unbounded, Excluded(&**name)));
-        let mut after = self.by_name.range::<str, _>((Excluded(&**name), Unbounded));
-        let low = before.next_back().map_or(0, rank);
-        let high = after.next().map_or(u64::MAX, rank);
-        self.by_name.insert(name.clone(), group);
+        let rank = |(_, group): &(Name, u32)| self.ranks[*group as usize];
+        let key = (name.clone(), group);
+        let low = self.by_name.range(..&key).next_back().map_or(0, rank);
+        let high = self.by_name.range(&key..).next().map_or(u64::MAX, rank);
+        self.by_name.insert(key);
         if self.ranks.len() <= group as usize {
             self.ranks.resize(group as usize + 1, 0);
         }
@@ -31,14 +30,14 @@ impl GroupOrder {
         let step = ((high - low) / 2).min(GAP);
         self.ranks[group as usize] = low + step;
         if step == 0 {
-            for (group, position) in self.by_name.values().zip(1..) {
+            for ((_, group), position) in self.by_name.iter().zip(1..) {
                 self.ranks[*group as usize] = position * GAP;
             }
         }
     }
 
-    pub(super) fn remove(&mut self, name: &str) {
-        self.by_name.remove(name);
+    pub(super) fn remove(&mut self, name: Name, group: u32) {
+        self.by_name.remove(&(name, group));
     }
 
     pub(super) fn rank(&self, group: u32) -> u64 {
@@ -58,7 +57,10 @@ mod tests {
         let names = ["z".to_owned()].into_iter().chain(descending);
         for (name, group) in names.chain(ascending).zip(0..) {
             order.insert(&name.into(), group);
-            let ranks = order.by_name.values().map(|id| order.ranks[*id as usize]);
+            let ranks = order
+                .by_name
+                .iter()
+                .map(|(_, id)| order.ranks[*id as usize]);
             assert!(ranks.is_sorted_by(|a, b| a < b), "after {group}");
         }
     }

@@ -8,15 +8,23 @@ use ahash::RandomState;
 use super::name_order::GroupOrder;
 use crate::route::Name;
 use crate::route::collections::index::{IdPool, Slots};
+use crate::route::table::row::Row;
 use crate::route::topics::entry::Shape;
-use crate::route::topics::records::{Mask, PAGE_TOPICS, ids_of};
+use crate::route::topics::records::{PAGE_TOPICS, ids_of};
 use crate::wire::model::QueueShape;
+
+/// The queue entries of a topic. Both counts share a cache line, because a removal reads both.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct EntryCounts {
+    pub(crate) all: u32,
+    pub(crate) writable: u32,
+}
 
 #[derive(Debug)]
 pub(crate) struct QueueIndex {
     topic_ids: IdPool,
-    /// The number of entries of each topic, by id.
-    widths: Vec<u32>,
+    /// By topic id, for whole pages.
+    counts: Vec<EntryCounts>,
     shape_ids: IdPool,
     /// The id of each shape, and the number of entries that have it.
     shape_uses: HashMap<QueueShape, (u32, usize), RandomState>,
@@ -27,7 +35,7 @@ impl QueueIndex {
     pub(crate) fn new(hasher: RandomState) -> Self {
         Self {
             topic_ids: IdPool::default(),
-            widths: Vec::new(),
+            counts: Vec::new(),
             shape_ids: IdPool::default(),
             shape_uses: HashMap::with_hasher(hasher),
             order: GroupOrder::default(),
@@ -38,8 +46,8 @@ impl QueueIndex {
         self.order.insert(name, group);
     }
 
-    pub(crate) fn remove_group(&mut self, name: &str) {
-        self.order.remove(name);
+    pub(crate) fn remove_group(&mut self, name: Name, group: u32) {
+        self.order.remove(name, group);
     }
 
     /// A number that sorts as the group's broker name does.
@@ -50,8 +58,9 @@ impl QueueIndex {
     /// Returns the id of a new topic without entries.
     pub(crate) fn add_topic(&mut self) -> u32 {
         let id = self.topic_ids.take();
-        if self.widths.len() <= id as usize {
-            self.widths.resize(id as usize + 1, 0);
+        if self.counts.len() <= id as usize {
+            let len = (id + 1).next_multiple_of(PAGE_TOPICS);
+            self.counts.resize(len as usize, EntryCounts::default());
         }
         id
     }
@@ -60,20 +69,24 @@ impl QueueIndex {
         self.topic_ids.give(id);
     }
 
-    /// Notes that a group had the topics `old` of a page, and now has `new`.
-    pub(crate) fn count_entries(&mut self, page: u32, old: Mask, new: Mask) {
-        ids_of(page, new & !old).for_each(|id| self.widths[id as usize] += 1);
-        ids_of(page, old & !new).for_each(|id| self.widths[id as usize] -= 1);
+    /// Notes that a group had the row `old` in a page, and now has `new`.
+    pub(in crate::route::table) fn count_entries(&mut self, page: u32, old: &Row, new: &Row) {
+        let (had, has) = (old.topics(), new.topics());
+        ids_of(page, has & !had).for_each(|id| self.counts[id as usize].all += 1);
+        ids_of(page, had & !has).for_each(|id| self.counts[id as usize].all -= 1);
+        let (had, has) = (old.writable(), new.writable());
+        ids_of(page, has & !had).for_each(|id| self.counts[id as usize].writable += 1);
+        ids_of(page, had & !has).for_each(|id| self.counts[id as usize].writable -= 1);
     }
 
-    /// The number of entries of each topic, by id.
-    pub(crate) fn widths(&self) -> &[u32] {
-        &self.widths
+    pub(crate) fn entries_of(&self, topic: u32) -> EntryCounts {
+        self.counts[topic as usize]
     }
 
-    /// The same, from the first topic of a page on.
-    pub(crate) fn widths_of_page(&self, page: u32) -> &[u32] {
-        &self.widths[(page * PAGE_TOPICS) as usize..]
+    /// The number of entries of each topic of a page.
+    pub(crate) fn widths_of_page(&self, page: u32) -> [u32; PAGE_TOPICS as usize] {
+        let counts = &self.counts[(page * PAGE_TOPICS) as usize..][..PAGE_TOPICS as usize];
+        std::array::from_fn(|slot| counts[slot].all)
     }
 
     pub(crate) fn shape_count(&self) -> usize {
@@ -102,18 +115,20 @@ impl QueueIndex {
     }
 
     /// Removes the shape from `shapes` if these entries were its last.
-    pub(crate) fn release_shape(&mut self, shapes: &mut Slots<Shape>, id: u32, entries: u32) {
-        let Some(queues) = shapes.get(id).map(|shape| shape.queues) else {
-            return;
-        };
-        let Some((_, uses)) = self.shape_uses.get_mut(&queues) else {
+    pub(crate) fn release_shape(
+        &mut self,
+        shapes: &mut Slots<Shape>,
+        queues: QueueShape,
+        entries: u32,
+    ) {
+        let Some((id, uses)) = self.shape_uses.get_mut(&queues) else {
             return;
         };
         *uses -= entries as usize;
         if *uses == 0 {
+            shapes.clear(*id);
+            self.shape_ids.give(*id);
             self.shape_uses.remove(&queues);
-            shapes.clear(id);
-            self.shape_ids.give(id);
         }
     }
 }
