@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread;
+use std::time::Duration;
 
 use namesrv::rt::{raise_descriptor_limit, usable_cpus};
 
@@ -17,7 +18,7 @@ use self::collect::Collector;
 pub(crate) use self::cpus::choose_cpus;
 use crate::access::Access;
 use crate::drive::capacity::drivable_brokers;
-use crate::drive::probe::{unregister_all, wait_until_gone};
+use crate::drive::probe::{REMOVAL_TIMEOUT, remaining_brokers, unregister_all, wait_until_gone};
 use crate::drive::real_brokers;
 use crate::drive::server::{Server, with_controller};
 use crate::failover::{self, Failover};
@@ -32,6 +33,9 @@ use crate::report::hlog::HistogramLog;
 use crate::report::result::RunResult;
 use crate::units::{Nanos, Time};
 
+/// Replaces [`REMOVAL_TIMEOUT`] after the brokers were unregistered. Java removes them in the background, and
+/// thousands at a time, so its list can stay unchanged for many seconds.
+const UNREGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// File descriptors reserved for general use, on top of those counted per connection, thread and CPU.
 const OTHER_DESCRIPTORS: u64 = 64;
 /// File descriptors that each load thread needs for its io_uring rings, timers and wakers.
@@ -146,7 +150,7 @@ impl Target {
         if let Some(last_run) = self.last_run.as_deref().filter(|_| self.server.is_ours()) {
             remove_brokers(last_run)?;
         }
-        wait_until_gone(addr, &self.access, |_| true)?;
+        wait_until_gone(addr, &self.access)?;
         let hlog = hlog.map(HistogramLog::create).transpose()?;
         let server_pid = options.pid.or_else(|| host::listener(addr));
         let machine = Machine {
@@ -198,12 +202,24 @@ impl Target {
     }
 }
 
-/// Waits until the server has removed the simulated brokers of the finished `run`. If the wait fails,
-/// unregisters them and waits again: after an overload, a server may keep disconnected brokers for minutes.
+/// Waits until the server has removed the simulated brokers of the finished `run`. If they stay, unregisters
+/// them and waits again: after an overload, a server may keep disconnected brokers for minutes.
 fn remove_brokers(run: &Run) -> Result<(), String> {
-    let is_simulated = |name: &str| real_brokers::is_simulated(run, name);
-    let wait = || wait_until_gone(run.addr, &run.access, is_simulated);
-    wait().or_else(|why| unregister_all(run).map_or(Err(why), |()| wait()))
+    let is_own = |name: &str| real_brokers::is_simulated(run, name);
+    let wait = |timeout| remaining_brokers(run.addr, &run.access, is_own, timeout);
+    if wait(REMOVAL_TIMEOUT).is_ok_and(|names| names.is_empty()) {
+        return Ok(());
+    }
+    let addr = run.addr;
+    unregister_all(run)
+        .map_err(|error| format!("cannot unregister the simulated brokers at {addr}: {error}"))?;
+    match wait(UNREGISTRATION_TIMEOUT)?.len() {
+        0 => Ok(()),
+        count => Err(format!(
+            "the NameServer at {addr} still lists {count} broker groups of this run, although loadgen has \
+             unregistered them. They expire within three minutes"
+        )),
+    }
 }
 
 fn check(options: &Options) -> Result<(), Box<dyn Error>> {

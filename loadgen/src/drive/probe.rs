@@ -19,7 +19,7 @@ use crate::plan::request::{Op, Request};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// Timeout of [`wait_until_gone`]. It is reset whenever the server's broker list shrinks.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of unregister requests pipelined in one batch. Responses are read only after the whole batch is
 /// sent, so they must all fit into the socket buffers.
 const UNREGISTER_BATCH: usize = 32;
@@ -211,26 +211,34 @@ fn forget_all(run: &Run, stream: &mut impl Transport) -> io::Result<()> {
 /// # Errors
 /// The server keeps listing brokers, or does not respond.
 pub fn wait_until_empty(addr: SocketAddr) -> Result<(), String> {
-    wait_until_gone(addr, &Access::default(), |_| true)
+    wait_until_gone(addr, &Access::default())
 }
 
-/// Waits until the server lists no broker name for which `must_go` is true.
-pub(crate) fn wait_until_gone(
+/// Waits until the server lists no broker.
+pub(crate) fn wait_until_gone(addr: SocketAddr, access: &Access) -> Result<(), String> {
+    match remaining_brokers(addr, access, |_| true, REMOVAL_TIMEOUT)? {
+        names if names.is_empty() => Ok(()),
+        names => Err(not_empty(addr, access, names)),
+    }
+}
+
+/// Returns the listed broker names for which `must_go` is true, once there are none, or their number has not
+/// fallen for `timeout`.
+pub(crate) fn remaining_brokers(
     addr: SocketAddr,
     access: &Access,
     must_go: impl Fn(&str) -> bool,
-) -> Result<(), String> {
+    timeout: Duration,
+) -> Result<Vec<String>, String> {
     let (mut fewest, mut progress_at) = (usize::MAX, Instant::now());
     loop {
         let mut brokers = list_brokers_with(addr, access).map_err(|error| error.to_string())?;
         brokers.retain(|name| must_go(name));
-        if brokers.is_empty() {
-            return Ok(());
-        }
         if brokers.len() < fewest {
             (fewest, progress_at) = (brokers.len(), Instant::now());
-        } else if progress_at.elapsed() > REMOVAL_TIMEOUT {
-            return Err(not_empty(addr, access, brokers));
+        }
+        if brokers.is_empty() || progress_at.elapsed() > timeout {
+            return Ok(brokers);
         }
         thread::sleep(POLL);
     }

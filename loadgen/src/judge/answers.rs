@@ -29,6 +29,12 @@ pub struct Truth<'a> {
 }
 
 impl Truth<'_> {
+    /// The fault of a response that shows `broker` after its removal deadline.
+    fn ghost(&self, broker: u32) -> Fault {
+        self.state.note_ghost(broker, self.sent);
+        Fault::Ghost
+    }
+
     /// Whether the response may show a slave of `group` as the acting master: a read-only stand-in
     /// that is listed under broker id 0 while the master is down.
     fn may_have_acting_master(&self, group: u32) -> bool {
@@ -67,7 +73,7 @@ impl Members {
                 let fault = match truth.state.presence(broker, truth.sent, truth.arrived) {
                     Presence::Must if !is_listed => Fault::Lost,
                     _ if !is_listed => return None,
-                    Presence::Gone => Fault::Ghost,
+                    Presence::Gone => truth.ghost(broker),
                     Presence::Never => Fault::Wrong,
                     _ if id != SUCCESSOR_ID || self.is_promoted => return None,
                     _ if truth.state.must_be_promoted(broker, truth.sent) => Fault::Stale,
@@ -346,7 +352,7 @@ fn check_group(truth: &Truth<'_>, data: &BrokerData, shown: &mut Shown) -> Resul
         };
         let fault = match truth.state.presence(broker, truth.sent, truth.arrived) {
             Presence::Must | Presence::May => None,
-            Presence::Gone => Some(Fault::Ghost),
+            Presence::Gone => Some(truth.ghost(broker)),
             Presence::Never => Some(Fault::Wrong),
         };
         if let Some(fault) = fault {

@@ -148,7 +148,7 @@ pub(crate) struct LagReport {
     pub(crate) longest_us: u64,
     /// Number of requests that were refused or timed out, possibly because loadgen itself was lagging.
     pub(crate) excused_failures: u64,
-    /// Faults that are not blamed on the server, because loadgen's own lag may have caused them.
+    /// Faults that are not blamed on the server, because loadgen's own lag or stalls may have caused them.
     pub(crate) dismissed: BTreeMap<Fault, u64>,
     /// Estimate of how many brokers this machine can simulate. Measured only if loadgen lagged by
     /// at least [`BEHIND`].

@@ -8,6 +8,7 @@
 pub mod answers;
 pub(crate) mod herd;
 pub(crate) mod lag;
+mod late_removals;
 pub(crate) mod limits;
 pub(crate) mod lists;
 pub mod measure;

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::access::Access;
 use crate::host;
-use crate::judge::Finding;
 use crate::judge::answers::Truth;
 use crate::judge::herd::Herds;
 use crate::judge::lag::{LagTracker, can_follow_lag};
@@ -15,6 +14,7 @@ use crate::judge::samples::Samples;
 use crate::judge::stalls::Stalls;
 use crate::judge::state::ClusterState;
 use crate::judge::tally::Tally;
+use crate::judge::{Fault, Finding};
 use crate::options::ExtraOptions;
 use crate::plan::{Phases, Plan};
 use crate::units::{MILLISECOND, Nanos};
@@ -85,16 +85,22 @@ impl Run {
     }
 
     /// Saves the run's first wrong response, so that it can be printed before the run ends. Skips findings
-    /// that may be due to loadgen falling behind schedule.
+    /// that may be due to stalls, or to loadgen falling behind schedule.
     pub(crate) fn note_wrong(&self, findings: &[Finding]) {
-        let is_proven = |found: &&Finding| {
-            found.fault.is_wrong() && !(can_follow_lag(found.fault) && self.lag.has_been_behind())
+        let is_proven = |found: &&Finding| match found.fault {
+            Fault::Ghost => !self.do_stalls_explain_ghosts(),
+            fault if can_follow_lag(fault) => !self.lag.has_been_behind(),
+            fault => fault.is_wrong(),
         };
         if self.first_wrong.get().is_none()
             && let Some(wrong) = findings.iter().find(is_proven)
         {
             let _ = self.first_wrong.set(wrong.clone());
         }
+    }
+
+    pub(crate) fn do_stalls_explain_ghosts(&self) -> bool {
+        (self.state.late_removals).are_explained(&self.stalls, &self.plan.options)
     }
 
     pub(crate) fn first_wrong(&self) -> Option<&Finding> {

@@ -10,6 +10,7 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 
+use crate::judge::late_removals::LateRemovals;
 use crate::plan::topology::{HOT_TOPICS, Topology};
 use crate::units::Nanos;
 
@@ -24,6 +25,7 @@ pub struct ClusterState {
     groups: Vec<[HotTopic; HOT_TOPICS]>,
     /// A counter that grows whenever any broker joins, leaves or is promoted to master.
     epoch: AtomicU64,
+    pub(super) late_removals: LateRemovals,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +87,7 @@ impl ClusterState {
             brokers: (0..topology.brokers).map(|_| Broker::default()).collect(),
             groups: (0..topology.groups).map(|_| Default::default()).collect(),
             epoch: AtomicU64::new(0),
+            late_removals: LateRemovals::default(),
         }
     }
 
@@ -200,6 +203,12 @@ impl ClusterState {
         } else {
             Presence::Gone
         }
+    }
+
+    /// Records that the response to a request sent at `sent` has shown a broker that should be gone.
+    pub(super) fn note_ghost(&self, broker: u32, sent: Nanos) {
+        let deadline = self.broker(broker).down_by.load(SeqCst);
+        self.late_removals.note(deadline, sent);
     }
 
     /// Returns the range of topic versions that a response may show, as (oldest, newest). `sent` is the

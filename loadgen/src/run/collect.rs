@@ -339,13 +339,16 @@ impl<'a> Collector<'a> {
         }
     }
 
-    /// Reports how far loadgen fell behind schedule. That lag can itself cause faults. They are moved from
-    /// `self.findings` into the report, so that the server is not blamed.
+    /// Reports how far loadgen fell behind schedule. That lag and stalls can cause faults. They are moved
+    /// from `self.findings` into the report, so that the server is not blamed.
     fn review_lag(&mut self) -> LagReport {
         let Run {
             lag, plan, addr, ..
         } = &*self.run;
-        let dismissed = lag.dismiss(&mut self.findings.faults, &plan.options);
+        let mut dismissed = lag.dismiss(&mut self.findings.faults, &plan.options);
+        if self.run.do_stalls_explain_ghosts() {
+            dismissed.extend(self.findings.faults.remove_entry(&Fault::Ghost));
+        }
         // Before blaming loadgen for these faults, check that the server is still alive. A crash would also
         // have closed connections.
         if !dismissed.is_empty()

@@ -39,6 +39,8 @@ pub(crate) enum Fault {
     LostInCluster,
     /// A closed connection changes nothing.
     Ghost,
+    /// Brokers leave only this long after their connections have closed, even if they unregister.
+    SlowRemoval(Duration),
     /// Each route stays as it was when it was first read.
     Stale,
     /// Each response comes this much later.
@@ -162,6 +164,10 @@ impl Server {
                 if self.fault == Fault::IgnoredPromotion {
                     demote(&mut whole);
                 }
+                if matches!(self.fault, Fault::SlowRemoval(_)) && code == 104 {
+                    let name = whole.windows(7).position(|part| part == b"broker-");
+                    whole[name.unwrap()] = b'_';
+                }
                 if self.fault == Fault::LateFor(code) {
                     delay = DELAY;
                 }
@@ -191,6 +197,9 @@ impl Server {
             if !self.send(&mut stream, &answers, answered) {
                 break;
             }
+        }
+        if let Fault::SlowRemoval(delay) = self.fault {
+            thread::sleep(delay);
         }
         if self.fault != Fault::Ghost {
             self.inside

@@ -1,6 +1,7 @@
 //! loadgen's own lag neither fails a healthy server nor passes a faulty one.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use loadgen::drive::probe::list_brokers;
 use loadgen::judge::verdict::Verdict;
@@ -116,6 +117,15 @@ fn planted_faults_are_found_and_a_slow_reader_never_makes_them_ok() {
 #[ignore = "waits: loadgen first gives the server three seconds"]
 fn brokers_that_the_server_keeps_after_a_run_are_unregistered() {
     let addr = serve(Fault::Ghost);
+    let (code, text, _) = run(addr, &words(TINY));
+    assert!(code == 0 && !text.contains("broker groups"), "{text}");
+    assert_eq!(list_brokers(addr), Ok(Vec::new()));
+}
+
+#[test]
+#[ignore = "waits: the server needs ten seconds"]
+fn the_cleanup_waits_for_a_server_that_removes_brokers_slowly() {
+    let addr = serve(Fault::SlowRemoval(Duration::from_secs(10)));
     let (code, text, _) = run(addr, &words(TINY));
     assert!(code == 0 && !text.contains("broker groups"), "{text}");
     assert_eq!(list_brokers(addr), Ok(Vec::new()));

@@ -68,3 +68,31 @@ fn a_pause_of_loadgen_is_a_stall() {
         "{text}"
     );
 }
+
+/// After a stall, the server keeps the brokers whose connections close, because they may have timed out.
+#[test]
+#[ignore = "waits: the machine stalls for seconds"]
+fn brokers_that_stay_because_of_a_stall_give_no_verdict() {
+    let server = Server::start();
+    let loss =
+        "--scenario=zone-loss --lose=50% --lose-after=3s --return-after=0 --removal-window=500ms";
+    let words = Vec::from_iter(loss.split(' ').chain(["--duration=7s"]));
+    let mut running = start(server.address, &words);
+    running.wait_for("warming up");
+    thread::sleep(Duration::from_millis(500));
+    running.pause(Duration::from_millis(100), || {
+        server.signal("STOP");
+        thread::sleep(Duration::from_secs(3));
+        server.signal("CONT");
+    });
+    let (code, text, json) = running.end();
+    let result: serde_json::Value = serde_json::from_str(&json).expect(&text);
+    assert!(
+        result["lag"]["dismissed"]["ghost"].as_u64() > Some(0),
+        "{text}"
+    );
+    assert!(
+        code == 3 && !text.contains("gives wrong responses"),
+        "{text}"
+    );
+}

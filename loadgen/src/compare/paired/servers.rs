@@ -99,7 +99,7 @@ impl<'a> Servers<'a> {
     /// Starts or reuses server A (`side` 0) or server B (`side` 1), and waits until it lists no brokers.
     fn find(&mut self, side: usize) -> Result<(Target, Endpoint), Box<dyn Error>> {
         let options = &self.options[side];
-        let wait = |target: &Target| wait_until_gone(target.server.addr, &target.access, |_| true);
+        let wait = |target: &Target| wait_until_gone(target.server.addr, &target.access);
         let target = match self.targets[side].take() {
             // Unregister any brokers left from the previous measurement. A server usually removes brokers
             // when they disconnect, but keeps them for a grace period if it has just stalled.

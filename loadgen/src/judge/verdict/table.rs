@@ -210,7 +210,7 @@ impl Measurements<'_> {
 }
 
 /// Builds the correctness threshold, which fails on any wrong response in `faults`. `dismissed` counts
-/// responses that may only look wrong because loadgen lagged. These make the result inconclusive.
+/// responses that may only look wrong because of lag or stalls. These make the result inconclusive.
 pub(crate) fn correctness(
     name: &str,
     faults: &BTreeMap<Fault, u64>,
