@@ -2,7 +2,8 @@
 """Measures the CPU time of a cluster's everyday requests, beside a server that only moves their bytes (the floor).
 
 All servers share one CPU, and get the load in slices of milliseconds, in random order. For each server after the first,
-the last figure is its time above the floor, as a share of the first one's."""
+the last figure is its time above the floor, as a share of the first one's. A mass start and a mass loss cannot be
+sliced, so there all servers get each request at the same moment."""
 
 import argparse
 import ctypes
@@ -27,6 +28,7 @@ Requests = Callable[[int], bytes]
 
 CPUS = sorted(os.sched_getaffinity(0))
 RESPONSE = bytearray(1 << 22)
+REGISTRATION_RESPONSE_BYTES = 150
 
 
 def free_port() -> int:
@@ -71,6 +73,10 @@ def frame(code: int, body: bytes = b"", **ext: str) -> bytes:
 def call(sock: socket.socket, request: bytes, is_floor: bool = False) -> int:
     """Returns the size of the response."""
     sock.sendall(request)
+    return receive(sock, is_floor)
+
+
+def receive(sock: socket.socket, is_floor: bool) -> int:
     size = sock.recv_into(RESPONSE, int.from_bytes(sock.recv(4, socket.MSG_WAITALL)), socket.MSG_WAITALL)
     if size == 0 or not (is_floor or b'"code":0' in RESPONSE[:40]):
         raise SystemExit(f"a request has failed: {bytes(RESPONSE[: min(size, 200)])!r}")
@@ -106,6 +112,14 @@ def registration(broker: int, cluster: int, topics: str, version: int = 1, is_4x
     )
 
 
+def report(name: str, slices: list[list[float]]) -> None:
+    """Each slice has the microseconds of the floor, and then those of each server."""
+    cells = [f"floor {statistics.median(us[0] for us in slices):6.1f} us"]
+    ratios = [statistics.median(us[side] / us[0] for us in slices) for side in range(1, len(slices[0]))]
+    cells += [f"{ratios[0]:5.2f}", *(f"{it:5.2f} ({(it - 1) / (ratios[0] - 1):.2f})" for it in ratios[1:])]
+    print(f"{name:44}", *cells, sep="  ", flush=True)
+
+
 class Bench:
     """Fresh servers, which all get the same requests."""
 
@@ -122,6 +136,10 @@ class Bench:
     def connect(self, count: int) -> list[list[socket.socket]]:
         return [server.connect(count) for server in self.servers]
 
+    def start_floor(self, stack: ExitStack, response_bytes: int) -> Server:
+        port = free_port()
+        return Server(stack, port, [f"{self.folder}/floor", str(port), str(response_bytes)])
+
     def register(self, count: int, request: Requests) -> list[list[socket.socket]]:
         brokers = self.connect(count)
         for index in [*range(count)] * 2:
@@ -134,18 +152,14 @@ class Bench:
         if self.options.only not in name:
             return
         with ExitStack() as stack:
-            count, port = len(sockets[0]), free_port()
-            floor = Server(stack, port, [f"{self.folder}/floor", str(port), str(call(sockets[0][0], request(0)))])
+            count, floor = len(sockets[0]), self.start_floor(stack, call(sockets[0][0], request(0)))
             sides = [(floor, floor.connect(count)), *zip(self.servers, sockets, strict=True)]
             for index in range(count):
                 data = request(index)
                 for server, connections in sides:
                     call(connections[index], data, server is floor)
             slices = self.alternate(sides, request, per_slice)
-        cells = [f"floor {statistics.median(us[0] for us in slices):6.1f} us"]
-        ratios = [statistics.median(us[side] / us[0] for us in slices) for side in range(1, len(sides))]
-        cells += [f"{ratios[0]:5.2f}", *(f"{it:5.2f} ({(it - 1) / (ratios[0] - 1):.2f})" for it in ratios[1:])]
-        print(f"{name:44}", *cells, sep="  ", flush=True)
+        report(name, slices)
 
     def alternate(
         self, sides: list[tuple[Server, list[socket.socket]]], request: Requests, per_slice: int
@@ -212,6 +226,61 @@ def many_brokers(bench: Bench) -> None:
     bench.report_memory()
 
 
+def cpu_us_at_rest(servers: list[Server]) -> list[float]:
+    """Waits until the servers have also finished their background work, some of which begins after a second."""
+    for _ in range(60):
+        before = sum(server.cpu_us() for server in servers)
+        time.sleep(1.2)
+        after = [server.cpu_us() for server in servers]
+        if sum(after) < before + 10_000 * len(servers):
+            return after
+    raise SystemExit("the servers are still busy after a minute")
+
+
+def mass_round(options: argparse.Namespace, requests: list[bytes]) -> tuple[list[float], list[float]]:
+    """Returns the microseconds for each broker of a mass start and of a mass loss, for the floor and each server."""
+    with ExitStack() as stack:
+        bench = Bench(stack, options)
+        servers = [bench.start_floor(stack, REGISTRATION_RESPONSE_BYTES), *bench.servers]
+        brokers = list(zip(*(server.connect(len(requests)) for server in servers), strict=True))
+        empty = cpu_us_at_rest(servers)
+        for sockets, request in zip(brokers, requests, strict=True):
+            for sock in sockets:
+                sock.sendall(request)
+        for sockets in brokers:
+            for side, sock in enumerate(sockets):
+                receive(sock, side == 0)
+        full = cpu_us_at_rest(servers)
+        for sockets in brokers:
+            for sock in sockets:
+                sock.close()
+        left = cpu_us_at_rest(servers)
+        for [reader] in bench.connect(1):
+            with reader:
+                size = call(reader, frame(106))
+            if b"broker-" in RESPONSE[: size - 4]:
+                raise SystemExit("a server keeps brokers whose connections have closed")
+    count = len(requests)
+    start = [(after - before) / count for before, after in zip(empty, full, strict=True)]
+    return start, [(after - before) / count for before, after in zip(full, left, strict=True)]
+
+
+def mass_changes(options: argparse.Namespace) -> None:
+    """Each group has 200 of its cluster's 10,000 topics, so that a topic is on about ten groups."""
+    names = ["mass start: 5,000 brokers", "mass loss: 5,000 brokers"]
+    if not any(options.only in name for name in names):
+        return
+    requests = []
+    for group in range(2500):
+        cluster, numbers = group // 500, sorted(random.sample(range(10000), 200))
+        topics = table(f"orders_{cluster}_topic_{number:05}" for number in numbers)
+        requests += [registration(2 * group + member, cluster, topics) for member in (0, 1)]
+    random.shuffle(requests)
+    rounds = [mass_round(options, requests) for _ in range(3)]
+    for index, name in enumerate(names):
+        report(name, [figures[index] for figures in rounds])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("servers", nargs="+", metavar="COMMAND", help="for example 'namesrv --io epoll'")
@@ -228,6 +297,7 @@ def main() -> None:
     for cluster in (many_topics, many_brokers):
         with ExitStack() as stack:
             cluster(Bench(stack, options))
+    mass_changes(options)
 
 
 if __name__ == "__main__":
