@@ -179,6 +179,28 @@ checks! {
         REPORT_INCOMPLETE: Notice, "",
             "A server runs only some checks, because it is Java's, an older release, or has no HTTP port.",
             "Upgrade the server, or set namesrv.adminAddress.";
+        BROKER_UNREACHABLE: Problem, "",
+            "With `--probe`: a client on this host cannot connect to a broker, or reaches another program there.",
+            "Set the broker's brokerIP1 to an address that clients can reach, and open its listenPort in the \
+             firewall. For clients in another network, add a view as docs/views.md says.";
+        BROKER_UNRESPONSIVE: Problem, "",
+            "With `--probe`: a broker accepts the connection, but does not respond within 5 seconds.",
+            "Check the broker's host and its pauses for garbage collection. Also check that its brokerIP1 and \
+             listenPort lead to it, and that its tls.server.mode fits useTLS here.";
+        BROKER_DISK_FULL: Problem, "",
+            "With `--probe`: a broker's disk usage exceeds its diskSpaceWarningLevelRatio, 90 % by default.",
+            "Free or enlarge the disk of the broker's storePathRootDir, or lower its fileReservedTime. Sends resume \
+             at its diskSpaceCleanForciblyRatio, 85 % by default.";
+        SLAVE_STALLED: Problem, "",
+            "With `--probe`: a slave is behind its master, and copies nothing for 6 seconds.",
+            "Let the slave reach its master's brokerIP2 and haListenPort, or the dLegerPeers with DLedger. If it \
+             can, its store.log names the cause.";
+        BROKER_DISK_HIGH: Notice, "",
+            "With `--probe`: a broker's disk usage exceeds its diskSpaceCleanForciblyRatio, 85 % by default.",
+            "Free or enlarge the disk of the broker's storePathRootDir, or lower its fileReservedTime.";
+        PROBE_DENIED: Notice, "",
+            "With `--probe`: a broker responds, but does not show its state or its settings.",
+            "If the broker has aclEnable or authenticationEnabled, give it the admin account of namesrv.accounts.";
     }
 }
 
