@@ -4,8 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::args::Cli;
+use crate::server::complain;
+use crate::server::health::readiness::reachable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::resolve;
+use crate::server::start::Review;
+use crate::settings::Settings;
 use crate::settings::host::ip_address;
 use crate::settings::text::list_items;
 
@@ -21,6 +26,41 @@ pub(crate) fn servers<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Ve
         servers_of(name, addrs)
     });
     Ok(found.concat())
+}
+
+/// Whether no argument, no `-n` and no `NAMESRV_ADDR` names a server. An empty `-n` counts as an attempt,
+/// because it comes from a script with an unset variable.
+pub(super) fn are_unnamed(arguments: &[String], options: &Cli, settings: &Settings) -> bool {
+    let variable = settings.production.namesrv_addr.as_deref();
+    arguments.is_empty()
+        && options.namesrv_addr.is_none()
+        && variable.into_iter().flat_map(list_items).next().is_none()
+}
+
+/// The address at which this host reaches the server that runs with `settings`.
+pub(super) fn local(settings: &Settings) -> String {
+    let (host, port) = (&settings.bind_address, settings.listen_port);
+    reachable(match ip_address(host) {
+        Some(ip) => SocketAddr::new(ip, port).to_string(),
+        None => format!("{host}:{port}"),
+    })
+}
+
+/// For commands that only read: returns `arguments`, or the local server if no server is named.
+pub(super) fn or_local(
+    arguments: &[String],
+    options: &Cli,
+    review: &Review,
+) -> Result<Vec<String>, Vec<String>> {
+    let settings = review.clone().into_settings()?;
+    if !are_unnamed(arguments, options, &settings) {
+        return Ok(arguments.to_vec());
+    }
+    let server = local(&settings);
+    complain(&format!(
+        "asking only the local server, {server}; name all NameServers with -n or NAMESRV_ADDR"
+    ));
+    Ok(vec![server])
 }
 
 fn parse(item: &str) -> Result<String, String> {

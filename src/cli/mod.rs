@@ -8,6 +8,7 @@ mod drain;
 mod forget;
 mod operations;
 mod output;
+mod probe;
 mod status;
 mod suggest;
 mod switch;

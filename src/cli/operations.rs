@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use clap_complete::Shell;
 
+use super::addresses::or_local;
 use super::args::Cli;
 use super::controller::args::ControllerOptions;
 use super::output::{self, DONE, Format, print_account};
@@ -59,6 +60,9 @@ pub(super) enum Operation {
         /// Explain the route that clients of this zone get
         #[arg(long)]
         zone: Option<String>,
+        /// Also connect to the topic's brokers, and check their addresses, disks and slaves
+        #[arg(long)]
+        probe: bool,
         /// Addresses of status pages or NameServers. Defaults to -n, then the status page in the settings,
         /// then NAMESRV_ADDR
         #[arg(value_name = "HOST:PORT")]
@@ -184,8 +188,9 @@ impl Operation {
         match self {
             Self::Status(status) => {
                 let review = read_settings()?;
+                let addresses = or_local(&status.servers, options, &review)?;
                 let (servers, identity) =
-                    servers_and_identity(&status.servers, options, review.clone())?;
+                    servers_and_identity(&addresses, options, review.clone())?;
                 Ok(status.run(&servers, &review.into_settings()?, &identity, options))
             }
             Self::Drain(drain) => drain.run(options, read_settings()?),
@@ -210,8 +215,16 @@ impl Operation {
             Self::Why {
                 topic,
                 zone,
+                probe,
                 addresses,
-            } => why::run(topic, zone.as_deref(), addresses, options, read_settings()?),
+            } => why::run(
+                topic,
+                zone.as_deref(),
+                *probe,
+                addresses,
+                options,
+                read_settings()?,
+            ),
             Self::Forget { broker, servers } => {
                 let (servers, identity) = servers_and_identity(servers, options, read_settings()?)?;
                 Ok(forget::run(broker, &servers, &identity))
@@ -231,8 +244,8 @@ impl Operation {
 impl DrainOptions {
     fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
         let Some(broker) = &self.broker else {
-            let addresses = self.list.as_deref().unwrap_or_default();
-            let (servers, identity) = servers_and_identity(addresses, options, review)?;
+            let addresses = or_local(self.list.as_deref().unwrap_or_default(), options, &review)?;
+            let (servers, identity) = servers_and_identity(&addresses, options, review)?;
             return Ok(output::print(
                 &DrainList::read(&servers, &identity),
                 options.format,

@@ -12,7 +12,7 @@ use crate::wire::answers;
 use crate::wire::codes::response;
 use crate::wire::json::{self, Member, Value};
 
-const GET_BROKER_RUNTIME_INFO: i32 = 28;
+pub(crate) const GET_BROKER_RUNTIME_INFO: i32 = 28;
 const GET_MAX_OFFSET: i32 = 30;
 const GET_MIN_OFFSET: i32 = 31;
 pub(crate) const GET_ALL_CONSUMER_OFFSET: i32 = 43;

@@ -5,6 +5,7 @@ use std::io;
 use super::compare::{Disagreements, disagreements};
 use super::server::Server;
 use crate::cli::controller::status::{self, Node};
+use crate::cli::probe::{Probe, Targets};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::is_java_error;
@@ -15,6 +16,7 @@ pub(super) struct Cluster<'a> {
     pub(super) controllers: Vec<Node>,
     pub(super) controller_problems: Vec<String>,
     pub(super) disagreements: Disagreements,
+    pub(super) probe: Option<Probe>,
 }
 
 impl<'a> Cluster<'a> {
@@ -50,9 +52,26 @@ impl<'a> Cluster<'a> {
             controller_problems: status::problems(&controllers),
             controllers,
             disagreements: Disagreements::new(),
+            probe: None,
         };
         cluster.disagreements = disagreements(&cluster.responses().collect::<Vec<_>>());
         cluster
+    }
+
+    /// Probes the brokers of all servers that have responded.
+    pub(super) fn probe_brokers(&mut self, identity: &Identity) {
+        let views = on_each(&mut self.servers, |(_, server)| {
+            match server.as_mut().ok()?.read_client_view() {
+                Ok(view) => return Some(view),
+                Err(error) => *server = Err(error),
+            }
+            None
+        });
+        let mut targets = Targets::default();
+        for (name, group) in views.iter().flatten().flat_map(|view| &view.brokers) {
+            targets.add(name, &group.addrs);
+        }
+        self.probe = Some(Probe::run(&targets, identity));
     }
 
     pub(super) fn responses(&self) -> impl Iterator<Item = (&str, &Server)> {

@@ -3,7 +3,7 @@
 
 mod cluster;
 mod compare;
-mod report;
+pub(super) mod report;
 mod server;
 
 use std::thread;
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use super::addresses::are_unnamed;
 use super::args::Cli;
 use super::drain::wait::parse_time;
 use super::output::{self, DONE, Format, Report as _};
@@ -23,13 +24,16 @@ use cluster::Cluster;
 use report::Verdict;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A broker of 5.x scans its whole timer wheel for each probe.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Delay before rechecking a disagreement between NameServers. They can differ briefly while a change
 /// propagates, so a disagreement is reported only if the recheck confirms it.
 const RECHECK_DELAY: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 pub(super) struct StatusOptions {
-    /// Addresses of all NameServers (namesrv or Java). Defaults to -n, then NAMESRV_ADDR
+    /// Addresses of all NameServers (namesrv or Java). Defaults to -n, then NAMESRV_ADDR, then the local
+    /// server
     #[arg(value_name = "HOST:PORT")]
     pub(super) servers: Vec<String>,
     /// Wait up to this time, such as 90s or 10m, until all is well
@@ -45,6 +49,19 @@ pub(super) struct StatusOptions {
     )]
     #[arg(value_parser = PossibleValuesParser::new(table::all().map(|check| check.code)))]
     ignore: Vec<String>,
+    /// Treat the notice with this code as a problem, such as BROKER_STOPPED. May be repeated
+    #[arg(
+        long,
+        value_name = "CODE",
+        value_delimiter = ',',
+        ignore_case = true,
+        hide_possible_values = true
+    )]
+    #[arg(value_parser = PossibleValuesParser::new(table::all().map(|check| check.code)))]
+    fail_on: Vec<String>,
+    /// Also connect to each broker, and check its address, its disk and its slaves
+    #[arg(long)]
+    probe: bool,
 }
 
 impl StatusOptions {
@@ -61,6 +78,16 @@ impl StatusOptions {
         let members = settings.parse_options().controller.members;
         let controllers = members.map(|members| members.all).unwrap_or_default();
         let read = || Cluster::read(servers, &controllers, identity, format == Format::Json);
+        // A suggested command that changes something must not name the local server alone.
+        let named = match are_unnamed(&self.servers, options, settings) {
+            true => &[],
+            false => servers,
+        };
+        let interval = if self.probe {
+            PROBE_INTERVAL
+        } else {
+            POLL_INTERVAL
+        };
         loop {
             let mut cluster = read();
             if !cluster.disagreements.is_empty() && cluster.has_all_responses() {
@@ -72,18 +99,21 @@ impl StatusOptions {
                     .disagreements
                     .retain(|subject, _| earlier.contains_key(subject));
             }
+            if self.probe {
+                cluster.probe_brokers(identity);
+            }
             let remaining = self
                 .wait
                 .unwrap_or_default()
                 .saturating_sub(started_at.elapsed());
-            let verdict = Verdict::new(cluster, &self.ignore, |text| {
-                settings_args.complete(text, servers)
+            let verdict = Verdict::new(cluster, &self.ignore, &self.fail_on, |text| {
+                settings_args.complete(text, named)
             });
             if verdict.exit_code() == DONE || remaining.is_zero() {
                 return output::print(&verdict, format);
             }
             drop(verdict);
-            thread::sleep(POLL_INTERVAL.min(remaining));
+            thread::sleep(interval.min(remaining));
         }
     }
 }

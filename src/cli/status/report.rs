@@ -6,6 +6,7 @@ use super::cluster::Cluster;
 use super::server::Server;
 use crate::cli::controller::status::Node;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
+use crate::cli::probe;
 use crate::server::health::checks::finding::{Finding, Findings, remedies};
 use crate::server::health::checks::table::{SERVERS_DISAGREE, Severity};
 use crate::server::health::controller;
@@ -32,10 +33,12 @@ pub(super) struct Verdict<'a> {
 }
 
 impl<'a> Verdict<'a> {
-    /// `complete` adds the present options to the commands that a text suggests.
+    /// Notices with one of `failing_codes` become problems. `complete` adds the present options to the
+    /// commands that a text suggests.
     pub(super) fn new(
-        cluster: Cluster<'a>,
+        mut cluster: Cluster<'a>,
         ignored_codes: &'a [String],
+        failing_codes: &[String],
         complete: impl Fn(&str) -> String,
     ) -> Self {
         let of_controllers = cluster
@@ -55,7 +58,14 @@ impl<'a> Verdict<'a> {
             );
             findings.add(SERVERS_DISAGREE, [text]);
         }
+        if let Some(probe) = &mut cluster.probe {
+            probe.escalate_followers(&mut findings);
+            findings.0.append(&mut probe.findings.0);
+        }
         for finding in &mut findings.0 {
+            if has_code(finding, failing_codes) {
+                finding.severity = Severity::Problem;
+            }
             finding.remedy = complete(&finding.remedy);
         }
         Self {
@@ -66,9 +76,7 @@ impl<'a> Verdict<'a> {
     }
 
     fn is_ignored(&self, finding: &Finding) -> bool {
-        self.ignored_codes
-            .iter()
-            .any(|code| code.eq_ignore_ascii_case(&finding.code))
+        has_code(finding, self.ignored_codes)
     }
 
     fn failures(&self) -> impl Iterator<Item = String> {
@@ -118,7 +126,6 @@ impl Report for Verdict<'_> {
             "Disagreements (namesrv diff has the details)",
             disagreements.collect(),
         );
-        let line = |finding: &Finding| format!("{} [{}]", finding.text, finding.code);
         let (ignored, problems): (Vec<_>, Vec<_>) = self
             .findings
             .of(Severity::Problem)
@@ -135,8 +142,9 @@ impl Report for Verdict<'_> {
                 .collect(),
         );
         add("Remedies", remedies(problems));
+        lines.extend([String::new(), probe::coverage(cluster.probe.as_ref())]);
         if self.exit_code() == DONE {
-            lines.extend(["", self.conclusion()].map(str::to_owned));
+            lines.push(self.conclusion().to_owned());
         }
         lines.into_iter().map(Line::Stdout).collect()
     }
@@ -174,6 +182,7 @@ impl Report for Verdict<'_> {
             "controllers": Vec::from_iter(self.cluster.controllers.iter().map(Node::json)),
             "disagreements": Vec::from_iter(disagreements),
             "checks": Vec::from_iter(checks),
+            "probedBrokers": self.cluster.probe.as_ref().map(|probe| probe.brokers),
             "problems": Vec::from_iter(self.failures().chain(problems.map(|it| it.text.clone()))),
         })
     }
@@ -189,6 +198,16 @@ impl Report for Verdict<'_> {
             (true, true) => DONE,
         }
     }
+}
+
+fn has_code(finding: &Finding, codes: &[String]) -> bool {
+    codes
+        .iter()
+        .any(|code| code.eq_ignore_ascii_case(&finding.code))
+}
+
+pub(crate) fn line(finding: &Finding) -> String {
+    format!("{} [{}]", finding.text, finding.code)
 }
 
 /// Merges the items of all servers, without duplicates. If only some servers report an item, its text is
@@ -216,7 +235,7 @@ fn merge<T: PartialEq>(
     merged.into_iter().map(label).collect()
 }
 
-fn add_section(text: &mut Vec<String>, title: &str, lines: &[String]) {
+pub(crate) fn add_section(text: &mut Vec<String>, title: &str, lines: &[String]) {
     if lines.is_empty() {
         return;
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use crate::cli::diff::read_unconfirmed;
 use crate::cli::drain::list::{ListedDrain, entries};
 use crate::cli::drain::owner::Drains;
+use crate::cli::probe;
 use crate::route::kv::copy::Tables;
 use crate::route::kv::{drain, lease};
 use crate::server::health::checks::table as check;
@@ -97,6 +98,11 @@ impl Server {
         let count = self.topic_names.as_ref().map(BTreeSet::len);
         self.status.topics = self.status.topics.or(count);
         Ok(self)
+    }
+
+    pub(super) fn read_client_view(&mut self) -> io::Result<ClusterInfo> {
+        self.client.until = Instant::now() + TIMEOUT;
+        probe::read_client_view(&mut self.client)
     }
 
     fn is_java(&self) -> bool {

@@ -1,6 +1,7 @@
 //! `namesrv why`: prints why a topic has no route or no writable queue. Fetches the explanation from each
 //! server, over the NameServer port or from the HTTP page `/why`.
 
+mod brokers;
 mod route;
 mod sources;
 
@@ -11,11 +12,15 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::addresses;
 use super::args::Cli;
+use super::drain::MAX_LISTED_NAMES;
 use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_account};
+use super::probe::{self, Probe, Targets};
+use super::status::report::{add_section, line};
 use super::suggest::SettingsArgs;
 use crate::server::complain;
-use crate::server::health::checks::finding::{Findings, remedies};
+use crate::server::health::checks::finding::{Finding, Findings, remedies};
 use crate::server::health::checks::table::Severity;
 use crate::server::health::report::ReportQuery;
 use crate::server::process::escape::printable;
@@ -53,6 +58,7 @@ impl Explanation {
             lines.push(format!("  Similar names: {}", self.nearest.join(", ")));
         }
         lines.extend(self.reasons.iter().map(|reason| format!("  {reason}")));
+        lines.extend(self.addresses().map(|addresses| format!("  {addresses}")));
         // Some remedies only point to this command.
         let problems = self
             .checks
@@ -82,6 +88,7 @@ type LazyIdentity<'a> = &'a (dyn Fn() -> Result<Identity, String> + Sync);
 pub(super) fn run(
     topic: &str,
     zone: Option<&str>,
+    should_probe: bool,
     addresses: &[String],
     options: &Cli,
     review: Review,
@@ -99,11 +106,15 @@ pub(super) fn run(
         Ok(settings) => Identity::of_admin(&settings).inspect(print_account),
         Err(problems) => Err(problems.join("; ")),
     });
-    let is_json = options.format == Format::Json;
+    let needs_all_rows = should_probe || options.format == Format::Json;
     let query = Query {
         topic,
         zone,
-        max_rows: if is_json { usize::MAX } else { 0 },
+        max_rows: if needs_all_rows {
+            usize::MAX
+        } else {
+            MAX_LISTED_NAMES
+        },
         identity: &|| identity.clone(),
     };
     let mut responses = on_each(&sources, |source| (source.address(), query.send(source)));
@@ -115,30 +126,82 @@ pub(super) fn run(
                 || response.as_ref().is_ok_and(|it| it.is_from_server)
         });
     let servers = Vec::from_iter(servers.map(|(source, _)| source.address().to_owned()));
-    let explanations = responses.iter_mut().flat_map(|(_, response)| response);
-    for finding in explanations.flat_map(|it| &mut it.checks.0) {
-        finding.remedy = SettingsArgs::of(options).complete(&finding.remedy, &servers);
+    let mut probe = None;
+    if should_probe {
+        let identity = identity.clone().map_err(|problem| vec![problem])?;
+        let (mut targets, local) = (Targets::default(), addresses::local(&settings));
+        for (source, (address, response)) in sources.iter().zip(&responses) {
+            let server = match source {
+                Source::OwnPage(_) => Some(&*local),
+                _ => servers.iter().any(|it| it == address).then_some(*address),
+            };
+            if let Ok(explanation) = response {
+                explanation.add_targets(server, &identity, &mut targets);
+            }
+        }
+        probe = Some(Probe::run(&targets, &identity));
     }
-    Ok(output::print(&Explanations(responses), options.format))
+    for explanation in responses.iter_mut().flat_map(|(_, response)| response) {
+        if let Some(probe) = &mut probe {
+            probe.escalate_followers(&mut explanation.checks);
+        }
+        for finding in &mut explanation.checks.0 {
+            finding.remedy = SettingsArgs::of(options).complete(&finding.remedy, &servers);
+        }
+    }
+    let report = Explanations { responses, probe };
+    Ok(output::print(&report, options.format))
 }
 
-/// The address and the response of each server.
-struct Explanations<'a>(Vec<(&'a str, io::Result<Explanation>)>);
+struct Explanations<'a> {
+    /// The address and the response of each server.
+    responses: Vec<(&'a str, io::Result<Explanation>)>,
+    probe: Option<Probe>,
+}
+
+impl Explanations<'_> {
+    fn probe_findings(&self, severity: Severity) -> impl Iterator<Item = &Finding> {
+        self.probe
+            .iter()
+            .flat_map(move |probe| probe.findings.of(severity))
+    }
+
+    /// Empty if the topic has no brokers.
+    fn probe_lines(&self) -> Vec<String> {
+        let mut explanations = self.responses.iter().flat_map(|(_, response)| response);
+        if explanations.all(|it| it.groups().is_empty()) {
+            return Vec::new();
+        }
+        let mut lines = vec![probe::coverage(self.probe.as_ref())];
+        for (title, severity) in [
+            ("Notices", Severity::Notice),
+            ("Problems", Severity::Problem),
+        ] {
+            let findings = Vec::from_iter(self.probe_findings(severity).map(line));
+            add_section(&mut lines, title, &findings);
+        }
+        let remedies = remedies(self.probe_findings(Severity::Problem));
+        add_section(&mut lines, "Remedies", &remedies);
+        lines
+    }
+}
 
 impl Report for Explanations<'_> {
     fn text(&self) -> Vec<Line> {
         let lines = self
-            .0
+            .responses
             .iter()
             .flat_map(|(address, response)| match response {
-                Ok(explanation) => explanation.lines((self.0.len() > 1).then_some(address)),
+                Ok(explanation) => explanation.lines((self.responses.len() > 1).then_some(address)),
                 Err(error) => vec![Line::Stderr(format!("{address}: {error}"))],
             });
-        lines.collect()
+        lines
+            .chain(self.probe_lines().into_iter().map(Line::Stdout))
+            .collect()
     }
 
     fn json(&self) -> Value {
-        let servers = self.0.iter().map(|(address, response)| {
+        let servers = self.responses.iter().map(|(address, response)| {
             let mut entry = match response {
                 Ok(explanation) => json!(explanation),
                 Err(error) => json!({"error": error.to_string()}),
@@ -146,16 +209,21 @@ impl Report for Explanations<'_> {
             entry["address"] = json!(address);
             entry
         });
-        json!({"servers": Vec::from_iter(servers)})
+        json!({
+            "servers": Vec::from_iter(servers),
+            "probedBrokers": self.probe.as_ref().map(|probe| probe.brokers),
+            "checks": self.probe.as_ref().map_or(&[][..], |probe| &probe.findings.0),
+        })
     }
 
     fn exit_code(&self) -> i32 {
-        let exit_codes = self.0.iter().map(|(_, response)| match response {
+        let exit_codes = self.responses.iter().map(|(_, response)| match response {
             Ok(explanation) if explanation.verdict == "ok" => DONE,
             Ok(_) => PROBLEM,
             Err(_) => NO_RESPONSE,
         });
-        exit_codes.fold(DONE, i32::max)
+        let of_probe = self.probe_findings(Severity::Problem).map(|_| PROBLEM);
+        exit_codes.chain(of_probe).fold(DONE, i32::max)
     }
 }
 

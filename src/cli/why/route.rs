@@ -22,22 +22,29 @@ pub(super) fn explain(client: &mut Client, topic: &str, zone: Option<&str>) -> i
     }
     let code = request::GET_ROUTEINFO_BY_TOPIC;
     let (mut verdict, mut state) = ("no_route", "no route".to_owned());
+    let mut rows = Vec::new();
     client.ask_all(&[Request { code, ext: &ext }], |_, response| {
         if response.code != response::TOPIC_NOT_EXIST {
-            (verdict, state) = assess(response.success()?)?;
+            let body = response.success()?;
+            let data = RouteData::parse(body).map_err(io::Error::other)?;
+            (verdict, state) = assess(body, &data)?;
+            let groups = data.brokers.iter();
+            rows.extend(
+                groups.map(|(name, it)| json!({"brokerName": name, "brokerAddrs": it.addrs})),
+            );
         }
         Ok(())
     })?;
     let summary = format!("{topic} has {state}.");
-    Ok(
-        json!({"topic": topic, "verdict": verdict, "summary": summary, "reasons": [NO_CAUSES], "nearest": []}),
-    )
+    Ok(json!({
+        "topic": topic, "verdict": verdict, "summary": summary, "reasons": [NO_CAUSES], "nearest": [],
+        "queues": rows,
+    }))
 }
 
 /// Checks whether producers can send with the route in `body`. Returns a verdict such as "unwritable", and an
 /// explanation for the user. The route already reflects zone filtering and drained brokers.
-fn assess(body: &str) -> io::Result<(&'static str, String)> {
-    let data = RouteData::parse(body).map_err(io::Error::other)?;
+fn assess(body: &str, data: &RouteData) -> io::Result<(&'static str, String)> {
     let order = order_in_route(body).map_err(io::Error::other)?;
     let holders = data.queues.iter().map(|(name, queues)| Holder {
         name,

@@ -2,6 +2,8 @@
 
 mod checks;
 mod command_line;
+mod defaults;
+mod probe;
 mod reports;
 
 use std::thread;
@@ -91,7 +93,12 @@ fn status_shows_each_server_and_exits_with_the_worst_state() {
     assert_output(
         &run("status", &all),
         0,
-        &[&row(0, 1), &row(1, 0), "MiB All is well."],
+        &[
+            &row(0, 1),
+            &row(1, 0),
+            "MiB The brokers were not asked.",
+            "slaves. All is well.",
+        ],
     );
 
     let _others = servers
@@ -113,7 +120,6 @@ fn status_shows_each_server_and_exits_with_the_worst_state() {
         1,
         &[" no 0 0 ", "Not ready", "not recorded"],
     );
-    assert_output(&run("status", ""), 255, &["NAMESRV_ADDR"]);
 }
 
 #[test]

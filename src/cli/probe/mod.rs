@@ -1,0 +1,244 @@
+//! The option `--probe` of `status` and `why`: asks the brokers for what their registrations cannot show.
+//! It only reads, and sends no message.
+
+mod reading;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+use std::{io, thread};
+
+use self::reading::{Failure, Reading, Settings, State, read_all};
+use super::drain::broker::ask;
+use crate::server::health::checks::finding::{Finding, Findings};
+use crate::server::health::checks::table as check;
+use crate::server::log::phrases::count;
+use crate::server::remote::client::{Client, Identity};
+use crate::wire::answers::ClusterInfo;
+use crate::wire::codes::request;
+use crate::wire::model::MASTER_ID;
+
+/// The pauses before a slave that is behind is read again. A busy slave shows progress after the first.
+/// Together they exceed the 5 seconds after which a slave reconnects to its master.
+const SLAVE_PAUSES: [Duration; 3] = [
+    Duration::from_millis(200),
+    Duration::from_millis(1800),
+    Duration::from_secs(4),
+];
+
+/// The brokers to probe: the id of each, by broker name and address.
+#[derive(Default)]
+pub(super) struct Targets(BTreeMap<(String, String), i64>);
+
+impl Targets {
+    /// Several servers list the same broker, which is probed once.
+    pub(super) fn add(&mut self, name: &str, addrs: &BTreeMap<i64, String>) {
+        for (id, addr) in addrs {
+            self.0.entry((name.to_owned(), addr.clone())).or_insert(*id);
+        }
+    }
+}
+
+/// The broker list with the addresses that a client on this host gets, which a view may have changed.
+pub(super) fn read_client_view(server: &mut Client) -> io::Result<ClusterInfo> {
+    ClusterInfo::parse(&ask(server, request::GET_BROKER_CLUSTER_INFO)?).map_err(io::Error::other)
+}
+
+/// The line that says whether brokers were asked.
+pub(super) fn coverage(probe: Option<&Probe>) -> String {
+    match probe {
+        Some(probe) => format!(
+            "{} probed.",
+            count(probe.brokers, "broker was", "brokers were")
+        ),
+        None => "The brokers were not asked. --probe checks their addresses, disks and slaves."
+            .to_owned(),
+    }
+}
+
+pub(super) struct Probe {
+    pub(super) brokers: usize,
+    pub(super) findings: Findings,
+    /// Whether a group uses DLedger, by broker name.
+    is_dledger: BTreeMap<String, bool>,
+}
+
+impl Probe {
+    pub(super) fn run(targets: &Targets, identity: &Identity) -> Self {
+        Self::run_with(targets, identity, &SLAVE_PAUSES)
+    }
+
+    fn run_with(targets: &Targets, identity: &Identity, slave_pauses: &[Duration]) -> Self {
+        let keys = Vec::from_iter(targets.0.keys().map(|(name, addr)| (&**name, &**addr)));
+        let readings = read_all(&keys, identity).into_iter();
+        let brokers = keys.into_iter().zip(targets.0.values()).zip(readings);
+        let brokers = Vec::from_iter(brokers.map(|(((name, addr), id), reading)| Broker {
+            name,
+            addr,
+            is_master: *id == MASTER_ID,
+            reading,
+        }));
+        let mut probe = Self {
+            brokers: brokers.len(),
+            findings: Findings(brokers.iter().flat_map(Broker::findings).collect()),
+            is_dledger: BTreeMap::new(),
+        };
+        for broker in &brokers {
+            if let Some(Ok(settings)) = broker.state().map(|state| &state.settings) {
+                *probe.is_dledger.entry(broker.name.to_owned()).or_default() |= settings.is_dledger;
+            }
+        }
+        let stalled = stalled_slaves(&brokers, identity, slave_pauses);
+        probe.findings.0.extend(stalled);
+        probe
+    }
+
+    /// Takes the servers' notices about slaves that lack topics out of `reported`, and makes them problems,
+    /// if the slaves are DLedger followers. A follower registers like a plain slave, but can be elected.
+    pub(super) fn escalate_followers(&mut self, reported: &mut Findings) {
+        let is_about_follower = |finding: &mut Finding| {
+            if finding.code != check::REPLICA_LACKS_TOPICS.code {
+                return false;
+            }
+            let mut groups = self.is_dledger.iter();
+            match groups.find(|(name, _)| finding.text.contains(&format!(" of {name} at "))) {
+                Some((_, is_dledger)) => *is_dledger,
+                // A notice that sums up further slaves may cover any group.
+                None => self.is_dledger.values().any(|is_dledger| *is_dledger),
+            }
+        };
+        for notice in reported.0.extract_if(.., is_about_follower) {
+            let risk = "The brokers' settings show DLedger, so sends would fail after an election.";
+            let text = format!("{} {risk}", notice.text);
+            let problem = Finding::new(check::SLAVE_LACKS_TOPICS, text);
+            if !self.findings.0.contains(&problem) {
+                self.findings.0.push(problem);
+            }
+        }
+    }
+}
+
+struct Broker<'a> {
+    name: &'a str,
+    addr: &'a str,
+    is_master: bool,
+    reading: Reading,
+}
+
+impl Broker<'_> {
+    fn state(&self) -> Option<&State> {
+        self.reading.as_ref().ok()
+    }
+
+    fn finding(&self, check: &check::Check, predicate: &str) -> Finding {
+        let role = if self.is_master { "master" } else { "slave" };
+        let text = format!("The {role} of {} at {} {predicate}.", self.name, self.addr);
+        Finding::new(check, text)
+    }
+
+    fn failure(&self, failure: &Failure) -> Finding {
+        let (check, predicate, cause) = match failure {
+            Failure::Unreachable(cause) => (check::BROKER_UNREACHABLE, "cannot be reached", cause),
+            Failure::Unresponsive(cause) => (check::BROKER_UNRESPONSIVE, "does not respond", cause),
+            Failure::Denied(cause) => (check::PROBE_DENIED, "does not show its state", cause),
+        };
+        self.finding(
+            check,
+            &format!("{predicate}: {}", cause.trim_end_matches('.')),
+        )
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        match &self.reading {
+            Ok(state) => {
+                let denial = state.settings.as_ref().err().map(|cause| {
+                    let predicate = format!("does not show its settings: {cause}");
+                    self.finding(check::PROBE_DENIED, &predicate)
+                });
+                self.check_disk(state).into_iter().chain(denial).collect()
+            }
+            Err(failure) => vec![self.failure(failure)],
+        }
+    }
+
+    fn check_disk(&self, state: &State) -> Option<Finding> {
+        let settings = state.settings.as_ref().unwrap_or(Settings::DEFAULT);
+        let (full, clean) = (settings.full_disk_percent, settings.clean_disk_percent);
+        let (check, effect) = match state.disk_percent {
+            used if used > full => (
+                check::BROKER_DISK_FULL,
+                format!("Above {full} %, a master refuses sends with code 14"),
+            ),
+            used if used > clean => (
+                check::BROKER_DISK_HIGH,
+                format!(
+                    "Above {clean} %, it deletes messages early, and keeps refusing sends if the disk was full"
+                ),
+            ),
+            _ => return None,
+        };
+        let predicate = format!("uses {} % of its disk. {effect}", state.disk_percent);
+        Some(self.finding(check, &predicate))
+    }
+}
+
+/// A slave whose commit log was shorter than its master's at the first reading.
+struct Lag<'a> {
+    slave: &'a Broker<'a>,
+    log_end: u64,
+    master: &'a State,
+}
+
+/// Finds the slaves that are behind their masters, and whose commit logs do not change during the pauses.
+fn stalled_slaves(
+    brokers: &[Broker<'_>],
+    identity: &Identity,
+    pauses: &[Duration],
+) -> Vec<Finding> {
+    let mut lags = Vec::new();
+    for group in brokers.chunk_by(|a, b| a.name == b.name) {
+        let master = group
+            .iter()
+            .filter(|it| it.is_master)
+            .find_map(Broker::state);
+        lags.extend(group.iter().filter(|it| !it.is_master).filter_map(|slave| {
+            let (log_end, master) = (slave.state()?.log_end, master?);
+            (log_end < master.log_end).then_some(Lag {
+                slave,
+                log_end,
+                master,
+            })
+        }));
+    }
+    let mut findings = Vec::new();
+    for pause in pauses {
+        if lags.is_empty() {
+            break;
+        }
+        thread::sleep(*pause);
+        let slaves = Vec::from_iter(lags.iter().map(|lag| (lag.slave.name, lag.slave.addr)));
+        let rechecked = lags.into_iter().zip(read_all(&slaves, identity));
+        let unchanged = rechecked.filter_map(|(lag, reading)| match reading {
+            Ok(state) => (state.log_end == lag.log_end).then_some(lag),
+            Err(failure) => {
+                findings.push(lag.slave.failure(&failure));
+                None
+            }
+        });
+        lags = unchanged.collect();
+    }
+    let seconds = pauses.iter().sum::<Duration>().as_secs();
+    findings.extend(lags.iter().map(|lag| {
+        let bytes = lag.master.log_end - lag.log_end;
+        let mut predicate =
+            format!("is {bytes} bytes behind, and has copied nothing for {seconds} s");
+        if let Ok(settings) = &lag.master.settings
+            && !settings.is_dledger
+        {
+            predicate += &format!(". It should copy from {}", settings.replication_addr);
+        }
+        lag.slave.finding(check::SLAVE_STALLED, &predicate)
+    }));
+    findings
+}
