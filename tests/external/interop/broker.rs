@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::interop::CLUSTER;
+use crate::interop::disk::Disk;
 use crate::interop::peers::{Peers, Release};
 use crate::interop::route::Group;
 use testkit::java::program_log;
@@ -25,6 +26,7 @@ pub(crate) struct Broker {
     /// The address that the broker registers.
     pub(crate) address: SocketAddr,
     home: PathBuf,
+    has_small_disk: bool,
     process: Option<Process>,
     /// The old process, after SIGTERM.
     ending: Option<Process>,
@@ -41,6 +43,7 @@ impl Broker {
             release: peers.release,
             address: SocketAddr::from(([127, 0, 0, 1], port)),
             home: home.to_owned(),
+            has_small_disk: false,
             process: None,
             ending: None,
         };
@@ -84,15 +87,23 @@ impl Broker {
         .join("\n")
     }
 
+    /// Gives a broker that has no store yet a disk of its own, with the default limits for its usage.
+    pub(crate) fn mount_small_disk(&mut self) -> Disk {
+        self.has_small_disk = true;
+        Disk::mount(&self.home.join("store"))
+    }
+
     /// Starts the broker and waits until it serves. It may not be registered yet.
     pub(crate) fn start(&mut self, peers: &Peers) {
-        let flags = [
+        let mut flags = vec![
             "-XX:MaxDirectMemorySize=512m",
-            "-Drocketmq.broker.diskSpaceWarningLevelRatio=0.99",
             "--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED",
             "--add-opens=java.base/java.nio=ALL-UNNAMED",
             "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED",
         ];
+        if !self.has_small_disk {
+            flags.push("-Drocketmq.broker.diskSpaceWarningLevelRatio=0.99");
+        }
         let mut command = peers.java(MAIN, HEAP_MIB, &self.home, &flags);
         command.arg("-c").arg(self.home.join("broker.properties"));
         let mut process = Process::start(&self.name, command, &self.home.join("output.log"));

@@ -16,6 +16,7 @@
 //! - the order of routes, and what clients do with it, compared with Java's NameServer (`behaviour`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
+//! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`);
 //! - masters that freeze, only if asked for (`silent`);
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
@@ -42,10 +43,12 @@
 mod admin;
 mod behaviour;
 pub(crate) mod broker;
+mod broker_state;
 pub(crate) mod client;
 mod cluster;
 mod controller;
 mod day;
+pub(crate) mod disk;
 mod drain;
 mod files;
 pub(crate) mod languages;
@@ -73,7 +76,7 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use crate::interop::cluster::Cluster;
-use crate::interop::peers::{Peers, RELEASES, Release};
+use crate::interop::peers::{Peers, RELEASES, Release, V4_9_4, V5_5_0};
 use crate::interop::server::Kind;
 use testkit::harness::target;
 use testkit::java::is_installed;
@@ -111,6 +114,21 @@ fn loadgen_models_a_cluster_of_javas() {
 #[ignore = "java: runs real brokers and clients"]
 fn a_slave_stays_and_stands_in() {
     with_peers(standby::run);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in namespaces of their own, as root"]
+fn probes_agree_with_real_brokers() {
+    for release in [V4_9_4, V5_5_0] {
+        let peers = Peers::prepare(release, &target().join("interop")).unwrap();
+        // Otherwise each broker spends seconds on an RSA key when it starts.
+        let peers = peers.with_flags(vec!["-Dtls.server.mode=disabled".to_owned()]);
+        let directory = RunDir::new(&target());
+        std::thread::scope(|scope| {
+            scope.spawn(|| broker_state::run(&peers, directory.path()));
+        });
+        directory.remove();
+    }
 }
 
 #[test]

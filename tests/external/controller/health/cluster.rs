@@ -145,9 +145,14 @@ impl Cluster {
     /// Sends to each writable queue in the routes of each server, and returns the failures.
     pub(super) fn failed_sends(&mut self) -> Vec<String> {
         let topics = Vec::from_iter(self.topics.iter().cloned()).join(" ");
-        let servers = self.site.nodes.all.iter().map(|node| node.name_server);
-        let send = |server| self.operator.ask(&format!("send {server} {topics}"), LIMIT);
-        servers.flat_map(send).collect()
+        let servers = Vec::from_iter(self.site.nodes.all.iter().map(|node| node.name_server));
+        let send = |server| self.failed_sends_at(server, &topics);
+        servers.into_iter().flat_map(send).collect()
+    }
+
+    /// The same for one server. Spaces separate the topics.
+    pub(super) fn failed_sends_at(&mut self, server: SocketAddr, topics: &str) -> Vec<String> {
+        self.operator.ask(&format!("send {server} {topics}"), LIMIT)
     }
 
     /// Runs a subcommand of `namesrv` against all servers.

@@ -1,5 +1,5 @@
-//! Runs real brokers through random operations. After each, `namesrv status` must exit with 1 if a
-//! real producer's send fails, and with 0 after the manual's remedy or a harmless change.
+//! Runs real brokers through random operations. After each, `namesrv status --probe` must exit with 1
+//! if a real producer's send fails, and with 0 after the manual's remedy or a harmless change.
 //!
 //! `HEALTH_SEEDS=4,5,6` chooses other seeds. `HEALTH_STEPS=fail_over,empty_disk` replaces the
 //! random choice of operations.
@@ -22,7 +22,7 @@ const STEPS: usize = 8;
 const SEEDS_PER_DECK: usize = 3;
 
 #[test]
-#[ignore = "manual: needs a JDK, Maven and jq, and takes an hour"]
+#[ignore = "manual: needs root, a JDK, Maven and jq, and takes an hour"]
 fn status_agrees_with_real_producers() {
     let seeds = env::var("HEALTH_SEEDS").unwrap_or_else(|_| "1,2,3".to_owned());
     with_release(V5_3_3, |peers, directory| {

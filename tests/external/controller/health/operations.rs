@@ -1,7 +1,7 @@
 //! Faults with their remedies, and harmless changes. Each begins and ends with a healthy cluster.
 
 use std::mem;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use super::cluster::{Cluster, PAIR};
 use super::verdict::Sends;
@@ -11,7 +11,7 @@ use crate::interop::broker::Broker;
 
 pub(super) type Operation = (&'static str, fn(&mut Cluster));
 
-pub(super) const ALL: [Operation; 16] = [
+pub(super) const ALL: [Operation; 19] = [
     ("empty_disk", empty_disk),
     ("uncopied_topic", uncopied_topic),
     ("stop_only_broker", stop_only_broker),
@@ -28,6 +28,9 @@ pub(super) const ALL: [Operation; 16] = [
     ("restart_slave", restart_slave),
     ("create_topic", create_topic),
     ("delete_topic", delete_topic),
+    ("full_disk", full_disk),
+    ("unreachable_address", unreachable_address),
+    ("frozen_master", frozen_master),
 ];
 
 /// The slave keeps the group's queues in the routes while its master loses them.
@@ -222,6 +225,44 @@ fn delete_topic(cluster: &mut Cluster) {
         create_topic(cluster);
         delete_topic(cluster);
     }
+}
+
+fn full_disk(cluster: &mut Cluster) {
+    let name = cluster.new_name("small");
+    let mut small = cluster.site.new_broker(&name);
+    let disk = small.mount_small_disk();
+    small.store_topic("orders");
+    small.start(&cluster.site.peers);
+    cluster.expect_no_alarm();
+    disk.fill_to(94);
+    cluster.expect_problem("BROKER_DISK_FULL", &name, Sends::Fail);
+    disk.fill_to(80);
+    cluster.expect_recovery();
+    retire(cluster, small);
+}
+
+/// The broker listens only on 127.0.0.1, but announces another address.
+fn unreachable_address(cluster: &mut Cluster) {
+    let announce = |cluster: &mut Cluster, ip: Ipv4Addr| {
+        stop(&mut cluster.single);
+        cluster.single.configure(&[&format!("brokerIP1={ip}")]);
+        cluster.single.address.set_ip(ip.into());
+        cluster.single.start(&cluster.site.peers);
+    };
+    announce(cluster, Ipv4Addr::new(127, 0, 0, 2));
+    let address = cluster.single.address.to_string();
+    cluster.expect_problem("BROKER_UNREACHABLE", &address, Sends::Fail);
+    cluster.expect_exit("why invoices --probe", 1);
+    announce(cluster, Ipv4Addr::LOCALHOST);
+    cluster.expect_recovery();
+}
+
+fn frozen_master(cluster: &mut Cluster) {
+    let name = cluster.single.name.clone();
+    cluster.single.signal("STOP");
+    cluster.expect_freeze(&name, "invoices");
+    cluster.single.signal("CONT");
+    cluster.expect_recovery();
 }
 
 fn add_topic(cluster: &mut Cluster, options: &str) -> String {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::cluster::Cluster;
-use testkit::process::say;
+use testkit::process::{say, wait_for};
 
 const PAUSE: Duration = Duration::from_secs(2);
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
@@ -70,7 +70,29 @@ impl Cluster {
         let what = format!("{code} names {subject} (sends: {sends:?})");
         self.settle(&what, is_reported);
         self.hold(&what, PROBLEM_TIME, is_reported);
-        say(&self.namesrv("status").stdout);
+        say(&self.namesrv("status --probe").stdout);
+    }
+
+    /// For a frozen master. Its sends end in timeouts, so the usual observations would outlast its
+    /// registration. Plain `status` must fail too, before the servers remove the master.
+    pub(super) fn expect_freeze(&mut self, name: &str, topic: &str) {
+        let began = Instant::now();
+        let probed = self.status("status --probe --json");
+        let is_reported =
+            probed.exit_code == Some(1) && probed.reports("BROKER_UNRESPONSIVE", name);
+        assert!(is_reported, "{}", probed.describe());
+        let server = self.site.nodes.all[0].name_server;
+        assert!(!self.failed_sends_at(server, topic).is_empty());
+        let plain = wait_for("plain status fails", SETTLE_LIMIT, || {
+            thread::sleep(PAUSE);
+            Some(self.status("status --json")).filter(|seen| seen.exit_code != Some(0))
+        });
+        let is_reported = plain.exit_code == Some(1) && plain.reports("BROKER_LATE", name);
+        assert!(is_reported, "{}", plain.describe());
+        say(&format!(
+            "      {:>6.2} s until plain status fails",
+            began.elapsed().as_secs_f64()
+        ));
     }
 
     fn settle(&mut self, what: &str, is_expected: impl Fn(&Observation) -> bool) {
@@ -103,9 +125,17 @@ impl Cluster {
     fn observe(&mut self) -> Observation {
         thread::sleep(PAUSE);
         let failed_sends = self.failed_sends();
-        let ended = self.namesrv("status --json");
         Observation {
             failed_sends,
+            ..self.status("status --probe --json")
+        }
+    }
+
+    /// An observation without sends.
+    fn status(&self, line: &str) -> Observation {
+        let ended = self.namesrv(line);
+        Observation {
+            failed_sends: Vec::new(),
             exit_code: ended.code,
             status: serde_json::from_str(&ended.stdout).expect(&ended.stderr),
         }

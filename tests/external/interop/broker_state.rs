@@ -1,0 +1,221 @@
+//! `status --probe` and `why --probe` with real brokers: an unreachable address, a slave that copies
+//! nothing, a full disk, a frozen master and a denied request. A real producer shows what is right.
+//!
+//! Everything runs on loopback in a network namespace, in which a route can block an address.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use nix::sched::{CloneFlags, unshare};
+use serde_json::Value;
+
+use crate::interop::broker::Broker;
+use crate::interop::disk::Disk;
+use crate::interop::peers::{Peers, V4_9_4};
+use crate::interop::server::{Kind, Server};
+use crate::interop::shell::Shell;
+use testkit::harness::Home;
+use testkit::process::{say, wait_for};
+
+const SERVER: &str = "127.0.0.1:9876";
+const TOPIC: &str = "orders";
+/// The master's `brokerIP1` and `brokerIP2`.
+const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+const REPLICATION_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
+/// A broker first checks its disk a minute after its start.
+const LIMIT: Duration = Duration::from_secs(120);
+const PAUSE: Duration = Duration::from_secs(1);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Moves the calling thread into new namespaces.
+pub(crate) fn run(peers: &Peers, directory: &Path) {
+    unshare(CloneFlags::CLONE_NEWNET).expect("needs root");
+    ip("link set lo up");
+    let server = Server::start(Kind::Ours, &[], &directory.join("server"), 9876);
+    let new_broker = |home: &str, port| {
+        let broker = Broker::new(peers, &directory.join(home), port, server.address());
+        broker.configure(&["timerWheelEnable=false", "messageIndexEnable=false"]);
+        broker
+    };
+    let mut master = new_broker("master", 10_911);
+    let disk = master.mount_small_disk();
+    master.address = SocketAddr::from((CLIENT_IP, 10_911));
+    master.configure(&[
+        &format!("bindAddress=0.0.0.0\nbrokerIP1={CLIENT_IP}\nbrokerIP2={REPLICATION_IP}"),
+        &format!("cleanResourceInterval={}", DISK_CHECK_INTERVAL.as_millis()),
+    ]);
+    master.store_topic(TOPIC);
+    route("add", CLIENT_IP);
+    route("add", REPLICATION_IP);
+    master.start(peers);
+    let home = directory.join("producer");
+    let mut producer = Producer {
+        shell: Shell::start(peers, "producer", &home, &[]),
+        log: home.join("stderr.log"),
+    };
+    let operator = Operator(Home::at(&directory.join("operator")));
+
+    operator.wait_for("status", 0, &[]);
+    producer.wait_for_failure("connect to");
+    operator.expect(1, &["BROKER_UNREACHABLE"]);
+    route("del", CLIENT_IP);
+    producer.wait_for_success();
+    operator.expect(0, &[]);
+
+    let mut slave = new_broker("slave", 11_911);
+    slave.configure(&["brokerId=1", "brokerRole=SLAVE"]);
+    slave.store_topic(TOPIC);
+    slave.start(peers);
+    operator.wait_for("status --probe", 1, &["SLAVE_STALLED"]);
+    let text = operator.expect(1, &["SLAVE_STALLED"]);
+    assert!(text.contains(&format!("{REPLICATION_IP}:10912")), "{text}");
+    route("del", REPLICATION_IP);
+    operator.wait_for("status --probe", 0, &[]);
+    operator.expect(0, &[]);
+    probe_under_load(&mut producer, &operator);
+
+    fill_disk(&disk, &mut producer, &operator);
+
+    master.signal("STOP");
+    producer.wait_for_failure("imeout");
+    operator.expect(1, &["BROKER_UNRESPONSIVE"]);
+    master.signal("CONT");
+    producer.wait_for_success();
+    operator.wait_for("status --probe", 0, &[]);
+
+    slave.kill();
+    require_accounts(&slave, peers, &directory.join("slave"));
+    slave.start(peers);
+    operator.wait_for("status --probe", 0, &["PROBE_DENIED"]);
+    operator.expect(0, &["PROBE_DENIED"]);
+    server.stop();
+}
+
+fn probe_under_load(producer: &mut Producer, operator: &Operator) {
+    thread::scope(|scope| {
+        let probes =
+            scope.spawn(|| (0..10).for_each(|_| operator.expect_of("status --probe", 0, &[])));
+        while !probes.is_finished() {
+            producer.send(500).unwrap();
+        }
+    });
+}
+
+/// The broker refuses sends above 90 %, and resumes only at 85 %.
+fn fill_disk(disk: &Disk, producer: &mut Producer, operator: &Operator) {
+    disk.fill_to(91);
+    producer.wait_for_failure("CODE: 14");
+    operator.expect(1, &["BROKER_DISK_FULL"]);
+    for (percent, do_sends_succeed, codes) in [
+        (86, false, &["BROKER_DISK_HIGH"][..]),
+        (85, true, &[]),
+        (90, true, &["BROKER_DISK_HIGH"]),
+        (50, true, &[]),
+    ] {
+        disk.fill_to(percent);
+        thread::sleep(4 * DISK_CHECK_INTERVAL);
+        assert_eq!(producer.send(1).is_ok(), do_sends_succeed, "{percent} %");
+        operator.expect(0, codes);
+    }
+}
+
+/// 4.x has ACL 1.0, and 5.x has ACL 2.0.
+fn require_accounts(broker: &Broker, peers: &Peers, home: &Path) {
+    if peers.release == V4_9_4 {
+        let accounts = "accounts:\n- accessKey: application\n  secretKey: application\n";
+        fs::write(home.join("conf/plain_acl.yml"), accounts).unwrap();
+        broker.configure(&["aclEnable=true"]);
+    } else {
+        broker.configure(&[
+            "authenticationEnabled=true",
+            "authenticationMetadataProvider=\
+             org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
+        ]);
+    }
+}
+
+fn ip(line: &str) {
+    let status = Command::new("ip").args(line.split(' ')).status();
+    assert!(status.expect("needs iproute2").success(), "ip {line}");
+}
+
+/// `add` blocks an address, and `del` opens it again.
+fn route(verb: &str, address: Ipv4Addr) {
+    ip(&format!("route {verb} unreachable {address} table local"));
+}
+
+struct Producer {
+    shell: Shell,
+    /// Has the causes of the exceptions.
+    log: PathBuf,
+}
+
+impl Producer {
+    fn send(&mut self, count: u32) -> Result<(), String> {
+        let command = format!("send {SERVER} {TOPIC} producers {count} message-");
+        let result = self.shell.try_ask(&command, LIMIT);
+        result.map(drop).map_err(|lines| lines.join("\n"))
+    }
+
+    fn wait_for_success(&mut self) {
+        wait_slowly("a send succeeds", || self.send(1).ok());
+    }
+
+    fn wait_for_failure(&mut self, words: &str) {
+        let known = fs::read(&self.log).unwrap().len();
+        wait_slowly("a send fails", || self.send(1).err());
+        let trace = fs::read_to_string(&self.log).unwrap().split_off(known);
+        let cause = trace.lines().find(|line| line.contains(words));
+        say(cause.expect(&trace));
+    }
+}
+
+/// Names no server, so the commands use the local one.
+struct Operator(Home);
+
+impl Operator {
+    /// The exit code, and the codes of the checks.
+    fn run(&self, line: &str) -> (i32, Vec<String>) {
+        let ended = self
+            .0
+            .run(&Vec::from_iter(line.split(' ').chain(["--json"])));
+        let report: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+        let checks = report["checks"].as_array().unwrap().iter();
+        let codes = checks.map(|it| it["code"].as_str().unwrap().to_owned());
+        (ended.code.unwrap(), codes.collect())
+    }
+
+    fn wait_for(&self, line: &str, exit_code: i32, codes: &[&str]) {
+        wait_slowly(&format!("{line} reports {codes:?}"), || {
+            let seen = self.run(line);
+            (seen.0 == exit_code && seen.1 == codes).then_some(())
+        });
+    }
+
+    #[track_caller]
+    fn expect_of(&self, line: &str, exit_code: i32, codes: &[&str]) {
+        let seen = self.run(line);
+        assert!(seen.0 == exit_code && seen.1 == codes, "{line}: {seen:?}");
+    }
+
+    /// Checks both commands, and returns the text of `status`.
+    #[track_caller]
+    fn expect(&self, exit_code: i32, codes: &[&str]) -> String {
+        let text = self.0.run(&["status", "--probe"]).stdout;
+        say(&text);
+        self.expect_of("status --probe", exit_code, codes);
+        self.expect_of(&format!("why {TOPIC} --probe"), exit_code, codes);
+        text
+    }
+}
+
+fn wait_slowly<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    wait_for(what, LIMIT, || {
+        thread::sleep(PAUSE);
+        look()
+    })
+}
