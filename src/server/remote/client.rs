@@ -33,6 +33,8 @@ pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// sides could wait for each other to read.
 const BATCH: usize = 64;
 const RECEIVE_BYTES: usize = 256 * 1024;
+/// The buffer starts with this size, because a probe has many connections with small responses.
+const FIRST_RECEIVE_BYTES: usize = 16 * 1024;
 /// A busy server is asked again after this time.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// An address that does not respond must leave time for the next one.
@@ -292,7 +294,11 @@ impl Client {
     /// Reads once from the socket, and appends the bytes to the input.
     fn receive(&mut self) -> io::Result<()> {
         let kept = self.input.len();
-        self.input.resize(kept + RECEIVE_BYTES, 0);
+        let wanted = self
+            .input
+            .capacity()
+            .clamp(FIRST_RECEIVE_BYTES, RECEIVE_BYTES);
+        self.input.resize(kept + wanted, 0);
         let received = self.stream.read(&mut self.input[kept..]);
         self.input.truncate(kept + *received.as_ref().unwrap_or(&0));
         match received {
