@@ -17,6 +17,8 @@ use crate::wire::codes::response;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of brokers that are read at once. Each takes a thread.
 const MAX_CONNECTIONS: u64 = 1000;
+/// Threads that all start at once would spend their timeouts waiting for a CPU.
+const THREAD_START_INTERVAL: Duration = Duration::from_millis(2);
 /// One for the connection, and the others for resolving a host name.
 const DESCRIPTORS_PER_CONNECTION: u64 = 4;
 /// A broker's settings take about 20 KiB.
@@ -108,9 +110,11 @@ pub(super) fn read_all(brokers: &[(&str, &str)], identity: &Identity) -> Vec<Rea
     thread::scope(|scope| {
         // If a container allows fewer threads, those that have started read all brokers.
         for _ in 1..connections.min(brokers.len()) {
-            if thread::Builder::new().spawn_scoped(scope, work).is_err() {
+            let is_done = next.load(Ordering::Relaxed) >= brokers.len();
+            if is_done || thread::Builder::new().spawn_scoped(scope, work).is_err() {
                 break;
             }
+            thread::sleep(THREAD_START_INTERVAL);
         }
         work();
     });

@@ -248,7 +248,7 @@ fn low_descriptor_limit_makes_no_broker_unreachable() {
     let mut scene = Scene::new(healthy());
     for index in 0..40 {
         let slow = mock::listen(|request, _| {
-            thread::sleep(Duration::from_millis(20));
+            thread::sleep(Duration::from_millis(100));
             respond_healthy(request)
         });
         scene.add(&format!("b{index}"), 0, slow, &["t"]);
@@ -342,12 +342,16 @@ fn probe_of_5000_brokers_takes_under_30_seconds_if_a_third_is_silent() {
         let ports = [silent, at_offset(900), at_offset(100)];
         let mut scene = Scene::new(healthy());
         // Of three groups, one has a silent master, one a stalled slave, and one a silent slave.
-        for index in 0..5000_u32 {
+        let frame = |index: u32| {
             let ip = Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 1).to_bits() + index);
             let port = ports[[0, 1, 1, 2, 1, 0][index as usize % 6]];
             let (name, id) = (format!("b{}", index / 2), i64::from(index % 2));
-            let request = registration_at(&name, id, (ip, port).into(), &["t"]);
-            assert_eq!(scene.peers[0].ask(&request).code, 0);
+            registration_at(&name, id, (ip, port).into(), &[&format!("t-{name}")]).json_frame()
+        };
+        for first in (0..5000).step_by(50) {
+            scene.peers[0].send(&Vec::from_iter((first..first + 50).flat_map(frame)));
+            let responses = scene.peers[0].answers(50);
+            assert!(responses.iter().all(|(_, response)| response.code == 0));
         }
         let started_at = Instant::now();
         let status = run_json("status --probe", &scene.servers, 1);
