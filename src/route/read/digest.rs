@@ -39,13 +39,14 @@ impl Snapshot {
         pace: &Pace,
     ) -> BTreeMap<&str, Digest> {
         let covers_all = coverage == Coverage::AllEntries;
+        let purpose_of = self.purposes();
         let slots = self.groups.iter().map(|(id, _)| id as usize + 1).max();
         let mut sums = vec![Digest::default(); slots.unwrap_or(0)];
         let mut names = self.topics.names.iter().peekable();
         while let Some(page) = names.peek().map(|(id, _)| page_of(*id)) {
             let mut topics = Vec::new();
             while let Some((id, name)) = names.next_if(|(id, _)| page_of(*id) == page) {
-                if covers_all || self.purpose_of(name) == Purpose::Application {
+                if covers_all || purpose_of(name) == Purpose::Application {
                     topics.push((bit_of(id), hash(name.as_bytes())));
                 }
             }

@@ -16,7 +16,7 @@ pub struct ClusterSize {
     pub brokers: usize,
     /// Broker names: each stands for a master and its slaves.
     pub groups: usize,
-    /// Broker names without a master. Their topics can only be read.
+    /// Broker names without a master. They take no sends.
     pub without_master: usize,
     /// Topics with queues in the cluster.
     pub topics: usize,
@@ -114,33 +114,60 @@ impl Snapshot {
     }
 
     /// Calls `visit` with the id and name of each topic, and whether it has an entry that `is_wanted`
-    /// accepts. An entry does not count if its master lacks the topic. Topics share their records, so this is
-    /// much cheaper than reading each topic.
+    /// accepts. An entry does not count if its master lacks the topic.
     pub(crate) async fn visit_topics<'a>(
         &'a self,
         is_wanted: impl Fn(&Group, &Shape) -> bool,
         mut visit: impl FnMut(u32, &'a str, bool),
         pace: &Pace,
     ) {
-        let (mut page, mut wanted) = (None, 0);
+        let test = |group: &&Group, shape: &Shape, lacks: bool| [!lacks && is_wanted(group, shape)];
+        let visit = |id, name, [is_found]: [bool; 1]| visit(id, name, is_found);
+        self.test_topics(|group| group, test, visit, pace).await;
+    }
+
+    /// Calls `visit` with the id and name of each topic, and for each of `N` tests whether any entry of the topic
+    /// passes it. `test` gets the result of `describe` for the entry's group, the entry's shape, and whether the
+    /// master lacks the topic. Topics share their records, so this is much cheaper than reading each topic.
+    pub(crate) async fn test_topics<'a, G, const N: usize>(
+        &'a self,
+        describe: impl Fn(&'a Group) -> G,
+        test: impl Fn(&G, &Shape, bool) -> [bool; N],
+        mut visit: impl FnMut(u32, &'a str, [bool; N]),
+        pace: &Pace,
+    ) {
+        let mut groups = Vec::new();
+        for (id, group) in self.groups.iter() {
+            groups.resize_with(groups.len().max(id as usize + 1), || None);
+            groups[id as usize] = Some(describe(group));
+            pace.step(WALK_UNITS).await;
+        }
+        let (mut page, mut passed) = (None, [0; N]);
         for (id, name) in self.topics.names.iter() {
             if page.replace(page_of(id)) != Some(page_of(id)) {
-                wanted = 0;
+                passed = [0; N];
                 for list in self.topics.page(page_of(id)).lists() {
                     for record in list.iter() {
-                        if record.topics & !wanted != 0
-                            && let Some(group) = self.group(record.group)
-                            && let Some(shape) = self.shapes.get(record.shape)
-                            && is_wanted(group, shape)
-                        {
-                            wanted |=
-                                record.topics & !self.lacking_in_page(record.group, page_of(id));
+                        let group = groups.get(record.group as usize).and_then(Option::as_ref);
+                        let Some((group, shape)) = group.zip(self.shapes.get(record.shape)) else {
+                            continue;
+                        };
+                        let lacking = self.lacking_in_page(record.group, page_of(id));
+                        for (topics, lacks) in [(!lacking, false), (lacking, true)] {
+                            let topics = record.topics & topics;
+                            if topics != 0 {
+                                for (all, passes) in
+                                    passed.iter_mut().zip(test(group, shape, lacks))
+                                {
+                                    *all |= topics * Mask::from(passes);
+                                }
+                            }
                         }
                     }
                     pace.step(WALK_UNITS * list.len()).await;
                 }
             }
-            visit(id, name, wanted & bit_of(id) != 0);
+            visit(id, name, passed.map(|topics| topics & bit_of(id) != 0));
         }
     }
 

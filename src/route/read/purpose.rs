@@ -46,6 +46,15 @@ impl Purpose {
             is_broker_name(name) || is_topic(&[SYNC_BROKER_MEMBER_GROUP_PREFIX, name].concat())
         };
         let is_cluster = |name| is_cluster(name) || is_topic(&[REVIVE_LOG_PREFIX, name].concat());
+        Self::among(topic, is_broker_name, is_cluster)
+    }
+
+    /// The predicates must also accept the names that only companion topics show.
+    fn among<'a>(
+        topic: &'a str,
+        is_broker_name: impl Fn(&'a str) -> bool,
+        is_cluster: impl Fn(&'a str) -> bool,
+    ) -> Self {
         let has_prefix = |prefix: &&str| topic.starts_with(prefix);
         if is_broker_name(owner_of(topic)) || is_cluster(topic) {
             Self::Directory
@@ -84,6 +93,26 @@ pub(crate) fn is_private_to(topic: &str, broker_name: &str) -> bool {
 }
 
 impl Snapshot {
+    /// [`Self::purpose_of`] for a walk over many topics. It reads all names once, and then looks up no topic.
+    #[cfg(feature = "server")]
+    pub(crate) fn purposes(&self) -> impl Fn(&str) -> Purpose {
+        let mut broker_names = std::collections::HashSet::with_hasher(self.hasher.clone());
+        let mut clusters = broker_names.clone();
+        broker_names.extend(self.groups.iter().map(|(_, group)| &*group.name));
+        clusters.extend(self.clusters.iter().map(|cluster| &*cluster.name));
+        for topic in self.topic_names() {
+            broker_names.extend(topic.strip_prefix(SYNC_BROKER_MEMBER_GROUP_PREFIX));
+            clusters.extend(topic.strip_prefix(REVIVE_LOG_PREFIX));
+        }
+        move |topic| {
+            Purpose::among(
+                topic,
+                |name| broker_names.contains(name),
+                |name| clusters.contains(name),
+            )
+        }
+    }
+
     pub(crate) fn purpose_of(&self, topic: &str) -> Purpose {
         let is_broker_name = |name: &str| self.group_named(name).is_some();
         Purpose::of(

@@ -8,7 +8,7 @@ use super::checks::finding::{Finding, Findings};
 use super::checks::table::{self as check, Check};
 use super::conflicts::{self, LocatedConflict};
 use super::recorder::Present;
-use super::writable::{expired_leases, failing_topics, silent_topics};
+use super::writable::{expired_leases, failing_topics};
 use crate::collect::CollectTree as _;
 use crate::route::read::inventory::Shortfall;
 use crate::route::read::overview::Broker;
@@ -62,10 +62,7 @@ impl<'a> Outage<'a> {
         });
         missing_brokers.sort_by_key(|broker| Reverse(broker.time));
         let lost = absent.topics.iter().filter(|topic| present.is_lost(topic));
-        let mut failing = failing_topics(present, &pace).await;
-        failing
-            .unwritable
-            .sort_by_cached_key(|topic| snapshot.purpose_of(topic));
+        let failing = failing_topics(present, &pace).await;
         let is_application = |topic: &str, _| snapshot.purpose_of(topic) == Purpose::Application;
         let shortfalls = snapshot.shortfalls(|_| true, &pace).await;
         let lacking: BTreeSet<_> = shortfalls
@@ -88,7 +85,7 @@ impl<'a> Outage<'a> {
             unwritable_topics: failing.unwritable,
             partly_writable_topics: failing.partly_writable,
             read_only_topics: failing.read_only,
-            silent_topics: silent_topics(snapshot, &pace).await,
+            silent_topics: failing.silent,
         }
     }
 

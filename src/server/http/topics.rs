@@ -109,9 +109,10 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
             routed.retain(|(_, id)| own.contains(id));
         }
         let unwritable = failing_topics(&present, &pace).await.unwritable;
-        let item = |(name, id)| match unwritable.binary_search(&name) {
-            Ok(_) => (Health::Unwritable, Item::Routed(name, id)),
-            Err(_) => (Health::Ok, Item::Routed(name, id)),
+        let unwritable = HashSet::<&str>::from_iter(unwritable);
+        let item = |(name, id)| match unwritable.contains(name) {
+            true => (Health::Unwritable, Item::Routed(name, id)),
+            false => (Health::Ok, Item::Routed(name, id)),
         };
         let mut items: Vec<_> = routed.into_iter().map(item).collect();
         if query.health.is_some() || query.counts {

@@ -1,7 +1,10 @@
 //! Whether producers can write to the topics of a snapshot.
 
 pub(crate) mod choice;
+#[cfg(test)]
+mod tests;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::iter::once;
 
@@ -11,30 +14,32 @@ use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::kv::drain::Drain;
 use crate::route::read::audience::Audience;
 use crate::route::read::purpose::Purpose;
-use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
+use crate::route::snapshot::{Snapshot, WALK_UNITS};
 use crate::route::topics::entry::Shape;
 use crate::server::log::phrases::{count, few};
+use crate::wire::model::QueueShape;
 use crate::wire::pace::Pace;
 
 /// Work for one holder of a route, in the units of [`Pace`].
 const HOLDER_UNITS: usize = 200;
 
-fn holder<'a>(group: &'a Group, shape: &Shape, drain: Option<Drain>) -> Holder<'a> {
+/// A group as the holder of a topic without queues.
+fn holder(group: &Group, drain: Option<Drain>) -> Holder<'_> {
     Holder {
         name: &group.name,
-        queues: shape.queues,
+        queues: QueueShape {
+            read_queues: 0,
+            write_queues: 0,
+            perm: 0,
+            topic_sys_flag: 0,
+        },
         has_master: group.has_master(),
         zone: group.zone_name.as_deref(),
         drain,
         is_silent: false,
         lacks_topic: false,
     }
-}
-
-fn is_writable(snapshot: &Snapshot, group: &Group, shape: &Shape) -> bool {
-    let drain = snapshot.kv.drain_of(&group.name);
-    holder(group, shape, drain).obstacle().is_none()
 }
 
 /// The route of a topic, with the drains and silent masters that clients of this zone see in it.
@@ -54,11 +59,8 @@ pub(crate) fn route_of<'a>(
             Holder {
                 is_silent: avoids_silent && snapshot.has_silent_master(&group.name),
                 lacks_topic: snapshot.master_lacks(group_id, id),
-                ..holder(
-                    group,
-                    shape,
-                    drain.and_then(|drain| audience.effect_of(drain)),
-                )
+                queues: shape.queues,
+                ..holder(group, drain.and_then(|drain| audience.effect_of(drain)))
             }
         });
     let mappings = snapshot.mappings(topic).into_iter();
@@ -96,90 +98,133 @@ pub(crate) fn expired_leases(
     ))
 }
 
-/// The topics to which sends fail, each list by name.
+/// The topics whose clients fail, each list by name.
 #[derive(Default)]
 pub(crate) struct FailingTopics<'a> {
-    /// They have no writable queue.
+    /// They have no writable queue. The topics of applications come first.
     pub(crate) unwritable: Vec<&'a str>,
     /// Ordered and static topics whose producers also choose queues that fail.
     pub(crate) partly_writable: Vec<&'a str>,
     /// Application topics whose own configuration allows no writes.
     pub(crate) read_only: Vec<&'a str>,
+    /// Their writable queues are all on silent masters.
+    pub(crate) silent: Vec<&'a str>,
 }
 
 pub(crate) async fn failing_topics<'a>(present: &'a Present, pace: &Pace) -> FailingTopics<'a> {
-    let snapshot = &*present.snapshot;
-    // Most topics follow permissions alone, and one writable holder settles them.
-    let mut doubtful = Vec::new();
-    let visit = |id, name, has_writable_holder: bool| {
-        let is_listed =
-            || order_conf(snapshot, name).is_some() || snapshot.mappings(name).is_some();
-        if (!has_writable_holder || is_listed()) && snapshot.purpose_of(name).has_producers() {
-            doubtful.push((name, id));
+    let has_lost_queues = |topic: &str| present.absent.topics.get(topic).is_some();
+    find_failing(&present.snapshot, has_lost_queues, pace).await
+}
+
+async fn find_failing<'a>(
+    snapshot: &'a Snapshot,
+    has_lost_queues: impl Fn(&str) -> bool,
+    pace: &Pace,
+) -> FailingTopics<'a> {
+    let mut doubtful = survey(snapshot, &[], pace).await;
+    if doubtful.iter().any(|topic| topic.is_configured_read_only) {
+        // `brokerPermission` and `wipeWritePerm` leave a master without any writable topic, system topics included.
+        let protected = snapshot
+            .masters_without(|_, queues| queues.is_writable(), pace)
+            .await;
+        if !protected.is_empty() {
+            doubtful = survey(snapshot, &protected, pace).await;
         }
-    };
-    let is_writable = |group: &Group, shape: &Shape| is_writable(snapshot, group, shape);
-    snapshot.visit_topics(is_writable, visit, pace).await;
-    doubtful.sort_unstable();
-    let mut failing = FailingTopics::default();
-    if doubtful.is_empty() {
-        return failing;
     }
-    // `brokerPermission` and `wipeWritePerm` leave a master without any writable topic, system topics included.
-    let protected = snapshot
-        .masters_without(|_, queues| queues.is_writable(), pace)
-        .await;
-    let is_configured = |holder: &Holder<'_>| {
-        holder.has_master
-            && !holder.queues.is_writable()
-            && protected.binary_search(&holder.name).is_err()
-    };
-    for (name, id) in doubtful {
-        let route = route_of(snapshot, name, id, None);
-        let choice = route.choice(None);
-        let is_application = snapshot.purpose_of(name) == Purpose::Application;
-        // Brokers drop a built-in topic when its feature is turned off.
-        let mut holders = route
-            .holders
-            .iter()
-            .filter(|it| is_application || !it.lacks_topic);
-        let has_lost_queues = present.absent.topics.get(name).is_some();
-        if choice.rule == Rule::Permissions && holders.all(is_configured) && !has_lost_queues {
-            failing.read_only.extend(is_application.then_some(name));
-        } else if choice.writable_queues() == 0 {
+    doubtful.sort_unstable_by_key(|topic| topic.name);
+    let (mut failing, mut built_in) = (FailingTopics::default(), Vec::new());
+    for topic in doubtful {
+        let Doubtful { name, .. } = topic;
+        let (mut rule, mut is_writable, mut has_failing_queues) =
+            (Rule::Permissions, topic.is_writable, false);
+        if topic.is_listed {
+            let choice = route_of(snapshot, name, topic.id, None).choice(None);
+            rule = choice.rule;
+            is_writable = choice.writable_queues() > 0;
+            has_failing_queues = choice.failing_queues() > 0;
+            pace.step(HOLDER_UNITS * choice.targets.len()).await;
+        }
+        if rule == Rule::Permissions && topic.is_configured_read_only && !has_lost_queues(name) {
+            failing
+                .read_only
+                .extend(topic.is_application.then_some(name));
+        } else if !is_writable && topic.is_application {
             failing.unwritable.push(name);
-        } else if choice.failing_queues() > 0 {
+        } else if !is_writable {
+            built_in.push(name);
+        } else if has_failing_queues {
             failing.partly_writable.push(name);
         }
-        pace.step(HOLDER_UNITS * choice.targets.len()).await;
+        failing.silent.extend(topic.is_silent.then_some(name));
+        pace.step(WALK_UNITS).await;
     }
+    failing.unwritable.extend(built_in);
     failing
 }
 
-/// The topics of producers whose writable queues are all on silent masters, by name.
-pub(crate) async fn silent_topics<'a>(snapshot: &'a Snapshot, pace: &Pace) -> Vec<&'a str> {
-    let mut topics = Vec::new();
-    if snapshot.silent_masters().is_empty() {
-        return topics;
-    }
-    let is_writable = |group: &Group, shape: &Shape| is_writable(snapshot, group, shape);
-    let responds = |group: &Group, shape: &Shape| {
-        is_writable(group, shape) && !snapshot.has_silent_master(&group.name)
+/// A topic of producers that may fail a check, judged by its permissions.
+struct Doubtful<'a> {
+    name: &'a str,
+    id: u32,
+    is_application: bool,
+    /// An `orderTopicConf` or a static mapping overrides the permissions, so only the whole route can tell.
+    is_listed: bool,
+    is_writable: bool,
+    is_configured_read_only: bool,
+    is_silent: bool,
+}
+
+/// Reads no single route, so an outage costs about as much as a healthy cluster. `protected` are the sorted names of
+/// the groups whose read-only queues are not due to a topic's configuration.
+async fn survey<'a>(snapshot: &'a Snapshot, protected: &[&str], pace: &Pace) -> Vec<Doubtful<'a>> {
+    let describe = |group: &'a Group| {
+        let name = &*group.name;
+        let is_free = group.has_master() && protected.binary_search(&name).is_err();
+        let holder = holder(group, snapshot.kv.drain_of(name));
+        (holder, is_free, snapshot.has_silent_master(name))
     };
-    let visit = |id, name, has_responding_holder: bool| {
-        let mut holders = snapshot.resolved(snapshot.entries(id));
-        if !has_responding_holder
-            && snapshot.purpose_of(name).has_producers()
-            && holders.any(|(group, shape)| {
-                is_writable(group, shape) && snapshot.has_silent_master(&group.name)
-            })
-        {
-            topics.push(name);
+    let test =
+        |&(holder, is_free, is_silent): &(Holder<'a>, bool, bool), shape: &Shape, lacks: bool| {
+            let queues = shape.queues;
+            let is_writable = !lacks && Holder { queues, ..holder }.obstacle().is_none();
+            let is_unconfigured = !is_free || queues.is_writable();
+            [
+                is_writable,
+                is_writable && !is_silent,
+                is_unconfigured,
+                is_unconfigured && !lacks,
+            ]
+        };
+    let (purpose_of, mut doubtful) = (LazyCell::new(|| snapshot.purposes()), Vec::new());
+    let visit = |id, name, passed: [bool; 4]| {
+        let [
+            is_writable,
+            responds,
+            is_unconfigured,
+            is_unconfigured_where_present,
+        ] = passed;
+        let is_listed = order_conf(snapshot, name).is_some() || snapshot.mappings(name).is_some();
+        if responds && !is_listed {
+            return;
         }
+        let purpose = (*purpose_of)(name);
+        let is_application = purpose == Purpose::Application;
+        doubtful.extend(purpose.has_producers().then_some(Doubtful {
+            name,
+            id,
+            is_application,
+            is_listed,
+            is_writable,
+            // Brokers drop a built-in topic when its feature is turned off.
+            is_configured_read_only: match is_application {
+                true => !is_unconfigured,
+                false => !is_unconfigured_where_present,
+            },
+            is_silent: is_writable && !responds,
+        }));
     };
-    snapshot.visit_topics(responds, visit, pace).await;
-    topics.sort_unstable();
-    topics
+    snapshot.test_topics(describe, test, visit, pace).await;
+    doubtful
 }
 
 /// The warning about clients that may send to a read-only broker. `hosts` counts them by release.
