@@ -65,8 +65,10 @@ pub(crate) struct ServerStatus {
     pub(crate) problems: Vec<String>,
     pub(crate) notices: Vec<String>,
     pub(crate) unconfirmed_broker_names: Vec<String>,
-    /// The complete lists of names that the problems abbreviate.
+    /// The lists of names that the problems abbreviate.
     pub(crate) lists: BTreeMap<String, Vec<String>>,
+    /// For each of `lists` that does not fit into the response, the number of entries that it omits.
+    pub(crate) omitted_from_lists: BTreeMap<String, usize>,
 }
 
 impl ServerStatus {

@@ -1,6 +1,8 @@
 //! Builds the responses to report requests, which bring `/status` and `/why` to the NameServer's port.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::fmt::{self, Display};
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 
@@ -29,6 +31,9 @@ use crate::server::shared::{Shared, SharedRef};
 use crate::session::admin::report::FORGET;
 use crate::settings::accounts::Role;
 use crate::wire::pace::Pace;
+
+/// Space in a response for its header, and for the names and counts of the lists.
+const RESERVED_BYTES: usize = 2048;
 
 #[derive(Clone)]
 pub(super) struct Reporter {
@@ -127,21 +132,31 @@ impl Reporter {
         let brokers = snapshot.brokers(&pace).await;
         server.unconfirmed_broker_names =
             broker_names(&brokers, |broker| snapshot.awaits_registration(broker.live));
-        if has_lists {
-            server.lists = complete_lists(shared, &present, assessment.outage, &brokers);
-        }
         let digests = async |coverage| {
             let digests = snapshot.topic_digests(coverage, &pace).await.into_iter();
             digests
                 .map(|(name, digest)| (name.to_owned(), digest.0))
                 .collect_tree()
         };
-        Ok(StatusReport {
+        let mut report = StatusReport {
             server,
             controller: assessment.controller,
             topic_digests: digests(Coverage::AllEntries).await,
             application_digests: Some(digests(Coverage::Applications).await),
-        })
+        };
+        if has_lists {
+            let used = serde_json::to_vec(&report)?.len() + RESERVED_BYTES;
+            let free = shared.limits.frame.frame_bytes.saturating_sub(used);
+            add_lists(
+                shared,
+                &present,
+                &assessment.outage,
+                &brokers,
+                free,
+                &mut report.server,
+            );
+        }
+        Ok(report)
     }
 }
 
@@ -154,22 +169,21 @@ fn client_connections(shared: &Shared) -> u64 {
 }
 
 fn broker_names(brokers: &[Broker<'_>], is_wanted: impl Fn(&&Broker<'_>) -> bool) -> Vec<String> {
-    let mut names = strings(
-        brokers
-            .iter()
-            .filter(is_wanted)
-            .map(|broker| &broker.group.name),
-    );
+    let wanted = brokers.iter().filter(is_wanted);
+    let mut names = Vec::from_iter(wanted.map(|broker| broker.group.name.to_string()));
     names.dedup();
     names
 }
 
-fn complete_lists(
+/// Adds the names that the problems abbreviate, as far as they fit into `free_bytes`.
+fn add_lists(
     shared: &Shared,
     present: &Present,
-    outage: Outage<'_>,
+    outage: &Outage<'_>,
     brokers: &[Broker<'_>],
-) -> BTreeMap<String, Vec<String>> {
+    free_bytes: usize,
+    server: &mut ServerStatus,
+) {
     let findings = shared.probes.findings.load_full();
     let controller = shared
         .controller
@@ -186,35 +200,31 @@ fn complete_lists(
         .shortfalls
         .iter()
         .map(|Shortfall { broker, topics }| {
-            format!(
-                "{} ({}): {}",
-                broker.group.name,
-                broker.member.addr,
-                topics.join(", ")
-            )
+            let (name, addr) = (&broker.group.name, &broker.member.addr);
+            fmt::from_fn(move |f| write!(f, "{name} ({addr}): {}", topics.join(", ")))
         });
     let conflicting = outage
         .conflicts
         .iter()
         .flat_map(|conflict| &conflict.claims)
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
-    let lists = [
+    let mut lists = [
         ("missingBrokers", strings(missing)),
-        ("brokersLackingTopics", lacking.collect()),
-        ("emptyBrokerNames", strings(outage.empty_groups)),
-        ("readOnlyTopics", strings(outage.read_only_topics)),
+        ("brokersLackingTopics", strings(lacking)),
+        ("emptyBrokerNames", strings(&outage.empty_groups)),
+        ("readOnlyTopics", strings(&outage.read_only_topics)),
         ("rejectedBrokers", strings(present.rejected.names())),
-        ("lostBrokerNames", strings(outage.lost_broker_names)),
-        ("lostTopics", strings(outage.lost_topics)),
-        ("unwritableTopics", strings(outage.unwritable_topics)),
+        ("lostBrokerNames", strings(&outage.lost_broker_names)),
+        ("lostTopics", strings(&outage.lost_topics)),
+        ("unwritableTopics", strings(&outage.unwritable_topics)),
         (
             "partlyWritableTopics",
-            strings(outage.partly_writable_topics),
+            strings(&outage.partly_writable_topics),
         ),
-        ("topicsOnSilentMasters", strings(outage.silent_topics)),
+        ("topicsOnSilentMasters", strings(&outage.silent_topics)),
         (
             "withoutMaster",
-            broker_names(brokers, |broker| !broker.group.has_master()),
+            strings(broker_names(brokers, |broker| !broker.group.has_master())),
         ),
         (
             "withoutFailover",
@@ -225,16 +235,36 @@ fn complete_lists(
             "suspectMasters",
             strings(findings.spared.iter().chain(&findings.cut_off)),
         ),
-        ("conflictingBrokers", conflicting.collect()),
+        ("conflictingBrokers", strings(conflicting)),
     ];
-    lists
-        .into_iter()
-        .map(|(name, list)| (name.to_owned(), list))
-        .collect_tree()
+    // The list with the fewest bytes grows next, so a long one displaces no short one.
+    let mut growing = BinaryHeap::from_iter((0..lists.len()).map(|index| Reverse((0, index))));
+    let (mut shown, mut free_bytes) = (vec![Vec::new(); lists.len()], free_bytes);
+    while let Some(Reverse((list_bytes, index))) = growing.pop() {
+        let (name, entries) = &mut lists[index];
+        let Some(entry) = entries.next().map(|entry| entry.to_string()) else {
+            continue;
+        };
+        let bytes = serde_json::to_vec(&entry).map_or(usize::MAX, |json| json.len() + 1);
+        if bytes <= free_bytes {
+            free_bytes -= bytes;
+            shown[index].push(entry);
+            growing.push(Reverse((list_bytes + bytes, index)));
+        } else {
+            server
+                .omitted_from_lists
+                .insert((*name).to_owned(), 1 + entries.count());
+        }
+    }
+    let names = lists.iter().map(|(name, _)| (*name).to_owned());
+    server.lists = names.zip(shown).collect_tree();
 }
 
-fn strings(items: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
-    items.into_iter().map(|item| item.to_string()).collect()
+/// An entry becomes a string only when it is needed.
+type Entries<'a> = Box<dyn Iterator<Item = Box<dyn Display + 'a>> + 'a>;
+
+fn strings<'a>(items: impl IntoIterator<Item: Display + 'a, IntoIter: 'a>) -> Entries<'a> {
+    Box::new(items.into_iter().map(|item| Box::new(item) as _))
 }
 
 fn report_body(report: &impl Serialize) -> Result<Bytes, String> {

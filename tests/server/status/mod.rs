@@ -2,6 +2,7 @@
 
 mod checks;
 mod command_line;
+mod lists;
 mod reports;
 
 use std::thread;
