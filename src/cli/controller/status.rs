@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::cli::args::Cli;
 use crate::cli::output::{DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_json};
 use crate::cli::suggest::complete;
-use crate::server::health::controller::{GroupHealth, Summary, own_problems};
+use crate::server::health::checks::finding::Finding;
+use crate::server::health::controller::{GroupHealth, Summary, own_problems, unhealthy};
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
@@ -72,10 +73,10 @@ impl Controllers {
     pub(super) fn read(members: &Members, identity: &Identity, options: &Cli) -> Self {
         let nodes = on_each(&members.all, |peer| Node::read(peer, identity));
         let mut problems = problems(&nodes);
-        problems.extend(unlisted_leader(&nodes));
+        problems.extend(unlisted_leader(&nodes).map(unhealthy));
         let problems = problems
             .iter()
-            .map(|text| complete(text, options))
+            .map(|problem| complete(&problem.text, options))
             .collect();
         Self { nodes, problems }
     }
@@ -118,35 +119,35 @@ fn unlisted_leader(nodes: &[Node]) -> Option<String> {
 }
 
 /// Collects the distinct problems of `nodes`, which may be a subset of the Raft group.
-pub(crate) fn problems(nodes: &[Node]) -> Vec<String> {
+pub(crate) fn problems(nodes: &[Node]) -> Vec<Finding> {
     let responded: Vec<_> = summaries(nodes).collect();
     let leader = responded.iter().find(|summary| summary.node.is_leader);
-    let mut problems: Vec<String> = Vec::new();
+    let mut problems: Vec<Finding> = Vec::new();
     for summary in &responded {
         let node = &summary.node;
         // Prefer the problems that the Raft leader reports, because followers may have stale data.
         // Fall back to a follower's report only if the leader is not in `nodes`.
         let found = match (leader, &node.leader) {
-            _ if node.is_leader => summary.problems.clone(),
-            (None, None) => Vec::from_iter(summary.no_leader()),
+            _ if node.is_leader => summary.findings(),
+            (None, None) => Vec::from_iter(summary.no_leader().map(unhealthy)),
             (None, Some(named)) if nodes.iter().all(|other| other.id != *named) => {
-                summary.problems.clone()
+                summary.findings()
             }
-            (None, Some(named)) => vec![format!(
+            (None, Some(named)) => vec![unhealthy(format!(
                 "The leader {named} does not respond or has stepped down, so stop no other controller."
-            )],
+            ))],
             (Some(leader), Some(named)) if *named == leader.node.id => {
-                Vec::from_iter(node.advice.clone())
+                Vec::from_iter(node.advice.clone().map(unhealthy))
             }
             (Some(_), _) => {
                 let (id, advice) = (&node.id, node.advice.as_deref().unwrap_or_default());
-                vec![format!(
+                vec![unhealthy(format!(
                     "{id} does not follow the leader, so stop no other controller. {advice}"
-                )]
+                ))]
             }
         };
         for problem in found.into_iter().chain(own_problems(node)) {
-            if !problems.contains(&problem) {
+            if problems.iter().all(|known| known.text != problem.text) {
                 problems.push(problem);
             }
         }
@@ -159,11 +160,11 @@ pub(crate) fn problems(nodes: &[Node]) -> Vec<String> {
                 })
         };
         for peer in nodes.iter().filter(is_outside) {
-            problems.push(format!(
+            problems.push(unhealthy(format!(
                 "{} is not in the group of the leader {}. If this lasts, compare \
                  controllerDLegerPeers on all nodes.",
                 peer.id, leader.id
-            ));
+            )));
         }
     }
     problems

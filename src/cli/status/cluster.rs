@@ -5,6 +5,7 @@ use std::io;
 use super::compare::{Disagreements, disagreements};
 use super::server::Server;
 use crate::cli::controller::status::{self, Node};
+use crate::server::health::checks::finding::Finding;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::is_java_error;
@@ -13,7 +14,7 @@ use crate::settings::controller::Peer;
 pub(super) struct Cluster<'a> {
     pub(super) servers: Vec<(&'a str, io::Result<Server>)>,
     pub(super) controllers: Vec<Node>,
-    pub(super) controller_problems: Vec<String>,
+    pub(super) controller_problems: Vec<Finding>,
     pub(super) disagreements: Disagreements,
 }
 

@@ -8,7 +8,6 @@ use crate::cli::controller::status::Node;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::server::health::checks::finding::{Finding, Findings, remedies};
 use crate::server::health::checks::table::{SERVERS_DISAGREE, Severity};
-use crate::server::health::controller;
 use crate::server::health::report::ServerStatus;
 use crate::server::log::phrases::count;
 
@@ -38,10 +37,10 @@ impl<'a> Verdict<'a> {
         ignored_codes: &'a [String],
         complete: impl Fn(&str) -> String,
     ) -> Self {
-        let of_controllers = cluster
-            .controller_problems
-            .iter()
-            .map(|text| controller::finding(&complete(text)));
+        let of_controllers = cluster.controller_problems.iter().map(|it| Finding {
+            text: complete(&it.text),
+            ..it.clone()
+        });
         let of_servers = merge(
             &cluster,
             |server| server.status.checks.0.clone(),

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::checks::finding::{Finding, Findings};
 use super::checks::table as check;
-use super::controller::{self, Summary};
+use super::controller::Summary;
 use super::lockdown::PeersAtRisk;
 use super::outage::Outage;
 use super::recorder::Present;
@@ -64,10 +64,9 @@ impl<'a> Assessment<'a> {
         check_masters(snapshot, &sizes, &mut findings);
         check_routes(snapshot, &mut findings);
         check_probes(shared, snapshot, &mut findings);
-        let of_controller = controller.iter().flat_map(|summary| &summary.problems);
         findings
             .0
-            .extend(of_controller.map(|text| controller::finding(text)));
+            .extend(controller.iter().flat_map(Summary::findings));
         findings.add(
             check::CLIENTS_IGNORE_DRAIN,
             old_clients(shared, snapshot).await,

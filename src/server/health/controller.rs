@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::checks::finding::Finding;
-use super::checks::table as check;
+use super::checks::finding::{Finding, Findings};
+use super::checks::table::{self as check, Severity};
 use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble};
 use crate::server::log::phrases::{count, few, quoted};
@@ -16,29 +16,6 @@ use crate::server::shared::controller::{NodeReport, NodeState, PeerRole, Report}
 
 /// A report is made each second. An older one than this shows that its thread is stuck.
 const STUCK_MS: u64 = 10_000;
-
-// Controllers of all releases report their problems as sentences, whose beginnings identify the check.
-const PAUSED: &str = "Elections are paused";
-const OUTDATED: &str = "The controller's store is missing or outdated";
-const NO_MASTER: &str = "The controller has no living master";
-const NO_FAILOVER: &str = "No failover is possible";
-const REJECTED: &str = "The access rules of the controller";
-
-/// Assigns a problem of a controller to its health check.
-pub(crate) fn finding(problem: &str) -> Finding {
-    let checks = [
-        (PAUSED, check::ELECTIONS_PAUSED),
-        (OUTDATED, check::CONTROLLER_STORE_OUTDATED),
-        (NO_MASTER, check::NO_ELECTED_MASTER),
-        (NO_FAILOVER, check::NO_FAILOVER),
-        (REJECTED, check::CONTROLLER_REJECTED),
-    ];
-    let found = checks.iter().find(|(start, _)| problem.starts_with(start));
-    Finding::new(
-        found.map_or(check::CONTROLLER_UNHEALTHY, |(_, check)| check),
-        problem,
-    )
-}
 
 /// The health of a group, from the worst to the best.
 #[derive(
@@ -89,7 +66,10 @@ pub(crate) struct Summary {
     pub(crate) quorum: usize,
     /// The number of groups in each condition.
     pub(crate) groups: BTreeMap<GroupHealth, usize>,
-    pub(crate) problems: Vec<String>,
+    #[serde(default)]
+    checks: Findings,
+    /// The texts of `checks`. Releases up to 0.6.0 send only these.
+    problems: Vec<String>,
 }
 
 impl Summary {
@@ -126,6 +106,13 @@ impl Summary {
         let of_groups = by_health
             .iter()
             .filter_map(|(health, groups)| group_problem(*health, groups));
+        let of_node = node_problem(&node).map(unhealthy).into_iter();
+        let checks = Findings(
+            of_node
+                .chain(own_problems(&node))
+                .chain(of_groups)
+                .collect(),
+        );
         Self {
             voters: voters().count(),
             reachable_voters: voters().filter(|peer| peer.is_reachable).count(),
@@ -134,12 +121,20 @@ impl Summary {
                 .iter()
                 .map(|(health, groups)| (*health, groups.len()))
                 .collect_tree(),
-            problems: node_problem(&node)
-                .into_iter()
-                .chain(own_problems(&node))
-                .chain(of_groups)
-                .collect(),
+            problems: checks.texts(Severity::Problem),
+            checks,
             node,
+        }
+    }
+
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        match self.checks.0.is_empty() {
+            true => self
+                .problems
+                .iter()
+                .map(|text| from_older_release(text))
+                .collect(),
+            false => self.checks.0.clone(),
         }
     }
 
@@ -159,8 +154,31 @@ impl Summary {
     }
 }
 
+pub(crate) fn unhealthy(text: String) -> Finding {
+    Finding::new(check::CONTROLLER_UNHEALTHY, text)
+}
+
+/// Releases up to 0.6.0 report only sentences, whose beginnings identify the check.
+fn from_older_release(problem: &str) -> Finding {
+    let checks = [
+        ("Elections are paused", check::ELECTIONS_PAUSED),
+        (
+            "The controller's store is",
+            check::CONTROLLER_STORE_OUTDATED,
+        ),
+        ("The controller has no living", check::NO_ELECTED_MASTER),
+        ("No failover is possible", check::NO_FAILOVER),
+        ("The access rules of", check::CONTROLLER_REJECTED),
+    ];
+    let found = checks.iter().find(|(start, _)| problem.starts_with(start));
+    Finding::new(
+        found.map_or(check::CONTROLLER_UNHEALTHY, |(_, check)| check),
+        problem,
+    )
+}
+
 /// The problems that count on a follower too, because only the node itself is sure to know them.
-pub(crate) fn own_problems(node: &NodeReport) -> Vec<String> {
+pub(crate) fn own_problems(node: &NodeReport) -> Vec<Finding> {
     let mut problems = Vec::new();
     for peer in node
         .peers
@@ -169,31 +187,32 @@ pub(crate) fn own_problems(node: &NodeReport) -> Vec<String> {
     {
         let id = &peer.id;
         if peer.role != PeerRole::Voter && (node.is_leader || *id == node.id) {
-            problems.push(format!(
+            problems.push(unhealthy(format!(
                 "{id} does not vote yet, so stop no other controller."
-            ));
+            )));
         } else if *id == node.id
             && node.is_voting == Some(false)
             && node.advice.is_none()
             && !node.is_leader
         {
-            problems.push(format!(
+            problems.push(unhealthy(format!(
                 "{id} lags behind the leader, so stop no other controller."
-            ));
+            )));
         }
     }
+    let id = &node.id;
     for (address, reason) in &node.rejected_peers {
-        problems.push(format!(
-            "{REJECTED} {} reject its peer at {address}: {reason}.",
-            node.id
-        ));
+        let text = format!(
+            "The access rules of the controller {id} reject its peer at {address}: {reason}."
+        );
+        problems.push(Finding::new(check::CONTROLLER_REJECTED, text));
     }
     if node.are_elections_paused {
-        problems.push(format!(
-            "{PAUSED} on {}: as the leader, it replaces no dead master. Set \
-             electMasterMaxRetryCount to 3 to resume them.",
-            node.id
-        ));
+        let text = format!(
+            "Elections are paused on {id}: as the leader, it replaces no dead master. Set \
+             electMasterMaxRetryCount to 3 to resume them."
+        );
+        problems.push(Finding::new(check::ELECTIONS_PAUSED, text));
     }
     problems
 }
@@ -220,32 +239,75 @@ pub(crate) fn store_problem(groups: &[GroupReport]) -> Option<String> {
     let held = groups
         .iter()
         .filter(|group| GroupHealth::of(group) == health);
-    group_problem(health, &held.collect::<Vec<_>>())
+    group_problem(health, &held.collect::<Vec<_>>()).map(|finding| finding.text)
 }
 
-fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<String> {
+fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<Finding> {
     let first = groups.first()?;
     let names: Vec<_> = groups.iter().map(|group| quoted(&group.name)).collect();
     let (subject, names) = (
         count(names.len(), "broker name", "broker names"),
         few(&names),
     );
-    Some(match health {
-        GroupHealth::UnknownEpoch => format!(
-            "{OUTDATED} for {subject}: {names}. {}{}",
-            if groups.len() > 1 {
+    let (check, text) = match health {
+        GroupHealth::UnknownEpoch => {
+            let start = if groups.len() > 1 {
                 "About the first: "
             } else {
                 ""
-            },
-            first.explanation()?
+            };
+            let text = format!(
+                "The controller's store is missing or outdated for {subject}: {names}. {start}{}",
+                first.explanation()?
+            );
+            (check::CONTROLLER_STORE_OUTDATED, text)
+        }
+        GroupHealth::NoMaster => (
+            check::NO_ELECTED_MASTER,
+            format!("The controller has no living master for {subject}: {names}."),
         ),
-        GroupHealth::NoMaster => {
-            format!("{NO_MASTER} for {subject}: {names}.")
-        }
-        GroupHealth::NoFailover => {
-            format!("{NO_FAILOVER} for {subject}, because no living slave is in sync: {names}.")
-        }
+        GroupHealth::NoFailover => (
+            check::NO_FAILOVER,
+            format!(
+                "No failover is possible for {subject}, because no living slave is in sync: {names}."
+            ),
+        ),
         GroupHealth::NoSlave | GroupHealth::Ok => return None,
-    })
+    };
+    Some(Finding::new(check, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::controller::{Members, Peer};
+
+    #[test]
+    fn only_the_report_of_an_older_release_is_classified_by_its_words() {
+        let own = Peer {
+            id: "n0".to_owned(),
+            address: "h:1".to_owned(),
+            host: "h".to_owned(),
+            port: 1,
+        };
+        let text = "No failover is possible for 1 broker name.";
+        let mut summary = Summary {
+            node: NodeReport::starting(&Members {
+                group: None,
+                all: vec![own.clone()],
+                own,
+            }),
+            voters: 1,
+            reachable_voters: 1,
+            quorum: 1,
+            groups: BTreeMap::new(),
+            checks: Findings(vec![Finding::new(check::ELECTIONS_PAUSED, text)]),
+            problems: vec![text.to_owned()],
+        };
+        assert_eq!(summary.findings()[0].code, "ELECTIONS_PAUSED");
+        let mut older = serde_json::to_value(&summary).expect("JSON");
+        older.as_object_mut().expect("an object").remove("checks");
+        summary = serde_json::from_value(older).expect("a summary");
+        assert_eq!(summary.findings()[0].code, "NO_FAILOVER");
+    }
 }

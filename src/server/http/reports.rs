@@ -109,9 +109,8 @@ impl Reporter {
         let (findings, snapshot) = (&mut assessment.findings, &present.snapshot);
         if let Some(controller) = &assessment.controller {
             // The command derives these from the summaries of all controllers.
-            findings
-                .0
-                .retain(|it| !controller.problems.contains(&it.text));
+            let derived = controller.findings();
+            findings.0.retain(|it| !derived.contains(it));
         }
         // The reason may quote the accounts file.
         if self.is_public()

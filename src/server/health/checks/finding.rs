@@ -6,7 +6,7 @@ use super::table::{Check, Severity};
 use crate::server::process::escape::shell_word;
 
 /// The fields are texts, so that a command can show the checks of a later release.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Finding {
     pub(crate) code: String,
     pub(crate) severity: Severity,
@@ -48,7 +48,7 @@ impl Finding {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Findings(pub(crate) Vec<Finding>);
 
 impl Findings {
