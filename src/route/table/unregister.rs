@@ -79,8 +79,14 @@ impl Table {
             pace.step(CHANGE_UNITS).await;
         }
         for entry in leaving {
-            self.remove_live(&entry, RemovalReason::ConnectionClosed, effects, pace)
-                .await;
+            // The idle timeout may close the connection of a frozen broker before the next scan finds it.
+            let why = match entry.live.silent_ms(now.mono_ms) {
+                silent_ms if silent_ms as i64 >= entry.timeout_ms => {
+                    RemovalReason::Expired { silent_ms }
+                }
+                _ => RemovalReason::ConnectionClosed,
+            };
+            self.remove_live(&entry, why, effects, pace).await;
         }
         Outcome::Done
     }

@@ -60,6 +60,21 @@ fn silent_broker_is_late_before_it_is_missing() {
 }
 
 #[test]
+fn frozen_broker_is_not_said_to_have_closed_its_connection() {
+    let site = Site::with(&[
+        ("scanNotActiveBrokerInterval", "3600000"),
+        ("serverChannelMaxIdleTimeSeconds", "1"),
+    ]);
+    let frozen = registration("frozen", 0, 1, &[]).with("heartbeatTimeoutMillis", "1000");
+    let _frozen = send(&site, [frozen]);
+    wait_for_missing(&site, 1);
+    assert_eq!(
+        problems(&site)[0],
+        "Broker frozen (master) is missing: it sent no heartbeat."
+    );
+}
+
+#[test]
 fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return() {
     let site = Site::start();
     let _slave = send(&site, [registration("half", 1, 1, &[])]);
