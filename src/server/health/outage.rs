@@ -39,6 +39,8 @@ pub(crate) struct Outage<'a> {
     pub(crate) partly_writable_topics: Vec<&'a str>,
     pub(crate) read_only_topics: Vec<&'a str>,
     pub(crate) silent_topics: Vec<&'a str>,
+    pub(crate) unread_topics: Vec<&'a str>,
+    pub(crate) write_only_topics: Vec<&'a str>,
 }
 
 impl<'a> Outage<'a> {
@@ -86,6 +88,8 @@ impl<'a> Outage<'a> {
             partly_writable_topics: failing.partly_writable,
             read_only_topics: failing.read_only,
             silent_topics: failing.silent,
+            unread_topics: failing.unread,
+            write_only_topics: failing.write_only,
         }
     }
 
@@ -116,6 +120,8 @@ impl<'a> Outage<'a> {
             &mut self.partly_writable_topics,
             &mut self.read_only_topics,
             &mut self.silent_topics,
+            &mut self.unread_topics,
+            &mut self.write_only_topics,
         ];
         for list in lists
             .into_iter()
@@ -306,6 +312,21 @@ impl<'a> Outage<'a> {
             "",
             &self.read_only_topics,
             ["topic is read-only", "topics are read-only"],
+        );
+        add(
+            check::QUEUES_UNREAD,
+            "",
+            &self.unread_topics,
+            [
+                "topic gets messages that no consumer reads",
+                "topics get messages that no consumer reads",
+            ],
+        );
+        add(
+            check::TOPIC_WRITE_ONLY,
+            "",
+            &self.write_only_topics,
+            ["topic is write-only", "topics are write-only"],
         );
     }
 }

@@ -220,6 +220,8 @@ fn add_lists(
             "partlyWritableTopics",
             strings(&outage.partly_writable_topics),
         ),
+        ("topicsWithUnreadQueues", strings(&outage.unread_topics)),
+        ("writeOnlyTopics", strings(&outage.write_only_topics)),
         ("topicsOnSilentMasters", strings(&outage.silent_topics)),
         (
             "withoutMaster",

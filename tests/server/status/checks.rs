@@ -15,34 +15,34 @@ use testkit::request::{Body, Request};
 use testkit::requests::{BROKER, Broker};
 
 /// A ready server, at which [`BROKER`] has the topics `t` and `u`.
-struct Scene {
-    site: Site,
+pub(super) struct Scene {
+    pub(super) site: Site,
     broker: Peer,
 }
 
 impl Scene {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::of(ready_site(&[]))
     }
 
-    fn of(site: Site) -> Self {
+    pub(super) fn of(site: Site) -> Self {
         Self {
             broker: confirm(&site.server),
             site,
         }
     }
 
-    fn send(&self, request: &Request) -> Peer {
+    pub(super) fn send(&self, request: &Request) -> Peer {
         send(&self.site.server, request)
     }
 
-    fn run(&self, line: &str) -> Ended {
+    pub(super) fn run(&self, line: &str) -> Ended {
         run(line, &self.site.server.address.to_string())
     }
 
     /// Waits until exactly these checks fail, on the page, in the command and in the metrics.
     #[track_caller]
-    fn expect(&self, exit_code: i32, codes: &[&str]) {
+    pub(super) fn expect(&self, exit_code: i32, codes: &[&str]) {
         poll(TEST_TIMEOUT, || {
             (column(&self.site.json("/status")["checks"], "code") == codes).then_some(())
         });

@@ -1,5 +1,6 @@
 //! `namesrv status`.
 
+mod agreement;
 mod checks;
 mod command_line;
 mod lists;

@@ -70,6 +70,10 @@ checks! {
         TOPIC_PARTLY_WRITABLE: Problem, "#topics",
             "Producers of an ordered or static topic choose some queues to which sends fail.",
             "Start the broker that `namesrv why TOPIC` names, or correct the orderTopicConf or static mapping.";
+        QUEUES_UNREAD: Problem, "#topics",
+            "Producers of a readable application topic write to queues that no consumer reads.",
+            "Run `mqadmin updateTopic` with as many read queues (-r) as write queues (-w), and with the read \
+             permission at each broker. Consumers then get the waiting messages.";
         MASTER_SILENT: Problem, "#brokers/silent",
             "A master does not respond to probes.",
             "Check the broker's host, its network, and its pauses for garbage collection.";
@@ -142,6 +146,9 @@ checks! {
         TOPIC_READ_ONLY: Notice, "#topics",
             "An application topic is configured to be read-only on all its brokers.",
             "If producers need it, run `mqadmin updateTopicPerm -p 6`.";
+        TOPIC_WRITE_ONLY: Notice, "#topics",
+            "An application topic takes messages, but has no readable queue.",
+            "If consumers need it, run `mqadmin updateTopic` with -p 6 and its queue counts.";
         VIEW_INCOMPLETE: Notice, "#brokers/unmapped",
             "An address view has no rule for a broker.",
             "Add a rule to the views file, and send SIGHUP.";

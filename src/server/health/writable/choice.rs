@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
 use crate::route::read::route::eq_ignoring_case;
-use crate::wire::model::{PERM_WRITE, QueueShape};
+use crate::wire::model::{PERM_READ, PERM_WRITE, QueueShape};
 use crate::wire::register::TopicQueueMappingInfo;
 
 /// Why producers do not write to the queues of a topic at one broker name.
@@ -114,6 +114,12 @@ impl Holder<'_> {
         } else {
             self.is_silent.then_some(Obstacle::Silent)
         }
+    }
+
+    /// Consumers read only the first `readQueueNums` queues, and need the read permission
+    /// (`MQClientInstance.topicRouteData2TopicSubscribeInfo`).
+    pub(crate) fn readable_queues(&self) -> u64 {
+        at_least_0(self.queues.read_queues) * u64::from(self.queues.perm & PERM_READ != 0)
     }
 
     /// Why the route gives a producer of this zone no address to send to.
@@ -247,6 +253,12 @@ impl Choice<'_> {
     /// Queues that producers choose, although every send to them fails.
     pub(crate) fn failing_queues(&self) -> u64 {
         self.targets.values().map(|t| t.chosen - t.writable).sum()
+    }
+
+    /// Whether producers write to queues of this holder that no consumer reads. Producers and consumers of a
+    /// static topic always use the same queues.
+    pub(crate) fn has_unread_queues(&self, holder: &Holder<'_>) -> bool {
+        self.rule != Rule::Mapping && self.at(holder.name).writable > holder.readable_queues()
     }
 
     pub(crate) fn at(&self, broker_name: &str) -> Target {

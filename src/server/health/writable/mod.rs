@@ -109,6 +109,10 @@ pub(crate) struct FailingTopics<'a> {
     pub(crate) read_only: Vec<&'a str>,
     /// Their writable queues are all on silent masters.
     pub(crate) silent: Vec<&'a str>,
+    /// Readable application topics with writable queues that no consumer reads.
+    pub(crate) unread: Vec<&'a str>,
+    /// Writable application topics without a readable queue.
+    pub(crate) write_only: Vec<&'a str>,
 }
 
 pub(crate) async fn failing_topics<'a>(present: &'a Present, pace: &Pace) -> FailingTopics<'a> {
@@ -137,8 +141,11 @@ async fn find_failing<'a>(
         let Doubtful { name, .. } = topic;
         let (mut rule, mut is_writable, mut has_failing_queues) =
             (Rule::Permissions, topic.is_writable, false);
+        let mut has_unread_queues = topic.has_unread_queues;
         if topic.is_listed {
-            let choice = route_of(snapshot, name, topic.id, None).choice(None);
+            let route = route_of(snapshot, name, topic.id, None);
+            let choice = route.choice(None);
+            has_unread_queues = route.holders.iter().any(|it| choice.has_unread_queues(it));
             rule = choice.rule;
             is_writable = choice.writable_queues() > 0;
             has_failing_queues = choice.failing_queues() > 0;
@@ -154,6 +161,12 @@ async fn find_failing<'a>(
             built_in.push(name);
         } else if has_failing_queues {
             failing.partly_writable.push(name);
+        }
+        if has_unread_queues && topic.is_application {
+            match topic.is_readable {
+                true => failing.unread.push(name),
+                false => failing.write_only.push(name),
+            }
         }
         failing.silent.extend(topic.is_silent.then_some(name));
         pace.step(WALK_UNITS).await;
@@ -172,6 +185,8 @@ struct Doubtful<'a> {
     is_writable: bool,
     is_configured_read_only: bool,
     is_silent: bool,
+    is_readable: bool,
+    has_unread_queues: bool,
 }
 
 /// Reads no single route, so an outage costs about as much as a healthy cluster. `protected` are the sorted names of
@@ -186,25 +201,30 @@ async fn survey<'a>(snapshot: &'a Snapshot, protected: &[&str], pace: &Pace) -> 
     let test =
         |&(holder, is_free, is_silent): &(Holder<'a>, bool, bool), shape: &Shape, lacks: bool| {
             let queues = shape.queues;
-            let is_writable = !lacks && Holder { queues, ..holder }.obstacle().is_none();
+            let holder = Holder { queues, ..holder };
+            let is_writable = !lacks && holder.obstacle().is_none();
             let is_unconfigured = !is_free || queues.is_writable();
             [
                 is_writable,
                 is_writable && !is_silent,
                 is_unconfigured,
                 is_unconfigured && !lacks,
+                holder.readable_queues() > 0,
+                is_writable && queues.write_queues as u64 > holder.readable_queues(),
             ]
         };
     let (purpose_of, mut doubtful) = (LazyCell::new(|| snapshot.purposes()), Vec::new());
-    let visit = |id, name, passed: [bool; 4]| {
+    let visit = |id, name, passed: [bool; 6]| {
         let [
             is_writable,
             responds,
             is_unconfigured,
             is_unconfigured_where_present,
+            is_readable,
+            has_unread_queues,
         ] = passed;
         let is_listed = order_conf(snapshot, name).is_some() || snapshot.mappings(name).is_some();
-        if responds && !is_listed {
+        if responds && !has_unread_queues && !is_listed {
             return;
         }
         let purpose = (*purpose_of)(name);
@@ -221,6 +241,8 @@ async fn survey<'a>(snapshot: &'a Snapshot, protected: &[&str], pace: &Pace) -> 
                 false => !is_unconfigured_where_present,
             },
             is_silent: is_writable && !responds,
+            is_readable,
+            has_unread_queues,
         }));
     };
     snapshot.test_topics(describe, test, visit, pace).await;

@@ -18,7 +18,6 @@ use crate::server::log::recent::LogEvent;
 use crate::server::shared::Shared;
 use crate::session::client_stats::{OldClients, Report};
 use crate::wire::answers::RouteData;
-use crate::wire::model::PERM_READ;
 
 pub(super) fn explain<'a>(
     shared: &Shared,
@@ -79,7 +78,7 @@ pub(super) fn explain<'a>(
         reasons.extend(departed_brokers(present, &choice));
     }
     reasons.extend(zones(zone, &rows));
-    reasons.extend(notes(snapshot, topic, verdict, &rows));
+    reasons.extend(notes(snapshot, topic, verdict, &route));
     reasons.extend(unread_queues(&route, &choice));
     reasons.extend(old_clients(snapshot, topic, &rows, client_stats));
     reasons.extend(unconfirmed(snapshot, id));
@@ -181,21 +180,19 @@ fn queue_verdict(choice: &Choice<'_>) -> (Verdict, String) {
     (Verdict::Ok, format!("with {queues} on {brokers}"))
 }
 
-/// Warns of queues that get messages, but have no consumer. Consumers read only the first `readQueueNums`
-/// queues of a broker, and need the read permission (`MQClientInstance.topicRouteData2TopicSubscribeInfo`).
-/// Producers and consumers of a static topic always use the same queues.
+/// Names the brokers behind `QUEUES_UNREAD` and `TOPIC_WRITE_ONLY`.
 fn unread_queues(route: &Route<'_>, choice: &Choice<'_>) -> Option<String> {
-    let unread = route.holders.iter().filter_map(|holder| {
-        let is_readable = holder.queues.perm & PERM_READ != 0;
-        let read = u64::try_from(holder.queues.read_queues).unwrap_or(0) * u64::from(is_readable);
-        let write = choice.at(holder.name).writable;
-        (write > read).then(|| format!("{} ({read} read, {write} write)", holder.name))
-    });
-    let unread: Vec<_> = unread.collect();
-    (choice.rule != Rule::Mapping && !unread.is_empty()).then(|| {
+    let unread = route
+        .holders
+        .iter()
+        .filter(|it| choice.has_unread_queues(it));
+    let unread = Vec::from_iter(unread.map(|holder| {
+        let (read, write) = (holder.readable_queues(), choice.at(holder.name).writable);
+        format!("{} ({read} read, {write} write)", holder.name)
+    }));
+    (!unread.is_empty()).then(|| {
         format!(
-            "Producers write to queues that no consumer reads: {}. Set readQueueNums and perm with \
-             mqadmin updateTopic.",
+            "Producers write to queues that no consumer reads: {}.",
             few(&unread)
         )
     })
@@ -266,13 +263,12 @@ fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
     })
 }
 
-fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, rows: &[Queues<'_>]) -> Vec<String> {
+fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, route: &Route<'_>) -> Vec<String> {
     let mut notes = Vec::new();
     if verdict == Verdict::Unwritable && snapshot.purpose_of(topic) == Purpose::Directory {
         notes.push("Brokers create this topic for their own use, so that is no problem.");
     }
-    let is_readable = |row: &Queues<'_>| row.perm & PERM_READ != 0 && row.read_queues > 0;
-    if !rows.iter().any(is_readable) {
+    if route.holders.iter().all(|it| it.readable_queues() == 0) {
         notes.push("No queue is readable, so consumers get no messages.");
     }
     notes.into_iter().map(str::to_owned).collect()
