@@ -29,6 +29,14 @@ pub struct Broker<'a> {
     pub live: &'a LiveEntry,
 }
 
+impl LiveEntry {
+    /// Whether the broker has been silent for 5/8 of its timeout: 75 of the usual 120 seconds, in which it has
+    /// missed two registrations.
+    pub(crate) fn is_late(&self, now_ms: u64) -> bool {
+        self.live.silent_ms(now_ms) as f64 > self.timeout_ms as f64 * 0.625
+    }
+}
+
 impl Snapshot {
     /// All clusters.
     pub async fn cluster_sizes(&self, pace: &Pace) -> BTreeMap<&str, ClusterSize> {

@@ -1,12 +1,12 @@
 //! Runs all health checks of a server.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::atomic::Ordering;
 
-use super::checks::finding::{Finding, Findings};
+use super::checks::finding::Findings;
 use super::checks::table as check;
 use super::controller::Summary;
+use super::doubts::Doubts;
 use super::lockdown::PeersAtRisk;
 use super::outage::Outage;
 use super::recorder::Present;
@@ -41,6 +41,7 @@ pub(crate) struct RecentLoad {
 pub(crate) struct Assessment<'a> {
     pub(crate) findings: Findings,
     pub(crate) outage: Outage<'a>,
+    pub(crate) doubts: Doubts,
     pub(crate) sizes: BTreeMap<&'a str, ClusterSize>,
     pub(crate) controller: Option<Summary>,
     pub(crate) peers_at_risk: PeersAtRisk,
@@ -61,9 +62,9 @@ impl<'a> Assessment<'a> {
             not_ready.map(|reason| format!("Not ready: {reason}.")),
         );
         findings.0.extend(outage.findings().0);
-        check_masters(snapshot, &sizes, &mut findings);
+        let mut doubts = Doubts::of(shared, present, &|_| true);
+        findings.0.append(&mut doubts.findings.0);
         check_routes(snapshot, &mut findings);
-        check_probes(shared, snapshot, &mut findings);
         findings
             .0
             .extend(controller.iter().flat_map(Summary::findings));
@@ -84,70 +85,12 @@ impl<'a> Assessment<'a> {
         Self {
             findings,
             outage,
+            doubts,
             sizes,
             controller,
             peers_at_risk,
         }
     }
-}
-
-fn check_masters(
-    snapshot: &Snapshot,
-    sizes: &BTreeMap<&str, ClusterSize>,
-    findings: &mut Findings,
-) {
-    let mut by_cluster = BTreeMap::<&str, Vec<&str>>::new();
-    for group in snapshot.groups_without_master() {
-        by_cluster
-            .entry(&group.cluster)
-            .or_default()
-            .push(&group.name);
-    }
-    for (cluster, mut names) in by_cluster {
-        names.sort_unstable();
-        let text = format!(
-            "{} of {} broker names in {cluster} have no master: their topics can only be read.",
-            names.len(),
-            sizes[cluster].groups
-        );
-        let mut finding = Finding::new(check::NO_MASTER, text);
-        finding.remedy += &format!(" This concerns {}.", few(&names));
-        findings.0.push(finding);
-    }
-}
-
-fn check_probes(shared: &Shared, snapshot: &Snapshot, findings: &mut Findings) {
-    let probes = shared.probes.findings.load();
-    let suspects = "silent, so routes send producers elsewhere if they can";
-    findings.add(
-        check::MASTER_SILENT,
-        masters_are(&snapshot.silent_masters(), suspects),
-    );
-    let spared =
-        "silent but still writable, because this server was late or too many fell silent at once";
-    let cut_off = "registering, but no longer responding to probes, so sends may fail there";
-    let unwatched = "not reached by probes, and will never be marked as silent (check firewalls and tls.enable)";
-    let rare = "refusing probes, which delays detection by up to 30 s (with ACL 1.0, see globalWhiteRemoteAddresses)";
-    for (check, names, state) in [
-        (check::MASTER_SILENT, &probes.spared, spared),
-        (check::MASTER_SILENT, &probes.cut_off, cut_off),
-        (check::MASTER_UNPROBED, &probes.unwatched, unwatched),
-        (check::MASTER_UNPROBED, &probes.rarely_probed, rare),
-    ] {
-        // The page lists only suspects as silent.
-        let link = Some("#brokers");
-        findings
-            .0
-            .extend(masters_are(names, state).map(|text| Finding {
-                link,
-                ..Finding::new(check, text)
-            }));
-    }
-}
-
-fn masters_are(names: &[impl Display], state: &str) -> Option<String> {
-    let subject = count(names.len(), "master is", "masters are");
-    (!names.is_empty()).then(|| format!("{subject} {state}: {}.", few(names)))
 }
 
 /// Finds unconfirmed brokers, drains, and gaps in views.

@@ -11,17 +11,13 @@ use super::slots::Slot;
 use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::Broker;
-use crate::route::snapshot::{LiveEntry, Snapshot};
+use crate::route::snapshot::Snapshot;
 use crate::server::health::absent::brokers::AbsentBroker;
 use crate::server::health::recorder::Present;
 use crate::server::shared::SharedRef;
 use crate::session::client_stats::Program;
 use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
-
-/// A broker is late after this share of its timeout: 75 of the usual 120 seconds, when it has missed
-/// two registrations.
-const LATE_SHARE: f64 = 0.625;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -187,16 +183,12 @@ fn row<'a>(
     }
 }
 
-pub(super) fn is_late(broker: &LiveEntry, now_ms: u64) -> bool {
-    broker.live.silent_ms(now_ms) as f64 > broker.timeout_ms as f64 * LATE_SHARE
-}
-
 fn health(snapshot: &Snapshot, broker: &Broker<'_>, now_ms: u64) -> Health {
     if !broker.group.has_master() {
         Health::NoMaster
     } else if broker.member.id == MASTER_ID && snapshot.has_silent_master(&broker.group.name) {
         Health::Silent
-    } else if is_late(broker.live, now_ms) {
+    } else if broker.live.is_late(now_ms) {
         Health::Late
     } else if broker.live.is_unconfirmed() {
         Health::Unconfirmed

@@ -21,7 +21,6 @@ use crate::server::health::absent::brokers::AbsentBroker;
 use crate::server::health::assessment::Assessment;
 use crate::server::health::checks::table::{RELOAD_REFUSED, REPORT_INCOMPLETE};
 use crate::server::health::controller::GroupHealth;
-use crate::server::health::outage::Outage;
 use crate::server::health::readiness;
 use crate::server::health::recorder::{Present, Recorder};
 use crate::server::health::report::{
@@ -139,7 +138,7 @@ impl Reporter {
         };
         let mut report = StatusReport {
             server,
-            controller: assessment.controller,
+            controller: assessment.controller.take(),
             topic_digests: digests(Coverage::AllEntries).await,
             application_digests: Some(digests(Coverage::Applications).await),
         };
@@ -149,7 +148,7 @@ impl Reporter {
             add_lists(
                 shared,
                 &present,
-                &assessment.outage,
+                &assessment,
                 &brokers,
                 free,
                 &mut report.server,
@@ -178,7 +177,7 @@ fn broker_names(brokers: &[Broker<'_>], is_wanted: impl Fn(&&Broker<'_>) -> bool
 fn add_lists(
     shared: &Shared,
     present: &Present,
-    outage: &Outage<'_>,
+    Assessment { outage, doubts, .. }: &Assessment<'_>,
     brokers: &[Broker<'_>],
     free_bytes: usize,
     server: &mut ServerStatus,
@@ -236,6 +235,9 @@ fn add_lists(
             "suspectMasters",
             strings(findings.spared.iter().chain(&findings.cut_off)),
         ),
+        ("lateBrokers", strings(&doubts.late_brokers)),
+        ("overdueMasters", strings(&doubts.overdue_masters)),
+        ("outdatedMasters", strings(&doubts.outdated_masters)),
         ("conflictingBrokers", strings(conflicting)),
     ];
     // The list with the fewest bytes grows next, so a long one displaces no short one.

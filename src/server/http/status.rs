@@ -69,6 +69,7 @@ pub(super) fn status<'a>(
         sizes,
         controller,
         peers_at_risk,
+        ..
     } = assessment;
     let (topics, broker_names, brokers) = snapshot.counts();
     let settings = &snapshot.settings;

@@ -92,7 +92,7 @@ fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return()
         "1 broker name has no broker left: gone.",
         "1 topic has lost its route: only.",
         "1 topic has no writable queue: stuck.",
-        "1 of 2 broker names in c have no master: their topics can only be read.",
+        "1 broker name in c has no master, and takes no sends: half.",
     ];
     assert_eq!(problems(&site)[1..], expected);
     let broken = site.json("/topics?health=problem");

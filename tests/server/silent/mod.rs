@@ -178,7 +178,7 @@ fn master_that_registers_but_ignores_probes_is_a_problem_until_it_responds() {
         pair.send(&[pair.a.named("ba").register(1, &["t", "u"])]);
         has_problem(&pair.site)
     });
-    let reason = "registers, but no longer responds to probes: ba.";
+    let reason = "registering, but no longer responding to probes, so sends may fail there: ba.";
     wait_for_text(&pair.site, "/why?topic=t", &[reason]);
     pair.a.wake();
     wait_until("its end", TEST_TIMEOUT, || !has_problem(&pair.site));
@@ -351,6 +351,7 @@ fn why_doubts_overdue_and_deposed_masters_without_the_setting() {
         "/why?topic=v",
         &["8 writable queues may fail", "is overdue: bb"],
     );
+    wait_for_text(&site, "/status", &["MASTER_OUTDATED", "BROKER_LATE"]);
 }
 
 #[test]

@@ -1,8 +1,11 @@
 //! `status`, `why` and the metrics give one verdict on states in which clients fail, and on their healthy twins.
 
-use super::assert_output;
+use std::thread::sleep;
+use std::time::Duration;
+
 use super::checks::Scene;
-use crate::observe::cluster::registration_with;
+use super::{assert_output, confirm};
+use crate::observe::cluster::{registration, registration_with};
 use crate::observe::site::column;
 use crate::recovery::ready_site;
 use testkit::requests::put_kv;
@@ -60,4 +63,54 @@ fn ordered_topic_has_unread_queues_only_where_its_producers_write() {
     scene.expect(0, &[]);
     scene.send(&put_kv("ORDER_TOPIC_CONFIG", "own", "bb:9"));
     scene.expect(1, &["QUEUES_UNREAD"]);
+}
+
+#[test]
+fn frozen_broker_is_a_problem_once_it_is_late() {
+    let scene = Scene::of(ready_site(&[("scanNotActiveBrokerInterval", "3600000")]));
+    let mut peers = [0, 1].map(|id| scene.send(&registration("bb", id, 1, &["own"])));
+    scene.expect(0, &[]);
+    for (id, role) in [(0, "master"), (1, "slave")] {
+        let (peer, request) = (&mut peers[id as usize], registration("bb", id, 1, &["own"]));
+        peer.ask(&request.clone().with("heartbeatTimeoutMillis", "50"));
+        scene.expect(1, &["BROKER_LATE"]);
+        assert_why_has(&scene, "own", &["BROKER_LATE"]);
+        assert_why_has(&scene, "t", &[]);
+        let why = scene.run("why own");
+        assert_output(
+            &why,
+            0,
+            &[&format!("is overdue: bb ({role} at"), "BROKER_LATE: Check"],
+        );
+        assert_eq!(why.stdout.contains("8 writable queues may fail"), id == 0);
+        peer.ask(&request);
+        scene.expect(0, &[]);
+    }
+}
+
+#[test]
+#[ignore = "waits: a master is overdue after 35 seconds"]
+fn master_that_registers_once_a_minute_is_no_problem() {
+    let scene = Scene::new();
+    sleep(Duration::from_millis(35_100));
+    scene.expect(0, &["MASTER_OVERDUE"]);
+    assert_why_has(&scene, "t", &["MASTER_OVERDUE"]);
+    assert_output(&scene.run("why t"), 0, &["8 writable queues may fail"]);
+    let _broker = confirm(&scene.site.server);
+    scene.expect(0, &[]);
+}
+
+#[test]
+fn group_without_a_master_does_not_make_a_shared_topic_read_only() {
+    let scene = Scene::new();
+    let [master, _slave] = [0, 1].map(|id| scene.send(&registration("bb", id, 1, &["t"])));
+    drop(master);
+    scene.expect(1, &["BROKER_MISSING", "NO_MASTER"]);
+    assert_why_has(&scene, "t", &["BROKER_MISSING", "NO_MASTER"]);
+    assert_why_has(&scene, "u", &[]);
+    assert_output(
+        &scene.run("status"),
+        1,
+        &["has no master, and takes no sends: bb."],
+    );
 }

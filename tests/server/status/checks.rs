@@ -312,7 +312,9 @@ fn slave_without_a_topic_is_a_problem_only_if_it_can_take_over() {
         .map(|request| request.with("enableActingMaster", can_act));
         let peers = requests.each_ref().map(|request| scene.send(request));
         move || {
-            let [_master, mut slave] = peers;
+            // All brokers are late by now.
+            let ([mut master, mut slave], _broker) = (peers, confirm(&scene.site.server));
+            master.ask(&requests[0]);
             slave.ask(&requests[1]);
             scene.expect(exit_code, &[check]);
         }

@@ -48,6 +48,10 @@ checks! {
         BROKER_MISSING: Problem, "#brokers/missing",
             "A broker has left without unregistering, and has not returned.",
             "Start the broker. If it is retired, run `namesrv forget BROKER`.";
+        BROKER_LATE: Problem, "#brokers/late",
+            "A broker has been silent for 5/8 of its timeout, which is usually 75 of 120 seconds.",
+            "Check the broker's host, its network, and its pauses for garbage collection. Stop it if it is frozen, \
+             because the routes name it until its timeout.";
         NO_MASTER: Problem, "#brokers/no_master",
             "A broker name has slaves, but no master.",
             "Start the master, or let a slave take over.";
@@ -80,6 +84,10 @@ checks! {
         MASTER_DEPOSED: Problem, "#brokers",
             "A broker keeps registering as master after the controllers have replaced it.",
             "Check its controllerAddr, and its network path to the controllers. Stop it until it reaches them.";
+        MASTER_OUTDATED: Problem, "#controller",
+            "The routes name a master that the embedded controller has deposed.",
+            "Wait until the elected master registers. If this lasts, check that it runs, and has this server in \
+             namesrvAddr.";
         BROKER_CONFLICT: Problem, "#brokers",
             "Two live brokers have the same address, or the same name and id.",
             "Stop one of them, and correct its configuration.";
@@ -131,6 +139,9 @@ checks! {
         BROKER_UNCONFIRMED: Notice, "#brokers/unconfirmed",
             "A restored or copied broker has not registered yet.",
             "Wait 30 seconds, in which every broker registers.";
+        MASTER_OVERDUE: Notice, "#brokers",
+            "A master has been silent for 35 seconds, but is not late yet.",
+            "Check the broker, unless its registerNameServerPeriod is longer than the usual 30 seconds.";
         BROKER_DRAINED: Notice, "#brokers/drained",
             "A broker name is drained.",
             "To end the drain, run `namesrv undrain BROKER`.";

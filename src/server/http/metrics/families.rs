@@ -64,7 +64,7 @@ families! {
         "Broker names: each stands for a master and its slaves.";
     BROKER_GROUPS_WITHOUT_MASTER: GAUGE,
         "rocketmq_nameserver_broker_groups_without_master", &["cluster"],
-        "Broker names whose master is missing: their topics can only be read.";
+        "Broker names whose master is missing, so that they take no sends.";
     TOPICS: GAUGE, "rocketmq_nameserver_topics", &["cluster"],
         "Topics with queues in the cluster.";
     DRAINED_BROKER_GROUPS: GAUGE, "rocketmq_nameserver_drained_broker_groups", &[],

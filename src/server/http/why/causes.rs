@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::collect::CollectTree as _;
+use crate::route::read::silent::Exemption;
+use crate::route::snapshot::Snapshot;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::server::log::phrases::{few, time};
@@ -93,6 +95,31 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
              queues. Delete the orderTopicConf."
                 .to_owned()
         }
+    })
+}
+
+/// Explains why the route keeps the queues of silent masters writable.
+pub(super) fn exemption(
+    snapshot: &Snapshot,
+    topic: &str,
+    zone: Option<&str>,
+    choice: &Choice<'_>,
+) -> Option<String> {
+    let reason = match snapshot.silence_exemption(topic, zone)? {
+        Exemption::Directory => "RocketMQ finds brokers by this topic",
+        Exemption::Static => "the topic is static",
+        Exemption::Ordered => "the topic is ordered",
+        Exemption::Listed => "namesrv.silentBrokerExemptTopics lists the topic",
+        Exemption::Unconfirmed => "the topic is unconfirmed there, and may be ordered",
+        Exemption::LastQueues => "the route has no other writable queue",
+    };
+    let mut names = snapshot.silent_masters();
+    names.retain(|name| choice.at(name).writable > 0);
+    (!names.is_empty()).then(|| {
+        format!(
+            "The master is silent, but stays writable because {reason}: {}.",
+            few(&names)
+        )
     })
 }
 

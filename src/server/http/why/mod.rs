@@ -5,19 +5,19 @@ mod absent;
 mod causes;
 mod elections;
 mod nearest;
-mod risks;
 mod routed;
 
-use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::topics::Absence;
-use crate::server::health::absent::topics::Fate;
+use crate::collect::CollectTree as _;
+use crate::server::health::absent::topics::{AbsentTopic, Fate};
 use crate::server::health::checks::finding::Findings;
 use crate::server::health::checks::table as check;
 use crate::server::health::controller::Summary;
+use crate::server::health::doubts::Doubts;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Obstacle, Target};
@@ -125,15 +125,20 @@ impl<'a> Explanation<'a> {
     }
 
     /// Adds the failed checks. Those that the route does not show become reasons too.
-    fn add_checks(&mut self, outage: &Outage<'_>) {
+    fn add_checks(&mut self, outage: &Outage<'_>, doubts: Doubts) {
         let unseen = [
             check::BROKER_CONFLICT,
             check::MASTER_DEPOSED,
+            check::MASTER_OUTDATED,
+            check::MASTER_SILENT,
+            check::BROKER_LATE,
+            check::MASTER_OVERDUE,
             check::SLAVE_LACKS_TOPICS,
             check::REPLICA_LACKS_TOPICS,
             check::SWITCH_INTERRUPTED,
         ];
         self.checks = outage.findings();
+        self.checks.0.extend(doubts.findings.0);
         let found = self
             .checks
             .0
@@ -173,9 +178,18 @@ pub(super) async fn explain<'a>(
     query: &'a Query,
     events: &[LogEvent],
 ) -> Explanation<'a> {
-    let topic = &*query.topic;
+    let (snapshot, topic) = (&present.snapshot, &*query.topic);
+    let holders = snapshot.queues_of(topic).map(|(group, _)| &*group.name);
+    let last_broker = present
+        .absent
+        .topics
+        .get(topic)
+        .and_then(AbsentTopic::broker_name);
+    let holders: BTreeSet<_> = holders.chain(last_broker).collect_tree();
+    let is_holder = |name: &str| holders.contains(name);
+    let doubts = Doubts::of(shared, present, &is_holder);
     let mut explanation = if let Some(id) = present.snapshot.topic_id(topic) {
-        routed::explain(shared, present, query, id, events, &shared.client_stats())
+        routed::explain(&doubts, present, query, id, events, &shared.client_stats())
     } else if let Some(vanished) = present.absent.topics.get(topic) {
         let mut explanation = absent::vanished(present, vanished);
         if let (Verdict::Lost, Fate::BrokerLeft(broker, _)) = (explanation.verdict, &vanished.fate)
@@ -188,16 +202,13 @@ pub(super) async fn explain<'a>(
     };
     let mut outage = Outage::of(shared, present).await;
     outage.restrict_to(topic);
-    explanation.add_checks(&outage);
+    explanation.add_checks(&outage, doubts);
     // The topics of a broker without a master in the tables are unknown, so it may have this one.
-    let snapshot = &present.snapshot;
-    let holders =
-        LazyCell::new(|| Vec::from_iter(snapshot.queues_of(topic).map(|(group, _)| &*group.name)));
     let may_have_topic = |name: &str| {
         snapshot
             .group_named(name)
             .is_none_or(|group| !group.has_master())
-            || holders.contains(&name)
+            || is_holder(name)
             || explanation.verdict == Verdict::NeverSeen
     };
     let rejected = present.rejected.describe(may_have_topic);

@@ -2,25 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use super::causes::{departed_brokers, obstacles};
-use super::{Explanation, Query, Queues, Verdict, risks};
+use super::causes::{departed_brokers, exemption, obstacles};
+use super::{Explanation, Query, Queues, Verdict};
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
+use crate::server::health::doubts::Doubts;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::server::health::writable::{erlang_warning, fallback_warning, route_of};
 use crate::server::http::json;
 use crate::server::log::phrases::{count, few};
 use crate::server::log::recent::LogEvent;
-use crate::server::shared::Shared;
 use crate::session::client_stats::{OldClients, Report};
 use crate::wire::answers::RouteData;
 
 pub(super) fn explain<'a>(
-    shared: &Shared,
+    doubts: &Doubts,
     present: &'a Present,
     query: &'a Query,
     id: u32,
@@ -57,18 +57,19 @@ pub(super) fn explain<'a>(
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
     let (verdict, summary) = route_verdict(topic, zone, &route, &choice, &rows);
     let mut explanation = Explanation::new(topic, verdict, summary);
-    let risks = risks::find(
-        shared,
-        present,
-        &choice,
-        snapshot.silence_exemption(topic, zone),
-    );
-    if risks.queues > 0 {
-        let queues = count(risks.queues as usize, "writable queue", "writable queues");
+    let at_risk: u64 = doubts
+        .masters
+        .iter()
+        .map(|name| choice.at(name).writable)
+        .sum();
+    if at_risk > 0 {
+        let queues = count(at_risk as usize, "writable queue", "writable queues");
         let summary = explanation.summary.trim_end_matches('.');
         explanation.summary = format!("{summary}. But sends to {queues} may fail.");
     }
-    explanation.reasons.extend(risks.reasons);
+    explanation
+        .reasons
+        .extend(exemption(snapshot, topic, zone, &choice));
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
     let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect_tree();
     let is_in_zone = |name: &str| !elsewhere.contains(name);
