@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use super::absent::brokers::AbsentBroker;
 use super::checks::finding::Findings;
 use super::checks::table as check;
 use super::controller::Summary;
@@ -11,7 +12,7 @@ use super::lockdown::PeersAtRisk;
 use super::outage::Outage;
 use super::recorder::Present;
 use super::writable::{erlang_warning, fallback_warning};
-use super::{readiness, shedding, usage};
+use super::{departures, readiness, shedding, usage};
 use crate::load::overload::Resource;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::ClusterSize;
@@ -41,6 +42,7 @@ pub(crate) struct RecentLoad {
 pub(crate) struct Assessment<'a> {
     pub(crate) findings: Findings,
     pub(crate) outage: Outage<'a>,
+    pub(crate) stopped_brokers: Vec<&'a AbsentBroker>,
     pub(crate) doubts: Doubts,
     pub(crate) sizes: BTreeMap<&'a str, ClusterSize>,
     pub(crate) controller: Option<Summary>,
@@ -62,6 +64,8 @@ impl<'a> Assessment<'a> {
             not_ready.map(|reason| format!("Not ready: {reason}.")),
         );
         findings.0.extend(outage.findings().0);
+        let stopped_brokers =
+            departures::check(present, &outage.missing_brokers, &|_| true, &mut findings);
         let mut doubts = Doubts::of(shared, present, &|_| true);
         findings.0.append(&mut doubts.findings.0);
         check_routes(snapshot, &mut findings);
@@ -85,6 +89,7 @@ impl<'a> Assessment<'a> {
         Self {
             findings,
             outage,
+            stopped_brokers,
             doubts,
             sizes,
             controller,

@@ -5,6 +5,7 @@ pub(super) mod assessment;
 pub(crate) mod checks;
 pub(super) mod conflicts;
 pub(crate) mod controller;
+pub(super) mod departures;
 pub(super) mod doubts;
 pub(super) mod lockdown;
 pub(super) mod memory;

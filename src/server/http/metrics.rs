@@ -3,6 +3,7 @@
 mod controller;
 mod families;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus::core::Collector;
@@ -19,7 +20,6 @@ use crate::server::health::assessment::{Assessment, RecentLoad};
 use crate::server::health::checks::finding::Findings;
 use crate::server::health::checks::table::OF_SERVERS;
 use crate::server::health::conflicts;
-use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::{readiness, usage};
 use crate::server::log::removal_word;
@@ -45,7 +45,7 @@ pub(super) async fn text(shared: SharedRef, present: Present, load: RecentLoad) 
         page.broker_lists(&shared);
         page.connections(&shared);
         page.tables(&shared, &present, &assessment);
-        page.outage(&assessment.outage);
+        page.outage(&assessment);
         page.changes(&shared);
         page.queues(&shared);
         page.readiness(&shared);
@@ -205,7 +205,16 @@ impl Page {
         self.gauge(&families::KV_ENTRIES, single(snapshot.kv.len() as f64));
     }
 
-    fn outage(&mut self, outage: &Outage<'_>) {
+    fn outage(&mut self, assessment: &Assessment<'_>) {
+        let (outage, mut absent) = (&assessment.outage, BTreeMap::<&str, f64>::new());
+        for broker in outage
+            .missing_brokers
+            .iter()
+            .chain(&assessment.stopped_brokers)
+        {
+            *absent.entry(&broker.cluster).or_default() += 1.0;
+        }
+        self.gauge_by(&families::ABSENT_BROKERS, absent);
         for (family, count) in [
             (&families::MISSING_BROKERS, outage.missing_brokers.len()),
             (&families::LOST_TOPICS, outage.lost_topics.len()),

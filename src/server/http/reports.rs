@@ -177,7 +177,12 @@ fn broker_names(brokers: &[Broker<'_>], is_wanted: impl Fn(&&Broker<'_>) -> bool
 fn add_lists(
     shared: &Shared,
     present: &Present,
-    Assessment { outage, doubts, .. }: &Assessment<'_>,
+    Assessment {
+        outage,
+        stopped_brokers,
+        doubts,
+        ..
+    }: &Assessment<'_>,
     brokers: &[Broker<'_>],
     free_bytes: usize,
     server: &mut ServerStatus,
@@ -208,6 +213,7 @@ fn add_lists(
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
     let mut lists = [
         ("missingBrokers", strings(missing)),
+        ("stoppedBrokers", strings(stopped_brokers)),
         ("brokersLackingTopics", strings(lacking)),
         ("emptyBrokerNames", strings(&outage.empty_groups)),
         ("readOnlyTopics", strings(&outage.read_only_topics)),

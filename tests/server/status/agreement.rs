@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::checks::Scene;
 use super::{assert_output, confirm};
-use crate::observe::cluster::{registration, registration_with};
+use crate::observe::cluster::{registration, registration_with, unregistration};
 use crate::observe::site::column;
 use crate::recovery::ready_site;
 use testkit::requests::put_kv;
@@ -113,4 +113,54 @@ fn group_without_a_master_does_not_make_a_shared_topic_read_only() {
         1,
         &["has no master, and takes no sends: bb."],
     );
+}
+
+#[test]
+fn stopped_broker_is_a_notice_until_it_returns_or_is_forgotten() {
+    let scene = Scene::new();
+    let mut peers = [0, 1].map(|id| scene.send(&registration("bb", id, 1, &["t"])));
+    let absent = "rocketmq_nameserver_absent_brokers{cluster=\"c\"} 1\n";
+    let is_counted = || scene.site.get("/metrics").1.contains(absent);
+    peers[1].ask(&unregistration("bb", 1));
+    scene.expect(0, &["BROKER_STOPPED"]);
+    assert_why_has(&scene, "t", &["BROKER_STOPPED"]);
+    assert_why_has(&scene, "u", &[]);
+    assert_output(
+        &scene.run("status"),
+        0,
+        &["1 broker is stopped: bb (slave 1 at bb-1.example:10911)."],
+    );
+    assert!(is_counted());
+    peers[1].ask(&registration("bb", 1, 1, &["t"]));
+    scene.expect(0, &[]);
+    assert!(!is_counted());
+
+    let [_master, slave] = peers;
+    drop(slave);
+    scene.expect(1, &["BROKER_MISSING"]);
+    assert!(is_counted());
+    assert_output(&scene.run("forget bb-1.example:10911"), 0, &[]);
+    assert!(!is_counted());
+}
+
+#[test]
+fn remedy_names_broker_name_if_another_name_has_the_address() {
+    for (is_stopped, exit_code, codes) in [
+        (false, 1, &["BROKER_MISSING", "BROKER_MISSING"][..]),
+        (true, 0, &["BROKER_STOPPED"]),
+    ] {
+        let scene = Scene::new();
+        let remedies = || column(&scene.site.json("/status")["checks"], "remedy").concat();
+        let mut old = scene.send(&registration("3f9a", 0, 1, &["t"]));
+        if is_stopped {
+            old.ask(&unregistration("3f9a", 0));
+        }
+        drop(old);
+        scene.expect(exit_code, codes);
+        assert!(!remedies().contains("brokerName"));
+        let _new = scene
+            .send(&registration("77c1", 0, 1, &["t"]).set("brokerAddr", "3f9a-0.example:10911"));
+        scene.expect(exit_code, codes);
+        assert!(remedies().contains("set its brokerName") && remedies().contains("forget 3f9a`"));
+    }
 }

@@ -78,7 +78,7 @@ fn stopped_broker_has_lost_its_topic_until_it_is_forgotten() {
         1
     );
     broker.ask(&unregistration("bb", 0));
-    scene.expect(1, &["TOPIC_LOST"]);
+    scene.expect(1, &["TOPIC_LOST", "BROKER_STOPPED"]);
     let address = scene.site.server.address;
     let remedy = format!("-Dnamesrv.adminAddress=off -n {address}`");
     for line in [
@@ -217,7 +217,7 @@ fn read_only_topic_is_a_problem_only_if_a_broker_is_the_cause() {
     scene
         .send(&registration("bc", 0, 1, &["archive"]))
         .ask(&unregistration("bc", 0));
-    scene.expect(1, &["TOPIC_UNWRITABLE"]);
+    scene.expect(1, &["TOPIC_UNWRITABLE", "BROKER_STOPPED"]);
     assert_output(&scene.run("forget bc"), 0, &[]);
     scene.expect(0, &["TOPIC_READ_ONLY"]);
     reader.ask(&Request::new(205).with("brokerName", "ba"));

@@ -142,6 +142,10 @@ checks! {
         MASTER_OVERDUE: Notice, "#brokers",
             "A master has been silent for 35 seconds, but is not late yet.",
             "Check the broker, unless its registerNameServerPeriod is longer than the usual 30 seconds.";
+        BROKER_STOPPED: Notice, "#brokers/unregistered",
+            "A broker has unregistered, as it does at SIGTERM, and has not returned. A drained name without any broker \
+             does not count.",
+            "Start the broker before you stop the next one. If it is retired, run `namesrv forget BROKER`.";
         BROKER_DRAINED: Notice, "#brokers/drained",
             "A broker name is drained.",
             "To end the drain, run `namesrv undrain BROKER`.";

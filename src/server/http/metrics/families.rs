@@ -81,6 +81,8 @@ families! {
         "1 while the health check with this code fails, otherwise 0. The severity is problem or notice.";
     MISSING_BROKERS: GAUGE, "rocketmq_nameserver_missing_brokers", &[],
         "Brokers that left within a day without unregistering, and have not returned. A drained name without any broker does not count.";
+    ABSENT_BROKERS: GAUGE, "rocketmq_nameserver_absent_brokers", &["cluster"],
+        "Brokers of the checks BROKER_MISSING and BROKER_STOPPED. A cluster without any has no series.";
     REJECTED_BROKERS: GAUGE, "rocketmq_nameserver_rejected_brokers", &[],
         "Brokers that the access rules or TLS have rejected within 75 seconds, and not accepted since, or will reject next.";
     LOST_TOPICS: GAUGE, "rocketmq_nameserver_lost_topics", &[],

@@ -21,7 +21,7 @@ use crate::server::health::doubts::Doubts;
 use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Obstacle, Target};
-use crate::server::health::{readiness, usage};
+use crate::server::health::{departures, readiness, usage};
 use crate::server::log::recent::LogEvent;
 use crate::server::shared::Shared;
 
@@ -203,6 +203,12 @@ pub(super) async fn explain<'a>(
     let mut outage = Outage::of(shared, present).await;
     outage.restrict_to(topic);
     explanation.add_checks(&outage, doubts);
+    departures::check(
+        present,
+        &outage.missing_brokers,
+        &is_holder,
+        &mut explanation.checks,
+    );
     // The topics of a broker without a master in the tables are unknown, so it may have this one.
     let may_have_topic = |name: &str| {
         snapshot
