@@ -164,3 +164,43 @@ fn remedy_names_broker_name_if_another_name_has_the_address() {
         assert!(remedies().contains("set its brokerName") && remedies().contains("forget 3f9a`"));
     }
 }
+
+/// DLedger's node `n` registers with the id `n + 1`, or with 0 as the leader.
+#[test]
+fn nobody_is_missing_from_a_group_that_has_returned_with_new_addresses_and_another_leader() {
+    // Each step is a pod and its id. A pod may register as a follower before it wins the election.
+    let returns: [&[(usize, i64)]; 4] = [
+        &[(0, 0), (1, 2), (2, 3)],
+        &[(1, 2), (0, 0), (2, 3)],
+        &[(2, 3), (0, 0), (1, 2)],
+        &[(1, 2), (0, 1), (0, 0), (2, 3)],
+    ];
+    let scene = Scene::new();
+    for (steps, name) in returns.into_iter().zip(["g1", "g2", "g3", "g4"]) {
+        let wait_for_missing = |count: usize| {
+            scene.site.json_when("/status", |status| {
+                status["lost"].as_array().unwrap().len() == count
+            })
+        };
+        let mut pods = [(); 3].map(|()| scene.site.server.connect());
+        drop([0, 1, 3].map(|id| scene.send(&registration(name, id, 1, &["t"]))));
+        wait_for_missing(3);
+        // The record has times in milliseconds.
+        sleep(Duration::from_millis(2));
+        for &(pod, id) in steps {
+            assert_output(&scene.run("status"), 1, &["BROKER_MISSING"]);
+            let address = format!("{name}-new-{pod}.example:10911");
+            pods[pod].ask(&registration(name, id, 1, &["t"]).set("brokerAddr", &address));
+        }
+        scene.expect(0, &[]);
+
+        // The newcomer does not cover a later loss.
+        drop(pods);
+        wait_for_missing(3);
+        let back = [0, 2].map(|id| scene.send(&registration(name, id, 1, &["t"])));
+        scene.expect(1, &["BROKER_MISSING"]);
+        drop(back);
+        wait_for_missing(3);
+        assert_output(&scene.run(&format!("forget {name}")), 0, &[]);
+    }
+}

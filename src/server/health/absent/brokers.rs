@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{Entry, Ledger};
+use super::newcomers::Newcomers;
 use crate::route::Name;
 use crate::route::command::{BrokerRef, Event, RemovalReason};
 
@@ -36,6 +37,7 @@ pub(crate) struct AbsentBrokers {
     /// The entries that the next broker to join has replaced: the holder of its id, and itself
     /// under its old id.
     replaced: Vec<AbsentBroker>,
+    newcomers: Newcomers,
 }
 
 impl Departure {
@@ -103,6 +105,7 @@ impl AbsentBrokers {
         Self {
             ledger: Ledger::new(limit_bytes),
             replaced: Vec::new(),
+            newcomers: Newcomers::default(),
         }
     }
 
@@ -117,7 +120,7 @@ impl AbsentBrokers {
 
     pub(crate) fn follow(&mut self, time: i64, event: Event) {
         match event {
-            Event::BrokerJoined(broker) => self.joined(&broker),
+            Event::BrokerJoined(broker) => self.joined(time, &broker),
             Event::BrokerLeft(broker, reason) => self.left(AbsentBroker {
                 cluster: broker.cluster,
                 name: broker.broker_name,
@@ -143,7 +146,7 @@ impl AbsentBrokers {
 
     /// When a slave becomes master, the old master is recorded under the slave's id. So one
     /// broker is missing until the old master has returned, whatever id it has then.
-    fn joined(&mut self, broker: &BrokerRef) {
+    fn joined(&mut self, time: i64, broker: &BrokerRef) {
         let (name, cluster) = (&broker.broker_name, &broker.cluster);
         let is_same = |other: &AbsentBroker| (&other.name, &other.cluster) == (name, cluster);
         let key = (name.clone(), cluster.clone(), broker.broker_id);
@@ -156,6 +159,7 @@ impl AbsentBrokers {
         let (own, holder): (Vec<_>, Vec<_>) = replaced
             .filter(is_same)
             .partition(|old| old.addr == broker.addr);
+        let mut is_new = false;
         if let Some(own) = own.first() {
             if let Some(old_master) = lost.or_else(|| holder.into_iter().next()) {
                 self.record_under(old_master, own.id);
@@ -169,9 +173,11 @@ impl AbsentBrokers {
             let is_old_master =
                 |other: &&AbsentBroker| is_same(other) && other.departure == Departure::Replaced;
             let key = self.named(name).find(is_old_master).map(Entry::key);
-            if let Some(key) = key {
-                self.ledger.remove(&key);
-            }
+            is_new = key.and_then(|key| self.ledger.remove(&key)).is_none() && holder.is_empty();
+        }
+        let absent = Vec::from_iter(self.named(name).filter(|it| is_same(it)).cloned());
+        for key in self.newcomers.complete((key, time), is_new, &absent) {
+            self.ledger.remove(&key);
         }
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod brokers;
 pub(super) mod file;
 mod format;
 mod ledger;
+mod newcomers;
 pub(crate) mod topics;
 
 use std::collections::{BTreeSet, VecDeque};
