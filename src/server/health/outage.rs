@@ -215,7 +215,11 @@ impl<'a> Outage<'a> {
 
     fn check_shortfalls(&self, findings: &mut Findings) {
         for (check, role, effect) in [
-            (check::MASTER_LACKS_TOPICS, "master", "clients fail there"),
+            (
+                check::MASTER_LACKS_TOPICS,
+                "master",
+                "clients can fail there",
+            ),
             (
                 check::SLAVE_LACKS_TOPICS,
                 "slave",
@@ -224,7 +228,7 @@ impl<'a> Outage<'a> {
             (
                 check::REPLICA_LACKS_TOPICS,
                 "slave",
-                "consumers cannot read there",
+                "consumers cannot read there, and sends would fail if DLedger elected it",
             ),
         ] {
             let mut found = self

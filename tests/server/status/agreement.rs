@@ -204,3 +204,48 @@ fn nobody_is_missing_from_a_group_that_has_returned_with_new_addresses_and_anoth
         assert_output(&scene.run(&format!("forget {name}")), 0, &[]);
     }
 }
+
+#[test]
+fn why_allows_for_automatic_creation_of_an_absent_topic() {
+    let scene = Scene::new();
+    assert!(!scene.run("why new").stdout.contains("autoCreate"));
+    let _broker = scene.send(&registration("bb", 0, 1, &["t", "TBW102"]));
+    assert_output(
+        &scene.run("why new"),
+        1,
+        &["first send creates the topic", ": bb."],
+    );
+    for topic in ["t", "%RETRY%g", "%LMQ%q"] {
+        assert!(
+            !scene
+                .run(&format!("why {topic}"))
+                .stdout
+                .contains("autoCreate")
+        );
+    }
+}
+
+#[test]
+#[ignore = "waits: a master must omit a topic for eight seconds"]
+fn master_that_may_create_a_lacking_topic_is_still_a_problem() {
+    let scene = Scene::new();
+    let mut master = scene.send(&registration("bb", 0, 1, &["t", "own", "TBW102"]));
+    let request = registration("bb", 0, 2, &["TBW102"]);
+    master.ask(&request);
+    sleep(Duration::from_millis(8100));
+    master.ask(&request);
+    scene.expect(1, &["MASTER_LACKS_TOPICS", "TOPIC_UNWRITABLE"]);
+    assert_output(
+        &scene.run("status"),
+        1,
+        &["clients can fail there", "Automatic creation", "of 5.3.3"],
+    );
+    for (topic, queues) in [("t", 16), ("own", 8)] {
+        let summary = format!("sends to 8 of its {queues} queues may fail");
+        assert_output(
+            &scene.run(&format!("why {topic}")),
+            1,
+            &[&summary, "only 4 queues"],
+        );
+    }
+}

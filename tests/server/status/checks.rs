@@ -317,6 +317,8 @@ fn slave_without_a_topic_is_a_problem_only_if_it_can_take_over() {
             master.ask(&requests[0]);
             slave.ask(&requests[1]);
             scene.expect(exit_code, &[check]);
+            let names_the_risk = scene.run("status").stdout.contains("if DLedger elected it");
+            assert_eq!(names_the_risk, exit_code == 0);
         }
     });
     sleep(Duration::from_millis(75_100));

@@ -58,7 +58,8 @@ checks! {
         MASTER_LACKS_TOPICS: Problem, "#topics",
             "The routes send clients to a master for application topics that it does not have.",
             "Create the topics on that broker as docs/brokers.md says, because consumers can skip \
-             messages otherwise. If nobody needs a topic, delete it with `mqadmin deleteTopic`.";
+             messages otherwise. Automatic creation makes only 4 queues by default, so sends to further queues still \
+             fail. If nobody needs a topic, run `mqadmin deleteTopic` of 5.3.3; that of 4.9.4 fails if there is a slave.";
         SLAVE_LACKS_TOPICS: Problem, "#brokers",
             "A slave that can take over has not copied some application topics of its master.",
             "Look for SyncTopicConfig in the slave's log. Slaves of 5.3.2 and 5.3.3 stop copying at any topic with an \
@@ -66,7 +67,8 @@ checks! {
         TOPIC_LOST: Problem, "#topics/lost",
             "An application topic has no route, because its last broker has stopped or failed.",
             "Start the broker, or create the topic as docs/brokers.md says. If nobody needs the topic, run \
-             `mqadmin deleteTopic`, or `namesrv forget BROKER` for all topics of a retired broker.";
+             `mqadmin deleteTopic` of 5.3.3 (that of 4.9.4 fails if there is a slave), or `namesrv forget BROKER` \
+             for all topics of a retired broker.";
         TOPIC_UNWRITABLE: Problem, "#topics/unwritable",
             "A topic has no queue that stores messages, and its own configuration is not the cause.",
             "Remove the cause that `namesrv why TOPIC` names. If the writable queues have left with a \
@@ -156,8 +158,11 @@ checks! {
             "A master has no application topic, so it gets no traffic.",
             "Create topics there as docs/brokers.md says.";
         REPLICA_LACKS_TOPICS: Notice, "#brokers",
-            "A slave that cannot take over has not copied some application topics of its master.",
-            "Look for SyncTopicConfig in the slave's log.";
+            "A slave that is not known to be able to take over has not copied some application topics of its master. \
+             A DLedger follower looks like such a slave, but can be elected.",
+            "With DLedger, repair this before the next election. Look for SyncTopicConfig in the slave's log. Slaves of \
+             5.3.2 and 5.3.3 stop copying at any topic with an attribute, such as the type that Apache's dashboard sets. \
+             Upgrade them, or remove the attribute as docs/brokers.md says.";
         TOPIC_READ_ONLY: Notice, "#topics",
             "An application topic is configured to be read-only on all its brokers.",
             "If producers need it, run `mqadmin updateTopicPerm -p 6`.";

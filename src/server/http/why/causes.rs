@@ -76,7 +76,7 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
              (namesrv.silentBrokerMillis): {list}."
         ),
         Obstacle::MissingTopic => format!(
-            "The route lists queues, but the master does not have the topic, so sends fail: {list}."
+            "The route lists queues, but the master does not have the topic, so sends fail until it is created: {list}."
         ),
         Obstacle::OtherZone => return None,
         Obstacle::NotChosen if rule == Rule::Unreadable => return None,
@@ -96,6 +96,11 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
                 .to_owned()
         }
     })
+}
+
+/// The broker names that create a missing topic at its first send. They show that by registering `TBW102`.
+pub(super) fn auto_creators(snapshot: &Snapshot) -> impl Iterator<Item = &str> {
+    snapshot.queues_of("TBW102").map(|(group, _)| &*group.name)
 }
 
 /// Explains why the route keeps the queues of silent masters writable.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::Absence;
 use crate::collect::CollectTree as _;
+use crate::route::read::purpose::Purpose;
 use crate::server::health::absent::topics::{AbsentTopic, Fate};
 use crate::server::health::checks::finding::Findings;
 use crate::server::health::checks::table as check;
@@ -22,6 +23,7 @@ use crate::server::health::outage::Outage;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Obstacle, Target};
 use crate::server::health::{departures, readiness, usage};
+use crate::server::log::phrases::few;
 use crate::server::log::recent::LogEvent;
 use crate::server::shared::Shared;
 
@@ -224,6 +226,17 @@ pub(super) async fn explain<'a>(
     {
         let reason = format!("This server is not ready: {reason}.");
         explanation.reasons.push(reason);
+    }
+    let creators = Vec::from_iter(causes::auto_creators(snapshot));
+    if explanation.brokers == 0
+        && !creators.is_empty()
+        && snapshot.purpose_of(topic) == Purpose::Application
+        && !topic.starts_with('%')
+    {
+        let reason = "With autoCreateTopicEnable, a producer's first send creates the topic, without any old messages";
+        explanation
+            .reasons
+            .push(format!("{reason}: {}.", few(&creators)));
     }
     explanation.add_elections(shared);
     explanation.add_full_tables(shared);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::causes::{departed_brokers, exemption, obstacles};
+use super::causes::{auto_creators, departed_brokers, exemption, obstacles};
 use super::{Explanation, Query, Queues, Verdict};
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
@@ -55,7 +55,10 @@ pub(super) fn explain<'a>(
         }
     };
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
-    let (verdict, summary) = route_verdict(topic, zone, &route, &choice, &rows);
+    let lacks_topic = |name: &&str| choice.at(name).obstacle == Some(Obstacle::MissingTopic);
+    let creators = Vec::from_iter(auto_creators(snapshot).filter(lacks_topic));
+    let (verdict, summary) =
+        route_verdict(topic, zone, &route, &choice, &rows, !creators.is_empty());
     let mut explanation = Explanation::new(topic, verdict, summary);
     let at_risk: u64 = doubts
         .masters
@@ -75,6 +78,13 @@ pub(super) fn explain<'a>(
     let is_in_zone = |name: &str| !elsewhere.contains(name);
     let reasons = &mut explanation.reasons;
     reasons.extend(obstacles(present, &route, &choice, is_in_zone, events));
+    if !creators.is_empty() {
+        reasons.push(format!(
+            "With autoCreateTopicEnable, the first send creates the topic, but by default with only 4 queues. \
+             Sends to further queues still fail: {}.",
+            few(&creators)
+        ));
+    }
     if verdict != Verdict::Ok && choice.rule != Rule::Order {
         reasons.extend(departed_brokers(present, &choice));
     }
@@ -122,6 +132,7 @@ fn route_verdict(
     route: &Route<'_>,
     choice: &Choice<'_>,
     rows: &[Queues<'_>],
+    may_be_created: bool,
 ) -> (Verdict, String) {
     let place = zone.map_or_else(String::new, |zone| format!(" in zone {zone}"));
     let is_empty = !rows.iter().any(Queues::is_shown);
@@ -132,7 +143,7 @@ fn route_verdict(
         let summary = format!("{topic} has an empty route: a drain hides all its brokers.");
         (Verdict::HiddenByDrain, summary)
     } else {
-        let (verdict, queues) = queue_verdict(choice);
+        let (verdict, queues) = queue_verdict(choice, may_be_created);
         let source = source(route, choice.rule);
         (
             verdict,
@@ -163,17 +174,18 @@ fn source(route: &Route<'_>, rule: Rule) -> String {
     }
 }
 
-fn queue_verdict(choice: &Choice<'_>) -> (Verdict, String) {
+fn queue_verdict(choice: &Choice<'_>, may_be_created: bool) -> (Verdict, String) {
     let (writable, failing) = (choice.writable_queues(), choice.failing_queues());
-    if writable == 0 {
-        return (Verdict::Unwritable, "but no writable queue".to_owned());
-    }
-    if failing > 0 {
-        let text = format!(
-            "but sends to {failing} of its {} queues fail",
-            writable + failing
-        );
-        return (Verdict::PartlyWritable, text);
+    let fail = if may_be_created { "may fail" } else { "fail" };
+    let text = format!(
+        "but sends to {failing} of its {} queues {fail}",
+        writable + failing
+    );
+    match (writable, failing) {
+        (0, _) if may_be_created => return (Verdict::Unwritable, text),
+        (0, _) => return (Verdict::Unwritable, "but no writable queue".to_owned()),
+        (_, 1..) => return (Verdict::PartlyWritable, text),
+        _ => {}
     }
     let brokers = choice.targets.values().filter(|t| t.writable > 0).count();
     let queues = count(writable as usize, "writable queue", "writable queues");
