@@ -1,12 +1,18 @@
 # Alert rules for namesrv. Each says what is wrong and what to do; alerts_test.yml shows when it fires.
 # They need a scrape interval of 15 seconds, and a job of its own for the NameServers of each environment.
+#
+# The health checks of `namesrv status` are the source of each verdict. An alert whose subject has a check is silent
+# while that check passes, and HealthCheckFails reports the problems without an alert of their own. The rules say
+# `unless ... == 0`, so that they also work for a server whose release lacks the check.
 groups:
   - name: rocketmq-nameserver
     interval: 15s # Prometheus's default of a minute would miss some silent brokers
     rules:
       - alert: NameServerNotReady
         # `up` is 0 for every target that does not respond. Only jobs with NameServers have the other series.
-        expr: up == 0 and on (job) max_over_time(rocketmq_nameserver_up[1d]) or rocketmq_nameserver_up == 0
+        expr: >-
+          up == 0 and on (job) max_over_time(rocketmq_nameserver_up[1d]) or rocketmq_nameserver_up == 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="NOT_READY"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -22,41 +28,53 @@ groups:
           description: "Clients get no route there. Check that namesrvAddr of the brokers names it and that they reach it."
 
       - alert: BrokersMissing
-        # A cluster that has lost all brokers has no series, and counts as 0. The series of a server that
-        # does not respond are missing, too, but then only NameServerNotReady shall fire.
-        expr: max_over_time(rocketmq_nameserver_brokers[1h]) - (rocketmq_nameserver_brokers or 0 * max_over_time(rocketmq_nameserver_brokers[1h])) > 0 and on (instance, job) rocketmq_nameserver_up
+        # The gauge counts the brokers of BROKER_MISSING and BROKER_STOPPED. The rest is for releases up to 0.6.0, and
+        # compares with the last hour: a cluster without brokers has no series, and counts as 0.
+        expr: >-
+          rocketmq_nameserver_absent_brokers > 0
+          or max_over_time(rocketmq_nameserver_brokers[1h]) - (rocketmq_nameserver_brokers or 0 * max_over_time(rocketmq_nameserver_brokers[1h])) > 0
+          and on (instance, job) rocketmq_nameserver_up
+          unless on (instance, job) rocketmq_nameserver_health_check{code="BROKER_STOPPED"}
         for: 3m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.cluster }} has lost {{ $value }} brokers at {{ $labels.instance }} within an hour"
-          description: "The status page names those that are missing. After a planned removal the alert ends by itself."
+          summary: "{{ $labels.cluster }} has lost {{ $value }} brokers at {{ $labels.instance }}"
+          description: "namesrv status names those that are missing or stopped. After a planned removal, run namesrv forget."
 
       - alert: BrokersRejected
         # without `for`, because a rejected broker is removed within two minutes
-        expr: rocketmq_nameserver_rejected_brokers > 0
+        expr: >-
+          rocketmq_nameserver_rejected_brokers > 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="BROKER_REJECTED"} == 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects {{ $value }} brokers"
           description: "They lose their routes there. namesrv status says why. Correct their keys or TLS options, or undo the last change of the access rules."
 
       - alert: BrokersWithoutMaster
-        expr: rocketmq_nameserver_broker_groups_without_master > 0
+        expr: >-
+          rocketmq_nameserver_broker_groups_without_master > 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="NO_MASTER"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} broker names in {{ $labels.cluster }} have no master"
-          description: "Their topics can be read and not written. Start the master, or let a slave take over."
+          description: "They take no sends. Start the master, or let a slave take over."
 
       - alert: MastersSilent
         # without `for`, because a silent broker is removed within two minutes
-        expr: rocketmq_nameserver_silent_masters > 0
+        expr: >-
+          (rocketmq_nameserver_silent_masters > 0 or rocketmq_nameserver_silent_masters and on (instance, job) rocketmq_nameserver_health_check{code="MASTER_SILENT"} == 1)
+          unless on (instance, job) rocketmq_nameserver_health_check{code="MASTER_SILENT"} == 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} masters do not respond to {{ $labels.instance }}"
+          summary: "Some masters do not respond to {{ $labels.instance }}"
           description: "The status page names them. Routes send producers elsewhere if they can. Check the brokers' hosts and their pauses for garbage collection."
 
       - alert: BrokersConflict
-        expr: rocketmq_nameserver_broker_conflict > 0
+        expr: >-
+          rocketmq_nameserver_broker_conflict > 0
+          unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"}) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -64,14 +82,19 @@ groups:
           description: "Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id."
 
       - alert: SwitchInterrupted
-        expr: rocketmq_nameserver_expired_switch_leases > 0
+        expr: >-
+          rocketmq_nameserver_expired_switch_leases > 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="SWITCH_INTERRUPTED"} == 0
         labels: { severity: warning }
         annotations:
           summary: "An interrupted switch has left {{ $value }} broker names drained at {{ $labels.instance }}"
           description: "The status page names them. Consumers are served, but producers are not. Run the switch again with --to, or run namesrv undrain."
 
       - alert: TopicsLost
-        expr: rocketmq_nameserver_lost_topics > 0
+        # The count can be too low if the server's record of outages is full.
+        expr: >-
+          (rocketmq_nameserver_lost_topics > 0 or rocketmq_nameserver_lost_topics and on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_LOST"} == 1)
+          unless on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_LOST"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -86,13 +109,36 @@ groups:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}"
           description: "Clients fail now, or will after a failover. namesrv status names the brokers, the topics and the remedy."
 
+      - alert: ReplicasLackTopics
+        expr: rocketmq_nameserver_health_check{code="REPLICA_LACKS_TOPICS"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} knows slaves that lack topics of their masters"
+          description: "With DLedger, sends will fail after the next election. namesrv status names the brokers and the topics."
+
+      - alert: HealthCheckFails
+        # Excludes the checks whose every failure fires another alert. The delay outlasts a restart or an election.
+        expr: >-
+          rocketmq_nameserver_health_check{severity="problem",
+          code!~"BROKER_(CONFLICT|LATE|MISSING|REJECTED)|MASTER_(DEPOSED|LACKS_TOPICS|SILENT)|NO_(FAILOVER|MASTER)",
+          code!~"SLAVE_LACKS_TOPICS|SWITCH_INTERRUPTED|TOPIC_(LOST|UNWRITABLE)|CONTROLLER_STORE_OUTDATED",
+          code!~"NOT_READY|OVERLOAD|TABLES_NOT_SAVED|LOG_LINES_DROPPED"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}"
+          description: "namesrv status has the details and the remedy."
+
       - alert: TopicsNoLongerWritable
-        # Only an increase, because a broker may be read-only on purpose.
-        expr: rocketmq_nameserver_unwritable_topics - min_over_time(rocketmq_nameserver_unwritable_topics[1h]) > 0
+        # A topic that is configured to be read-only does not count.
+        expr: >-
+          rocketmq_nameserver_unwritable_topics > 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_UNWRITABLE"} == 0
         for: 3m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} more topics have no writable queue at {{ $labels.instance }}"
+          summary: "{{ $value }} topics have no writable queue at {{ $labels.instance }}"
           description: "The status page names them, and namesrv why TOPIC gives the reason."
 
       - alert: NameServersDisagree
@@ -107,14 +153,18 @@ groups:
 
       - alert: HeartbeatsLate
         # without `for`, because the broker is removed 45 seconds later
-        expr: rocketmq_nameserver_oldest_heartbeat_age_seconds > 75
+        expr: >-
+          (rocketmq_nameserver_oldest_heartbeat_age_seconds > 75 or rocketmq_nameserver_oldest_heartbeat_age_seconds and on (instance, job) rocketmq_nameserver_health_check{code="BROKER_LATE"} == 1)
+          unless on (instance, job) rocketmq_nameserver_health_check{code="BROKER_LATE"} == 0
         labels: { severity: warning }
         annotations:
           summary: "A broker has been silent for {{ $value | humanizeDuration }}"
-          description: "It registers every 30 seconds, and leaves all routes after 120 seconds of silence."
+          description: "namesrv status names it. Clients may fail there until it leaves the routes, usually after 120 seconds of silence."
 
       - alert: RegistrationsConflict
-        expr: increase(rocketmq_nameserver_registrations_total{result="conflict"}[10m]) > 0
+        expr: >-
+          increase(rocketmq_nameserver_registrations_total{result="conflict"}[10m]) > 0
+          unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"}) == 0
         labels: { severity: critical }
         annotations:
           summary: "Two brokers claim the same id at {{ $labels.instance }}"
@@ -123,16 +173,19 @@ groups:
       - alert: NameServerOverloaded
         # The series begins with the first refusals, so they are no increase.
         expr: >-
-          sum by (instance) (increase(rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"}[5m])) > 0
+          (sum by (instance) (increase(rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"}[5m])) > 0
           or sum by (instance) (rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"})
-          unless sum by (instance) (rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"} offset 5m)
+          unless sum by (instance) (rocketmq_rpc_latency_milliseconds_count{node_type="nameserver", response_code="system_busy"} offset 5m))
+          unless on (instance) rocketmq_nameserver_health_check{code="OVERLOAD"} == 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses requests"
           description: "Compare rocketmq_nameserver_memory_used_bytes and rocketmq_nameserver_writer_queue_length with their limits."
 
       - alert: NameServerShedsLoad
-        expr: rocketmq_nameserver_shedding_load == 1
+        expr: >-
+          rocketmq_nameserver_shedding_load == 1
+          unless on (instance, job) rocketmq_nameserver_health_check{code="OVERLOAD"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -148,7 +201,11 @@ groups:
           description: "The server usually needs less than 1 ms: look for other programs on its CPUs."
 
       - alert: NameServerNearItsLimits
-        expr: rocketmq_nameserver_connections / rocketmq_nameserver_connections_limit > 0.9 or on (instance, budget) rocketmq_nameserver_memory_used_bytes{budget!~"tables|process"} / rocketmq_nameserver_memory_limit_bytes > 0.9
+        # The budgets of buffers have no check, because a burst may fill them for a moment.
+        expr: >-
+          rocketmq_nameserver_connections / rocketmq_nameserver_connections_limit > 0.9
+          unless on (instance, job) rocketmq_nameserver_health_check{code="LIMIT_NEAR"} == 0
+          or on (instance, budget) rocketmq_nameserver_memory_used_bytes{budget!~"tables|process"} / rocketmq_nameserver_memory_limit_bytes > 0.9
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -156,7 +213,9 @@ groups:
           description: "For connections raise LimitNOFILE (ulimit -n) or the memory limit. Beyond a limit new connections or large requests are refused."
 
       - alert: NameServerMemoryHalfFull
-        expr: rocketmq_nameserver_memory_used_bytes{budget="process"} / rocketmq_nameserver_memory_limit_bytes >= 0.45
+        expr: >-
+          rocketmq_nameserver_memory_used_bytes{budget="process"} / rocketmq_nameserver_memory_limit_bytes >= 0.45
+          unless on (instance, job) rocketmq_nameserver_health_check{code="LIMIT_NEAR"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -164,7 +223,9 @@ groups:
           description: "Above half of the limit, requests begin to wait, and peers that do not read and idle clients are closed. Raise the limit; the server needs no restart."
 
       - alert: NameServerTablesNearlyFull
-        expr: rocketmq_nameserver_tables_usage_ratio >= 0.8
+        expr: >-
+          rocketmq_nameserver_tables_usage_ratio >= 0.8
+          unless on (instance, job) rocketmq_nameserver_health_check{code="LIMIT_NEAR"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -172,7 +233,9 @@ groups:
           description: "At 100 % new topics and brokers are refused. Raise the memory limit, or delete topics."
 
       - alert: NameServerCannotSaveTables
-        expr: rocketmq_nameserver_tables_saved == 0
+        expr: >-
+          rocketmq_nameserver_tables_saved == 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="TABLES_NOT_SAVED"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -183,13 +246,16 @@ groups:
         expr: >-
           rocketmq_nameserver_certificate_expiry_timestamp_seconds - time() < 14 * 86400
           unless rocketmq_nameserver_certificate_renewal_due == 0
+          unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"CERTIFICATE_EXPIRING|CERTIFICATE_INVALID"}) == 0
         labels: { severity: warning }
         annotations:
           summary: "The certificate {{ $labels.subject }} in {{ $labels.setting }} of {{ $labels.instance }} expires soon, or has expired"
           description: "Replace it. The server loads the file without a restart."
 
       - alert: CertificateReloadFailed
-        expr: rocketmq_nameserver_certificate_reload_problems > 0
+        expr: >-
+          rocketmq_nameserver_certificate_reload_problems > 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="CERTIFICATE_INVALID"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -197,7 +263,9 @@ groups:
           description: "Correct them before the next restart. namesrv status says what is wrong."
 
       - alert: NameServerDropsLogLines
-        expr: increase(rocketmq_nameserver_log_lines_dropped_total[10m]) > 0
+        expr: >-
+          increase(rocketmq_nameserver_log_lines_dropped_total[10m]) > 0
+          unless on (instance, job) rocketmq_nameserver_health_check{code="LOG_LINES_DROPPED"} == 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} drops log lines, which may include audit lines"
@@ -217,8 +285,9 @@ groups:
 
       - alert: ControllerOutOfTheGroup
         expr: >-
-          (rocketmq_controller_has_leader == 0 or rocketmq_controller_reachable_voters < rocketmq_controller_voters and rocketmq_controller_is_leader == 1)
-          and on (job) rocketmq_controller_is_leader == 1
+          ((rocketmq_controller_has_leader == 0 or rocketmq_controller_reachable_voters < rocketmq_controller_voters and rocketmq_controller_is_leader == 1)
+          and on (job) rocketmq_controller_is_leader == 1)
+          unless on (instance, job) rocketmq_nameserver_health_check{code="CONTROLLER_UNHEALTHY"} == 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -227,7 +296,9 @@ groups:
 
       - alert: NoFailoverPossible
         # After each election, the old master needs some time to catch up.
-        expr: rocketmq_controller_groups{health="no_failover"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
+        expr: >-
+          rocketmq_controller_groups{health="no_failover"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
+          unless on (instance, job) rocketmq_nameserver_health_check{code="NO_FAILOVER"} == 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -235,7 +306,9 @@ groups:
           description: "If their master dies, nobody takes over. The status page of {{ $labels.instance }} names them."
 
       - alert: ControllerStoreNotFound
-        expr: rocketmq_controller_groups{health="unknown_epoch"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
+        expr: >-
+          rocketmq_controller_groups{health="unknown_epoch"} > 0 and on (instance, job) rocketmq_controller_is_leader == 1
+          unless on (instance, job) rocketmq_nameserver_health_check{code="CONTROLLER_STORE_OUTDATED"} == 0
         for: 30s
         labels: { severity: critical }
         annotations:

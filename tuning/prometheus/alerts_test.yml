@@ -182,7 +182,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="NameServerCannotSaveTables", instance="a"}', value: 1 }
 
-  - name: lost topics fire, and unwritable ones only if they are new
+  - name: lost topics fire, and unwritable ones however old they are
     interval: 15s
     input_series:
       - series: rocketmq_nameserver_lost_topics{instance="a"}
@@ -198,6 +198,7 @@ tests:
         eval_time: 5m
         exp_samples:
           - { labels: '{alertname="TopicsLost", instance="a"}', value: 1 }
+          - { labels: '{alertname="TopicsNoLongerWritable", instance="a"}', value: 1 }
           - { labels: '{alertname="TopicsNoLongerWritable", instance="b"}', value: 1 }
 
   - name: a conflict names both brokers
@@ -231,6 +232,13 @@ tests:
             exp_annotations:
               summary: a reports SLAVE_LACKS_TOPICS
               description: Clients fail now, or will after a failover. namesrv status names the brokers, the topics and the remedy.
+      - alertname: ReplicasLackTopics
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, code: REPLICA_LACKS_TOPICS }
+            exp_annotations:
+              summary: a knows slaves that lack topics of their masters
+              description: With DLedger, sends will fail after the next election. namesrv status names the brokers and the topics.
 
   - name: an expired lease fires at once
     interval: 15s
@@ -382,3 +390,33 @@ tests:
           - { labels: '{alertname="CertificateExpiresSoon", instance="a"}', value: 1 }
           - { labels: '{alertname="CertificateExpiresSoon", instance="overdue"}', value: 1 }
           - { labels: '{alertname="CertificateReloadFailed", instance="a"}', value: 1 }
+
+  - name: BrokersMissing lasts while a broker is absent, and ends when it is forgotten
+    interval: 1m
+    input_series:
+      - series: rocketmq_nameserver_up{instance="a", job="n"}
+        values: 1x90
+      - series: rocketmq_nameserver_health_check{instance="a", job="n", code="BROKER_STOPPED", severity="notice"}
+        values: 0 1x89
+      - series: rocketmq_nameserver_brokers{instance="a", job="n", cluster="stopped"}
+        values: 2 1x89
+      - series: rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="stopped"}
+        values: _ 1x89
+      - series: rocketmq_nameserver_brokers{instance="a", job="n", cluster="forgotten"}
+        values: 2 1x89
+      - series: rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="forgotten"}
+        values: _ 1x5 stale
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="BrokersMissing", cluster="stopped"}', value: 1 }
+          - { labels: '{alertname="BrokersMissing", cluster="forgotten"}', value: 1 }
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="BrokersMissing", cluster="stopped"}', value: 1 }
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - { labels: '{alertname="BrokersMissing", cluster="stopped"}', value: 1 }
