@@ -165,13 +165,17 @@ impl Snapshot {
         entry.is_unconfirmed() || unconfirmed.is_some_and(|all| all.ids().any(is_awaited))
     }
 
-    /// The sorted names of the groups whose master has no topic that `is_wanted` accepts.
+    /// The sorted names of the groups whose master has no topic that `is_wanted` accepts, unless `is_skipped`.
     pub(crate) async fn masters_without(
         &self,
+        is_skipped: impl Fn(&str) -> bool,
         is_wanted: impl Fn(&str, QueueShape) -> bool,
         pace: &Pace,
     ) -> Vec<&str> {
-        let groups = self.groups.iter().filter(|(_, group)| group.has_master());
+        let groups = self
+            .groups
+            .iter()
+            .filter(|(_, it)| it.has_master() && !is_skipped(&it.name));
         let mut remaining: BTreeMap<_, _> =
             groups.map(|(id, group)| (id, &*group.name)).collect_tree();
         let mut last_page = None;

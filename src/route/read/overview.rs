@@ -7,6 +7,8 @@ use crate::route::snapshot::group::{Group, Member};
 use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use crate::route::topics::entry::{QueueEntry, Shape};
 use crate::route::topics::records::{Mask, bit_of, page_of};
+use crate::route::topics::set::TopicSet;
+use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 
 /// Counts for one cluster.
@@ -147,7 +149,7 @@ impl Snapshot {
         let mut groups = Vec::new();
         for (id, group) in self.groups.iter() {
             groups.resize_with(groups.len().max(id as usize + 1), || None);
-            groups[id as usize] = Some(describe(group));
+            groups[id as usize] = Some((describe(group), self.lacked_by_master(id, group)));
             pace.step(WALK_UNITS).await;
         }
         let (mut page, mut passed) = (None, [0; N]);
@@ -157,10 +159,14 @@ impl Snapshot {
                 for list in self.topics.page(page_of(id)).lists() {
                     for record in list.iter() {
                         let group = groups.get(record.group as usize).and_then(Option::as_ref);
-                        let Some((group, shape)) = group.zip(self.shapes.get(record.shape)) else {
+                        let Some(((group, lacked), shape)) =
+                            group.zip(self.shapes.get(record.shape))
+                        else {
                             continue;
                         };
-                        let lacking = self.lacking_in_page(record.group, page_of(id));
+                        let lacking = lacked
+                            .iter()
+                            .fold(0, |all, set| all | set.of_page(page_of(id)));
                         for (topics, lacks) in [(!lacking, false), (lacking, true)] {
                             let topics = record.topics & topics;
                             if topics != 0 {
@@ -177,6 +183,15 @@ impl Snapshot {
             }
             visit(id, name, passed.map(|topics| topics & bit_of(id) != 0));
         }
+    }
+
+    /// The sets behind [`Self::lacking_in_page`]. Finding them costs more than reading a page of them.
+    fn lacked_by_master(&self, id: u32, group: &Group) -> Vec<&TopicSet> {
+        let sets = group.member(MASTER_ID).and_then(|master| {
+            let omissions = self.omissions_of(id, &master.addr)?;
+            Some(omissions.lacking(self.evidence_of(self.live_in(id, &master.addr)?)))
+        });
+        sets.into_iter().flatten().collect()
     }
 
     pub(crate) fn groups_without_master(&self) -> impl Iterator<Item = &Group> {

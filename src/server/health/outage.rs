@@ -71,9 +71,11 @@ impl<'a> Outage<'a> {
             .iter()
             .map(|it| &*it.broker.group.name)
             .collect_tree();
-        let mut empty_groups = snapshot.masters_without(is_application, &pace).await;
         // Routes do send traffic to a master that has lost its topics.
-        empty_groups.retain(|name| !lacking.contains(name));
+        let is_lacking = |name: &str| lacking.contains(name);
+        let empty_groups = snapshot
+            .masters_without(is_lacking, is_application, &pace)
+            .await;
         Self {
             present,
             scope: None,

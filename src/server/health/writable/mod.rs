@@ -129,7 +129,7 @@ async fn find_failing<'a>(
     if doubtful.iter().any(|topic| topic.is_configured_read_only) {
         // `brokerPermission` and `wipeWritePerm` leave a master without any writable topic, system topics included.
         let protected = snapshot
-            .masters_without(|_, queues| queues.is_writable(), pace)
+            .masters_without(|_| false, |_, queues| queues.is_writable(), pace)
             .await;
         if !protected.is_empty() {
             doubtful = survey(snapshot, &protected, pace).await;
