@@ -263,6 +263,8 @@ fn queues_count_only_where_the_broker_has_the_topic() {
     };
     register([&["u", "typed"], &["u"]]);
     sleep(Duration::from_millis(25_100));
+    // The other master must not become overdue on a busy machine.
+    scene.send(&BROKER.heartbeat());
     // Silence proves nothing.
     scene.expect(0, &[]);
     register([&["u", "typed"], &["u"]]);
