@@ -8,7 +8,7 @@ use super::checks::finding::{Finding, Findings};
 use super::checks::table::{self as check, Check};
 use super::conflicts::{self, LocatedConflict};
 use super::recorder::Present;
-use super::writable::{expired_leases, failing_topics, silent_topics};
+use super::writable::{expired_leases, failing_topics};
 use crate::collect::CollectTree as _;
 use crate::route::read::inventory::Shortfall;
 use crate::route::read::overview::Broker;
@@ -39,6 +39,8 @@ pub(crate) struct Outage<'a> {
     pub(crate) partly_writable_topics: Vec<&'a str>,
     pub(crate) read_only_topics: Vec<&'a str>,
     pub(crate) silent_topics: Vec<&'a str>,
+    pub(crate) unread_topics: Vec<&'a str>,
+    pub(crate) write_only_topics: Vec<&'a str>,
 }
 
 impl<'a> Outage<'a> {
@@ -62,19 +64,18 @@ impl<'a> Outage<'a> {
         });
         missing_brokers.sort_by_key(|broker| Reverse(broker.time));
         let lost = absent.topics.iter().filter(|topic| present.is_lost(topic));
-        let mut failing = failing_topics(present, &pace).await;
-        failing
-            .unwritable
-            .sort_by_cached_key(|topic| snapshot.purpose_of(topic));
+        let failing = failing_topics(present, &pace).await;
         let is_application = |topic: &str, _| snapshot.purpose_of(topic) == Purpose::Application;
         let shortfalls = snapshot.shortfalls(|_| true, &pace).await;
         let lacking: BTreeSet<_> = shortfalls
             .iter()
             .map(|it| &*it.broker.group.name)
             .collect_tree();
-        let mut empty_groups = snapshot.masters_without(is_application, &pace).await;
         // Routes do send traffic to a master that has lost its topics.
-        empty_groups.retain(|name| !lacking.contains(name));
+        let is_lacking = |name: &str| lacking.contains(name);
+        let empty_groups = snapshot
+            .masters_without(is_lacking, is_application, &pace)
+            .await;
         Self {
             present,
             scope: None,
@@ -88,7 +89,9 @@ impl<'a> Outage<'a> {
             unwritable_topics: failing.unwritable,
             partly_writable_topics: failing.partly_writable,
             read_only_topics: failing.read_only,
-            silent_topics: silent_topics(snapshot, &pace).await,
+            silent_topics: failing.silent,
+            unread_topics: failing.unread,
+            write_only_topics: failing.write_only,
         }
     }
 
@@ -119,6 +122,8 @@ impl<'a> Outage<'a> {
             &mut self.partly_writable_topics,
             &mut self.read_only_topics,
             &mut self.silent_topics,
+            &mut self.unread_topics,
+            &mut self.write_only_topics,
         ];
         for list in lists
             .into_iter()
@@ -212,7 +217,11 @@ impl<'a> Outage<'a> {
 
     fn check_shortfalls(&self, findings: &mut Findings) {
         for (check, role, effect) in [
-            (check::MASTER_LACKS_TOPICS, "master", "clients fail there"),
+            (
+                check::MASTER_LACKS_TOPICS,
+                "master",
+                "clients can fail there",
+            ),
             (
                 check::SLAVE_LACKS_TOPICS,
                 "slave",
@@ -221,7 +230,7 @@ impl<'a> Outage<'a> {
             (
                 check::REPLICA_LACKS_TOPICS,
                 "slave",
-                "consumers cannot read there",
+                "consumers cannot read there, and sends would fail if DLedger elected it",
             ),
         ] {
             let mut found = self
@@ -309,6 +318,21 @@ impl<'a> Outage<'a> {
             "",
             &self.read_only_topics,
             ["topic is read-only", "topics are read-only"],
+        );
+        add(
+            check::QUEUES_UNREAD,
+            "",
+            &self.unread_topics,
+            [
+                "topic gets messages that no consumer reads",
+                "topics get messages that no consumer reads",
+            ],
+        );
+        add(
+            check::TOPIC_WRITE_ONLY,
+            "",
+            &self.write_only_topics,
+            ["topic is write-only", "topics are write-only"],
         );
     }
 }

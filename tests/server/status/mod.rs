@@ -1,8 +1,10 @@
 //! `namesrv status`.
 
+mod agreement;
 mod checks;
 mod command_line;
 mod defaults;
+mod lists;
 mod probe;
 mod reports;
 

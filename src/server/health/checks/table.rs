@@ -48,13 +48,18 @@ checks! {
         BROKER_MISSING: Problem, "#brokers/missing",
             "A broker has left without unregistering, and has not returned.",
             "Start the broker. If it is retired, run `namesrv forget BROKER`.";
+        BROKER_LATE: Problem, "#brokers/late",
+            "A broker has been silent for 5/8 of its timeout, which is usually 75 of 120 seconds.",
+            "Check the broker's host, its network, and its pauses for garbage collection. Stop it if it is frozen, \
+             because the routes name it until its timeout.";
         NO_MASTER: Problem, "#brokers/no_master",
             "A broker name has slaves, but no master.",
             "Start the master, or let a slave take over.";
         MASTER_LACKS_TOPICS: Problem, "#topics",
             "The routes send clients to a master for application topics that it does not have.",
             "Create the topics on that broker as docs/brokers.md says, because consumers can skip \
-             messages otherwise. If nobody needs a topic, delete it with `mqadmin deleteTopic`.";
+             messages otherwise. Automatic creation makes only 4 queues by default, so sends to further queues still \
+             fail. If nobody needs a topic, run `mqadmin deleteTopic` of 5.3.3; that of 4.9.4 fails if there is a slave.";
         SLAVE_LACKS_TOPICS: Problem, "#brokers",
             "A slave that can take over has not copied some application topics of its master.",
             "Look for SyncTopicConfig in the slave's log. Slaves of 5.3.2 and 5.3.3 stop copying at any topic with an \
@@ -62,7 +67,8 @@ checks! {
         TOPIC_LOST: Problem, "#topics/lost",
             "An application topic has no route, because its last broker has stopped or failed.",
             "Start the broker, or create the topic as docs/brokers.md says. If nobody needs the topic, run \
-             `mqadmin deleteTopic`, or `namesrv forget BROKER` for all topics of a retired broker.";
+             `mqadmin deleteTopic` of 5.3.3 (that of 4.9.4 fails if there is a slave), or `namesrv forget BROKER` \
+             for all topics of a retired broker.";
         TOPIC_UNWRITABLE: Problem, "#topics/unwritable",
             "A topic has no queue that stores messages, and its own configuration is not the cause.",
             "Remove the cause that `namesrv why TOPIC` names. If the writable queues have left with a \
@@ -70,12 +76,20 @@ checks! {
         TOPIC_PARTLY_WRITABLE: Problem, "#topics",
             "Producers of an ordered or static topic choose some queues to which sends fail.",
             "Start the broker that `namesrv why TOPIC` names, or correct the orderTopicConf or static mapping.";
+        QUEUES_UNREAD: Problem, "#topics",
+            "Producers of a readable application topic write to queues that no consumer reads.",
+            "Run `mqadmin updateTopic` with as many read queues (-r) as write queues (-w), and with the read \
+             permission at each broker. Consumers then get the waiting messages.";
         MASTER_SILENT: Problem, "#brokers/silent",
             "A master does not respond to probes.",
             "Check the broker's host, its network, and its pauses for garbage collection.";
         MASTER_DEPOSED: Problem, "#brokers",
             "A broker keeps registering as master after the controllers have replaced it.",
             "Check its controllerAddr, and its network path to the controllers. Stop it until it reaches them.";
+        MASTER_OUTDATED: Problem, "#controller",
+            "The routes name a master that the embedded controller has deposed.",
+            "Wait until the elected master registers. If this lasts, check that it runs, and has this server in \
+             namesrvAddr.";
         BROKER_CONFLICT: Problem, "#brokers",
             "Two live brokers have the same address, or the same name and id.",
             "Stop one of them, and correct its configuration.";
@@ -127,6 +141,13 @@ checks! {
         BROKER_UNCONFIRMED: Notice, "#brokers/unconfirmed",
             "A restored or copied broker has not registered yet.",
             "Wait 30 seconds, in which every broker registers.";
+        MASTER_OVERDUE: Notice, "#brokers",
+            "A master has been silent for 35 seconds, but is not late yet.",
+            "Check the broker, unless its registerNameServerPeriod is longer than the usual 30 seconds.";
+        BROKER_STOPPED: Notice, "#brokers/unregistered",
+            "A broker has unregistered, as it does at SIGTERM, and has not returned. A drained name without any broker \
+             does not count.",
+            "Start the broker before you stop the next one. If it is retired, run `namesrv forget BROKER`.";
         BROKER_DRAINED: Notice, "#brokers/drained",
             "A broker name is drained.",
             "To end the drain, run `namesrv undrain BROKER`.";
@@ -137,11 +158,17 @@ checks! {
             "A master has no application topic, so it gets no traffic.",
             "Create topics there as docs/brokers.md says.";
         REPLICA_LACKS_TOPICS: Notice, "#brokers",
-            "A slave that cannot take over has not copied some application topics of its master.",
-            "Look for SyncTopicConfig in the slave's log.";
+            "A slave that is not known to be able to take over has not copied some application topics of its master. \
+             A DLedger follower looks like such a slave, but can be elected.",
+            "With DLedger, repair this before the next election. Look for SyncTopicConfig in the slave's log. Slaves of \
+             5.3.2 and 5.3.3 stop copying at any topic with an attribute, such as the type that Apache's dashboard sets. \
+             Upgrade them, or remove the attribute as docs/brokers.md says.";
         TOPIC_READ_ONLY: Notice, "#topics",
             "An application topic is configured to be read-only on all its brokers.",
             "If producers need it, run `mqadmin updateTopicPerm -p 6`.";
+        TOPIC_WRITE_ONLY: Notice, "#topics",
+            "An application topic takes messages, but has no readable queue.",
+            "If consumers need it, run `mqadmin updateTopic` with -p 6 and its queue counts.";
         VIEW_INCOMPLETE: Notice, "#brokers/unmapped",
             "An address view has no rule for a broker.",
             "Add a rule to the views file, and send SIGHUP.";

@@ -2,26 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use super::causes::{departed_brokers, obstacles};
-use super::{Explanation, Query, Queues, Verdict, risks};
+use super::causes::{auto_creators, departed_brokers, exemption, obstacles};
+use super::{Explanation, Query, Queues, Verdict};
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::route::topics::entry::Shape;
+use crate::server::health::doubts::Doubts;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::server::health::writable::{erlang_warning, fallback_warning, route_of};
 use crate::server::http::json;
 use crate::server::log::phrases::{count, few};
 use crate::server::log::recent::LogEvent;
-use crate::server::shared::Shared;
 use crate::session::client_stats::{OldClients, Report};
 use crate::wire::answers::RouteData;
-use crate::wire::model::PERM_READ;
 
 pub(super) fn explain<'a>(
-    shared: &Shared,
+    doubts: &Doubts,
     present: &'a Present,
     query: &'a Query,
     id: u32,
@@ -56,30 +55,41 @@ pub(super) fn explain<'a>(
         }
     };
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
-    let (verdict, summary) = route_verdict(topic, zone, &route, &choice, &rows);
+    let lacks_topic = |name: &&str| choice.at(name).obstacle == Some(Obstacle::MissingTopic);
+    let creators = Vec::from_iter(auto_creators(snapshot).filter(lacks_topic));
+    let (verdict, summary) =
+        route_verdict(topic, zone, &route, &choice, &rows, !creators.is_empty());
     let mut explanation = Explanation::new(topic, verdict, summary);
-    let risks = risks::find(
-        shared,
-        present,
-        &choice,
-        snapshot.silence_exemption(topic, zone),
-    );
-    if risks.queues > 0 {
-        let queues = count(risks.queues as usize, "writable queue", "writable queues");
+    let at_risk: u64 = doubts
+        .masters
+        .iter()
+        .map(|name| choice.at(name).writable)
+        .sum();
+    if at_risk > 0 {
+        let queues = count(at_risk as usize, "writable queue", "writable queues");
         let summary = explanation.summary.trim_end_matches('.');
         explanation.summary = format!("{summary}. But sends to {queues} may fail.");
     }
-    explanation.reasons.extend(risks.reasons);
+    explanation
+        .reasons
+        .extend(exemption(snapshot, topic, zone, &choice));
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
     let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect_tree();
     let is_in_zone = |name: &str| !elsewhere.contains(name);
     let reasons = &mut explanation.reasons;
     reasons.extend(obstacles(present, &route, &choice, is_in_zone, events));
+    if !creators.is_empty() {
+        reasons.push(format!(
+            "With autoCreateTopicEnable, the first send creates the topic, but by default with only 4 queues. \
+             Sends to further queues still fail: {}.",
+            few(&creators)
+        ));
+    }
     if verdict != Verdict::Ok && choice.rule != Rule::Order {
         reasons.extend(departed_brokers(present, &choice));
     }
     reasons.extend(zones(zone, &rows));
-    reasons.extend(notes(snapshot, topic, verdict, &rows));
+    reasons.extend(notes(snapshot, topic, verdict, &route));
     reasons.extend(unread_queues(&route, &choice));
     reasons.extend(old_clients(snapshot, topic, &rows, client_stats));
     reasons.extend(unconfirmed(snapshot, id));
@@ -122,6 +132,7 @@ fn route_verdict(
     route: &Route<'_>,
     choice: &Choice<'_>,
     rows: &[Queues<'_>],
+    may_be_created: bool,
 ) -> (Verdict, String) {
     let place = zone.map_or_else(String::new, |zone| format!(" in zone {zone}"));
     let is_empty = !rows.iter().any(Queues::is_shown);
@@ -132,7 +143,7 @@ fn route_verdict(
         let summary = format!("{topic} has an empty route: a drain hides all its brokers.");
         (Verdict::HiddenByDrain, summary)
     } else {
-        let (verdict, queues) = queue_verdict(choice);
+        let (verdict, queues) = queue_verdict(choice, may_be_created);
         let source = source(route, choice.rule);
         (
             verdict,
@@ -163,17 +174,18 @@ fn source(route: &Route<'_>, rule: Rule) -> String {
     }
 }
 
-fn queue_verdict(choice: &Choice<'_>) -> (Verdict, String) {
+fn queue_verdict(choice: &Choice<'_>, may_be_created: bool) -> (Verdict, String) {
     let (writable, failing) = (choice.writable_queues(), choice.failing_queues());
-    if writable == 0 {
-        return (Verdict::Unwritable, "but no writable queue".to_owned());
-    }
-    if failing > 0 {
-        let text = format!(
-            "but sends to {failing} of its {} queues fail",
-            writable + failing
-        );
-        return (Verdict::PartlyWritable, text);
+    let fail = if may_be_created { "may fail" } else { "fail" };
+    let text = format!(
+        "but sends to {failing} of its {} queues {fail}",
+        writable + failing
+    );
+    match (writable, failing) {
+        (0, _) if may_be_created => return (Verdict::Unwritable, text),
+        (0, _) => return (Verdict::Unwritable, "but no writable queue".to_owned()),
+        (_, 1..) => return (Verdict::PartlyWritable, text),
+        _ => {}
     }
     let brokers = choice.targets.values().filter(|t| t.writable > 0).count();
     let queues = count(writable as usize, "writable queue", "writable queues");
@@ -181,21 +193,19 @@ fn queue_verdict(choice: &Choice<'_>) -> (Verdict, String) {
     (Verdict::Ok, format!("with {queues} on {brokers}"))
 }
 
-/// Warns of queues that get messages, but have no consumer. Consumers read only the first `readQueueNums`
-/// queues of a broker, and need the read permission (`MQClientInstance.topicRouteData2TopicSubscribeInfo`).
-/// Producers and consumers of a static topic always use the same queues.
+/// Names the brokers behind `QUEUES_UNREAD` and `TOPIC_WRITE_ONLY`.
 fn unread_queues(route: &Route<'_>, choice: &Choice<'_>) -> Option<String> {
-    let unread = route.holders.iter().filter_map(|holder| {
-        let is_readable = holder.queues.perm & PERM_READ != 0;
-        let read = u64::try_from(holder.queues.read_queues).unwrap_or(0) * u64::from(is_readable);
-        let write = choice.at(holder.name).writable;
-        (write > read).then(|| format!("{} ({read} read, {write} write)", holder.name))
-    });
-    let unread: Vec<_> = unread.collect();
-    (choice.rule != Rule::Mapping && !unread.is_empty()).then(|| {
+    let unread = route
+        .holders
+        .iter()
+        .filter(|it| choice.has_unread_queues(it));
+    let unread = Vec::from_iter(unread.map(|holder| {
+        let (read, write) = (holder.readable_queues(), choice.at(holder.name).writable);
+        format!("{} ({read} read, {write} write)", holder.name)
+    }));
+    (!unread.is_empty()).then(|| {
         format!(
-            "Producers write to queues that no consumer reads: {}. Set readQueueNums and perm with \
-             mqadmin updateTopic.",
+            "Producers write to queues that no consumer reads: {}.",
             few(&unread)
         )
     })
@@ -266,13 +276,12 @@ fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
     })
 }
 
-fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, rows: &[Queues<'_>]) -> Vec<String> {
+fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, route: &Route<'_>) -> Vec<String> {
     let mut notes = Vec::new();
     if verdict == Verdict::Unwritable && snapshot.purpose_of(topic) == Purpose::Directory {
         notes.push("Brokers create this topic for their own use, so that is no problem.");
     }
-    let is_readable = |row: &Queues<'_>| row.perm & PERM_READ != 0 && row.read_queues > 0;
-    if !rows.iter().any(is_readable) {
+    if route.holders.iter().all(|it| it.readable_queues() == 0) {
         notes.push("No queue is readable, so consumers get no messages.");
     }
     notes.into_iter().map(str::to_owned).collect()
