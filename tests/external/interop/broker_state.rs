@@ -13,6 +13,7 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, unshare};
 use serde_json::Value;
 
+use crate::interop::CLUSTER;
 use crate::interop::broker::Broker;
 use crate::interop::disk::Disk;
 use crate::interop::peers::{Peers, V4_9_4};
@@ -26,16 +27,20 @@ const TOPIC: &str = "orders";
 /// The master's `brokerIP1` and `brokerIP2`.
 const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const REPLICATION_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
-/// A broker first checks its disk a minute after its start.
-const LIMIT: Duration = Duration::from_secs(120);
+/// A follower first copies topics within a minute, and may then omit one for 75 seconds.
+const LIMIT: Duration = Duration::from_secs(200);
 const PAUSE: Duration = Duration::from_secs(1);
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Moves the calling thread into new namespaces.
-pub(crate) fn run(peers: &Peers, directory: &Path) {
+/// Moves the calling thread into a new network namespace.
+fn start_server(directory: &Path) -> Server {
     unshare(CloneFlags::CLONE_NEWNET).expect("needs root");
     ip("link set lo up");
-    let server = Server::start(Kind::Ours, &[], &directory.join("server"), 9876);
+    Server::start(Kind::Ours, &[], &directory.join("server"), 9876)
+}
+
+pub(crate) fn run(peers: &Peers, directory: &Path) {
+    let server = start_server(directory);
     let new_broker = |home: &str, port| {
         let broker = Broker::new(peers, &directory.join(home), port, server.address());
         broker.configure(&["timerWheelEnable=false", "messageIndexEnable=false"]);
@@ -52,11 +57,7 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     route("add", CLIENT_IP);
     route("add", REPLICATION_IP);
     master.start(peers);
-    let home = directory.join("producer");
-    let mut producer = Producer {
-        shell: Shell::start(peers, "producer", &home, &[]),
-        log: home.join("stderr.log"),
-    };
+    let mut producer = Producer::start(peers, directory);
     let operator = Operator(Home::at(&directory.join("operator")));
 
     operator.wait_for("status", 0, &[]);
@@ -92,6 +93,40 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     slave.start(peers);
     operator.wait_for("status --probe", 0, &["PROBE_DENIED"]);
     operator.expect(0, &["PROBE_DENIED"]);
+    server.stop();
+}
+
+/// Followers of 5.3.3 cannot copy a topic that has a type.
+pub(crate) fn run_with_dledger(peers: &Peers, directory: &Path) {
+    let server = start_server(directory);
+    let _brokers = [0, 1, 2].map(|id| {
+        let home = directory.join(format!("n{id}"));
+        let mut broker = Broker::new(peers, &home, 10_911 + 100 * id, server.address());
+        broker.configure(&[
+            "timerWheelEnable=false\nmessageIndexEnable=false\nenableDLegerCommitLog=true",
+            "dLegerPeers=n0-127.0.0.1:20911;n1-127.0.0.1:20912;n2-127.0.0.1:20913",
+            &format!("dLegerGroup=g\ndLegerSelfId=n{id}"),
+        ]);
+        broker.store_topic(TOPIC);
+        broker.start(peers);
+        broker
+    });
+    let mut producer = Producer::start(peers, directory);
+    let operator = Operator(Home::at(&directory.join("operator")));
+    producer.wait_for_success();
+    operator.wait_for("status --probe", 0, &[]);
+    probe_under_load(&mut producer, &operator);
+    let text = operator.expect(0, &[]);
+    assert!(text.contains("3 brokers were probed"), "{text}");
+
+    let command =
+        format!("admin updateTopic -n {SERVER} -c {CLUSTER} -t typed -a +message.type=NORMAL");
+    producer.shell.ask(&command, LIMIT);
+    operator.wait_for("status", 0, &["REPLICA_LACKS_TOPICS"; 2]);
+    say(&operator.0.run(&["status", "--probe"]).stdout);
+    for line in ["status --probe", "why typed --probe"] {
+        operator.expect_of(line, 1, &["SLAVE_LACKS_TOPICS"; 2]);
+    }
     server.stop();
 }
 
@@ -155,6 +190,14 @@ struct Producer {
 }
 
 impl Producer {
+    fn start(peers: &Peers, directory: &Path) -> Self {
+        let home = directory.join("producer");
+        Self {
+            shell: Shell::start(peers, "producer", &home, &[]),
+            log: home.join("stderr.log"),
+        }
+    }
+
     fn send(&mut self, count: u32) -> Result<(), String> {
         let command = format!("send {SERVER} {TOPIC} producers {count} message-");
         let result = self.shell.try_ask(&command, LIMIT);

@@ -76,7 +76,7 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use crate::interop::cluster::Cluster;
-use crate::interop::peers::{Peers, RELEASES, Release, V4_9_4, V5_5_0};
+use crate::interop::peers::{Peers, RELEASES, Release, V4_9_4, V5_3_3, V5_5_0};
 use crate::interop::server::Kind;
 use testkit::harness::target;
 use testkit::java::is_installed;
@@ -119,16 +119,14 @@ fn a_slave_stays_and_stands_in() {
 #[test]
 #[ignore = "manual: runs real brokers in namespaces of their own, as root"]
 fn probes_agree_with_real_brokers() {
-    for release in [V4_9_4, V5_5_0] {
-        let peers = Peers::prepare(release, &target().join("interop")).unwrap();
-        // Otherwise each broker spends seconds on an RSA key when it starts.
-        let peers = peers.with_flags(vec!["-Dtls.server.mode=disabled".to_owned()]);
-        let directory = RunDir::new(&target());
-        std::thread::scope(|scope| {
-            scope.spawn(|| broker_state::run(&peers, directory.path()));
-        });
-        directory.remove();
-    }
+    with_own_thread(V4_9_4, broker_state::run);
+    with_own_thread(V5_5_0, broker_state::run);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in a namespace of their own, as root"]
+fn probes_agree_with_a_dledger_group() {
+    with_own_thread(V5_3_3, broker_state::run_with_dledger);
 }
 
 #[test]
@@ -260,6 +258,18 @@ fn with_ours(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
     with_peers(run);
 }
 
+/// For a test with one release, whose thread enters new namespaces.
+fn with_own_thread(release: Release, run: fn(&Peers, &Path)) {
+    let peers = Peers::prepare(release, &target().join("interop")).unwrap();
+    // Otherwise each broker spends seconds on an RSA key when it starts.
+    let peers = peers.with_flags(vec!["-Dtls.server.mode=disabled".to_owned()]);
+    let directory = RunDir::new(&target());
+    std::thread::scope(|scope| {
+        scope.spawn(|| run(&peers, directory.path()));
+    });
+    directory.remove();
+}
+
 /// The peers of 5.3.3, or of 5.5.0 if all releases are wanted.
 fn newest(peers: &[Peers]) -> &Peers {
     let newest = peers.iter().max_by_key(|peers| peers.release.number);
@@ -330,7 +340,7 @@ fn server_kind() -> Kind {
         "container" => Kind::Contained,
         // Not 4.9.4: if a 5.x broker creates two topics at once, both registrations may have the
         // same DataVersion, and a 4.9 server then ignores the second.
-        "java" => Kind::Java(peers::V5_3_3),
+        "java" => Kind::Java(V5_3_3),
         _ => panic!("INTEROP_SERVER={wanted}: neither ours, container nor java"),
     }
 }
