@@ -1,7 +1,9 @@
 //! The local server as the default of commands that only read, and `--fail-on`.
 
 use super::{assert_output, confirm, ready_server, run, run_json, send};
+use crate::observe::cluster::{registration, unregistration};
 use crate::recovery::ready_site;
+use testkit::harness::{TEST_TIMEOUT, wait_until};
 use testkit::ports::refusing_address;
 use testkit::requests::{SECOND_BROKER, put_kv};
 
@@ -70,4 +72,26 @@ fn fail_on_makes_a_notice_count() {
         &["only ignored"],
     );
     assert_output(&status("--fail-on DRAINED"), 2, &["--fail-on"]);
+}
+
+/// The command of "Restart brokers one at a time" in `docs/operations.md`.
+#[test]
+fn rolling_restart_waits_for_the_stopped_broker() {
+    let server = ready_server();
+    let (_broker, address) = (confirm(&server), server.address.to_string());
+    let mut restarting = send(&server, &registration("bb", 0, 1, &["t"]));
+    restarting.ask(&unregistration("bb", 0));
+    wait_until("the notice", TEST_TIMEOUT, || {
+        run("status", &address).stdout.contains("BROKER_STOPPED")
+    });
+    assert_output(&run("status --wait 5m", &address), 0, &[]);
+    let wait = |time| {
+        run(
+            &format!("status --wait {time} --fail-on BROKER_STOPPED"),
+            &address,
+        )
+    };
+    assert_output(&wait("100ms"), 1, &["BROKER_STOPPED: Start the broker"]);
+    let _restarted = send(&server, &registration("bb", 0, 2, &["t"]));
+    assert_output(&wait("20s"), 0, &["All is well."]);
 }

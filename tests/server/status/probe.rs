@@ -295,6 +295,7 @@ fn dledger_follower_without_a_topic_is_a_problem() {
         let mut scene = Scene::new(master);
         scene.add("ba", 1, slave, &["u"]);
         move || {
+            scene.peers[0].ask(&registration_at("ba", 0, master, &["t", "u"]));
             scene.peers[1].ask(&registration_at("ba", 1, slave, &["u"]));
             assert_output(&scene.run("status"), 0, &["REPLICA_LACKS_TOPICS"]);
             let status = run_json("status --probe", &scene.servers, exit_code);
