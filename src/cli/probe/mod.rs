@@ -173,7 +173,7 @@ impl Broker<'_> {
             used if used > clean => (
                 check::BROKER_DISK_HIGH,
                 format!(
-                    "Above {clean} %, it deletes messages early, and keeps refusing sends if the disk was full"
+                    "Above {clean} %, it deletes messages early, and a broker of 5.x keeps refusing sends after a full disk"
                 ),
             ),
             _ => return None,

@@ -55,7 +55,7 @@ pub(super) struct State {
 pub(super) struct Settings {
     /// Above this usage, the broker refuses sends (`CleanCommitLogService.isSpaceToDelete`).
     pub(super) full_disk_percent: u32,
-    /// Above this usage, the broker deletes messages early, and does not resume after a full disk.
+    /// Above this usage, the broker deletes messages early. One of 5.x also does not resume after a full disk.
     pub(super) clean_disk_percent: u32,
     pub(super) is_dledger: bool,
     /// Where slaves connect to copy the commit log, unless the group uses DLedger.

@@ -30,7 +30,8 @@ const REPLICATION_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 /// A follower first copies topics within a minute, and may then omit one for 75 seconds.
 const LIMIT: Duration = Duration::from_secs(200);
 const PAUSE: Duration = Duration::from_secs(1);
-const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A broker checks its disk every ten seconds.
+const DISK_CHECK_TIME: Duration = Duration::from_secs(14);
 
 /// Moves the calling thread into a new network namespace.
 fn start_server(directory: &Path) -> Server {
@@ -49,10 +50,9 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     let mut master = new_broker("master", 10_911);
     let disk = master.mount_small_disk();
     master.address = SocketAddr::from((CLIENT_IP, 10_911));
-    master.configure(&[
-        &format!("bindAddress=0.0.0.0\nbrokerIP1={CLIENT_IP}\nbrokerIP2={REPLICATION_IP}"),
-        &format!("cleanResourceInterval={}", DISK_CHECK_INTERVAL.as_millis()),
-    ]);
+    master.configure(&[&format!(
+        "bindAddress=0.0.0.0\nbrokerIP1={CLIENT_IP}\nbrokerIP2={REPLICATION_IP}"
+    )]);
     master.store_topic(TOPIC);
     route("add", CLIENT_IP);
     route("add", REPLICATION_IP);
@@ -79,7 +79,7 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
     operator.expect(0, &[]);
     probe_under_load(&mut producer, &operator);
 
-    fill_disk(&disk, &mut producer, &operator);
+    fill_disk(&disk, peers, &mut producer, &operator);
 
     master.signal("STOP");
     producer.wait_for_failure("imeout");
@@ -140,22 +140,22 @@ fn probe_under_load(producer: &mut Producer, operator: &Operator) {
     });
 }
 
-/// The broker refuses sends above 90 %, and resumes only at 85 %.
-fn fill_disk(disk: &Disk, producer: &mut Producer, operator: &Operator) {
+/// Brokers refuse sends above 90 %. One of 4.9 resumes at 90 %, and one of 5.x only at 85 %.
+fn fill_disk(disk: &Disk, peers: &Peers, producer: &mut Producer, operator: &Operator) {
     disk.fill_to(91);
     producer.wait_for_failure("CODE: 14");
     operator.expect(1, &["BROKER_DISK_FULL"]);
     for (percent, do_sends_succeed, codes) in [
-        (86, false, &["BROKER_DISK_HIGH"][..]),
+        (86, peers.release == V4_9_4, &["BROKER_DISK_HIGH"][..]),
         (85, true, &[]),
         (90, true, &["BROKER_DISK_HIGH"]),
-        (50, true, &[]),
     ] {
         disk.fill_to(percent);
-        thread::sleep(4 * DISK_CHECK_INTERVAL);
+        thread::sleep(DISK_CHECK_TIME);
         assert_eq!(producer.send(1).is_ok(), do_sends_succeed, "{percent} %");
         operator.expect(0, codes);
     }
+    disk.fill_to(50);
 }
 
 /// 4.x has ACL 1.0, and 5.x has ACL 2.0.

@@ -216,8 +216,8 @@ checks! {
              listenPort lead to it, and that its tls.server.mode fits useTLS here.";
         BROKER_DISK_FULL: Problem, "",
             "With `--probe`: a broker's disk usage exceeds its diskSpaceWarningLevelRatio, 90 % by default.",
-            "Free or enlarge the disk of the broker's storePathRootDir, or lower its fileReservedTime. Sends resume \
-             at its diskSpaceCleanForciblyRatio, 85 % by default.";
+            "Free or enlarge the disk of the broker's storePathRootDir, or lower its fileReservedTime. A broker of \
+             5.x resumes only at its diskSpaceCleanForciblyRatio, 85 % by default.";
         SLAVE_STALLED: Problem, "",
             "With `--probe`: a slave is behind its master, and copies nothing for 6 seconds.",
             "Let the slave reach its master's brokerIP2 and haListenPort, or the dLegerPeers with DLedger. If it \
