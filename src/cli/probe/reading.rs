@@ -1,6 +1,6 @@
 //! Reads the state of one broker, and of many with a bounded number of connections.
 
-use std::io;
+use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -13,8 +13,11 @@ use crate::server::remote::client::{Client, Identity, Request};
 use crate::wire::answers;
 use crate::wire::codes::response;
 
-/// Timeout for connecting to one broker and reading its state.
+/// Timeout for connecting to one broker and reading its settings, which is little work for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for its state. A broker of 5.x scans its whole timer wheel for that, so a slow response does not
+/// show that sends fail.
+const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of brokers that are read at once. Each takes a thread.
 const MAX_CONNECTIONS: u64 = 1000;
 /// Threads that all start at once would spend their timeouts waiting for a CPU.
@@ -41,6 +44,7 @@ pub(super) enum Failure {
     /// The connection has failed, or has reached another program.
     Unreachable(String),
     Unresponsive(String),
+    /// The broker responds, but does not show its state.
     Denied(String),
 }
 
@@ -126,6 +130,20 @@ fn read(name: &str, addr: &str, identity: &Identity) -> Reading {
     let mut broker = Client::connect(addr, Instant::now() + TIMEOUT, identity)
         .map_err(|error| Failure::Unreachable(quote(&error)))?;
     broker.limits.frame_bytes = MAX_RESPONSE_BYTES;
+    let settings = match BrokerSettings::read(&mut broker) {
+        Ok(settings) => Ok(settings),
+        // The peer has sent something. Its next response shows whether it is a broker.
+        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Other) => {
+            Err(quote(&error))
+        }
+        Err(error) => return Err(Failure::Unresponsive(quote(&error))),
+    };
+    let own_name = settings.as_ref().map_or("", |it| it.value("brokerName"));
+    if !own_name.is_empty() && own_name != name.trim() {
+        let cause = format!("the address leads to broker {}", quote(&own_name));
+        return Err(Failure::Unreachable(cause));
+    }
+    broker.until = Instant::now() + STATE_TIMEOUT;
     let table = answers::kv_table(&runtime_info(&mut broker)?).unwrap_or_default();
     let log_end = table
         .get("commitLogMaxOffset")
@@ -134,12 +152,6 @@ fn read(name: &str, addr: &str, identity: &Identity) -> Reading {
     // A ratio is -1 until its folder exists, which the cast turns into 0.
     let percent = |key| Some((table.get(key)?.parse::<f64>().ok()? * 100.0).round() as u32);
     let disk_percent = percent("commitLogDiskRatio").max(percent("consumeQueueDiskRatio"));
-    let settings = BrokerSettings::read(&mut broker).map_err(|error| quote(&error));
-    let own_name = settings.as_ref().map_or("", |it| it.value("brokerName"));
-    if !own_name.is_empty() && own_name != name.trim() {
-        let cause = format!("the address leads to broker {}", quote(&own_name));
-        return Err(Failure::Unreachable(cause));
-    }
     Ok(State {
         log_end,
         disk_percent: disk_percent.unwrap_or(0),
@@ -164,7 +176,13 @@ fn runtime_info(broker: &mut Client) -> Result<String, Failure> {
         }
         // ACL 1.0 denies a request with SYSTEM_ERROR.
         Some(_) => Failure::Denied(quote(&error)),
-        None if error.kind() == io::ErrorKind::PermissionDenied => Failure::Denied(quote(&error)),
+        None if matches!(
+            error.kind(),
+            ErrorKind::PermissionDenied | ErrorKind::TimedOut
+        ) =>
+        {
+            Failure::Denied(quote(&error))
+        }
         None => Failure::Unresponsive(quote(&error)),
     })
 }

@@ -132,7 +132,7 @@ fn brokers_are_asked_only_with_the_flag_and_only_for_their_state() {
     let java = like_java(&scene.site.server);
     let both = run("status --probe", &format!("{};{java}", scene.servers));
     assert_output(&both, 0, &["2 brokers were probed. All is well."]);
-    assert_eq!(*requests.lock().unwrap(), [0, RUNTIME_INFO, SETTINGS]);
+    assert_eq!(*requests.lock().unwrap(), [0, SETTINGS, RUNTIME_INFO]);
     for source in [&format!("-n {java}"), &scene.site.url, &scene.servers] {
         let why = run(&format!("why t --probe {source}"), "");
         assert_output(&why, 0, &[&addresses, "2 brokers were probed."]);
@@ -264,7 +264,7 @@ fn low_descriptor_limit_makes_no_broker_unreachable() {
 }
 
 #[test]
-#[ignore = "waits: a probe waits five seconds for a broker, and six for a slave"]
+#[ignore = "waits: a probe waits up to ten seconds for a broker, and six for a slave"]
 fn silent_brokers_and_stalled_slaves_are_problems() {
     let (dropping, frozen) = (
         Unreachable::new(),
@@ -275,7 +275,17 @@ fn silent_brokers_and_stalled_slaves_are_problems() {
     scene.add("ba", 1, stalled, &["t", "u"]);
     scene.add("bb", 0, dropping.listener.local_addr().unwrap(), &["t"]);
     scene.add("bc", 0, frozen.local_addr().unwrap(), &["t"]);
-    let codes = ["BROKER_UNREACHABLE", "BROKER_UNRESPONSIVE", "SLAVE_STALLED"];
+    let slow = mock::listen(|request, _| match request["code"] == SETTINGS {
+        true => respond_healthy(request),
+        false => Some(Vec::new()),
+    });
+    scene.add("bd", 0, slow, &["t"]);
+    let codes = [
+        "BROKER_UNREACHABLE",
+        "BROKER_UNRESPONSIVE",
+        "PROBE_DENIED",
+        "SLAVE_STALLED",
+    ];
     let text = scene.expect(1, &codes);
     assert!(
         text.contains("800 bytes behind, and has copied nothing for 6 s"),
