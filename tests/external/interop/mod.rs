@@ -16,6 +16,7 @@
 //! - the order of routes, and what clients do with it, compared with Java's NameServer (`behaviour`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
+//! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`);
 //! - masters that freeze, only if asked for (`silent`);
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
@@ -42,10 +43,12 @@
 mod admin;
 mod behaviour;
 pub(crate) mod broker;
+mod broker_state;
 pub(crate) mod client;
 mod cluster;
 mod controller;
 mod day;
+pub(crate) mod disk;
 mod drain;
 mod files;
 pub(crate) mod languages;
@@ -73,7 +76,7 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use crate::interop::cluster::Cluster;
-use crate::interop::peers::{Peers, RELEASES, Release};
+use crate::interop::peers::{Peers, RELEASES, Release, V4_9_4, V5_3_3, V5_5_0};
 use crate::interop::server::Kind;
 use testkit::harness::target;
 use testkit::java::is_installed;
@@ -111,6 +114,19 @@ fn loadgen_models_a_cluster_of_javas() {
 #[ignore = "java: runs real brokers and clients"]
 fn a_slave_stays_and_stands_in() {
     with_peers(standby::run);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in namespaces of their own, as root"]
+fn probes_agree_with_real_brokers() {
+    with_own_thread(V4_9_4, broker_state::run);
+    with_own_thread(V5_5_0, broker_state::run);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in a namespace of their own, as root"]
+fn probes_agree_with_a_dledger_group() {
+    with_own_thread(V5_3_3, broker_state::run_with_dledger);
 }
 
 #[test]
@@ -242,6 +258,18 @@ fn with_ours(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
     with_peers(run);
 }
 
+/// For a test with one release, whose thread enters new namespaces.
+fn with_own_thread(release: Release, run: fn(&Peers, &Path)) {
+    let peers = Peers::prepare(release, &target().join("interop")).unwrap();
+    // Otherwise each broker spends seconds on an RSA key when it starts.
+    let peers = peers.with_flags(vec!["-Dtls.server.mode=disabled".to_owned()]);
+    let directory = RunDir::new(&target());
+    std::thread::scope(|scope| {
+        scope.spawn(|| run(&peers, directory.path()));
+    });
+    directory.remove();
+}
+
 /// The peers of 5.3.3, or of 5.5.0 if all releases are wanted.
 fn newest(peers: &[Peers]) -> &Peers {
     let newest = peers.iter().max_by_key(|peers| peers.release.number);
@@ -312,7 +340,7 @@ fn server_kind() -> Kind {
         "container" => Kind::Contained,
         // Not 4.9.4: if a 5.x broker creates two topics at once, both registrations may have the
         // same DataVersion, and a 4.9 server then ignores the second.
-        "java" => Kind::Java(peers::V5_3_3),
+        "java" => Kind::Java(V5_3_3),
         _ => panic!("INTEROP_SERVER={wanted}: neither ours, container nor java"),
     }
 }

@@ -60,6 +60,21 @@ fn silent_broker_is_late_before_it_is_missing() {
 }
 
 #[test]
+fn frozen_broker_is_not_said_to_have_closed_its_connection() {
+    let site = Site::with(&[
+        ("scanNotActiveBrokerInterval", "3600000"),
+        ("serverChannelMaxIdleTimeSeconds", "1"),
+    ]);
+    let frozen = registration("frozen", 0, 1, &[]).with("heartbeatTimeoutMillis", "1000");
+    let _frozen = send(&site, [frozen]);
+    wait_for_missing(&site, 1);
+    assert_eq!(
+        problems(&site)[0],
+        "Broker frozen (master) is missing: it sent no heartbeat."
+    );
+}
+
+#[test]
 fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return() {
     let site = Site::start();
     let _slave = send(&site, [registration("half", 1, 1, &[])]);
@@ -77,7 +92,7 @@ fn lost_names_lost_topics_and_unwritable_topics_are_problems_until_they_return()
         "1 broker name has no broker left: gone.",
         "1 topic has lost its route: only.",
         "1 topic has no writable queue: stuck.",
-        "1 of 2 broker names in c have no master: their topics can only be read.",
+        "1 broker name in c has no master, and takes no sends: half.",
     ];
     assert_eq!(problems(&site)[1..], expected);
     let broken = site.json("/topics?health=problem");

@@ -15,34 +15,34 @@ use testkit::request::{Body, Request};
 use testkit::requests::{BROKER, Broker};
 
 /// A ready server, at which [`BROKER`] has the topics `t` and `u`.
-struct Scene {
-    site: Site,
+pub(super) struct Scene {
+    pub(super) site: Site,
     broker: Peer,
 }
 
 impl Scene {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::of(ready_site(&[]))
     }
 
-    fn of(site: Site) -> Self {
+    pub(super) fn of(site: Site) -> Self {
         Self {
             broker: confirm(&site.server),
             site,
         }
     }
 
-    fn send(&self, request: &Request) -> Peer {
+    pub(super) fn send(&self, request: &Request) -> Peer {
         send(&self.site.server, request)
     }
 
-    fn run(&self, line: &str) -> Ended {
+    pub(super) fn run(&self, line: &str) -> Ended {
         run(line, &self.site.server.address.to_string())
     }
 
     /// Waits until exactly these checks fail, on the page, in the command and in the metrics.
     #[track_caller]
-    fn expect(&self, exit_code: i32, codes: &[&str]) {
+    pub(super) fn expect(&self, exit_code: i32, codes: &[&str]) {
         poll(TEST_TIMEOUT, || {
             (column(&self.site.json("/status")["checks"], "code") == codes).then_some(())
         });
@@ -78,7 +78,7 @@ fn stopped_broker_has_lost_its_topic_until_it_is_forgotten() {
         1
     );
     broker.ask(&unregistration("bb", 0));
-    scene.expect(1, &["TOPIC_LOST"]);
+    scene.expect(1, &["TOPIC_LOST", "BROKER_STOPPED"]);
     let address = scene.site.server.address;
     let remedy = format!("-Dnamesrv.adminAddress=off -n {address}`");
     for line in [
@@ -217,7 +217,7 @@ fn read_only_topic_is_a_problem_only_if_a_broker_is_the_cause() {
     scene
         .send(&registration("bc", 0, 1, &["archive"]))
         .ask(&unregistration("bc", 0));
-    scene.expect(1, &["TOPIC_UNWRITABLE"]);
+    scene.expect(1, &["TOPIC_UNWRITABLE", "BROKER_STOPPED"]);
     assert_output(&scene.run("forget bc"), 0, &[]);
     scene.expect(0, &["TOPIC_READ_ONLY"]);
     reader.ask(&Request::new(205).with("brokerName", "ba"));
@@ -263,6 +263,8 @@ fn queues_count_only_where_the_broker_has_the_topic() {
     };
     register([&["u", "typed"], &["u"]]);
     sleep(Duration::from_millis(25_100));
+    // The other master must not become overdue on a busy machine.
+    scene.send(&BROKER.heartbeat());
     // Silence proves nothing.
     scene.expect(0, &[]);
     register([&["u", "typed"], &["u"]]);
@@ -312,9 +314,13 @@ fn slave_without_a_topic_is_a_problem_only_if_it_can_take_over() {
         .map(|request| request.with("enableActingMaster", can_act));
         let peers = requests.each_ref().map(|request| scene.send(request));
         move || {
-            let [_master, mut slave] = peers;
+            // All brokers are late by now.
+            let ([mut master, mut slave], _broker) = (peers, confirm(&scene.site.server));
+            master.ask(&requests[0]);
             slave.ask(&requests[1]);
             scene.expect(exit_code, &[check]);
+            let names_the_risk = scene.run("status").stdout.contains("if DLedger elected it");
+            assert_eq!(names_the_risk, exit_code == 0);
         }
     });
     sleep(Duration::from_millis(75_100));

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::collect::CollectTree as _;
+use crate::route::read::silent::Exemption;
+use crate::route::snapshot::Snapshot;
 use crate::server::health::recorder::Present;
 use crate::server::health::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::server::log::phrases::{few, time};
@@ -74,7 +76,7 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
              (namesrv.silentBrokerMillis): {list}."
         ),
         Obstacle::MissingTopic => format!(
-            "The route lists queues, but the master does not have the topic, so sends fail: {list}."
+            "The route lists queues, but the master does not have the topic, so sends fail until it is created: {list}."
         ),
         Obstacle::OtherZone => return None,
         Obstacle::NotChosen if rule == Rule::Unreadable => return None,
@@ -93,6 +95,36 @@ fn sentence(obstacle: Obstacle, list: &str, rule: Rule) -> Option<String> {
              queues. Delete the orderTopicConf."
                 .to_owned()
         }
+    })
+}
+
+/// The broker names that create a missing topic at its first send. They show that by registering `TBW102`.
+pub(super) fn auto_creators(snapshot: &Snapshot) -> impl Iterator<Item = &str> {
+    snapshot.queues_of("TBW102").map(|(group, _)| &*group.name)
+}
+
+/// Explains why the route keeps the queues of silent masters writable.
+pub(super) fn exemption(
+    snapshot: &Snapshot,
+    topic: &str,
+    zone: Option<&str>,
+    choice: &Choice<'_>,
+) -> Option<String> {
+    let reason = match snapshot.silence_exemption(topic, zone)? {
+        Exemption::Directory => "RocketMQ finds brokers by this topic",
+        Exemption::Static => "the topic is static",
+        Exemption::Ordered => "the topic is ordered",
+        Exemption::Listed => "namesrv.silentBrokerExemptTopics lists the topic",
+        Exemption::Unconfirmed => "the topic is unconfirmed there, and may be ordered",
+        Exemption::LastQueues => "the route has no other writable queue",
+    };
+    let mut names = snapshot.silent_masters();
+    names.retain(|name| choice.at(name).writable > 0);
+    (!names.is_empty()).then(|| {
+        format!(
+            "The master is silent, but stays writable because {reason}: {}.",
+            few(&names)
+        )
     })
 }
 
