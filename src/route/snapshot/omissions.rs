@@ -27,6 +27,8 @@ pub(in crate::route) struct Omissions {
     pub(in crate::route) last_digest: u64,
     /// Whether the last registration listed the topic that is named after the broker.
     pub(in crate::route) has_listed_own_topic: bool,
+    /// Whether the memory limit has ended the last search, so that the broker may omit further topics.
+    pub(in crate::route) is_incomplete: bool,
     lacking: TopicSet,
     /// Oldest first. None is empty.
     suspicions: Vec<Suspicion>,

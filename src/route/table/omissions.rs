@@ -16,7 +16,7 @@ use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 use crate::wire::register::TopicList;
 
-/// Maximum memory of all omissions. Beyond it, a broker counts as having the topics that it omits.
+/// Maximum memory of all omissions. Beyond it, a broker's omissions are marked as incomplete.
 const MAX_OMISSION_BYTES: usize = 64 << 20;
 /// If the memory of the tables has a limit, omissions get at most this fraction of it.
 const SHARE_OF_TABLES: usize = 16;
@@ -89,8 +89,13 @@ impl Table {
         }
         omissions.settle(self.next.evidence_of(entry));
         if should_search {
-            let omitted = self.newly_omitted(group, &listed, &omissions, pace).await;
+            let omitted = self
+                .newly_omitted(group, &listed, &mut omissions, pace)
+                .await;
             omissions.suspect(omitted, now.mono_ms);
+        } else if has_own_topic {
+            // The parts of this round have listed all topics.
+            omissions.is_incomplete = false;
         }
         omissions.has_listed_own_topic = has_own_topic;
         if has_own_topic {
@@ -127,18 +132,20 @@ impl Table {
         &self,
         group: u32,
         listed: &TopicSet,
-        known: &Omissions,
+        known: &mut Omissions,
         pace: &Pace,
     ) -> TopicSet {
         let tables_bytes = self.next.size.limit_bytes.unwrap_or(usize::MAX);
         let limit_bytes = MAX_OMISSION_BYTES.min(tables_bytes / SHARE_OF_TABLES);
         let mut used_bytes = self.omission_bytes + known.bytes();
         let mut omitted = TopicSet::default();
+        known.is_incomplete = false;
         for page in self.pages_of(group) {
             let topics =
                 self.topics_in_page(group, page) & !listed.of_page(page) & !known.of_page(page);
             used_bytes += usize::from(topics != 0) * PAGE_BYTES;
-            if used_bytes > limit_bytes {
+            if topics != 0 && used_bytes > limit_bytes {
+                known.is_incomplete = true;
                 break;
             }
             omitted.insert(page, topics);
@@ -162,9 +169,10 @@ impl Table {
     }
 
     fn put_omissions(&mut self, group: u32, omissions: Omissions) {
-        let bytes @ 1.. = omissions.bytes() else {
+        let bytes = omissions.bytes();
+        if bytes == 0 && !omissions.is_incomplete {
             return;
-        };
+        }
         self.omission_bytes += bytes;
         match self.next.omissions.get_mut(group) {
             Some(members) => members.push(omissions),
