@@ -46,12 +46,19 @@ impl Purpose {
             is_broker_name(name) || is_topic(&[SYNC_BROKER_MEMBER_GROUP_PREFIX, name].concat())
         };
         let is_cluster = |name| is_cluster(name) || is_topic(&[REVIVE_LOG_PREFIX, name].concat());
-        let has_prefix = |prefix: &&str| topic.starts_with(prefix);
         if is_broker_name(owner_of(topic)) || is_cluster(topic) {
             Self::Directory
-        } else if BUILT_IN.contains(&topic)
-            || topic.strip_suffix("_REPLY_TOPIC").is_some_and(is_cluster)
-        {
+        } else if topic.strip_suffix("_REPLY_TOPIC").is_some_and(is_cluster) {
+            Self::BuiltIn
+        } else {
+            Self::by_name(topic)
+        }
+    }
+
+    /// The purpose of a topic that is not named after a broker or a cluster.
+    pub(crate) fn by_name(topic: &str) -> Self {
+        let has_prefix = |prefix: &&str| topic.starts_with(prefix);
+        if BUILT_IN.contains(&topic) {
             Self::BuiltIn
         } else if BROKER_FILLED.contains(&topic) || BROKER_FILLED_PREFIXES.iter().any(has_prefix) {
             Self::FilledByBrokers

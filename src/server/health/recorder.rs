@@ -18,6 +18,7 @@ use super::absent::{Absent, Forgotten};
 use super::rejected::RejectedBrokers;
 use crate::collect::CollectTree as _;
 use crate::controller::{Health, MemberReport};
+use crate::route::command::Event;
 use crate::route::read::purpose::{Purpose, is_private_to};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::{Cause, Note, SomeTopics, TopicChange};
@@ -41,6 +42,9 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// rarely. The file can lag in that, because a start prunes it too.
 const PRUNED_PER_PERIOD: usize = 1000;
 
+/// The writer reports the departure of a broker up to this long after the notes about its topics.
+const DEPARTURE_DELAY_MS: i64 = 2000;
+
 /// Asks the thread to save at once. It drops the sender when it has done so.
 static FLUSH: OnceLock<SyncSender<SyncSender<()>>> = OnceLock::new();
 
@@ -56,6 +60,10 @@ struct State {
     absent: Absent,
     /// The snapshot that was last searched for topics that have returned.
     searched: Weak<Snapshot>,
+    /// Whether a broker has joined since that search.
+    has_joins: bool,
+    /// The notes about the topics of brokers that have left until this time may have been dropped.
+    incomplete_until: i64,
     /// The last report of the embedded controller while it had a leader and kept up.
     controller: Option<Arc<Report>>,
 }
@@ -141,6 +149,8 @@ impl Recorder {
             state: Mutex::new(State {
                 absent: Absent::new(journal_queue::limit_bytes(), shared.clock.now().wall_ms),
                 searched: Weak::new(),
+                has_joins: false,
+                incomplete_until: i64::MIN,
                 controller: None,
             }),
         });
@@ -243,7 +253,7 @@ impl Recorder {
         let snapshot = self.shared.published.load_full();
         if state.searched.as_ptr() != Arc::as_ptr(&snapshot) {
             state.absent.forget_returned_topics(&snapshot);
-            state.searched = Arc::downgrade(&snapshot);
+            (state.searched, state.has_joins) = (Arc::downgrade(&snapshot), false);
         }
         state.absent.expire(now_ms);
         snapshot
@@ -259,19 +269,40 @@ impl Recorder {
 
     /// Empties the queues into the record.
     fn collect(&self, state: &mut State, now_ms: i64) {
-        let absent = &mut state.absent;
         // Taken first, so that the removal of a broker is known before its unregistration.
         let items: Vec<_> = journal_queue::take().collect();
         let membership = &self.shared.membership;
-        for (time, event) in (0..membership.len()).map_while(|_| membership.pop()) {
-            absent.brokers.follow(time, event);
-        }
+        let events = Vec::from_iter((0..membership.len()).map_while(|_| membership.pop()));
         if journal_queue::take_loss() {
-            absent.notes_were_dropped(now_ms);
+            state.absent.notes_were_dropped(now_ms);
+            state.incomplete_until = now_ms + DEPARTURE_DELAY_MS;
+        }
+        let snapshot = self.shared.published.load_full();
+        let has_dropped_events = events.len() >= self.shared.membership_limit();
+        for (time, event) in events {
+            match &event {
+                Event::BrokerLeft(broker, _)
+                    if time <= state.incomplete_until
+                        && snapshot.group_named(&broker.broker_name).is_none() =>
+                {
+                    state.absent.add_gap(time, &broker.broker_name);
+                }
+                Event::BrokerJoined(_) => state.has_joins = true,
+                _ => {}
+            }
+            state.absent.brokers.follow(time, event);
+        }
+        if has_dropped_events {
+            state.absent.events_were_dropped(now_ms, &snapshot);
         }
         if !items.is_empty() {
+            // Topics that have returned must not keep new ones out.
+            if state.has_joins && state.absent.topics.is_nearly_full() {
+                self.prune(state, now_ms);
+            }
             state.searched = Weak::new();
         }
+        let absent = &mut state.absent;
         for (time, item) in items {
             match item {
                 Item::Notes(notes) => follow(absent, time, notes),
@@ -339,9 +370,9 @@ impl Recorder {
     }
 }
 
-/// An entry takes less space in the file than it counts for in its list, and there are two lists.
+/// An entry takes less space in the file than it counts for in its list, and there are three lists.
 fn file_limit_bytes() -> usize {
-    2 * journal_queue::limit_bytes()
+    3 * journal_queue::limit_bytes()
 }
 
 /// Applies the notes of one batch of commands, and adds its events to the status page.

@@ -11,9 +11,9 @@ use crate::route::Name;
 use crate::route::table::Table;
 use crate::route::table::journal::{Note, Notes};
 
-/// Maximum memory of the waiting items, and of each of the two lists of absent brokers and topics.
+/// Maximum memory of the waiting items, and of each list in the record of absent brokers and topics.
 const LIMIT_BYTES: usize = 16 << 20;
-/// If the memory of the tables has a limit, each of the three gets at most this fraction of it.
+/// If the memory of the tables has a limit, each of these gets at most this fraction of it.
 const SHARE_OF_TABLES: usize = 16;
 
 static QUEUE: JournalQueue = JournalQueue::new();

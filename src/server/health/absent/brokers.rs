@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::ledger::{Entry, Ledger};
 use crate::route::Name;
 use crate::route::command::{BrokerRef, Event, RemovalReason};
+use crate::route::snapshot::Snapshot;
 
 /// How a broker left. The file stores the position of a variant, so add new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +88,11 @@ impl AbsentBroker {
     pub(crate) fn is_missing(&self) -> bool {
         self.departure != Departure::Unregistered
     }
+
+    pub(super) fn is_back(&self, snapshot: &Snapshot) -> bool {
+        let group = snapshot.group_named(&self.name);
+        group.is_some_and(|it| it.member(self.id).is_some() || it.member_at(&self.addr).is_some())
+    }
 }
 
 impl fmt::Display for AbsentBroker {
@@ -137,7 +143,7 @@ impl AbsentBrokers {
                 self.replaced.insert(0, broker);
                 self.replaced.truncate(2);
             }
-            _ => self.ledger.insert(broker),
+            _ => drop(self.ledger.insert(broker)),
         }
     }
 

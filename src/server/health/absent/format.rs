@@ -2,7 +2,8 @@
 //! use postcard's encoding.
 //!
 //! - Format 2 is a sequence of frames: a length, a CRC-32, and [`Changes`]. The first frame inserts
-//!   the whole record.
+//!   the whole record. The changes of gaps follow within the frame if there are any. Releases up to 0.6.0
+//!   skip them.
 //! - Format 1 has a CRC-32 and one [`Content`]. It is only read.
 
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::brokers::AbsentBroker;
 use super::ledger::Entry;
-use super::topics::AbsentTopic;
+use super::topics::{AbsentTopic, Gap};
 use crate::route::Name;
 
 const HEADER_1: &[u8] = b"namesrv missing brokers and topics, format 1\n";
@@ -26,6 +27,8 @@ pub(crate) struct Content {
     pub(super) topics_dropped_time: Option<i64>,
     pub(super) brokers: Vec<AbsentBroker>,
     pub(super) topics: Vec<AbsentTopic>,
+    #[serde(skip)]
+    pub(super) gaps: Vec<Gap>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -34,6 +37,8 @@ pub(crate) struct Changes {
     pub(super) inserted: Content,
     pub(super) removed_brokers: Vec<<AbsentBroker as Entry>::Key>,
     pub(super) removed_topics: Vec<Name>,
+    #[serde(skip)]
+    pub(super) removed_gaps: Vec<Name>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -46,7 +51,11 @@ pub(crate) struct Decoded {
 impl Changes {
     pub(super) fn has_entries(&self) -> bool {
         let inserted = self.inserted.brokers.len() + self.inserted.topics.len();
-        inserted + self.removed_brokers.len() + self.removed_topics.len() > 0
+        inserted + self.removed_brokers.len() + self.removed_topics.len() > 0 || self.has_gaps()
+    }
+
+    fn has_gaps(&self) -> bool {
+        self.inserted.gaps.len() + self.removed_gaps.len() > 0
     }
 
     pub(super) fn dropped_times(&self) -> [Option<i64>; 2] {
@@ -69,7 +78,11 @@ pub(super) fn encode_file(content: Content) -> io::Result<Vec<u8>> {
 }
 
 pub(super) fn encode_frame(changes: &Changes) -> io::Result<Vec<u8>> {
-    let body = postcard::to_stdvec(changes).map_err(io::Error::other)?;
+    let body = match changes.has_gaps() {
+        true => postcard::to_stdvec(&(changes, &changes.inserted.gaps, &changes.removed_gaps)),
+        false => postcard::to_stdvec(changes),
+    };
+    let body = body.map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
     let start = [length, crc32fast::hash(&body)].map(u32::to_be_bytes);
     Ok([start.as_flattened(), &body].concat())
@@ -79,7 +92,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, &'static str> {
     let decoded = if let Some(frames) = bytes.strip_prefix(HEADER_2) {
         replay(frames)
     } else if let Some(rest) = bytes.strip_prefix(HEADER_1) {
-        decode_checked(rest).map(|content| Decoded {
+        decode_checked(rest).map(|(content, _)| Decoded {
             content,
             is_cut: false,
         })
@@ -92,7 +105,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, &'static str> {
 /// `None` if the first frame is unusable.
 fn replay(mut frames: &[u8]) -> Option<Decoded> {
     let (mut brokers, mut topics, mut last) = (BTreeMap::new(), BTreeMap::new(), None);
+    let mut gaps = BTreeMap::new();
     while let Some((mut changes, rest)) = split_frame(frames) {
+        apply(&mut gaps, &mut changes.inserted.gaps, &changes.removed_gaps);
         apply(
             &mut brokers,
             &mut changes.inserted.brokers,
@@ -108,6 +123,7 @@ fn replay(mut frames: &[u8]) -> Option<Decoded> {
     let content = Content {
         brokers: brokers.into_values().collect(),
         topics: topics.into_values().collect(),
+        gaps: gaps.into_values().collect(),
         ..last?
     };
     Some(Decoded {
@@ -128,14 +144,18 @@ fn split_frame(bytes: &[u8]) -> Option<(Changes, &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (frame, rest) =
         rest.split_at_checked(size_of::<u32>() + u32::from_be_bytes(*length) as usize)?;
-    Some((decode_checked(frame)?, rest))
+    let (mut changes, gaps) = decode_checked::<Changes>(frame)?;
+    if !gaps.is_empty() {
+        (changes.inserted.gaps, changes.removed_gaps) = postcard::from_bytes(gaps).ok()?;
+    }
+    Some((changes, rest))
 }
 
-/// Decodes a value that follows its CRC-32.
-fn decode_checked<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+/// Decodes a value that follows its CRC-32. Also returns the bytes after the value.
+fn decode_checked<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<(T, &'a [u8])> {
     let (checksum, body) = bytes.split_first_chunk()?;
     let is_intact = u32::from_be_bytes(*checksum) == crc32fast::hash(body);
-    is_intact.then(|| postcard::from_bytes(body).ok())?
+    is_intact.then(|| postcard::take_from_bytes(body).ok())?
 }
 
 #[cfg(test)]
@@ -168,6 +188,7 @@ mod tests {
                 topic("u", Fate::Deleted(Some("p".into()))),
                 topic("v", Fate::NotRepeated("b".into())),
             ],
+            gaps: Vec::new(),
         }
     }
 
@@ -185,6 +206,7 @@ mod tests {
             inserted: Content::default(),
             removed_brokers: vec![("b".into(), "c".into(), 1)],
             removed_topics: vec!["u".into()],
+            removed_gaps: Vec::new(),
         };
         encode_frame(&changes).unwrap()
     }
@@ -202,6 +224,24 @@ mod tests {
         for bytes in [bytes, format_1()] {
             assert_eq!(decode(&bytes).unwrap().content, content());
         }
+    }
+
+    #[test]
+    fn gaps_follow_the_bytes_that_older_releases_read() {
+        let gap = Gap {
+            broker_name: "g".into(),
+            time: 4,
+        };
+        let with_gap = || Content {
+            gaps: vec![gap.clone()],
+            ..content()
+        };
+        let bytes = encode_file(with_gap()).unwrap();
+        let body = &bytes[HEADER_2.len() + 8..];
+        assert_eq!(body, [CONTENT, b"\0\0\x01\x01g\x08\0"].concat());
+        assert_eq!(decode(&bytes).unwrap().content, with_gap());
+        let old: Changes = postcard::from_bytes(body).unwrap();
+        assert_eq!(old.inserted, content());
     }
 
     /// Release 0.1.1 wrote `missing-1`.

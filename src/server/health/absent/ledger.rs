@@ -6,6 +6,8 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 /// Memory that an entry takes beside its texts.
 const ENTRY_BYTES: usize = 256;
+/// This fraction of the limit is freed at once, because finding the oldest entries reads all of them.
+const EVICTED_SHARE: usize = 8;
 /// Changes are remembered key by key until they reach this fraction of the limit.
 const CHANGED_SHARE: usize = 4;
 
@@ -16,7 +18,7 @@ pub(crate) trait Entry: Clone {
     /// Milliseconds since 1970.
     fn time(&self) -> i64;
     fn text_bytes(&self) -> usize;
-    /// A full ledger drops such entries last.
+    /// Such entries are never evicted. A ledger that is full of them refuses new ones.
     fn is_problem(&self) -> bool;
 }
 
@@ -24,10 +26,11 @@ pub(crate) trait Entry: Clone {
 pub(crate) struct Ledger<E: Entry> {
     entries: RedBlackTreeMapSync<E::Key, E>,
     bytes: usize,
+    problem_bytes: usize,
     limit_bytes: usize,
     /// No entry is older.
     oldest_time: i64,
-    /// The time of the newest entry that was evicted by the memory limit.
+    /// The time of the newest entry that was evicted or refused because of the memory limit.
     pub(super) dropped_time: Option<i64>,
     /// The keys that were inserted or removed since [`Self::take_changes`]. `None` if they are so
     /// many that saving the whole ledger is about as cheap.
@@ -46,6 +49,7 @@ impl<E: Entry> Ledger<E> {
         Self {
             entries: RedBlackTreeMapSync::new_sync(),
             bytes: 0,
+            problem_bytes: 0,
             limit_bytes,
             oldest_time: i64::MAX,
             dropped_time: None,
@@ -71,33 +75,53 @@ impl<E: Entry> Ledger<E> {
         self.entries.range(first..).map(|(_, entry)| entry)
     }
 
-    /// Replaces the entry with the same key.
-    pub(super) fn insert(&mut self, entry: E) {
-        let key = entry.key();
+    /// Replaces the entry with the same key. Returns a problem that does not fit.
+    pub(super) fn insert(&mut self, entry: E) -> Option<E> {
+        let (key, is_problem) = (entry.key(), entry.is_problem());
         self.remove(&key);
-        self.bytes += ENTRY_BYTES + entry.text_bytes();
+        let bytes = ENTRY_BYTES + entry.text_bytes();
+        // Harmless entries must not fill the last share, or each further problem would cost an eviction.
+        let limit_bytes = match is_problem {
+            true => self.limit_bytes,
+            false => self.low_watermark(),
+        };
+        if self.problem_bytes + bytes > limit_bytes {
+            self.dropped_time = self.dropped_time.max(Some(entry.time()));
+            return is_problem.then_some(entry);
+        }
+        self.bytes += bytes;
+        self.problem_bytes += usize::from(is_problem) * bytes;
         self.oldest_time = self.oldest_time.min(entry.time());
         self.note_change(&entry);
         self.entries.insert_mut(key, entry);
         if self.bytes > self.limit_bytes {
-            self.evict_over_budget();
+            self.evict_harmless();
         }
+        None
     }
 
     pub(super) fn remove(&mut self, key: &E::Key) -> Option<E> {
         let entry = self.entries.get(key)?.clone();
         self.entries.remove_mut(key);
-        self.bytes -= ENTRY_BYTES + entry.text_bytes();
+        let bytes = ENTRY_BYTES + entry.text_bytes();
+        self.bytes -= bytes;
+        self.problem_bytes -= usize::from(entry.is_problem()) * bytes;
         self.note_change(&entry);
         Some(entry)
     }
 
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.bytes > self.low_watermark()
+    }
+
+    fn low_watermark(&self) -> usize {
+        self.limit_bytes - self.limit_bytes / EVICTED_SHARE
+    }
+
     fn note_change(&mut self, entry: &E) {
-        let key = entry.key();
-        if let Some(changed) = self
-            .changed
-            .as_mut()
-            .filter(|changed| !changed.contains(&key))
+        if let Some(changed) = &mut self.changed
+            && let key = entry.key()
+            && !changed.contains(&key)
         {
             changed.insert_mut(key);
             self.changed_bytes += ENTRY_BYTES + entry.text_bytes();
@@ -139,13 +163,13 @@ impl<E: Entry> Ledger<E> {
         }
     }
 
-    /// Frees an eighth at once, because finding the oldest entries reads all of them.
-    fn evict_over_budget(&mut self) {
-        let ranked = self.iter().map(|e| (e.is_problem(), e.time(), e.key()));
-        let mut ranked: Vec<_> = ranked.collect();
-        ranked.sort_by_key(|(is_problem, time, _)| (*is_problem, *time));
-        for (_, time, key) in ranked {
-            if self.bytes <= self.limit_bytes - self.limit_bytes / 8 {
+    /// Evicts the oldest entries first.
+    fn evict_harmless(&mut self) {
+        let harmless = self.iter().filter(|entry| !entry.is_problem());
+        let mut ranked = Vec::from_iter(harmless.map(|entry| (entry.time(), entry.key())));
+        ranked.sort_by_key(|(time, _)| *time);
+        for (time, key) in ranked {
+            if self.bytes <= self.low_watermark() {
                 break;
             }
             self.remove(&key);
@@ -179,26 +203,36 @@ mod tests {
         }
     }
 
+    fn fill(ledger: &mut Ledger<i64>, times: impl IntoIterator<Item = i64>) {
+        for time in times {
+            assert_eq!(ledger.insert(time), None);
+        }
+    }
+
     fn times(ledger: &Ledger<i64>) -> Vec<i64> {
         ledger.iter().copied().collect()
     }
 
     #[test]
-    fn a_full_ledger_drops_old_entries_and_problems_last() {
+    fn a_full_ledger_evicts_old_harmless_entries_and_then_refuses_problems() {
         let mut ledger = Ledger::new(8 * ENTRY_BYTES);
-        (0..8).for_each(|time| ledger.insert(time));
+        fill(&mut ledger, 0..8);
         assert_eq!((times(&ledger).len(), ledger.dropped_time), (8, None));
         ledger.insert(8);
         assert_eq!(times(&ledger), [0, 3, 4, 5, 6, 7, 8]);
         assert_eq!(ledger.dropped_time, Some(2));
-        (1..=100).for_each(|time| ledger.insert(time * 10));
-        assert!(ledger.bytes <= ledger.limit_bytes && times(&ledger).ends_with(&[990, 1000]));
+        let refused = Vec::from_iter((1..10).filter_map(|time| ledger.insert(time * 10)));
+        assert_eq!((refused, ledger.insert(91)), (vec![80, 90], None));
+        assert_eq!(times(&ledger), [0, 10, 20, 30, 40, 50, 60, 70]);
+        assert_eq!(ledger.dropped_time, Some(91));
+        ledger.remove(&10);
+        assert_eq!(ledger.insert(100), None);
     }
 
     #[test]
     fn entries_expire() {
         let mut ledger = Ledger::new(usize::MAX);
-        (1..4).for_each(|time| ledger.insert(time));
+        fill(&mut ledger, 1..4);
         assert_eq!(changes(&mut ledger), Some((vec![1, 2, 3], vec![])));
         ledger.expire_before(1);
         assert_eq!(changes(&mut ledger), Some((vec![], vec![])));
@@ -215,9 +249,9 @@ mod tests {
     #[test]
     fn changes_that_nobody_takes_are_limited() {
         let mut ledger = Ledger::new(8 * ENTRY_BYTES);
-        (0..3).for_each(|time| ledger.insert(time));
+        fill(&mut ledger, 0..3);
         assert_eq!(changes(&mut ledger), None);
-        (0..5).for_each(|_| ledger.insert(1));
+        fill(&mut ledger, [1; 5]);
         assert_eq!(changes(&mut ledger), Some((vec![1], vec![])));
     }
 }

@@ -4,6 +4,8 @@ pub(crate) mod brokers;
 pub(super) mod file;
 mod format;
 mod ledger;
+#[cfg(test)]
+mod tests;
 pub(crate) mod topics;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -16,7 +18,7 @@ use crate::route::snapshot::Snapshot;
 use brokers::{AbsentBroker, AbsentBrokers};
 use format::{Changes, Content};
 use ledger::{Entry, Ledger};
-use topics::{AbsentTopic, Fate};
+use topics::{AbsentTopic, Fate, Gap};
 
 /// How long an entry is kept. After that its broker or topic was probably removed on purpose.
 const RETENTION_MS: i64 = 24 * 3600 * 1000;
@@ -35,6 +37,7 @@ pub(crate) struct Forgotten {
 pub(crate) struct Absent {
     pub(crate) brokers: AbsentBrokers,
     pub(crate) topics: Ledger<AbsentTopic>,
+    pub(crate) gaps: Ledger<Gap>,
     /// When the recording began, in milliseconds since 1970.
     began_time: i64,
     /// Deleted topics whose sender is not known yet, oldest first.
@@ -42,11 +45,12 @@ pub(crate) struct Absent {
 }
 
 impl Absent {
-    /// `limit_bytes` applies to the brokers and to the topics.
+    /// `limit_bytes` applies to each of the three lists.
     pub(super) fn new(limit_bytes: usize, time: i64) -> Self {
         Self {
             brokers: AbsentBrokers::new(limit_bytes),
             topics: Ledger::new(limit_bytes),
+            gaps: Ledger::new(limit_bytes),
             began_time: time,
             unattributed: VecDeque::new(),
         }
@@ -59,7 +63,7 @@ impl Absent {
     }
 
     pub(super) fn lacks_brokers(&self) -> bool {
-        self.brokers.ledger.dropped_time.is_some()
+        self.brokers.ledger.dropped_time.is_some() || self.gaps.dropped_time.is_some()
     }
 
     pub(super) fn lacks_topics(&self) -> bool {
@@ -70,6 +74,27 @@ impl Absent {
         self.topics.dropped_time = Some(time);
     }
 
+    /// The departures of some brokers are unknown. Those that are back are no longer absent.
+    pub(super) fn events_were_dropped(&mut self, time: i64, snapshot: &Snapshot) {
+        self.brokers.ledger.dropped_time = Some(time);
+        self.brokers.ledger.remove_if(|it| it.is_back(snapshot));
+    }
+
+    pub(super) fn add_gap(&mut self, time: i64, broker_name: &Name) {
+        if self.gaps.get(broker_name).is_none_or(|gap| gap.time < time) {
+            let broker_name = broker_name.clone();
+            self.gaps.insert(Gap { broker_name, time });
+        }
+    }
+
+    fn add_topic(&mut self, topic: AbsentTopic) {
+        if let Some(refused) = self.topics.insert(topic)
+            && let Fate::BrokerLeft(broker_name, _) = &refused.fate
+        {
+            self.add_gap(refused.time, broker_name);
+        }
+    }
+
     pub(super) fn vanished(&mut self, time: i64, name: Name, fate: Fate) {
         if fate == Fate::Deleted(None) {
             if self.unattributed.len() == UNATTRIBUTED_DELETIONS {
@@ -77,7 +102,7 @@ impl Absent {
             }
             self.unattributed.push_back(name.clone());
         }
-        self.topics.insert(AbsentTopic { name, time, fate });
+        self.add_topic(AbsentTopic { name, time, fate });
     }
 
     /// Deleting a lost topic says that nobody needs it any more.
@@ -130,8 +155,13 @@ impl Absent {
         });
         let is_orphan =
             |topic: &AbsentTopic| topic.broker_name().is_some_and(|name| names.contains(name));
+        let gaps = names
+            .iter()
+            .filter_map(|name| self.gaps.remove(&(*name).into()));
+        // A renamed broker has a gap, but no entry.
+        let forgotten_gaps = gaps.count();
         Forgotten {
-            brokers: brokers.len(),
+            brokers: brokers.len().max(forgotten_gaps),
             topics: if names.is_empty() {
                 0
             } else {
@@ -143,11 +173,13 @@ impl Absent {
     /// `snapshot` must be at least as new as every entry.
     pub(super) fn forget_returned_topics(&mut self, snapshot: &Snapshot) {
         self.topics.remove_if(|topic| topic.has_returned(snapshot));
+        self.gaps.remove_if(|gap| gap.has_ended(snapshot));
     }
 
     pub(super) fn expire(&mut self, now: i64) {
         self.brokers.ledger.expire_before(now - RETENTION_MS);
         self.topics.expire_before(now - RETENTION_MS);
+        self.gaps.expire_before(now - RETENTION_MS);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -156,30 +188,40 @@ impl Absent {
 
     /// The changes since the last call, or `None` if the whole record must be saved.
     pub(super) fn take_changes(&mut self) -> Option<Changes> {
-        let (brokers, topics) = self
-            .brokers
-            .ledger
-            .take_changes()
-            .zip(self.topics.take_changes())?;
+        let (brokers, topics) = (
+            self.brokers.ledger.take_changes(),
+            self.topics.take_changes(),
+        );
+        let (gaps, brokers, topics) = (self.gaps.take_changes()?, brokers?, topics?);
         Some(Changes {
-            inserted: self.content_with(brokers.inserted, topics.inserted),
+            inserted: self.content_with(brokers.inserted, topics.inserted, gaps.inserted),
             removed_brokers: brokers.removed,
             removed_topics: topics.removed,
+            removed_gaps: gaps.removed,
         })
     }
 
     pub(super) fn to_content(&self) -> Content {
-        let brokers = self.brokers.ledger.iter().cloned().collect();
-        self.content_with(brokers, self.topics.iter().cloned().collect())
+        self.content_with(
+            self.brokers.ledger.iter().cloned().collect(),
+            self.topics.iter().cloned().collect(),
+            self.gaps.iter().cloned().collect(),
+        )
     }
 
-    fn content_with(&self, brokers: Vec<AbsentBroker>, topics: Vec<AbsentTopic>) -> Content {
+    fn content_with(
+        &self,
+        brokers: Vec<AbsentBroker>,
+        topics: Vec<AbsentTopic>,
+        gaps: Vec<Gap>,
+    ) -> Content {
         Content {
             began_time: self.began_time,
-            brokers_dropped_time: self.brokers.ledger.dropped_time,
+            brokers_dropped_time: self.brokers.ledger.dropped_time.max(self.gaps.dropped_time),
             topics_dropped_time: self.topics.dropped_time,
             brokers,
             topics,
+            gaps,
         }
     }
 
@@ -190,21 +232,17 @@ impl Absent {
         brokers.dropped_time = brokers.dropped_time.max(content.brokers_dropped_time);
         topics.dropped_time = topics.dropped_time.max(content.topics_dropped_time);
         for broker in content.brokers {
-            let group = snapshot.group_named(&broker.name);
-            let is_back = group.is_some_and(|group| {
-                group
-                    .member(broker.id)
-                    .or_else(|| group.member_at(&broker.addr))
-                    .is_some()
-            });
-            if !is_back && brokers.get(&broker.key()).is_none() {
+            if !broker.is_back(snapshot) && brokers.get(&broker.key()).is_none() {
                 brokers.insert(broker);
             }
         }
         for topic in content.topics {
-            if !topic.has_returned(snapshot) && topics.get(&topic.name).is_none() {
-                topics.insert(topic);
+            if !topic.has_returned(snapshot) && self.topics.get(&topic.name).is_none() {
+                self.add_topic(topic);
             }
+        }
+        for gap in content.gaps.iter().filter(|gap| !gap.has_ended(snapshot)) {
+            self.add_gap(gap.time, &gap.broker_name);
         }
     }
 }

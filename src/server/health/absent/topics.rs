@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::brokers::Departure;
 use super::ledger::Entry;
 use crate::route::Name;
-use crate::route::read::purpose::is_private_to;
+use crate::route::read::purpose::{Purpose, is_private_to};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::Cause;
 
@@ -15,6 +15,14 @@ pub(crate) struct AbsentTopic {
     /// Milliseconds since 1970.
     pub(crate) time: i64,
     pub(crate) fate: Fate,
+}
+
+/// A broker name that has left while the record was full. It stands for the application topics that it has
+/// taken along, and that have no entry of their own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Gap {
+    pub(crate) broker_name: Name,
+    pub(super) time: i64,
 }
 
 /// A [`Cause`] as the file has it. The file stores the position of a variant, so add new ones at the
@@ -87,7 +95,36 @@ impl Entry for AbsentTopic {
         self.name.len() + other.map_or(0, str::len)
     }
 
+    /// The name alone shows the purpose of nearly all topics that RocketMQ creates.
     fn is_problem(&self) -> bool {
-        self.has_left_with_broker()
+        self.has_left_with_broker() && Purpose::by_name(&self.name) == Purpose::Application
+    }
+}
+
+impl Gap {
+    /// Only a master brings topics back.
+    pub(super) fn has_ended(&self, snapshot: &Snapshot) -> bool {
+        let group = snapshot.group_named(&self.broker_name);
+        group.is_some_and(|group| group.has_master())
+    }
+}
+
+impl Entry for Gap {
+    type Key = Name;
+
+    fn key(&self) -> Name {
+        self.broker_name.clone()
+    }
+
+    fn time(&self) -> i64 {
+        self.time
+    }
+
+    fn text_bytes(&self) -> usize {
+        self.broker_name.len()
+    }
+
+    fn is_problem(&self) -> bool {
+        true
     }
 }
