@@ -1,14 +1,17 @@
 //! Which broker has which topic. When in doubt, a broker has every topic of its group's routes.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::overview::Broker;
 use super::purpose::Purpose;
 use crate::collect::CollectTree as _;
+use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::group::Group;
 use crate::route::snapshot::omissions::{Evidence, Omissions};
 use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use crate::route::topics::records::{Mask, bit_of, ids_of, page_of};
+use crate::route::topics::set::TopicSet;
 use crate::wire::model::{MASTER_ID, QueueShape};
 use crate::wire::pace::Pace;
 
@@ -21,13 +24,35 @@ const SLAVE_DELAY_MS: u64 = 75_000;
 const CONTROLLED_SLAVE_DELAY_MS: u64 = 25_000;
 
 /// Maximum size of the topic names in a list of shortfalls. Beyond it, each further broker gets one name.
-pub(in crate::route) const MAX_SHORTFALL_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SHORTFALL_BYTES: usize = 1 << 20;
+/// The same for a [`DrainScope`].
+const MAX_DRAIN_SHORTFALL_BYTES: usize = 4 << 20;
 
 /// A broker that lacks application topics of its group.
 pub(crate) struct Shortfall<'a> {
     pub(crate) broker: Broker<'a>,
-    /// Sorted, and never empty.
+    /// The number of topics that it lacks.
+    pub(crate) count: usize,
+    /// At least one of these topics, sorted. Use [`Snapshot::lacks`] to decide anything about a topic.
     pub(crate) topics: Vec<&'a str>,
+}
+
+impl Shortfall<'_> {
+    /// The size that a listed name counts for.
+    pub(crate) fn name_bytes(topic: &str) -> usize {
+        size_of::<&str>() + topic.len()
+    }
+}
+
+/// The part of the tables that decides whether a group can be drained.
+pub(crate) struct DrainScope<'a> {
+    /// The group's topics, the ordered and static topics that send producers to it, and the companion topics
+    /// that show their [`Purpose`].
+    pub(crate) topics: Vec<&'a str>,
+    /// The masters that lack some of these topics.
+    pub(crate) shortfalls: Vec<Shortfall<'a>>,
+    /// The groups whose master may lack more topics than `shortfalls` names.
+    pub(crate) unchecked_masters: Vec<&'a str>,
 }
 
 impl Snapshot {
@@ -105,46 +130,157 @@ impl Snapshot {
         (self.purpose_of(name) == Purpose::Application).then_some(name)
     }
 
-    /// The shortfalls of the brokers whose id `is_wanted` accepts, by broker name and id. A slave is not expected
-    /// to have a topic that its master lacks.
-    pub(crate) async fn shortfalls(
+    /// The part of `lacking` that a broker should have. A slave is not expected to have a topic that its master
+    /// lacks.
+    fn unexpected(&self, broker: &Broker<'_>, page: u32, lacking: Mask) -> Mask {
+        match broker.member.id {
+            MASTER_ID => lacking,
+            _ => lacking & !self.lacking_in_page(broker.live.group, page),
+        }
+    }
+
+    /// Whether an application topic counts towards the [`Shortfall`] of a broker. Returns the table's copy of
+    /// its name if so.
+    pub(crate) fn lacks(&self, broker: &Broker<'_>, topic: &str) -> Option<&str> {
+        let id = self.topic_id(topic)?;
+        let omissions = self.omissions_of(broker.live.group, &broker.member.addr)?;
+        let sets = omissions.lacking(self.evidence_of(broker.live));
+        let lacking = sets.fold(0, |all, set| all | set.of_page(page_of(id)));
+        let is_lacking = self.unexpected(broker, page_of(id), lacking) & bit_of(id) != 0;
+        self.application_topic(id).filter(|_| is_lacking)
+    }
+
+    /// The shortfalls of all brokers, by broker name and id.
+    pub(crate) async fn shortfalls(&self, pace: &Pace) -> Vec<Shortfall<'_>> {
+        self.shortfalls_among(|_, _| Mask::MAX, MAX_SHORTFALL_BYTES, pace)
+            .await
+    }
+
+    /// `wanted` selects topics by the id of a broker and a page.
+    async fn shortfalls_among(
         &self,
-        is_wanted: fn(i64) -> bool,
+        wanted: impl Fn(i64, u32) -> Mask,
+        limit_bytes: usize,
         pace: &Pace,
     ) -> Vec<Shortfall<'_>> {
         let (mut found, mut listed_bytes) = (Vec::new(), 0);
+        // Many brokers may lack the same topics, and finding a purpose takes several lookups.
+        let (mut classified, mut of_applications) = (TopicSet::default(), TopicSet::default());
         for (id, members) in self.omissions.iter() {
             for omissions in members.iter() {
-                let Some(broker) = self
-                    .broker_at(id, &omissions.addr)
-                    .filter(|it| is_wanted(it.member.id))
-                else {
+                let Some(broker) = self.broker_at(id, &omissions.addr) else {
                     continue;
                 };
-                let mut topics = Vec::new();
+                let (mut topics, mut count) = (Vec::new(), 0);
                 let sets = omissions.lacking(self.evidence_of(broker.live));
-                'pages: for (page, mut lacking) in sets.flat_map(|set| set.pages()) {
-                    if broker.member.id != MASTER_ID {
-                        lacking &= !self.lacking_in_page(id, page);
+                for (page, lacking) in sets.flat_map(|set| set.pages()) {
+                    let lacking = lacking & wanted(broker.member.id, page);
+                    let lacking = self.unexpected(&broker, page, lacking);
+                    let new = lacking & !classified.of_page(page);
+                    classified.insert(page, new);
+                    for id in ids_of(page, new).filter(|id| self.application_topic(*id).is_some()) {
+                        of_applications.insert(page, bit_of(id));
                     }
-                    for topic in ids_of(page, lacking).filter_map(|id| self.application_topic(id)) {
-                        listed_bytes += size_of::<&str>() + topic.len();
-                        topics.push(topic);
-                        if listed_bytes > MAX_SHORTFALL_BYTES {
-                            break 'pages;
+                    let lacking = lacking & of_applications.of_page(page);
+                    count += lacking.count_ones() as usize;
+                    for topic in ids_of(page, lacking).filter_map(|id| self.topics.names.name(id)) {
+                        if listed_bytes > limit_bytes && !topics.is_empty() {
+                            break;
                         }
+                        listed_bytes += Shortfall::name_bytes(topic);
+                        topics.push(topic);
                     }
-                    pace.step(8 * WALK_UNITS * (1 + lacking.count_ones() as usize))
+                    pace.step(8 * WALK_UNITS * (1 + new.count_ones() as usize))
                         .await;
                 }
-                if !topics.is_empty() {
+                if count > 0 {
                     topics.sort_unstable();
-                    found.push(Shortfall { broker, topics });
+                    found.push(Shortfall {
+                        broker,
+                        count,
+                        topics,
+                    });
                 }
             }
         }
         found.sort_by_key(|it| (&it.broker.group.name, it.broker.member.id));
         found
+    }
+
+    /// The brokers that may lack further topics, because the record of omissions was full.
+    pub(crate) fn unchecked_brokers(&self) -> impl Iterator<Item = Broker<'_>> {
+        self.omissions.iter().flat_map(move |(id, members)| {
+            let incomplete = members.iter().filter(|it| it.is_incomplete);
+            incomplete.filter_map(move |it| self.broker_at(id, &it.addr))
+        })
+    }
+
+    pub(crate) async fn drain_scope(&self, broker_name: &str, pace: &Pace) -> DrainScope<'_> {
+        let mut ids = self.topics_sent_to(broker_name, pace).await;
+        let companions = RefCell::new(TopicSet::default());
+        let note_companion = |name: &str| {
+            let id = self.topic_id(name);
+            id.inspect(|id| companions.borrow_mut().insert(page_of(*id), bit_of(*id)))
+                .is_some()
+        };
+        for name in ids.ids().filter_map(|id| self.topics.names.name(id)) {
+            Purpose::of(name, |_| false, |_| false, note_companion);
+            pace.step(8 * WALK_UNITS).await;
+        }
+        ids.absorb(companions.into_inner());
+        let wanted = |id, page| match id {
+            MASTER_ID => ids.of_page(page),
+            _ => 0,
+        };
+        let shortfalls = self
+            .shortfalls_among(wanted, MAX_DRAIN_SHORTFALL_BYTES, pace)
+            .await;
+        let cut = shortfalls.iter().filter(|it| it.topics.len() < it.count);
+        let unchecked = cut.map(|it| it.broker).chain(self.unchecked_brokers());
+        let masters = unchecked.filter(|it| it.member.id == MASTER_ID);
+        DrainScope {
+            topics: Vec::from_iter(ids.ids().filter_map(|id| self.topics.names.name(id))),
+            unchecked_masters: masters.map(|it| &*it.group.name).collect(),
+            shortfalls,
+        }
+    }
+
+    /// The topics with queues at a group, and those whose `orderTopicConf` or static mapping may name it.
+    async fn topics_sent_to(&self, broker_name: &str, pace: &Pace) -> TopicSet {
+        let (mut ids, group) = (TopicSet::default(), self.group_id(broker_name));
+        for page in self.used_pages() {
+            for list in self.topics.page(page).lists() {
+                let own = list.iter().filter(|record| Some(record.group) == group);
+                ids.insert(page, own.fold(0, |all, record| all | record.topics));
+                pace.step(WALK_UNITS * list.len()).await;
+            }
+        }
+        let mut add = |topic: &str| {
+            if let Some(id) = self.topic_id(topic) {
+                ids.insert(page_of(id), bit_of(id));
+            }
+        };
+        let orders = self.kv.namespace(ORDER_TOPIC_CONFIG).into_iter();
+        for (topic, order) in orders.flat_map(|table| table.iter()) {
+            if order.contains(broker_name) {
+                add(topic);
+            }
+            pace.step(WALK_UNITS + order.len()).await;
+        }
+        for mappings in self.mappings.iter() {
+            let mut all = mappings.by_broker.values();
+            if all.any(|it| it.info.bname.as_deref() == Some(broker_name)) {
+                add(&mappings.topic);
+            }
+            pace.step(WALK_UNITS * mappings.by_broker.size()).await;
+        }
+        ids
+    }
+
+    fn used_pages(&self) -> impl Iterator<Item = u32> {
+        let mut last_page = None;
+        let pages = self.topics.names.iter().map(|(id, _)| page_of(id));
+        pages.filter(move |page| last_page.replace(*page) != Some(*page))
     }
 
     fn broker_at(&self, group: u32, addr: &str) -> Option<Broker<'_>> {
@@ -174,9 +310,7 @@ impl Snapshot {
         let groups = self.groups.iter().filter(|(_, group)| group.has_master());
         let mut remaining: BTreeMap<_, _> =
             groups.map(|(id, group)| (id, &*group.name)).collect_tree();
-        let mut last_page = None;
-        let pages = self.topics.names.iter().map(|(id, _)| page_of(id));
-        for page in pages.filter(|page| last_page.replace(*page) != Some(*page)) {
+        for page in self.used_pages() {
             for list in self.topics.page(page).lists() {
                 for record in list.iter() {
                     let group = record.group;

@@ -13,7 +13,7 @@ use crate::collect::CollectTree as _;
 use crate::route::read::inventory::Shortfall;
 use crate::route::read::overview::Broker;
 use crate::route::read::purpose::Purpose;
-use crate::server::log::phrases::{count, few};
+use crate::server::log::phrases::{self, count, few};
 use crate::server::shared::Shared;
 use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
@@ -33,7 +33,11 @@ pub(crate) struct Outage<'a> {
     pub(crate) empty_groups: Vec<&'a str>,
     pub(crate) conflicts: Vec<LocatedConflict>,
     pub(crate) shortfalls: Vec<Shortfall<'a>>,
+    /// The names of brokers that may lack more topics than `shortfalls` counts.
+    unchecked_names: Vec<&'a str>,
     pub(crate) lost_topics: Vec<&'a str>,
+    /// Absent broker names that may have taken along more topics than `lost_topics` has.
+    gaps: Vec<&'a str>,
     /// The topics of applications come first.
     pub(crate) unwritable_topics: Vec<&'a str>,
     pub(crate) partly_writable_topics: Vec<&'a str>,
@@ -67,7 +71,8 @@ impl<'a> Outage<'a> {
             .unwritable
             .sort_by_cached_key(|topic| snapshot.purpose_of(topic));
         let is_application = |topic: &str, _| snapshot.purpose_of(topic) == Purpose::Application;
-        let shortfalls = snapshot.shortfalls(|_| true, &pace).await;
+        let shortfalls = snapshot.shortfalls(&pace).await;
+        let unchecked = snapshot.unchecked_brokers().map(|it| &*it.group.name);
         let lacking: BTreeSet<_> = shortfalls
             .iter()
             .map(|it| &*it.broker.group.name)
@@ -84,6 +89,8 @@ impl<'a> Outage<'a> {
             empty_groups,
             conflicts,
             shortfalls,
+            unchecked_names: Vec::from_iter(unchecked.collect_tree::<BTreeSet<_>>()),
+            gaps: absent.gaps.iter().map(|gap| &*gap.broker_name).collect(),
             lost_topics: lost.map(|topic| &*topic.name).collect(),
             unwritable_topics: failing.unwritable,
             partly_writable_topics: failing.partly_writable,
@@ -110,6 +117,7 @@ impl<'a> Outage<'a> {
             &mut self.lost_broker_names,
             &mut self.drained_lost_names,
             &mut self.empty_groups,
+            &mut self.unchecked_names,
         ] {
             list.retain(|name| names.contains(name));
         }
@@ -120,13 +128,18 @@ impl<'a> Outage<'a> {
             &mut self.read_only_topics,
             &mut self.silent_topics,
         ];
-        for list in lists
-            .into_iter()
-            .chain(self.shortfalls.iter_mut().map(|it| &mut it.topics))
-        {
+        for list in lists {
             list.retain(|name| *name == topic);
         }
-        self.shortfalls.retain(|it| !it.topics.is_empty());
+        let (snapshot, absent) = (&self.present.snapshot, &self.present.absent);
+        self.shortfalls.retain_mut(|it| {
+            it.topics = Vec::from_iter(snapshot.lacks(&it.broker, topic));
+            it.count = it.topics.len();
+            it.count > 0
+        });
+        if snapshot.topic_id(topic).is_some() || absent.topics.get(topic).is_some() {
+            self.gaps.clear();
+        }
         self.scope = Some(names);
     }
 
@@ -140,6 +153,7 @@ impl<'a> Outage<'a> {
         self.check_brokers(&mut findings);
         self.check_shortfalls(&mut findings);
         self.check_topics(&mut findings);
+        self.check_records(&mut findings);
         conflicts::check(&self.conflicts, &mut findings);
         findings.add(
             check::SWITCH_INTERRUPTED,
@@ -228,12 +242,12 @@ impl<'a> Outage<'a> {
                 .shortfalls
                 .iter()
                 .filter(|it| self.check_of(&it.broker).code == check.code);
-            for Shortfall { broker, topics } in found.by_ref().take(MAX_DESCRIBED_SHORTFALLS) {
-                let (name, addr) = (&broker.group.name, &*broker.member.addr);
-                let number = count(topics.len(), "topic", "topics");
+            for it in found.by_ref().take(MAX_DESCRIBED_SHORTFALLS) {
+                let (name, addr) = (&it.broker.group.name, &*it.broker.member.addr);
+                let number = count(it.count, "topic", "topics");
                 let text = format!(
                     "The {role} of {name} at {addr} lacks {number}, so {effect}: {}.",
-                    few(topics)
+                    phrases::list(it.topics.iter().take(phrases::NAMES), it.count)
                 );
                 findings.0.push(Finding::new(check, text));
             }
@@ -244,6 +258,34 @@ impl<'a> Outage<'a> {
                     [format!("Further {role}s lack topics in {}.", few(&others))],
                 );
             }
+        }
+    }
+
+    /// Reports what a full record may hide.
+    fn check_records(&self, findings: &mut Findings) {
+        if !self.gaps.is_empty() {
+            let text = format!(
+                "The record of lost topics was full when {} left, so it may lack their topics: {}.",
+                count(self.gaps.len(), "broker name", "broker names"),
+                few(&self.gaps)
+            );
+            let finding = Finding::new(check::TOPIC_LOST, text);
+            (findings.0).push(finding.about("BROKER", self.gaps.iter().copied()));
+        }
+        if !self.unchecked_names.is_empty() {
+            let text = format!(
+                "The record of topics that brokers omit is full, so brokers of these names may lack topics: {}.",
+                few(&self.unchecked_names)
+            );
+            findings.add(check::LIMIT_NEAR, [text]);
+        }
+        if self.scope.is_none() && self.present.absent.lacks_brokers() {
+            let text =
+                "The record of missing brokers was full within the last day, so it may lack some.";
+            let mut finding = Finding::new(check::REPORT_INCOMPLETE, text);
+            "Compare `mqadmin clusterList` with your list of brokers."
+                .clone_into(&mut finding.remedy);
+            findings.0.push(finding);
         }
     }
 

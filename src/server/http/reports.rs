@@ -25,6 +25,7 @@ use crate::server::health::recorder::{Present, Recorder};
 use crate::server::health::report::{
     ReportQuery, ReportResponse, ServerStatus, StatusReport, UNKNOWN_QUERY,
 };
+use crate::server::log::phrases;
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::admin::report::FORGET;
 use crate::settings::accounts::Role;
@@ -182,17 +183,16 @@ fn complete_lists(
         id: present.id_of(it),
         ..(*it).clone()
     });
-    let lacking = outage
-        .shortfalls
-        .iter()
-        .map(|Shortfall { broker, topics }| {
-            format!(
-                "{} ({}): {}",
-                broker.group.name,
-                broker.member.addr,
-                topics.join(", ")
-            )
-        });
+    let lacking = outage.shortfalls.iter().map(
+        |Shortfall {
+             broker,
+             count,
+             topics,
+         }| {
+            let topics = phrases::list(topics, *count);
+            format!("{} ({}): {topics}", broker.group.name, broker.member.addr)
+        },
+    );
     let conflicting = outage
         .conflicts
         .iter()

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use chrono::DateTime;
 
 /// Names that a problem lists. The others are only counted.
-const NAMES: usize = 3;
+pub(crate) const NAMES: usize = 3;
 
 /// `a, b, c and 7 more`, for `total` names that begin with `first`.
 pub(crate) fn list(first: impl IntoIterator<Item = impl Display>, total: usize) -> String {

@@ -9,6 +9,7 @@
 //! (`rocketmq_producers.erl`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::replace;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -21,7 +22,6 @@ use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
 use crate::wire::codes::version::V5_0_0;
 use crate::wire::fastjson;
-use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 
 /// The first numbers of `MQVersion` without the fallback. Each release follows its snapshot.
@@ -139,9 +139,9 @@ pub(in crate::session) struct OldClientsQuery {
 }
 
 impl OldClientsQuery {
-    /// `{"oldClients":{"4.9.4":2}}`, with `"orderedTopics":["t"]`, `"erlangClients":2`,
-    /// `"silentMasters":["broker-a"]` and `"lackingTopics":{"broker-b":["t"]}` if there are any. Anyone may
-    /// ask, so the response has no addresses.
+    /// `{"oldClients":{"4.9.4":2},"affectedTopics":["t"]}`, with `"orderedTopics":["t"]`, `"erlangClients":2`,
+    /// `"silentMasters":["broker-a"]`, `"uncheckedMasters":["broker-c"]` and
+    /// `"lackingTopics":{"broker-b":["t"]}` if there are any. Anyone may ask, so the response has no addresses.
     pub(in crate::session) async fn body(&self, snapshot: &Snapshot, pace: &Pace) -> Vec<u8> {
         let is_wanted = |group: &Group| *group.name == *self.broker_name;
         let old =
@@ -149,46 +149,45 @@ impl OldClientsQuery {
         let hosts = old.hosts_by_release().into_iter();
         let members: Vec<_> = hosts.map(|(name, n)| format!("\"{name}\":{n}")).collect();
         let mut body = format!("{{\"oldClients\":{{{}}}", members.join(",")).into_bytes();
-        let mut ordered = snapshot.ordered_topics_of(&self.broker_name).peekable();
-        if ordered.peek().is_some() {
-            body.extend_from_slice(b",\"orderedTopics\":[");
-        }
-        while let Some(topic) = ordered.next() {
-            fastjson::write_string_standard(&mut body, topic);
-            body.push(ordered.peek().map_or(b']', |_| b','));
-            pace.step(topic.len()).await;
-        }
+        let ordered = Vec::from_iter(snapshot.ordered_topics_of(&self.broker_name));
+        let scope = snapshot.drain_scope(&self.broker_name, pace).await;
+        body.extend_from_slice(b",\"affectedTopics\":");
+        write_names(&mut body, &scope.topics, pace).await;
         if let hosts @ 1.. = old.erlang_hosts() {
             body.extend_from_slice(format!(",\"erlangClients\":{hosts}").as_bytes());
         }
         let silent = snapshot.silent_masters();
-        if !silent.is_empty() {
-            body.extend_from_slice(b",\"silentMasters\":[");
-            fastjson::write_joined(&mut body, silent, |out, name| {
-                fastjson::write_string_standard(out, name)
-            });
-            body.push(b']');
+        let silent = Vec::from_iter(silent.into_iter().map(|name| &**name));
+        for (field, names) in [
+            ("orderedTopics", ordered),
+            ("silentMasters", silent),
+            ("uncheckedMasters", scope.unchecked_masters),
+        ] {
+            if !names.is_empty() {
+                body.extend_from_slice(format!(",\"{field}\":").as_bytes());
+                write_names(&mut body, &names, pace).await;
+            }
         }
-        write_lacking_topics(&mut body, snapshot, pace).await;
+        let mut separator = ",\"lackingTopics\":{";
+        for shortfall in &scope.shortfalls {
+            body.extend_from_slice(replace(&mut separator, ",").as_bytes());
+            fastjson::write_string_standard(&mut body, &shortfall.broker.group.name);
+            body.push(b':');
+            write_names(&mut body, &shortfall.topics, pace).await;
+        }
+        body.extend((!scope.shortfalls.is_empty()).then_some(b'}'));
         body.push(b'}');
         body
     }
 }
 
-/// Appends the topics that masters lack, by broker name.
-async fn write_lacking_topics(body: &mut Vec<u8>, snapshot: &Snapshot, pace: &Pace) {
-    let shortfalls = snapshot.shortfalls(|id| id == MASTER_ID, pace).await;
-    if shortfalls.is_empty() {
-        return;
+/// Appends a JSON array.
+async fn write_names(body: &mut Vec<u8>, names: &[&str], pace: &Pace) {
+    body.push(b'[');
+    for (index, name) in names.iter().enumerate() {
+        body.extend((index > 0).then_some(b','));
+        fastjson::write_string_standard(body, name);
+        pace.step(name.len()).await;
     }
-    body.extend_from_slice(b",\"lackingTopics\":{");
-    fastjson::write_joined(body, &shortfalls, |out, shortfall| {
-        fastjson::write_string_standard(out, &shortfall.broker.group.name);
-        out.extend_from_slice(b":[");
-        fastjson::write_joined(out, &shortfall.topics, |out, name| {
-            fastjson::write_string_standard(out, name)
-        });
-        out.push(b']');
-    });
-    body.push(b'}');
+    body.push(b']');
 }

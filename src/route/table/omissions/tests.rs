@@ -93,7 +93,7 @@ impl Scene {
     }
 
     fn shortfalls(&self) -> String {
-        let found = run_to_end(self.table.next.shortfalls(|_| true, &Pace::default()));
+        let found = run_to_end(self.table.next.shortfalls(&Pace::default()));
         let lines = found
             .iter()
             .map(|it| format!("{} lacks {}", it.broker.member.id, it.topics.join(" ")));
@@ -221,6 +221,14 @@ fn omissions_and_their_list_are_limited() {
     scene.register(0, MASTER, ALL);
     let listed_bytes = scene.register(10, MASTER, ALL).len();
     assert!((MAX_SHORTFALL_BYTES / 2..MAX_SHORTFALL_BYTES).contains(&listed_bytes));
+    let (snapshot, pace) = (&scene.table.next, Pace::default());
+    let shortfall = run_to_end(snapshot.shortfalls(&pace)).remove(0);
+    assert_eq!(shortfall.count, long_names.len());
+    let is_lacking = |name: &str| snapshot.lacks(&shortfall.broker, name).is_some();
+    assert!(long_names.iter().all(|name| is_lacking(name)) && !is_lacking("t"));
+    let scope = run_to_end(snapshot.drain_scope("b", &pace));
+    assert_eq!(scope.shortfalls[0].topics, long_names);
+    assert!(scope.unchecked_masters.is_empty());
 
     let limit_bytes = scene.table.omission_bytes + PAGE_BYTES;
     scene.table.limit_memory(Some(TableMemory {
@@ -229,6 +237,33 @@ fn omissions_and_their_list_are_limited() {
     }));
     scene.register(0, SLAVE, ALL);
     assert_eq!(scene.table.omission_bytes, limit_bytes);
+}
+
+#[test]
+fn master_is_unchecked_while_its_omissions_do_not_fit() {
+    let mut scene = Scene::new(0);
+    let unchecked = |scene: &Scene| {
+        let scope = run_to_end(scene.table.next.drain_scope("b", &Pace::default()));
+        scope.unchecked_masters.join(" ")
+    };
+    scene.table.next.size.limit_bytes = Some(0);
+    scene.register(0, MASTER, EMPTY_DISK);
+    assert_eq!(scene.register(10, MASTER, EMPTY_DISK), "");
+    assert_eq!(unchecked(&scene), "b");
+    scene.register(10, MASTER, ALL);
+    assert_eq!(unchecked(&scene), "");
+}
+
+#[test]
+fn master_is_unchecked_if_its_topics_do_not_fit_into_the_scope_of_a_drain() {
+    let mut scene = Scene::new(0);
+    let long_names = Vec::from_iter((0..4200).map(|n| format!("{n:01000}")));
+    scene.register(0, MASTER, &format!("{ALL} {}", long_names.join(" ")));
+    scene.register(0, MASTER, ALL);
+    scene.register(10, MASTER, ALL);
+    let scope = run_to_end(scene.table.next.drain_scope("b", &Pace::default()));
+    assert!(scope.shortfalls[0].topics.len() < long_names.len());
+    assert_eq!(scope.unchecked_masters, ["b"]);
 }
 
 #[test]
