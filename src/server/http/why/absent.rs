@@ -25,6 +25,10 @@ pub(super) async fn never_seen<'a>(present: &'a Present, topic: &'a str) -> Expl
         false => format!("{topic} has no route. {NO_RECORD}"),
     };
     let mut explanation = Explanation::new(topic, Verdict::NeverSeen, summary);
+    if present.absent.gaps.iter().next().is_some() {
+        explanation.summary +=
+            " It may have been lost before, while the record of lost topics was full.";
+    }
     let routed = present.snapshot.topic_names();
     let absent = present.absent.topics.iter().map(|topic| &*topic.name);
     explanation.nearest = nearest(topic, routed.chain(absent)).await;
