@@ -27,7 +27,7 @@ use super::inventory::{
     OWN_REQUEST, is_own_request, list_expired_leases, list_namespaces, list_times,
     list_unconfirmed, wants_times,
 };
-use super::jobs::{BodyJob, BodyKind, COPY_TABLES, Job, OLD_CLIENTS_OF};
+use super::jobs::{ACCEPT_LARGE_LIST, BodyJob, BodyKind, COPY_TABLES, Job, OLD_CLIENTS_OF};
 use super::reply::Reply;
 use super::reply::budget::ResponseBudget;
 use super::upstream::no_route;
@@ -105,6 +105,10 @@ impl Session {
                 }
                 if header.ext.boolean(COPY_TABLES) == Some(true) && !header.is_oneway() {
                     let job = BodyJob::of_tables(header.opaque, env.snapshot.clone(), env.now);
+                    return Some(Next::Run(Job::Body(job)));
+                }
+                if header.ext.boolean(ACCEPT_LARGE_LIST) == Some(true) && !header.is_oneway() {
+                    let job = BodyJob::of_large_list(header.opaque, env);
                     return Some(Next::Run(Job::Body(job)));
                 }
                 return self.large_response(header, BodyKind::TopicList, reply, out);

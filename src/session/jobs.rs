@@ -33,8 +33,12 @@ pub use digest::DigestKeys;
 pub(crate) const COPY_TABLES: &str = "copyTables";
 
 /// Ext field of a request for the topic list (206) that asks for the clients that may ignore a drain
-/// of this broker name. The response also names the silent masters, which cannot take over its writes.
+/// of this broker name. The response also names the topics that the drain affects, and the masters that
+/// cannot take over their writes.
 pub(crate) const OLD_CLIENTS_OF: &str = "oldClientsOf";
+
+/// Ext field of a request for the topic list (206) whose sender accepts the largest frame.
+pub(crate) const ACCEPT_LARGE_LIST: &str = "acceptLargeList";
 
 pub(super) const BODY_CRC32: &str = "bodyCrc32";
 
@@ -99,6 +103,8 @@ pub struct BodyJob {
     copy_at: Option<Now>,
     /// Set for [`OLD_CLIENTS_OF`].
     old_clients: Option<Box<OldClientsQuery>>,
+    /// Set for [`ACCEPT_LARGE_LIST`].
+    is_large_list: bool,
 }
 
 /// The kind of a large response.
@@ -251,6 +257,7 @@ impl BodyJob {
             max_bytes: limits.frame.frame_bytes.max(MAX_LENGTH),
             copy_at: None,
             old_clients: None,
+            is_large_list: false,
         }
     }
 
@@ -262,7 +269,23 @@ impl BodyJob {
             max_bytes: MAX_FRAME_BYTES,
             copy_at: Some(now),
             old_clients: None,
+            is_large_list: false,
         }
+    }
+
+    pub(super) fn of_large_list(opaque: i32, env: &Env<'_>) -> Self {
+        let snapshot = env.snapshot.clone();
+        Self {
+            max_bytes: MAX_FRAME_BYTES,
+            is_large_list: true,
+            ..Self::new(opaque, BodyKind::TopicList, snapshot, env.limits)
+        }
+    }
+
+    /// Where the response is kept for other requests, if these get the same one.
+    fn shared(&self) -> Option<&Arc<SharedBody>> {
+        let is_usual = !self.is_large_list && self.old_clients.is_none();
+        self.kind.shared(&self.snapshot).filter(|_| is_usual)
     }
 
     pub(super) fn of_old_clients(opaque: i32, broker_name: &str, env: &Env<'_>) -> Self {
@@ -292,7 +315,10 @@ impl BodyJob {
     /// Whether both jobs make the same kind of response.
     pub fn asks_for_same(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|job| Some(&job.old_clients.as_ref()?.broker_name));
-        self.kind == other.kind && self.copy_at == other.copy_at && own == others
+        self.kind == other.kind
+            && self.copy_at == other.copy_at
+            && own == others
+            && self.is_large_list == other.is_large_list
     }
 
     /// Finishes the job with `body`, which this job or an equal one has made.
@@ -311,7 +337,7 @@ impl BodyJob {
             return query.body(snapshot, pace).await.into();
         }
         // Another request may have made it while this one waited for its permit.
-        let shared = self.kind.shared(snapshot);
+        let shared = self.shared();
         if let Some(body) = shared.and_then(|shared| shared.get()) {
             return body.clone();
         }
@@ -353,6 +379,7 @@ impl Session {
                 let reply = Reply::later(job.kind.request_code(), job.opaque, false, env);
                 match job.copy_at {
                     Some(_) => reply.tables(out, body),
+                    None if job.is_large_list && !body.is_empty() => reply.tables(out, body),
                     None if matches!(job.kind, BodyKind::ClusterInfo(_)) => {
                         let write = |out: &mut Output| reply.made(out, body);
                         self.send_full_list(Some(&job.snapshot), env, out, write);

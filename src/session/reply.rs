@@ -149,8 +149,8 @@ impl<'a> Reply<'a> {
         self.count_written(out, response::SUCCESS, size);
     }
 
-    /// Responds with the whole tables. Only other NameServers ask for them, and accept the largest
-    /// frame.
+    /// Responds with the whole tables, or with all their topics. Only other NameServers and the commands ask
+    /// for them, and accept the largest frame.
     pub(super) fn tables(self, out: &mut Output, body: Bytes) {
         let limits = &FrameLimits {
             frame_bytes: MAX_FRAME_BYTES,

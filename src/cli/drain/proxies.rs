@@ -39,7 +39,7 @@ pub(crate) fn detect(
     identity: &Identity,
 ) -> io::Result<bool> {
     let mut holders = Vec::new();
-    server.ask_routes(&[TOPIC.to_owned()].into(), |_, response| {
+    server.ask_routes(&[TOPIC.to_owned()], |_, response| {
         if response.code != TOPIC_NOT_EXIST {
             let route = RouteData::parse(response.success()?).map_err(io::Error::other)?;
             holders.extend(route.queues.into_keys());

@@ -17,6 +17,7 @@ use crate::server::tls::client_tls;
 use crate::session::access::{ACCESS_KEY, SIGNATURE, sign_with_body};
 use crate::session::audience::RAW_TABLES;
 use crate::session::inventory::{OWN_REQUEST, SENDER_FINGERPRINT};
+use crate::session::jobs::ACCEPT_LARGE_LIST;
 use crate::settings::Settings;
 use crate::settings::accounts::{Account, Accounts};
 use crate::settings::limits::MAX_FRAME_BYTES;
@@ -66,10 +67,11 @@ pub(crate) struct Response<'a> {
 
 /// The error for a response that the other server has refused to send. `what` names the response.
 pub(super) fn too_large(what: &str) -> io::Error {
-    io::Error::other(format!(
+    let text = format!(
         "{what}: {}; raise com.rocketmq.remoting.frameMaxLength on that server",
         remark::ANSWER_TOO_LARGE
-    ))
+    );
+    io::Error::new(io::ErrorKind::FileTooLarge, text)
 }
 
 impl<'a> Response<'a> {
@@ -165,6 +167,8 @@ pub(crate) struct Client {
     pub(crate) limits: FrameLimits,
     /// After this time every request fails.
     pub(crate) until: Instant,
+    /// If it is set, it replaces `until`: requests fail when the server has made no progress for this long.
+    pub(crate) stall_timeout: Option<Duration>,
     /// Version in the requests, on which the form of some responses depends.
     pub(crate) version: i32,
 }
@@ -186,6 +190,7 @@ impl Client {
                 ..FrameLimits::DEFAULT
             },
             until,
+            stall_timeout: None,
             version: version::V5_3_3,
         })
     }
@@ -207,23 +212,30 @@ impl Client {
         body: &[u8],
         take: &mut dyn FnMut(usize, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        self.stream.set_deadline(self.until);
+        self.renew_deadline();
         let mut open: Vec<usize> = (0..requests.len()).collect();
         while !open.is_empty() {
             let mut refused = Vec::new();
-            let mut take = |position, response: Response<'_>| {
-                if response.code == response::SYSTEM_BUSY {
-                    refused.push(position);
-                    return Ok(());
-                }
-                take(position, response)
-            };
             for batch in open.chunks(BATCH) {
                 self.send(requests, body, batch)?;
                 let mut waiting = batch.iter().copied().collect_tree();
                 while !BTreeSet::is_empty(&waiting) {
+                    let buffered = self.input.len();
                     self.receive()?;
+                    let mut has_progress =
+                        self.input.len() / RECEIVE_BYTES > buffered / RECEIVE_BYTES;
+                    let mut take = |position, response: Response<'_>| {
+                        if response.code == response::SYSTEM_BUSY {
+                            refused.push(position);
+                            return Ok(());
+                        }
+                        has_progress = true;
+                        take(position, response)
+                    };
                     self.take_responses(requests, &mut waiting, &mut take)?;
+                    if has_progress {
+                        self.renew_deadline();
+                    }
                 }
             }
             if !refused.is_empty() {
@@ -234,14 +246,22 @@ impl Client {
         Ok(())
     }
 
+    /// Progress is a response other than `SYSTEM_BUSY`, or [`RECEIVE_BYTES`] of a large one.
+    fn renew_deadline(&mut self) {
+        if let Some(timeout) = self.stall_timeout {
+            self.until = Instant::now() + timeout;
+        }
+        self.stream.set_deadline(self.until);
+    }
+
     /// Requests the routes of these topics, without views and drains. Calls `take` for each
     /// response, with its topic. A route that is too large is an error.
-    pub(crate) fn ask_routes(
+    pub(crate) fn ask_routes<'a>(
         &mut self,
-        topics: &BTreeSet<String>,
-        mut take: impl FnMut(&str, Response<'_>) -> io::Result<()>,
+        topics: impl IntoIterator<Item = &'a String>,
+        mut take: impl FnMut(&'a str, Response<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let ext = topics.iter().map(|topic| [("topic", &**topic), RAW]);
+        let ext = topics.into_iter().map(|topic| [("topic", &**topic), RAW]);
         let ext: Vec<_> = ext.collect();
         let code = request::GET_ROUTEINFO_BY_TOPIC;
         let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
@@ -403,8 +423,8 @@ pub(crate) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
 /// The names of all topics (206); `None` if `enableAllTopicList=false` hides them.
 pub(crate) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<String>>> {
     let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
-    let mut topics = None;
-    client.ask_all(&[Request { code, ext: &[] }], |_, response| {
+    let (ext, mut topics) = (&[(ACCEPT_LARGE_LIST, "true")], None);
+    client.ask_all(&[Request { code, ext }], |_, response| {
         if response.remark != remark::DISABLED {
             topics = Some(answers::topic_list(response.success()?).map_err(io::Error::other)?);
         }
@@ -439,4 +459,33 @@ pub(crate) fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>
     let work = move || drop(sender.send(addr.to_socket_addrs().map(Iterator::collect)));
     threads::spawn("namesrv-resolve", work)?;
     result.recv_timeout(limit).unwrap_or_else(|_| Err(late()))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use testkit::mock;
+
+    use super::*;
+
+    /// Sends 30 requests to a server that needs 100 ms for each, and responds with `code`.
+    fn ask_slow_server(code: i32) -> io::Result<()> {
+        let server = mock::listen(move |request, _| {
+            thread::sleep(Duration::from_millis(100));
+            Some(mock::response(request, code, ""))
+        });
+        let timeout = Duration::from_secs(2);
+        let until = Instant::now() + timeout;
+        let mut client = Client::connect(&server.to_string(), until, &Identity::default())?;
+        client.stall_timeout = Some(timeout);
+        client.ask_routes(&vec!["t".to_owned(); 30], |_, _| Ok(()))
+    }
+
+    #[test]
+    #[ignore = "waits: the responses take longer than the timeout"]
+    fn only_a_server_without_progress_times_out() {
+        ask_slow_server(response::SUCCESS).unwrap();
+        let error = ask_slow_server(response::SYSTEM_BUSY).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
 }

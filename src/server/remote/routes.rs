@@ -105,7 +105,8 @@ impl Routes {
         let (end, mut topics) = (Instant::now() + ROUTES_LIMIT, topics.into_iter());
         while topics.len() > 0 {
             client.until = end.min(Instant::now() + STEP_LIMIT);
-            client.ask_routes(&topics.by_ref().take(STEP_TOPICS).collect(), &mut take)?;
+            let step = Vec::from_iter(topics.by_ref().take(STEP_TOPICS));
+            client.ask_routes(&step, &mut take)?;
         }
         Ok(())
     }

@@ -39,8 +39,7 @@ impl BodyJob {
         if self.copy_at.is_some() {
             return self.snapshot.size.bytes / 4;
         }
-        let shared = self.kind.shared(&self.snapshot);
-        let is_made = shared.is_some_and(|shared| shared.get().is_some());
+        let is_made = self.shared().is_some_and(|shared| shared.get().is_some());
         if is_made {
             0
         } else {
