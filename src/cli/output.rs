@@ -1,7 +1,8 @@
 //! Prints the reports of commands as text or JSON, and defines their exit codes.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -91,5 +92,38 @@ fn json_text(value: &Value) -> String {
 pub(super) fn print_account(identity: &Identity) {
     if let Some((name, account)) = &identity.account {
         complain(&format!("signing as {name:?} ({})", account.role));
+    }
+}
+
+/// The progress of a long step: one line on standard error, if that is a terminal. Dropping it erases the line.
+pub(super) struct Progress {
+    /// `None` without a terminal.
+    next_at: Option<Instant>,
+}
+
+impl Progress {
+    const PERIOD: Duration = Duration::from_millis(200);
+    const ERASE_LINE: &str = "\r\x1b[K";
+
+    pub(super) fn new() -> Self {
+        Self {
+            next_at: io::stderr().is_terminal().then(Instant::now),
+        }
+    }
+
+    pub(super) fn show_routes(&mut self, done: usize, total: usize) {
+        if let Some(next_at) = self.next_at.as_mut().filter(|at| **at <= Instant::now()) {
+            *next_at = Instant::now() + Self::PERIOD;
+            let line = format!("{}read {done} of {total} routes", Self::ERASE_LINE);
+            let _ = io::stderr().write_all(line.as_bytes());
+        }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        if self.next_at.is_some() {
+            let _ = io::stderr().write_all(Self::ERASE_LINE.as_bytes());
+        }
     }
 }

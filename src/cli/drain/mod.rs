@@ -145,8 +145,8 @@ fn refusal(spec: DrainSpec<'_>, surveys: &[&Survey]) -> Option<String> {
         return Some(format!("no server knows a broker named {broker}{hint}"));
     }
     if spec.drain.is_some() && surveys.iter().all(|survey| survey.topics.is_none()) {
-        let reason = "no server lists its topics (enableAllTopicList=false), so one might be left \
-                      without a writable queue; add --force to drain anyway";
+        let reason = "no server lists its topics (enableAllTopicList=false, or a response is too \
+                      large), so one might be left without a writable queue; add --force to drain anyway";
         return Some(reason.to_owned());
     }
     let stranded = stranded(spec, surveys, "would have no writable queue");
@@ -166,13 +166,22 @@ pub(super) fn stranded(spec: DrainSpec<'_>, surveys: &[&Survey], state: &str) ->
     let in_zone = in_zone.map(|(zone, topics)| {
         format!("for producers in zone {zone}, these topics {state}: {topics}")
     });
-    let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
-    let silent: BTreeSet<_> = topics
-        .flat_map(|topics| topics.silent_alternatives.clone())
-        .collect_tree();
-    let cause = (!silent.is_empty())
-        .then(|| format!("silent masters cannot take over: {}", abbreviate(&silent)));
-    for_all.into_iter().chain(in_zone).chain(cause).collect()
+    let cause = |start: &str, of: fn(&Topics) -> &BTreeSet<String>| {
+        let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
+        let names: BTreeSet<_> = topics.flat_map(of).cloned().collect_tree();
+        (!names.is_empty()).then(|| format!("{start}: {}", abbreviate(&names)))
+    };
+    let silent = cause("silent masters cannot take over", |it| {
+        &it.silent_alternatives
+    });
+    let unchecked = cause(
+        "these masters do not count, because they lack more topics than the server can list",
+        |it| &it.unchecked_alternatives,
+    );
+    [for_all, in_zone, silent, unchecked]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn balancer_warning(spec: DrainSpec<'_>, server: &str, identity: &Identity) -> Option<String> {

@@ -10,19 +10,21 @@ use serde::Deserialize;
 use super::metadata::purpose_among;
 use super::{DrainSpec, RESPONSE_TIMEOUT};
 use crate::cli::diff::order_in_route;
+use crate::cli::output::Progress;
 use crate::collect::CollectTree as _;
 use crate::route::kv::drain::{Drain, NAMESPACE};
+use crate::route::read::inventory::{MAX_SHORTFALL_BYTES, Shortfall};
 use crate::route::read::purpose::Purpose;
 use crate::server::health::writable::choice::{Holder, Obstacle, Route, Rule};
 use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
 use crate::server::remote::kv;
 use crate::session::jobs::OLD_CLIENTS_OF;
 use crate::wire::answers::{ClusterInfo, RouteData};
-use crate::wire::codes::{request, response};
+use crate::wire::codes::{remark, request, response};
 use crate::wire::model::{MASTER_ID, PERM_WRITE};
 
-/// Timeout for reading all routes of a server.
-const ROUTES_TIMEOUT: Duration = Duration::from_secs(60);
+/// A survey fails when its server has made no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maps each drained broker group to its mode: `readonly`, or `hide` (omitted from routes). Stored in the KV
 /// namespace `NAMESRV_DRAIN`.
@@ -36,7 +38,7 @@ pub(crate) type TopicSet = BTreeSet<(Purpose, String)>;
 pub(crate) struct Survey {
     pub(crate) cluster: ClusterInfo,
     pub(crate) stored_drains: StoredDrains,
-    /// The topics that the drain affects. `None` for an undrain, or if the server does not list its topics.
+    /// The topics that the drain affects. `None` for an undrain, or if the server cannot list them.
     pub(crate) topics: Option<Topics>,
 }
 
@@ -51,6 +53,9 @@ pub(crate) struct Topics {
     pub(crate) stranded_in_zone: TopicSet,
     /// Broker groups that could take over writes for the topics above, but whose master is unresponsive.
     pub(crate) silent_alternatives: BTreeSet<String>,
+    /// Broker groups that could take over writes for the topics above, unless their master lacks these topics.
+    /// The server cannot tell.
+    pub(crate) unchecked_alternatives: BTreeSet<String>,
     /// Broker groups that could take over writes for the topics above, but are already drained.
     pub(crate) drained_alternatives: BTreeSet<String>,
     /// Topics whose producers would keep sending to the drained group. They ignore queue permissions, and
@@ -86,6 +91,7 @@ impl Topics {
         (self.batch_conflicts).retain(|(name, _)| !names.contains(name));
         if self.stranded.is_empty() && self.stranded_in_zone.is_empty() {
             self.silent_alternatives.clear();
+            self.unchecked_alternatives.clear();
             self.drained_alternatives.clear();
         }
         accepted
@@ -101,23 +107,28 @@ impl Survey {
             require_drains(&mut client)?;
         }
         let stored_drains = read_stored_drains(&mut client)?;
-        Self::read_assuming(spec, &mut client, stored_drains)
+        Self::read_assuming(spec, &mut client, stored_drains, Some(Progress::new()))
     }
 
     /// Like [`Self::read`], but the caller supplies the list of drained groups.
-    pub(crate) fn read_assuming(
+    pub(in crate::cli) fn read_assuming(
         spec: DrainSpec<'_>,
         client: &mut Client,
         stored_drains: StoredDrains,
+        progress: Option<Progress>,
     ) -> io::Result<Self> {
+        client.stall_timeout = Some(RESPONSE_TIMEOUT);
         let mut survey = Self {
             cluster: read_info(client)?,
             stored_drains,
             topics: None,
         };
-        client.until = Instant::now() + ROUTES_TIMEOUT;
+        client.stall_timeout = Some(STALL_TIMEOUT);
         if spec.drain.is_some() {
-            survey.topics = survey.read_topics(client, spec)?;
+            survey.topics = match survey.read_topics(client, spec, progress) {
+                Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
+                topics => topics?,
+            };
         }
         Ok(survey)
     }
@@ -126,22 +137,38 @@ impl Survey {
         self.cluster.brokers.get(broker)?.zone_name.as_deref()
     }
 
-    fn read_topics(&self, client: &mut Client, spec: DrainSpec<'_>) -> io::Result<Option<Topics>> {
-        let Some(names) = read_topics(client)? else {
+    fn read_topics(
+        &self,
+        client: &mut Client,
+        spec: DrainSpec<'_>,
+        mut progress: Option<Progress>,
+    ) -> io::Result<Option<Topics>> {
+        let Some(mut risks) = read_risks(client, spec.broker)? else {
             return Ok(None);
         };
-        let mut risks = read_risks(client, spec.broker)?;
-        // Ignore whether the drained group's own master is unresponsive. Only the other groups' masters
-        // matter, because they take over the traffic.
+        let names = match risks.affected_topics.take() {
+            None => read_topics(client)?,
+            names => names,
+        };
+        let Some(names) = names else {
+            return Ok(None);
+        };
+        // Ignore whether the drained group's own master is unresponsive or unchecked. Only the other groups'
+        // masters matter, because they take over the traffic.
         risks.silent_masters.remove(spec.broker);
-        let mut topics = Topics::default();
+        risks.unchecked_masters.remove(spec.broker);
+        let (mut topics, mut done) = (Topics::default(), 0);
         client.ask_routes(&names, |topic, response| {
+            done += 1;
+            if let Some(progress) = &mut progress {
+                progress.show_routes(done, names.len());
+            }
             if response.code != response::TOPIC_NOT_EXIST {
                 let data = RouteData::parse(response.success()?).map_err(io::Error::other)?;
                 let conf = order_in_route(response.body).map_err(io::Error::other)?;
                 let route = self.route(topic, &data, conf.as_deref(), &risks);
                 let purpose = purpose_among(&self.cluster, topic, |name| names.contains(name));
-                self.assess_topic(spec, (purpose, topic), &route, &mut topics);
+                self.assess_topic(spec, (purpose, topic), &route, &risks, &mut topics);
             }
             Ok(())
         })?;
@@ -176,10 +203,11 @@ impl Survey {
                     .get(name)
                     .map(|value| Drain::from_stored(value)),
                 is_silent: risks.silent_masters.contains(name),
-                lacks_topic: risks
-                    .lacking_topics
-                    .get(name)
-                    .is_some_and(|topics| topics.contains(topic)),
+                lacks_topic: risks.unchecked_masters.contains(name)
+                    || risks
+                        .lacking_topics
+                        .get(name)
+                        .is_some_and(|topics| topics.contains(topic)),
             }
         });
         Route {
@@ -196,6 +224,7 @@ impl Survey {
         spec: DrainSpec<'_>,
         (purpose, topic): (Purpose, &str),
         before: &Route<'_>,
+        risks: &DrainRisks,
         topics: &mut Topics,
     ) {
         let entry = || (purpose, topic.to_owned());
@@ -246,6 +275,9 @@ impl Survey {
             .iter()
             .filter(|holder| holder.drain.is_some());
         (topics.drained_alternatives).extend(drained.map(|holder| holder.name.to_owned()));
+        let usable = after.holders.iter().filter(|it| it.obstacle().is_none());
+        let unchecked = usable.filter_map(|it| risks.unchecked_masters.get(it.name));
+        topics.unchecked_alternatives.extend(unchecked.cloned());
         let silent = after
             .holders
             .iter()
@@ -279,18 +311,31 @@ struct DrainRisks {
     silent_masters: BTreeSet<String>,
     /// By broker name: the topics that its master is known to lack.
     lacking_topics: BTreeMap<String, BTreeSet<String>>,
+    /// Masters that may lack further topics. The survey does not rely on them for any topic.
+    unchecked_masters: BTreeSet<String>,
+    /// The topics whose routes the survey needs. Releases up to 0.6.0 do not name them.
+    affected_topics: Option<BTreeSet<String>>,
 }
 
-/// Asks the NameServer for the risks of draining `broker`. The result is empty for namesrv 0.1.1, which
-/// ignores the ext field `OLD_CLIENTS_OF`.
-fn read_risks(client: &mut Client, broker: &str) -> io::Result<DrainRisks> {
+/// Asks the NameServer for the risks of draining `broker`. Returns `None` if it hides its topics. The result is
+/// empty for namesrv 0.1.1, which ignores the ext field `OLD_CLIENTS_OF`.
+fn read_risks(client: &mut Client, broker: &str) -> io::Result<Option<DrainRisks>> {
     let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
     let ext = &[(OLD_CLIENTS_OF, broker)];
-    let mut body = DrainRisks::default();
+    let mut body = None::<DrainRisks>;
     client.ask_all(&[Request { code, ext }], |_, response| {
-        body = serde_json::from_str(response.success()?).unwrap_or_default();
+        if response.remark != remark::DISABLED {
+            body = Some(serde_json::from_str(response.success()?)?);
+        }
         Ok(())
     })?;
+    // Release 0.6.0 cuts its list without saying so, but names each master that lacks any topic.
+    if let Some(risks) = body.as_mut().filter(|it| it.affected_topics.is_none()) {
+        let names = risks.lacking_topics.values().flatten();
+        if names.map(|it| Shortfall::name_bytes(it)).sum::<usize>() > MAX_SHORTFALL_BYTES {
+            risks.unchecked_masters = risks.lacking_topics.keys().cloned().collect_tree();
+        }
+    }
     Ok(body)
 }
 

@@ -90,6 +90,7 @@ impl Driver {
                     self.options.drain_spec(group, drained_together),
                     client,
                     stored_drains.clone(),
+                    None,
                 )
             }),
             Request::Proxies(server, groups) => self.ask(server, |client| {

@@ -217,8 +217,9 @@ pub(crate) enum Risk {
     #[error("{}", joined(.0))]
     Topics(Vec<String>),
     #[error(
-        "no server lists its topics (enableAllTopicList=false), so one might have no other writable \
-             group. Turn that setting on for the switch"
+        "no server lists its topics (enableAllTopicList=false, or a response is too large), so one might \
+             have no other writable group. Turn that setting on for the switch, or raise \
+             com.rocketmq.remoting.frameMaxLength"
     )]
     UnlistedTopics,
     #[error("the master has stored retries of these consumer groups within the last minute: {}. An \
