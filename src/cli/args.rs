@@ -89,7 +89,7 @@ pub enum Command {
     /// Compare brokers, topics, routes and key-value tables of several NameServers. Exits with 1 if they
     /// differ, or if a broker has not registered with every server. Exits with 2 if a server does not respond
     Diff {
-        /// Print every difference, not only the first 20 of each kind
+        /// Print every difference with its whole values, not only the first 20 of each kind
         #[arg(long)]
         all: bool,
         /// Addresses of at least two NameServers (namesrv or Java). Defaults to -n, then NAMESRV_ADDR

@@ -6,19 +6,22 @@
 //! registered since. A different order of brokers in a route is only a warning, because two Java servers can
 //! also order them differently.
 
+mod routes;
+mod shorten;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::fmt::{Display, Write as _};
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use self::routes::Routes;
+use self::shorten::shorten;
 use super::output::{Format, Line, NO_RESPONSE, Report, print_json, try_print};
 use crate::collect::CollectTree as _;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
-use crate::route::read::purpose::Purpose;
 use crate::server::complain;
 use crate::server::log::phrases;
 use crate::server::process::escape::printable;
@@ -26,7 +29,7 @@ use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
 use crate::server::remote::kv;
 use crate::wire::answers::{self, BrokerData, ClusterInfo, RouteData};
-use crate::wire::codes::{request, response};
+use crate::wire::codes::request;
 use crate::wire::json::{self, JsonError};
 
 /// Maximum number of times that the servers are compared. A difference is reported only if it appears every
@@ -34,31 +37,33 @@ use crate::wire::json::{self, JsonError};
 const COMPARISONS: usize = 3;
 /// Pause between two comparisons. We assume that a change reaches all servers within this time.
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
-/// Total timeout for reading one server's state.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The command fails when a server has made no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of differences printed for each kind of item (broker, topic, key), unless `--all` is given.
 const MAX_PRINTED: usize = 20;
 
 /// The data read from one NameServer.
 #[derive(Default)]
 struct ServerState {
-    /// The value of each broker, route and KV entry as normalized text, so that equivalent responses are
-    /// equal.
+    /// The value of each broker and KV entry, and of routes that differ, as normalized text, so that
+    /// equivalent responses are equal.
     texts: BTreeMap<Item, String>,
-    /// For each application topic, a hash of the broker names in route order. Used to detect reordering.
-    broker_orders: BTreeMap<String, u64>,
-    /// Items that are reported even if all NameServers agree: routes that could not be read, and groups with
-    /// a restored broker that has not registered again.
+    /// Items that are reported even if all NameServers agree: groups with a restored broker that has not
+    /// registered again.
     faults: BTreeSet<Item>,
     /// The kinds of items that this server cannot list.
     not_compared: Vec<NotCompared>,
 }
 
-impl ServerState {
-    fn add_fault(&mut self, item: Item, text: String) {
-        self.faults.insert(item.clone());
-        self.texts.insert(item, text);
-    }
+/// The result of comparing the servers once.
+struct Reading {
+    states: Vec<ServerState>,
+    /// Number of compared items.
+    items: usize,
+    differences: BTreeSet<Item>,
+    /// Routes that list the same brokers as on the first NameServer, but in a different order. Each entry is
+    /// (topic, NameServer index).
+    reordered: BTreeSet<(String, usize)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,7 +103,16 @@ enum NotCompared {
 /// Runs `namesrv diff`, prints the result, and returns the exit code.
 pub(crate) fn run(servers: &[String], identity: &Identity, all: bool, format: Format) -> i32 {
     let max_printed = if all { usize::MAX } else { MAX_PRINTED };
-    let exit_code = compare(servers, identity, max_printed).and_then(|comparison| {
+    let max_values = match format {
+        Format::Text => max_printed,
+        Format::Json => usize::MAX,
+    };
+    let exit_code = compare(servers, identity, max_values).and_then(|reading| {
+        let comparison = Comparison {
+            servers,
+            max_printed,
+            reading,
+        };
         try_print(&comparison, format)
             .map_err(|error| format!("the result cannot be written: {error}"))?;
         Ok(comparison.exit_code())
@@ -118,52 +132,45 @@ fn escape(text: &str) -> String {
     printable(&text.replace('\\', r"\\"))
 }
 
-struct Comparison {
-    servers: Vec<String>,
+struct Comparison<'a> {
+    servers: &'a [String],
     max_printed: usize,
-    /// Number of compared items.
-    items: usize,
-    /// The last responses of each server.
-    states: Vec<ServerState>,
-    /// Items that differed in every comparison.
-    differences: BTreeSet<Item>,
-    /// Routes that list the same brokers as on the first NameServer, but in a different order. Each entry is
-    /// (topic, NameServer index).
-    reordered: BTreeSet<(String, usize)>,
+    reading: Reading,
 }
 
-impl Report for Comparison {
+impl Report for Comparison<'_> {
     fn exit_code(&self) -> i32 {
-        i32::from(!self.differences.is_empty())
+        i32::from(!self.reading.differences.is_empty())
     }
 
     fn text(&self) -> Vec<Line> {
-        let (servers, max_printed, items) = (&self.servers, self.max_printed, self.items);
-        let mut text = if self.differences.is_empty() {
+        let (servers, max_printed, reading) = (self.servers, self.max_printed, &self.reading);
+        let mut text = if reading.differences.is_empty() {
+            let items = reading.items;
             format!("no differences in {items} broker names, topics and key-value entries\n")
         } else {
-            report(servers, &self.states, &self.differences, max_printed)
+            report(servers, reading, max_printed)
         };
-        text.extend(order_warning(servers, &self.reordered, max_printed));
-        text += &report_not_compared(servers, &self.states);
+        text.extend(order_warning(servers, &reading.reordered, max_printed));
+        text += &report_not_compared(servers, &reading.states);
         text.lines().map(str::to_owned).map(Line::Stdout).collect()
     }
 
     fn json(&self) -> Value {
-        let servers = &self.servers;
+        let (servers, reading) = (self.servers, &self.reading);
         let by_server = |value_of: &dyn Fn(&ServerState) -> Value| {
-            Value::from_iter(servers.iter().zip(self.states.iter().map(value_of)))
+            Value::from_iter(servers.iter().zip(reading.states.iter().map(value_of)))
         };
-        let differences = self.differences.iter().map(|item| {
+        let differences = reading.differences.iter().map(|item| {
             let (kind, name) = item.kind_and_name();
             let values = by_server(&|state| json!(state.texts.get(item)));
             json!({"kind": kind.replace(' ', "_"), "name": name, "values": values})
         });
-        let reordered = self.reordered.iter();
+        let reordered = reading.reordered.iter();
         let reordered =
             reordered.map(|(topic, index)| json!({"topic": topic, "address": servers[*index]}));
         json!({
-            "comparedItems": self.items,
+            "comparedItems": reading.items,
             "differences": Vec::from_iter(differences),
             "reordered": Vec::from_iter(reordered),
             "notCompared": by_server(&|state| json!(state.not_compared)),
@@ -171,55 +178,25 @@ impl Report for Comparison {
     }
 }
 
-fn compare(
-    servers: &[String],
-    identity: &Identity,
-    max_printed: usize,
-) -> Result<Comparison, String> {
+/// Returns the items that have differed in every comparison, with their last values.
+fn compare(servers: &[String], identity: &Identity, max_values: usize) -> Result<Reading, String> {
     if servers.len() < 2 {
         return Err(
             "name at least two NameServers, as HOST:PORT, with -n or in NAMESRV_ADDR".into(),
         );
     }
-    let mut states = read_all(servers, identity, None)?;
-    let items = states.iter().flat_map(|state| state.texts.keys());
-    let items = items.collect_tree::<BTreeSet<_>>().len();
-    let mut differences = find_differences(&states);
-    let mut reordered: BTreeSet<_> = reordered_topics(&states).collect_tree();
+    let mut reading = read_all(servers, identity, None, max_values)?;
     for _ in 1..COMPARISONS {
-        if differences.is_empty() {
+        if reading.differences.is_empty() {
             break;
         }
+        reading.states.clear();
         thread::sleep(RECHECK_DELAY);
-        states = read_all(servers, identity, Some(&differences))?;
-        reordered.extend(reordered_topics(&states));
-        differences = differences
-            .intersection(&find_differences(&states))
-            .cloned()
-            .collect_tree();
+        let mut again = read_all(servers, identity, Some(&reading.differences), max_values)?;
+        reading.reordered.append(&mut again.reordered);
+        (reading.states, reading.differences) = (again.states, again.differences);
     }
-    Ok(Comparison {
-        servers: servers.to_vec(),
-        max_printed,
-        items,
-        states,
-        differences,
-        reordered,
-    })
-}
-
-fn reordered_topics(states: &[ServerState]) -> impl Iterator<Item = (String, usize)> {
-    let first = &states[0];
-    first.broker_orders.iter().flat_map(move |(topic, order)| {
-        let item = Item::Topic(topic.clone());
-        let is_reordered = move |index: &usize| {
-            let state = &states[*index];
-            state.broker_orders.get(topic) != Some(order)
-                && state.texts.get(&item) == first.texts.get(&item)
-        };
-        let others = (1..states.len()).filter(is_reordered);
-        others.map(|index| (topic.clone(), index))
-    })
+    Ok(reading)
 }
 
 fn find_differences(states: &[ServerState]) -> BTreeSet<Item> {
@@ -233,37 +210,59 @@ fn find_differences(states: &[ServerState]) -> BTreeSet<Item> {
     items.filter(differs).cloned().collect_tree()
 }
 
-/// Reads the brokers, KV entries and routes of all servers concurrently. If `items` is given, routes are read
-/// only for the topics in it.
+/// Reads the brokers, KV entries and routes of all servers concurrently. If `suspects` is given, only these items
+/// can differ. The result has the routes of the first `max_values` topics that differ.
 fn read_all(
     servers: &[String],
     identity: &Identity,
-    items: Option<&BTreeSet<Item>>,
-) -> Result<Vec<ServerState>, String> {
-    let until = Instant::now() + TIMEOUT;
-    let connect = |server: &String| Client::connect(server, until, identity);
+    suspects: Option<&BTreeSet<Item>>,
+    max_values: usize,
+) -> Result<Reading, String> {
+    let connect = |server: &String| {
+        let mut client = Client::connect(server, Instant::now() + STALL_TIMEOUT, identity)?;
+        client.stall_timeout = Some(STALL_TIMEOUT);
+        Ok(client)
+    };
     let mut clients = in_parallel(servers, servers.iter().collect(), connect)?;
     let lists = in_parallel(servers, clients.iter_mut().collect(), read_lists)?;
     if lists.iter().all(|lists| lists.topics.is_none()) {
         return Err("no server lists its topics; set enableAllTopicList=true on one".to_owned());
     }
     let (mut states, mut topics, mut namespaces) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    let mut infos = Vec::new();
+    let mut first_info = None;
     for lists in lists {
         states.push(lists.state);
-        infos.push(lists.info);
-        topics.extend(lists.topics.into_iter().flatten());
+        first_info.get_or_insert(lists.info);
+        topics.append(&mut lists.topics.unwrap_or_default());
         namespaces.extend(lists.namespaces);
     }
-    if let Some(items) = items {
-        topics.retain(|topic| items.contains(&Item::Topic(topic.clone())));
-    }
-    let inputs = clients.iter_mut().zip(&mut states).zip(&infos).collect();
-    in_parallel(servers, inputs, |((client, state), info)| {
-        read_keys(client, &namespaces, state)?;
-        read_routes(client, &topics, info, state)
+    let inputs = clients.iter_mut().zip(&mut states).collect();
+    in_parallel(servers, inputs, |(client, state)| {
+        read_keys(client, &namespaces, state)
     })?;
-    Ok(states)
+    let mut differences = find_differences(&states);
+    differences.retain(|item| suspects.is_none_or(|all| all.contains(item)));
+    let items = states.iter().flat_map(|state| state.texts.keys());
+    let mut reading = Reading {
+        items: items.collect_tree::<BTreeSet<_>>().len(),
+        states,
+        differences,
+        reordered: BTreeSet::new(),
+    };
+    let routes = Routes {
+        servers,
+        info: &first_info.unwrap_or_default(),
+        topics: &topics,
+        max_values,
+    };
+    let is_wanted =
+        |topic: &str| suspects.is_none_or(|all| all.contains(&Item::Topic(topic.to_owned())));
+    routes.compare(&mut clients, is_wanted, &mut reading)?;
+    Ok(reading)
+}
+
+fn cannot_compare(server: &str, error: &dyn Display) -> String {
+    format!("{server} cannot be compared: {error}")
 }
 
 /// Runs `work` on a thread for each server.
@@ -273,9 +272,8 @@ fn in_parallel<T: Send, R: Send>(
     work: impl Fn(T) -> io::Result<R> + Sync,
 ) -> Result<Vec<R>, String> {
     let results = on_each(inputs, work).into_iter().zip(servers);
-    let results = results.map(|(result, server)| {
-        result.map_err(|error| format!("{server} cannot be compared: {error}"))
-    });
+    let results =
+        results.map(|(result, server)| result.map_err(|error| cannot_compare(server, &error)));
     results.collect()
 }
 
@@ -304,17 +302,20 @@ fn read_lists(client: &mut Client) -> io::Result<Lists> {
         for (name, addrs) in read_unconfirmed(client, &info)? {
             let addrs = addrs.join(" and ");
             let text = format!("{addrs} has not registered there yet, or not all its topics");
-            state.add_fault(Item::Unconfirmed(name), text);
+            state.faults.insert(Item::Unconfirmed(name.clone()));
+            state.texts.insert(Item::Unconfirmed(name), text);
         }
     } else {
         state.not_compared.push(NotCompared::Registrations);
     }
+    let mut clusters_of = BTreeMap::<&str, Vec<&str>>::new();
+    for (cluster, names) in &info.clusters {
+        for name in names {
+            clusters_of.entry(name).or_default().push(cluster);
+        }
+    }
     for (name, broker) in &info.brokers {
-        let clusters = info
-            .clusters
-            .iter()
-            .filter(|(_, names)| names.contains(name));
-        let clusters: Vec<&str> = clusters.map(|(cluster, _)| &**cluster).collect();
+        let clusters = clusters_of.remove(&**name).unwrap_or_default();
         let text = format!("{} in {}", broker_text(broker), clusters.join(" and "));
         state.texts.insert(Item::Broker(name.clone()), text);
     }
@@ -367,39 +368,6 @@ fn read_keys(
     Ok(())
 }
 
-fn read_routes(
-    client: &mut Client,
-    topics: &BTreeSet<String>,
-    info: &ClusterInfo,
-    state: &mut ServerState,
-) -> io::Result<()> {
-    let is_broker_name = |name: &str| info.brokers.contains_key(name);
-    let is_cluster = |name: &str| info.clusters.contains_key(name);
-    client.ask_routes(topics, |topic, response| {
-        let item = Item::Topic(topic.to_owned());
-        match response.code {
-            response::TOPIC_NOT_EXIST => {}
-            response::SUCCESS => {
-                let text = route_text(response.body).map_err(io::Error::other)?;
-                state.texts.insert(item, text);
-                if Purpose::of(topic, is_broker_name, is_cluster, |name| {
-                    topics.contains(name)
-                }) == Purpose::Application
-                {
-                    let names = answers::broker_order(response.body).map_err(io::Error::other)?;
-                    let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(names);
-                    state.broker_orders.insert(topic.to_owned(), digest);
-                }
-            }
-            code => state.add_fault(
-                item,
-                format!("answers with code {code}: {}", response.remark),
-            ),
-        }
-        Ok(())
-    })
-}
-
 pub(super) fn broker_text(broker: &BrokerData) -> String {
     let addrs = broker.addrs.iter().map(|(id, addr)| format!("{id}={addr}"));
     let mut text = addrs.collect::<Vec<_>>().join(" ");
@@ -445,15 +413,11 @@ pub(super) fn order_in_route(body: &str) -> Result<Option<String>, JsonError> {
         .map(String::from))
 }
 
-fn report(
-    servers: &[String],
-    states: &[ServerState],
-    differences: &BTreeSet<Item>,
-    max_printed: usize,
-) -> String {
+/// Shortens long values, unless all differences are wanted.
+fn report(servers: &[String], reading: &Reading, max_printed: usize) -> String {
     let mut text = String::new();
     let mut counts = BTreeMap::new();
-    for item in differences {
+    for item in &reading.differences {
         let (kind, name) = item.kind_and_name();
         let count: &mut usize = counts.entry(kind).or_default();
         *count += 1;
@@ -461,8 +425,13 @@ fn report(
             continue;
         }
         let _ = writeln!(text, "{kind} {}", escape(&name));
-        for (server, state) in servers.iter().zip(states) {
-            let value = match state.texts.get(item) {
+        let values = reading.states.iter().map(|state| state.texts.get(item));
+        let values = match max_printed {
+            usize::MAX => values.map(Option::<&String>::cloned).collect(),
+            _ => shorten(&Vec::from_iter(values.map(|it| it.map(String::as_str)))),
+        };
+        for (server, value) in servers.iter().zip(&values) {
+            let value = match value {
                 Some(value) => value,
                 None if matches!(item, Item::Unconfirmed(_)) => continue,
                 None => "missing",
