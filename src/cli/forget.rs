@@ -1,42 +1,65 @@
-//! `namesrv forget`: ends the record of a retired broker and its topics on all NameServers.
+//! `namesrv forget`: ends the record of retired brokers and their topics on all NameServers.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
 use super::output::{DONE, NO_RESPONSE, PROBLEM, print_line};
+use crate::collect::CollectTree as _;
 use crate::server::complain;
-use crate::server::log::phrases::count;
+use crate::server::log::phrases::{count, few};
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, read_info};
 use crate::server::remote::{kv, report};
 use crate::wire::answers::ClusterInfo;
 
-/// Timeout for each of the two steps at one server.
+/// A server has failed when it has made no progress for this long.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `broker` is a broker name, or the address of one broker. Returns the exit code.
-pub(super) fn run(broker: &str, servers: &[String], identity: &Identity) -> i32 {
+/// Returns the brokers, and the addresses of NameServers. Only the first argument can have addresses of brokers,
+/// because they look like those of NameServers.
+pub(super) fn split_arguments<'a>(
+    first: &'a str,
+    more: &'a [String],
+) -> (Vec<&'a str>, Vec<String>) {
+    let is_name = |word: &&String| !word.is_empty() && !word.contains(':');
+    let (names, servers): (Vec<_>, Vec<_>) = more.iter().partition(is_name);
+    let first = first.split(|c| c == ',' && first.contains(':'));
+    let brokers = first.chain(names.into_iter().map(String::as_str));
+    (
+        brokers.filter(|broker| !broker.is_empty()).collect(),
+        servers.into_iter().cloned().collect(),
+    )
+}
+
+/// Each of `brokers` is a broker name, or the address of one broker. Returns the exit code.
+pub(super) fn run(brokers: &[&str], servers: &[String], identity: &Identity) -> i32 {
     let connections = on_each(servers, |server| {
         let mut client = Client::connect(server, Instant::now() + TIMEOUT, identity)?;
-        io::Result::Ok((refusal(broker, &read_info(&mut client)?), client))
+        client.stall_timeout = Some(TIMEOUT);
+        io::Result::Ok((refusal(brokers, server, &read_info(&mut client)?), client))
     });
-    for (server, connection) in servers.iter().zip(&connections) {
-        if let Ok((Some(advice), _)) = connection {
-            complain(&printable(&format!(
-                "nothing was changed: {broker} is still registered at {server}. {advice}"
-            )));
-            return PROBLEM;
-        }
+    if let Some(reason) = connections.iter().flatten().find_map(|it| it.0.as_ref()) {
+        complain(&printable(&format!("nothing was changed: {reason}")));
+        return PROBLEM;
     }
-    let results = on_each(connections, |connection| forget(broker, connection?.1));
+    let results = on_each(connections, |connection| {
+        let mut left = brokers;
+        let result = connection.and_then(|(_, client)| forget(&mut left, client));
+        (result, left.len())
+    });
     let mut exit_code = DONE;
-    for (server, result) in servers.iter().zip(results) {
+    for (server, (result, left)) in servers.iter().zip(results) {
         match result {
             Ok(outcome) => print_line(&format!("{server}: {outcome}")),
             Err(error) => {
+                let state = match left {
+                    _ if left == brokers.len() => "is unchanged".to_owned(),
+                    _ => format!("may still have {left} of the brokers"),
+                };
                 complain(&printable(&format!(
-                    "{server}: {error}. Its record is unchanged, so run this command again when it can take it."
+                    "{server}: {error}. Its record {state}, so run this command again when it can take it."
                 )));
                 exit_code = NO_RESPONSE;
             }
@@ -45,28 +68,50 @@ pub(super) fn run(broker: &str, servers: &[String], identity: &Identity) -> i32 
     exit_code
 }
 
-/// The advice for a broker that is still registered.
-fn refusal(broker: &str, info: &ClusterInfo) -> Option<&'static str> {
-    if info.brokers.contains_key(broker) {
-        return Some("Stop all its brokers first, or name a single retired one by its address.");
-    }
-    let mut addrs = info.brokers.values().flat_map(|group| group.addrs.values());
-    addrs
-        .any(|addr| addr == broker)
-        .then_some("Stop it first, and wait until it has left the routes.")
+/// Names the brokers that are still registered, and says what to do.
+fn refusal(brokers: &[&str], server: &str, info: &ClusterInfo) -> Option<String> {
+    let addrs = info.brokers.values().flat_map(|group| group.addrs.values());
+    let addrs: BTreeSet<_> = addrs.map(String::as_str).collect_tree();
+    let is_name = |broker: &str| info.brokers.contains_key(broker);
+    let is_registered = |broker: &&str| is_name(broker) || addrs.contains(broker);
+    let registered = Vec::from_iter(brokers.iter().copied().filter(is_registered));
+    let (verb, advice) = match registered[..] {
+        [] => return None,
+        [name] if is_name(name) => (
+            "is",
+            "Stop all its brokers first, or name a single retired one by its address.",
+        ),
+        [_] => (
+            "is",
+            "Stop it first, and wait until it has left the routes.",
+        ),
+        _ => (
+            "are",
+            "Stop them first, and wait until they have left the routes.",
+        ),
+    };
+    let names = few(&registered);
+    Some(format!(
+        "{names} {verb} still registered at {server}. {advice}"
+    ))
 }
 
-fn forget(broker: &str, mut client: Client) -> io::Result<String> {
-    client.until = Instant::now() + TIMEOUT;
+/// Removes the brokers from `left` as the server forgets them.
+fn forget(left: &mut &[&str], mut client: Client) -> io::Result<String> {
     if !kv::list(&mut client)?.has_inventory {
         return Ok("Java's NameServer keeps no record".to_owned());
     }
-    let forgotten = report::forget(&mut client, broker)?;
-    let forgotten = forgotten
-        .ok_or_else(|| io::Error::other("this release cannot forget a broker; upgrade it"))?;
-    Ok(match (forgotten.brokers, forgotten.topics) {
-        (0, 0) => format!("there is no record of {broker}"),
-        (brokers, topics) => format!(
+    let (names, mut brokers, mut topics) = (few(left), 0, 0);
+    while !left.is_empty() {
+        let forgotten = report::forget(&mut client, left)?;
+        let forgotten = forgotten
+            .ok_or_else(|| io::Error::other("this release cannot forget a broker; upgrade it"))?;
+        brokers += forgotten.brokers;
+        topics += forgotten.topics;
+    }
+    Ok(match (brokers, topics) {
+        (0, 0) => format!("there is no record of {names}"),
+        _ => format!(
             "forgot {} and {}, system topics included",
             count(brokers, "broker", "brokers"),
             count(topics, "topic", "topics")

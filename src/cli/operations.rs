@@ -41,15 +41,15 @@ pub(super) enum Operation {
         target: Target,
     },
 
-    /// Stop reporting a retired broker and its topics as missing. Exits with 1 if the broker is still
+    /// Stop reporting retired brokers and their topics as missing. Exits with 1 if one of them is still
     /// registered, and with 2 if a NameServer could not be updated
     Forget {
-        /// A brokerName, or the address of one broker
+        /// A brokerName, or the addresses of single brokers, separated by commas
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         broker: String,
-        /// Addresses of all NameServers. Defaults to -n, then NAMESRV_ADDR
-        #[arg(value_name = "HOST:PORT")]
-        servers: Vec<String>,
+        /// Further broker names, and the addresses of all NameServers. These default to -n, then NAMESRV_ADDR
+        #[arg(value_name = "BROKER|HOST:PORT")]
+        more: Vec<String>,
     },
 
     /// Explain why a topic has no route or no writable queue. Exits with 0 if the route is usable,
@@ -110,7 +110,7 @@ pub(super) struct DrainOptions {
     #[arg(long)]
     hide: bool,
     /// Override the safety checks. Drain even if a topic would lose its last writable queue, if no
-    /// NameServer returns a topic list, or if the broker is unknown
+    /// NameServer can list the broker's topics, or if the broker is unknown
     #[arg(long)]
     force: bool,
     /// List the drained brokers, and change nothing. Exits with 1 if the given NameServers have
@@ -212,9 +212,11 @@ impl Operation {
                 zone,
                 addresses,
             } => why::run(topic, zone.as_deref(), addresses, options, read_settings()?),
-            Self::Forget { broker, servers } => {
-                let (servers, identity) = servers_and_identity(servers, options, read_settings()?)?;
-                Ok(forget::run(broker, &servers, &identity))
+            Self::Forget { broker, more } => {
+                let (brokers, servers) = forget::split_arguments(broker, more);
+                let (servers, identity) =
+                    servers_and_identity(&servers, options, read_settings()?)?;
+                Ok(forget::run(&brokers, &servers, &identity))
             }
             Self::Completion { shell } => {
                 // Generate the script into a buffer, because `clap_complete` panics if it writes to a closed

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use super::client::{Client, Request};
 use crate::server::health::absent::Forgotten;
 use crate::server::health::report::{ReportQuery, ReportResponse, UNKNOWN_QUERY};
-use crate::session::admin::report::{FORGET, REPORT};
+use crate::session::admin::report::{FORGET, MAX_QUERY_BYTES, REPORT};
 use crate::wire::codes::request;
 
 /// Returns `None` if the server does not know reports, and has responded with its settings.
@@ -18,11 +18,22 @@ pub(crate) fn read<T: DeserializeOwned>(
     send(client, &serde_json::to_string(query)?)
 }
 
-/// Ends the server's record of a broker. Returns `None` if its release cannot do that.
-pub(crate) fn forget(client: &mut Client, broker: &str) -> io::Result<Option<Forgotten>> {
-    match send(client, &format!("{FORGET}{broker}")) {
+/// Ends the server's record of as many brokers as one query can name, and removes them from `brokers`. Returns
+/// `None` if its release cannot do that.
+pub(crate) fn forget(client: &mut Client, brokers: &mut &[&str]) -> io::Result<Option<Forgotten>> {
+    let mut bytes = FORGET.len();
+    let fitting = brokers.iter().take_while(|broker| {
+        bytes += broker.len() + 1;
+        bytes <= MAX_QUERY_BYTES
+    });
+    let (named, rest) = brokers.split_at(fitting.count().max(1));
+    match send(client, &format!("{FORGET}{}", named.join("\n"))) {
         Err(error) if error.to_string().starts_with(UNKNOWN_QUERY) => Ok(None),
-        result => result,
+        result => result.inspect(|forgotten| {
+            if forgotten.is_some() {
+                *brokers = rest;
+            }
+        }),
     }
 }
 

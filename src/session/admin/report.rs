@@ -15,7 +15,7 @@ pub(crate) const REPORT: &str = "report";
 /// names another broker.
 pub(crate) const FORGET: &str = "forget ";
 
-const MAX_QUERY_BYTES: usize = 8 * 1024;
+pub(crate) const MAX_QUERY_BYTES: usize = 8 * 1024;
 
 impl Session {
     #[cold]
