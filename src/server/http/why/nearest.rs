@@ -29,18 +29,24 @@ async fn search<'a>(
 ) -> Vec<&'a str> {
     let (wanted, pace) = (wanted.to_lowercase(), Pace::default());
     let allowed = (wanted.len() / 3).clamp(1, MAX_DISTANCE);
-    let mut best = Vec::new();
+    let (mut best, letters) = (Vec::<(usize, usize, &str)>::new(), Letters::of(&wanted));
     for name in names {
         let other = name.to_lowercase();
         let difference = other.len().abs_diff(wanted.len());
         let mut rank = None;
-        let cost = other.len() * wanted.len();
+        // A name that ranks below all suggestions so far is of no use.
+        let worst = best.get(NAMES - 1).map(|(rank, ..)| *rank);
+        let allowed = allowed.min(worst.unwrap_or(allowed));
         if other == wanted {
             rank = Some(0);
-        } else if difference <= allowed && cost <= comparisons {
-            comparisons -= cost;
-            rank = Some(strsim::osa_distance(&wanted, &other)).filter(|edits| *edits <= allowed);
-            pace.step(cost).await;
+        } else if difference <= allowed
+            && letters.surplus(&other) <= allowed
+            && let (a, b) = differing_parts(&wanted, &other)
+            && let Some(left) = comparisons.checked_sub(a.len() * b.len())
+        {
+            comparisons = left;
+            rank = Some(strsim::osa_distance(a, b)).filter(|edits| *edits <= allowed);
+            pace.step(a.len() * b.len()).await;
         }
         let contains = |a: &str, b: &str| b.len() >= MIN_CONTAINED_BYTES && a.contains(b);
         let is_contained = || contains(&other, &wanted) || contains(&wanted, &other);
@@ -52,6 +58,43 @@ async fn search<'a>(
         pace.step(4 * (name.len() + wanted.len())).await;
     }
     best.into_iter().map(|(.., name)| name).collect()
+}
+
+/// How often each character occurs in a name. Characters may share a counter.
+struct Letters([u16; 128]);
+
+impl Letters {
+    fn of(name: &str) -> Self {
+        let mut counts = [0_u16; 128];
+        for letter in name.chars() {
+            counts[letter as usize % 128] += 1;
+        }
+        Self(counts)
+    }
+
+    /// The characters of `other` that this name cannot supply. Each of them takes an edit.
+    fn surplus(&self, other: &str) -> usize {
+        let (mut left, mut surplus) = (self.0, 0);
+        for letter in other.chars() {
+            match &mut left[letter as usize % 128] {
+                0 => surplus += 1,
+                count => *count -= 1,
+            }
+        }
+        surplus
+    }
+}
+
+/// Removes the common start and end, which do not change the edit distance.
+fn differing_parts<'a>(a: &'a str, b: &'a str) -> (&'a str, &'a str) {
+    fn common_bytes(pairs: impl Iterator<Item = (char, char)>) -> usize {
+        let common = pairs.take_while(|(a, b)| a == b);
+        common.map(|(letter, _)| letter.len_utf8()).sum()
+    }
+    let start = common_bytes(a.chars().zip(b.chars()));
+    let (a, b) = (&a[start..], &b[start..]);
+    let end = common_bytes(a.chars().rev().zip(b.chars().rev()));
+    (&a[..a.len() - end], &b[..b.len() - end])
 }
 
 #[cfg(test)]
@@ -71,9 +114,27 @@ mod tests {
     #[test]
     fn typing_errors_are_not_searched_beyond_the_limit() {
         let names = ["ordres", "odrers", "ORDERS"].into_iter();
-        assert_eq!(
-            run_to_end(search("orders", names, 36)),
-            ["ORDERS", "ordres"]
-        );
+        assert_eq!(run_to_end(search("orders", names, 4)), ["ORDERS", "ordres"]);
+    }
+
+    /// Comparing whole names would take 400 pairs of characters for each.
+    #[test]
+    fn a_few_comparisons_for_each_name_reach_the_last_one() {
+        let names = Vec::from_iter((0..2000).map(|n| match n % 2 {
+            0 => format!("{:020x}", u64::wrapping_mul(n, 0x9e37_79b9_7f4a_7c15)),
+            _ => format!("orders-topic-{n:07}"),
+        }));
+        let all = names.iter().map(String::as_str);
+        let found = run_to_end(search("orders-topic-0010999", all, 20 * names.len()));
+        assert!(found.contains(&"orders-topic-0001999"), "{found:?}");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn shortcuts_keep_the_distance(a in "[abé]{0,7}", b in "[abé]{0,7}") {
+            let (distance, (c, d)) = (strsim::osa_distance(&a, &b), differing_parts(&a, &b));
+            assert_eq!(strsim::osa_distance(c, d), distance);
+            assert!(Letters::of(&a).surplus(&b) <= distance);
+        }
     }
 }
