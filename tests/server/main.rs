@@ -39,6 +39,7 @@ mod overload;
 mod proxied;
 mod recovery;
 mod restart;
+mod scale;
 mod secure;
 mod settings;
 mod signatures;

@@ -1,0 +1,269 @@
+//! Every command with default options, on two servers with ten times the usual cluster. `SCALE=1` gives the usual
+//! size, and `SCALE=0.1` suits a debug build.
+
+use std::fs::{self, File};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use serde_json::Value;
+
+use super::assert_ended;
+use crate::observe::site::Site;
+use testkit::harness::{Ended, Home, wait_until};
+use testkit::peer::Peer;
+use testkit::process::say;
+use testkit::request::{Body, Request};
+use testkit::requests::Broker;
+
+const USUAL_TOPICS: usize = 100_000;
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// The tenfold clusters reach the limit of brokers, and their registrations may overload a small machine.
+const CAPACITY_CHECKS: [&str; 2] = ["LIMIT_NEAR", "OVERLOAD"];
+
+/// Each group has a master and a slave. The groups of a set have the same topics.
+struct Cluster {
+    sites: [Site; 2],
+    sets: usize,
+    groups_in_set: usize,
+    topics_in_set: usize,
+    state: &'static str,
+}
+
+fn group_name(group: usize) -> String {
+    format!("broker-{group:05}")
+}
+
+fn broker_addr(group: usize, id: usize) -> String {
+    format!("b{group}-{id}.invalid:10911")
+}
+
+fn topic_name(topic: usize) -> String {
+    format!("orders-topic-{topic:07}")
+}
+
+/// The CPU time of the children that this process has waited for.
+fn children_time() -> Duration {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap();
+    let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
+    let ticks = fields.skip(13).take(2).map(|it| it.parse::<u64>().unwrap());
+    Duration::from_millis(10 * ticks.sum::<u64>())
+}
+
+fn peak_kib(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:"))?;
+    line.trim().trim_end_matches(" kB").parse().ok()
+}
+
+impl Cluster {
+    fn groups_of(&self, sets: Range<usize>) -> Range<usize> {
+        sets.start * self.groups_in_set..sets.end * self.groups_in_set
+    }
+
+    /// Registers the brokers with this id at both servers. They stay while the connections are open.
+    fn register(&self, sets: Range<usize>, id: usize) -> [Peer; 2] {
+        let mut peers = self.sites.each_ref().map(|site| site.server.connect());
+        for set in sets {
+            let topics = set * self.topics_in_set..(set + 1) * self.topics_in_set;
+            let topics = Vec::from_iter(topics.map(topic_name).chain(["TBW102".to_owned()]));
+            let topics = Vec::from_iter(topics.iter().map(String::as_str));
+            let body = Broker { name: "", addr: "" }
+                .register(1, &topics)
+                .body_bytes();
+            for group in self.groups_of(set..set + 1) {
+                let (name, addr) = (&group_name(group), &broker_addr(group, id));
+                let request: Request = Broker { name, addr }
+                    .register_body(Body::Raw(body.clone()))
+                    .set("brokerId", &id.to_string())
+                    .with("heartbeatTimeoutMillis", "36000000");
+                let frame = request.json_frame();
+                peers.iter_mut().for_each(|peer| peer.send(&frame));
+                for peer in &mut peers {
+                    assert_eq!(peer.answer().1.code, 0);
+                }
+            }
+        }
+        peers
+    }
+
+    fn wait_for_brokers(&self, counts: [usize; 2]) {
+        for (site, count) in self.sites.iter().zip(counts) {
+            wait_until("the brokers have left", TIMEOUT, || {
+                thread::sleep(Duration::from_millis(200));
+                site.json("/brokers?limit=0")["total"] == count
+            });
+        }
+    }
+
+    fn servers_time(&self) -> Duration {
+        let times = self.sites.iter().map(|site| site.server.thread_times());
+        times.flat_map(|times| times.into_values()).sum()
+    }
+
+    /// `work` returns its own peak memory in KiB.
+    fn measure(&self, what: &str, work: impl FnOnce() -> u64) {
+        let (start, own, servers) = (Instant::now(), children_time(), self.servers_time());
+        let peak_mib = work() / 1024;
+        say(&format!(
+            "{:<24} {what:<14} {:6.2} s, CPU {:6.2} s, {peak_mib:4} MiB; servers: CPU {:6.2} s, {:4} MiB",
+            self.state,
+            start.elapsed().as_secs_f64(),
+            (children_time() - own).as_secs_f64(),
+            self.servers_time().saturating_sub(servers).as_secs_f64(),
+            self.sites[0].server.peak_resident_kib() / 1024,
+        ));
+    }
+
+    fn run(&self, what: &str, line: &str) -> Ended {
+        let (home, mut code) = (Home::new(), None);
+        let mut command = home.command();
+        command
+            .args(line.split(' '))
+            .args(
+                self.sites
+                    .iter()
+                    .map(|site| site.server.address.to_string()),
+            )
+            .stdout(File::create(home.path("stdout")).unwrap())
+            .stderr(File::create(home.path("stderr")).unwrap());
+        self.measure(what, || {
+            let (mut child, mut peak) = (command.spawn().unwrap(), 0);
+            while child.try_wait().unwrap().is_none() {
+                peak = peak_kib(child.id()).unwrap_or(peak);
+                thread::sleep(Duration::from_millis(2));
+            }
+            code = child.wait().unwrap().code();
+            peak
+        });
+        Ended {
+            code,
+            stdout: home.read("stdout"),
+            stderr: home.read("stderr"),
+        }
+    }
+
+    fn check_status(&self, problems: &[&str]) {
+        let json = self.run("status --json", "status --json");
+        let status: Value = serde_json::from_str(&json.stdout).unwrap();
+        let checks = status["checks"].as_array().unwrap().iter();
+        let failed = checks.filter(|check| check["severity"] == "problem");
+        let mut codes = Vec::from_iter(failed.map(|check| check["code"].as_str().unwrap()));
+        let exit_code = i32::from(!codes.is_empty());
+        assert_ended(&json, exit_code, &[]);
+        codes.retain(|code| !CAPACITY_CHECKS.contains(code));
+        codes.sort_unstable();
+        codes.dedup();
+        assert_eq!(codes, problems);
+        assert_ended(&self.run("status", "status"), exit_code, problems);
+    }
+
+    /// The last group is registered in every state. Its topics are usable if it has a master.
+    fn check_commands(&self, problems: &[&str], has_masters: bool, missing_brokers: usize) {
+        self.check_status(problems);
+        let topic = topic_name(self.sets * self.topics_in_set - 1);
+        let (code, summary) = match has_masters {
+            true => (0, "has a route"),
+            false => (1, "no writable queue"),
+        };
+        assert_ended(&self.run("why", &format!("why {topic}")), code, &[summary]);
+        let typo = format!("why {}", topic.replace("orders", "ordres"));
+        let similar = format!("Similar names: {topic}");
+        assert_ended(&self.run("why, misspelled", &typo), 1, &[&similar]);
+        assert_ended(&self.run("diff", "diff"), 0, &["no differences"]);
+        let group = group_name(self.sets * self.groups_in_set - 1);
+        assert_ended(
+            &self.run("drain", &format!("drain {group}")),
+            0,
+            &["is drained"],
+        );
+        assert_ended(&self.run("undrain", &format!("undrain {group}")), 0, &[]);
+        let refused = self.run("forget, refused", &format!("forget {group}"));
+        assert_ended(&refused, 1, &["still registered"]);
+        self.measure("scrape", || {
+            let line = format!("\nrocketmq_nameserver_missing_brokers {missing_brokers}\n");
+            assert!(self.sites[0].get("/metrics").1.contains(&line), "{line}");
+            0
+        });
+    }
+}
+
+fn run_commands(usual_brokers: usize, topics_in_set: usize) {
+    let scale = env::var("SCALE").map_or(10.0, |text| text.parse::<f64>().unwrap());
+    let usual_sets = USUAL_TOPICS / topics_in_set;
+    let mut cluster = Cluster {
+        sites: [(); 2].map(|()| Site::with(&[("serverChannelMaxIdleTimeSeconds", "36000")])),
+        sets: ((usual_sets as f64 * scale) as usize).max(3),
+        groups_in_set: usual_brokers / 2 / usual_sets,
+        topics_in_set,
+        state: "healthy",
+    };
+    let (third, rest) = (0..cluster.sets / 3, cluster.sets / 3..cluster.sets);
+    let (groups, gone) = (
+        cluster.sets * cluster.groups_in_set,
+        cluster.groups_of(third.clone()),
+    );
+    let (brokers, left) = (2 * groups, 2 * (groups - gone.len()));
+    say(&format!(
+        "{brokers} brokers, {} topics",
+        cluster.sets * topics_in_set
+    ));
+    let [masters, slaves] = [0, 1].map(|id| cluster.register(third.clone(), id));
+    let [other_masters, _other_slaves] = [0, 1].map(|id| cluster.register(rest.clone(), id));
+    for site in &cluster.sites {
+        wait_until("the server is ready", TIMEOUT, || {
+            site.get("/readyz").0 == 200
+        });
+    }
+    cluster.check_commands(&[], true, 0);
+
+    cluster.state = "a third gone at one";
+    let ([master_1, master_2], [slave_1, slave_2]) = (masters, slaves);
+    drop((master_1, slave_1));
+    cluster.wait_for_brokers([left, brokers]);
+    let diff = cluster.run("diff", "diff");
+    let count = format!("\n{} differences: topic", third.len() * topics_in_set + 1);
+    assert_ended(&diff, 1, &[&count]);
+    assert!(diff.stdout.len() < 20_000);
+
+    cluster.state = "a third gone";
+    drop((master_2, slave_2));
+    cluster.wait_for_brokers([left; 2]);
+    cluster.check_commands(&["BROKER_MISSING", "TOPIC_LOST"], true, brokers - left);
+    let names = Vec::from_iter(gone.map(group_name)).join(" ");
+    let count = format!("forgot {} brokers", brokers - left);
+    assert_ended(
+        &cluster.run("forget", &format!("forget {names}")),
+        0,
+        &[&count],
+    );
+    cluster.state = "a third forgotten";
+    cluster.check_status(&[]);
+
+    cluster.state = "without masters";
+    let [masters, _slaves] = [0, 1].map(|id| cluster.register(third.clone(), id));
+    drop((masters, other_masters));
+    cluster.wait_for_brokers([groups; 2]);
+    cluster.check_commands(
+        &["BROKER_MISSING", "NO_MASTER", "TOPIC_UNWRITABLE"],
+        false,
+        groups,
+    );
+    let addrs = Vec::from_iter((0..groups.min(1000)).map(|group| broker_addr(group, 0)));
+    let forget = cluster.run("forget", &format!("forget {}", addrs.join(",")));
+    assert_ended(&forget, 0, &[&format!("forgot {} brokers", addrs.len())]);
+}
+
+#[test]
+#[ignore = "manual: two servers with 2,000 brokers and a million topics; needs a release build"]
+fn commands_work_with_many_topics_on_each_broker() {
+    run_commands(200, 10_000);
+}
+
+#[test]
+#[ignore = "manual: two servers with 50,000 brokers and a million topics; needs a release build"]
+fn commands_work_with_many_brokers() {
+    run_commands(5000, 200);
+}
