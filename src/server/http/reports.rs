@@ -26,6 +26,7 @@ use crate::server::health::recorder::{Present, Recorder};
 use crate::server::health::report::{
     ReportQuery, ReportResponse, ServerStatus, StatusReport, UNKNOWN_QUERY,
 };
+use crate::server::log::phrases;
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::admin::report::FORGET;
 use crate::settings::accounts::Role;
@@ -199,13 +200,16 @@ fn add_lists(
         id: present.id_of(it),
         ..(*it).clone()
     });
-    let lacking = outage
-        .shortfalls
-        .iter()
-        .map(|Shortfall { broker, topics }| {
+    let lacking = outage.shortfalls.iter().map(
+        |Shortfall {
+             broker,
+             count,
+             topics,
+         }| {
             let (name, addr) = (&broker.group.name, &broker.member.addr);
-            fmt::from_fn(move |f| write!(f, "{name} ({addr}): {}", topics.join(", ")))
-        });
+            fmt::from_fn(move |f| write!(f, "{name} ({addr}): {}", phrases::list(topics, *count)))
+        },
+    );
     let conflicting = outage
         .conflicts
         .iter()
