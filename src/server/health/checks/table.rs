@@ -204,7 +204,7 @@ checks! {
             "A server of an older release reports a problem without a code.",
             "See that server's status page.";
         REPORT_INCOMPLETE: Notice, "",
-            "A server runs only some checks, because it is Java's, an older release, or has no HTTP port.",
+            "A server runs only some checks, because it is Java's, is an older release, has no HTTP port, or has a full outage record.",
             "Upgrade the server, or set namesrv.adminAddress.";
         BROKER_UNREACHABLE: Problem, "",
             "With `--probe`: a client on this host cannot connect to a broker, or reaches another program there.",
