@@ -127,13 +127,19 @@ pub(super) fn read_all(brokers: &[(&str, &str)], identity: &Identity) -> Vec<Rea
 }
 
 fn read(name: &str, addr: &str, identity: &Identity) -> Reading {
-    let mut broker = Client::connect(addr, Instant::now() + TIMEOUT, identity)
-        .map_err(|error| Failure::Unreachable(quote(&error)))?;
-    broker.limits.frame_bytes = MAX_RESPONSE_BYTES;
+    let connect = || {
+        let mut broker = Client::connect(addr, Instant::now() + TIMEOUT, identity)
+            .map_err(|error| Failure::Unreachable(quote(&error)))?;
+        broker.limits.frame_bytes = MAX_RESPONSE_BYTES;
+        Ok(broker)
+    };
+    let mut broker = connect()?;
     let settings = match BrokerSettings::read(&mut broker) {
         Ok(settings) => Ok(settings),
         // The peer has sent something. Its next response shows whether it is a broker.
         Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Other) => {
+            // After an error, a client still has that response in its buffer.
+            broker = connect()?;
             Err(quote(&error))
         }
         Err(error) => return Err(Failure::Unresponsive(quote(&error))),

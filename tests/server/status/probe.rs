@@ -23,6 +23,8 @@ use testkit::requests::BROKER;
 
 const RUNTIME_INFO: i64 = 28;
 const SETTINGS: i64 = 26;
+const PROBED_SETTINGS: &str = "brokerName=\nbrokerIP2=127.0.0.1\nhaListenPort=10912\nenableDLegerCommitLog=false\n\
+                               diskSpaceWarningLevelRatio=90\ndiskSpaceCleanForciblyRatio=85\n";
 
 fn respond(request: &Value, log_end: u64, ratios: [&str; 2], settings: &str) -> Option<Vec<u8>> {
     let info = json!({"table": {
@@ -343,7 +345,8 @@ fn probe_of_5000_brokers_takes_under_30_seconds_if_a_third_is_silent() {
     network.run(|| {
         let at_offset = |log_end| {
             listen_everywhere(move |peer| {
-                let settings = "someSettingOfTheBroker=1234567890\n".repeat(600);
+                // The keys that a probe reads come last, where even a debug build finds them quickly.
+                let settings = "someSettingOfTheBroker=1234567890\n".repeat(600) + PROBED_SETTINGS;
                 mock::serve(peer, |request, _| {
                     respond(request, log_end, ["0.2"; 2], &settings)
                 });
