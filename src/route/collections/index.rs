@@ -9,7 +9,6 @@
 //! Deliberately absent: an order of the values (responses are sorted when they are written) and
 //! hashing. Callers pass the hash and a comparison, so that a look-up needs no owned key.
 
-use std::hint::black_box;
 use std::sync::Arc;
 
 use super::sparse_array::Tree;
@@ -70,8 +69,6 @@ impl<T> Branch<T> {
 
 impl<T> Clone for Branch<T> {
     fn clone(&self) -> Self {
-        // Prefetch: plain reads overlap their cache misses, while atomic increments do not.
-        black_box(self.iter().map(Arc::strong_count).sum::<usize>());
         Self {
             used: self.used,
             children: self.children.clone(),

@@ -4,34 +4,15 @@
 //! cost of a copy is the reference counts of the node's children, each in another cache line. So
 //! nodes are narrow, and values with adjacent indices share their nodes.
 
-use std::hint::black_box;
-
 use triomphe::Arc;
 
 const FAN: usize = 8;
 const BITS: u32 = FAN.trailing_zeros();
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Node<T> {
     Inner([Option<Arc<Self>>; FAN]),
     Leaf([Option<T>; FAN]),
-}
-
-impl<T: Clone> Clone for Node<T> {
-    fn clone(&self) -> Self {
-        match self {
-            Self::Inner(children) => {
-                load_counts(children);
-                Self::Inner(children.clone())
-            }
-            Self::Leaf(values) => Self::Leaf(values.clone()),
-        }
-    }
-}
-
-/// Prefetches the reference counts: plain reads overlap their cache misses, while atomic updates do not.
-fn load_counts<T>(children: &[Option<Arc<T>>; FAN]) {
-    black_box(children.iter().flatten().map(Arc::count).sum::<usize>());
 }
 
 /// A sparse array. `T` should be cheap to clone, because a change clones its neighbours.
@@ -68,11 +49,6 @@ impl<T: Clone> Tree<T> {
             }
             shift -= BITS;
         }
-    }
-
-    /// The value at `index` with its neighbours, which a change of it clones.
-    pub(in crate::route) fn neighbourhood(&self, index: u32) -> impl Iterator<Item = &T> {
-        self.leaf(index).into_iter().flatten().flatten()
     }
 
     pub(in crate::route) fn set(&mut self, index: u32, value: T) {
@@ -174,10 +150,7 @@ impl<T: Clone> Tree<T> {
         std::iter::from_fn(move || {
             loop {
                 match Arc::try_unwrap(pending.pop()?) {
-                    Ok(Node::Inner(children)) => {
-                        load_counts(&children);
-                        pending.extend(children.into_iter().flatten());
-                    }
+                    Ok(Node::Inner(children)) => pending.extend(children.into_iter().flatten()),
                     Ok(Node::Leaf(values)) => return Some(values),
                     Err(_shared) => {}
                 }

@@ -16,8 +16,8 @@ use crate::wire::pace::Pace;
 
 /// Topics of a request that are sorted by page together, without a pause.
 const SORTED_TOPICS: usize = 4096;
-/// Names that are looked up or hashed together.
-const PREFETCHED: usize = 32;
+/// Names that are hashed between two pauses, or looked up before their ids are guessed again.
+const NAMES_PER_STEP: usize = 32;
 
 /// [`Pace`] units for comparing a name with a stored one.
 const COMPARED_UNITS: usize = 4;
@@ -73,7 +73,7 @@ impl Table {
         pace: &Pace,
     ) -> u64 {
         let mut hasher = self.next.hasher.build_hasher();
-        for some in topics.chunks(PREFETCHED) {
+        for some in topics.chunks(NAMES_PER_STEP) {
             some.iter().for_each(|t| entry_of(t).hash(&mut hasher));
             pace.step(STEP_UNITS).await;
         }
@@ -104,16 +104,10 @@ impl Table {
                     by_id.push((id, entry_of(topic).1));
                     pace.step(COMPARED_UNITS).await;
                 }
-                let some = &rest[..rest.len().min(PREFETCHED)];
-                let mut names = [(0, ""); PREFETCHED];
-                for (wanted, (name, _)) in names.iter_mut().zip(some.iter().map(&entry_of)) {
-                    *wanted = (self.next.hash(name), name);
-                }
-                let names = &names[..some.len()];
-                let ids = self.next.topics.names.ids::<PREFETCHED>(names);
-                for ((topic, &(hash, name)), id) in some.iter().zip(names).zip(ids) {
-                    // An earlier entry of these may have created the topic.
-                    let id = id.or_else(|| self.next.topics.names.id(hash, name));
+                for topic in rest.iter().take(NAMES_PER_STEP) {
+                    let name = entry_of(topic).0;
+                    let hash = self.next.hash(name);
+                    let id = self.next.topics.names.id(hash, name);
                     let units = id.map_or(CHANGE_UNITS, |_| STEP_UNITS / 2);
                     let id = id.unwrap_or_else(|| self.insert_topic(hash, name));
                     by_id.push((id, entry_of(topic).1));

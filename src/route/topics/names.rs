@@ -4,8 +4,6 @@
 //! it grows and shrinks by one bucket at a time, so no change moves all names. A bucket holds only
 //! numbers, so copying it needs no reference counts.
 
-use std::hint::black_box;
-
 use smallvec::SmallVec;
 use triomphe::{Arc, HeaderSlice, ThinArc};
 
@@ -69,30 +67,6 @@ impl TopicNames {
         let mut slots = self.bucket(self.bucket_of(hash)).iter();
         let found = slots.find(|slot| slot.hash == hash && self.name(slot.id) == Some(name));
         found.map(|slot| slot.id)
-    }
-
-    /// The same as [`Self::id`] for each of these hashes and names. One lookup has several dependent
-    /// cache misses. Here each step is done for all names, so their misses overlap.
-    pub(in crate::route) fn ids<const N: usize>(&self, wanted: &[(u64, &str)]) -> [Option<u32>; N] {
-        let mut buckets: [&[Slot]; N] = [&[]; N];
-        let mut loaded = 0;
-        for (bucket, (hash, _)) in buckets.iter_mut().zip(wanted) {
-            *bucket = self.bucket(self.bucket_of(short(*hash)));
-            loaded ^= bucket.last().map_or(0, |slot| slot.id);
-        }
-        let mut ids = [None; N];
-        for ((id, bucket), (hash, _)) in ids.iter_mut().zip(buckets).zip(wanted) {
-            let slot = bucket.iter().find(|slot| slot.hash == short(*hash));
-            *id = slot.map(|slot| slot.id);
-        }
-        let names = ids.map(|id| self.name(id?));
-        for ((id, found), (hash, name)) in ids.iter_mut().zip(names).zip(wanted) {
-            if found.is_some_and(|found| found != *name) {
-                *id = self.id(*hash, name);
-            }
-        }
-        black_box(loaded);
-        ids
     }
 
     /// How many of `names`, from the first on, have the ids `first`, `first + 1` and so on.
@@ -165,14 +139,8 @@ impl TopicNames {
         }
     }
 
-    /// Here and in `set_bucket`, the neighbours are read first: see `Topics::prefetch`.
     fn set_name(&mut self, id: u32, name: Option<&str>) {
         let (page, slot) = (page_of(id), (id % PAGE_TOPICS) as usize);
-        black_box(
-            self.pages
-                .neighbourhood(page)
-                .fold(0, |all, page| all ^ page.header.used),
-        );
         let old = self.pages.get(page);
         let (mut head, text) = old.map_or_else(Default::default, |old| (old.header, &old.slice));
         head.page = page;
@@ -234,11 +202,6 @@ impl TopicNames {
     }
 
     fn set_bucket(&mut self, index: u32, slots: &[Slot]) {
-        black_box(
-            self.buckets
-                .neighbourhood(index)
-                .fold(0, |all, bucket| all ^ bucket.slice.len()),
-        );
         if slots.is_empty() {
             self.buckets.remove(index);
         } else {
@@ -286,13 +249,6 @@ mod tests {
     fn assert_ids(names: &TopicNames, expected: impl Iterator<Item = u32> + Clone) {
         let found = (0..3000).filter_map(|id| names.id(hash(id), &name(id)));
         assert!(found.eq(expected.clone()));
-        for id in (0..3000).step_by(2) {
-            let wanted = [(hash(id), &*name(id)), (hash(id + 1), &*name(id + 1))];
-            assert_eq!(
-                names.ids(&wanted),
-                wanted.map(|(hash, name)| names.id(hash, name))
-            );
-        }
         let listed = names.iter().map(|(id, name)| (id, name.to_owned()));
         assert!(listed.eq(expected.map(|id| (id, name(id)))));
     }
