@@ -250,6 +250,7 @@ def mass_round(options: argparse.Namespace, requests: list[bytes]) -> tuple[list
         for sockets in brokers:
             for side, sock in enumerate(sockets):
                 receive(sock, side == 0)
+        time.sleep(5)  # A server that was behind keeps the brokers whose connections close in this time.
         full = cpu_us_at_rest(servers)
         for sockets in brokers:
             for sock in sockets:

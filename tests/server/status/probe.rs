@@ -51,7 +51,7 @@ fn healthy() -> SocketAddr {
     mock::listen(|request, _| respond_healthy(request))
 }
 
-fn failing(code: i32, remark: String) -> SocketAddr {
+fn failing(code: i32, remark: &str) -> SocketAddr {
     let header = json!({"code": code, "remark": remark});
     mock::listen(move |request, _| Some(mock::response_with(request, header.clone(), "")))
 }
@@ -216,7 +216,7 @@ fn disk_is_full_above_the_limit_of_the_broker() {
 fn denial_is_a_notice_unless_it_is_to_fail() {
     let acl_1 = "org.apache.rocketmq.acl.common.AclException: No accessKey is configured";
     for (code, remark) in [(1, acl_1), (16, "username cannot be null.")] {
-        let scene = Scene::new(failing(code, remark.to_owned()));
+        let scene = Scene::new(failing(code, remark));
         scene.expect(0, &["PROBE_DENIED"]);
         let line = "status --probe --fail-on PROBE_DENIED";
         assert_output(
@@ -235,13 +235,13 @@ fn denial_is_a_notice_unless_it_is_to_fail() {
 #[test]
 fn response_of_a_broker_is_bounded_and_cannot_control_the_terminal() {
     let remark = format!("\u{1b}[2J{}", "x".repeat(50_000));
-    let scene = Scene::new(failing(1, remark));
+    let scene = Scene::new(failing(1, &remark));
     for line in ["status --probe", "why t --probe"] {
         let ended = scene.run(line);
         assert_output(&ended, 0, &["\\u{1b}[2Jxxx"]);
         assert!(ended.stdout.len() < 1000 && !ended.stdout.contains('\u{1b}'));
     }
-    let text = Scene::new(failing(1, "x".repeat(300_000))).expect(1, &["BROKER_UNRESPONSIVE"]);
+    let text = Scene::new(failing(1, &"x".repeat(300_000))).expect(1, &["BROKER_UNRESPONSIVE"]);
     assert!(text.contains("too large"), "{text}");
 }
 
