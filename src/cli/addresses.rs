@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::args::Cli;
 use crate::server::complain;
 use crate::server::health::readiness::reachable;
 use crate::server::process::threads::on_each;
@@ -28,12 +27,12 @@ pub(crate) fn servers<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Ve
     Ok(found.concat())
 }
 
-/// Whether no argument, no `-n` and no `NAMESRV_ADDR` names a server. An empty `-n` counts as an attempt,
+/// Whether no argument, no `option` (`-n`) and no `NAMESRV_ADDR` names a server. An empty `-n` counts as an attempt,
 /// because it comes from a script with an unset variable.
-pub(super) fn are_unnamed(arguments: &[String], options: &Cli, settings: &Settings) -> bool {
+pub(super) fn are_unnamed(arguments: &[String], option: Option<&str>, settings: &Settings) -> bool {
     let variable = settings.production.namesrv_addr.as_deref();
     arguments.is_empty()
-        && options.namesrv_addr.is_none()
+        && option.is_none()
         && variable.into_iter().flat_map(list_items).next().is_none()
 }
 
@@ -49,11 +48,11 @@ pub(super) fn local(settings: &Settings) -> String {
 /// For commands that only read: returns `arguments`, or the local server if no server is named.
 pub(super) fn or_local(
     arguments: &[String],
-    options: &Cli,
+    option: Option<&str>,
     review: &Review,
 ) -> Result<Vec<String>, Vec<String>> {
     let settings = review.clone().into_settings()?;
-    if !are_unnamed(arguments, options, &settings) {
+    if !are_unnamed(arguments, option, &settings) {
         return Ok(arguments.to_vec());
     }
     let server = local(&settings);

@@ -188,7 +188,8 @@ impl Operation {
         match self {
             Self::Status(status) => {
                 let review = read_settings()?;
-                let addresses = or_local(&status.servers, options, &review)?;
+                let addresses =
+                    or_local(&status.servers, options.namesrv_addr.as_deref(), &review)?;
                 let (servers, identity) =
                     servers_and_identity(&addresses, options, review.clone())?;
                 Ok(status.run(&servers, &review.into_settings()?, &identity, options))
@@ -246,7 +247,11 @@ impl Operation {
 impl DrainOptions {
     fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
         let Some(broker) = &self.broker else {
-            let addresses = or_local(self.list.as_deref().unwrap_or_default(), options, &review)?;
+            let addresses = or_local(
+                self.list.as_deref().unwrap_or_default(),
+                options.namesrv_addr.as_deref(),
+                &review,
+            )?;
             let (servers, identity) = servers_and_identity(&addresses, options, review)?;
             return Ok(output::print(
                 &DrainList::read(&servers, &identity),

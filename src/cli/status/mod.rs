@@ -79,7 +79,7 @@ impl StatusOptions {
         let controllers = members.map(|members| members.all).unwrap_or_default();
         let read = || Cluster::read(servers, &controllers, identity, format == Format::Json);
         // A suggested command that changes something must not name the local server alone.
-        let named = match are_unnamed(&self.servers, options, settings) {
+        let named = match are_unnamed(&self.servers, options.namesrv_addr.as_deref(), settings) {
             true => &[],
             false => servers,
         };
