@@ -1,7 +1,7 @@
 //! A map of past events with a limit of memory and of age. Clones share their entries until one changes.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Memory that an entry takes beside its texts.
@@ -34,7 +34,7 @@ pub(crate) struct Ledger<E: Entry> {
     pub(super) dropped_time: Option<i64>,
     /// The keys that were inserted or removed since [`Self::take_changes`]. `None` if they are so
     /// many that saving the whole ledger is about as cheap.
-    changed: Option<Arc<Vec<E::Key>>>,
+    changed: Option<Arc<BTreeSet<E::Key>>>,
     changed_bytes: usize,
 }
 
@@ -119,8 +119,9 @@ impl<E: Entry> Ledger<E> {
     }
 
     fn note_change(&mut self, entry: &E) {
-        if let Some(changed) = &mut self.changed {
-            Arc::make_mut(changed).push(entry.key());
+        if let Some(changed) = &mut self.changed
+            && Arc::make_mut(changed).insert(entry.key())
+        {
             self.changed_bytes += ENTRY_BYTES + entry.text_bytes();
             self.changed
                 .take_if(|_| self.changed_bytes > self.limit_bytes / CHANGED_SHARE);
@@ -130,9 +131,7 @@ impl<E: Entry> Ledger<E> {
     /// The changes since the last call, or `None` if there were too many to remember.
     pub(super) fn take_changes(&mut self) -> Option<LedgerChanges<E>> {
         self.changed_bytes = 0;
-        let mut keys = Arc::unwrap_or_clone(self.changed.replace(Arc::default())?);
-        keys.sort_unstable();
-        keys.dedup();
+        let keys = self.changed.replace(Arc::default())?;
         let removed = keys.iter().filter(|key| self.get(*key).is_none());
         Some(LedgerChanges {
             inserted: keys
