@@ -16,9 +16,14 @@ use crate::route::topics::page::EMPTY_PAGE;
 use crate::route::topics::records::{NewRow, Record};
 use crate::wire::pace::Pace;
 
-/// With this many staged rows, the pages are updated at once. That bounds the memory of the rows, and the
-/// time that the last update adds to a batch.
+/// With this many staged rows or pages, the pages are updated at once. That bounds the memory of the rows,
+/// and the time that the last update adds to a batch.
 const MAX_STAGED_ROWS: usize = 32 * 1024;
+const MAX_STAGED_PAGES: usize = 4096;
+/// [`Pace`] units for a page. They make the slices of an update several times as long as others, because a
+/// busy core runs only about one slice a millisecond, and a whole batch waits for the update.
+const PAGE_UNITS: usize = CHANGE_UNITS / 4;
+const ROW_UNITS: usize = 8;
 /// Capacity that remains after an update, so that small changes do not allocate.
 const RETAINED_ROWS: usize = 256;
 
@@ -66,7 +71,7 @@ impl Staged {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.rows.len() >= MAX_STAGED_ROWS
+        self.rows.len() >= MAX_STAGED_ROWS || self.pages.len() >= MAX_STAGED_PAGES
     }
 }
 
@@ -97,7 +102,7 @@ impl Table {
                 pages.remove(page);
             }
             self.next.size.discarded_bytes += memory::discarded_by_edit(replaced);
-            pace.step(CHANGE_UNITS + rows.len() * STEP_UNITS / 4).await;
+            pace.step(PAGE_UNITS + ROW_UNITS * rows.len()).await;
             rows.clear();
         }
         staged.rows.clear();

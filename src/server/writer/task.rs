@@ -35,7 +35,7 @@ const STALL_RESOLUTION: Duration = Duration::from_millis(500);
 /// Pause between two checks of the queue while a batch waits for the parsers.
 const BACKLOG_POLL: Duration = Duration::from_millis(1);
 /// Responses or log events that are passed on without yielding. A large batch has a thousand of each.
-const OUTPUTS_PER_SLICE: usize = 16;
+const OUTPUTS_PER_SLICE: usize = 32;
 
 pub(crate) struct WriterTask {
     pub(crate) shared: SharedRef,

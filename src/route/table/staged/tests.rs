@@ -179,3 +179,13 @@ fn staged_rows_are_limited_and_ids_return_with_the_commit() {
     commit(&mut table);
     assert_eq!(table.group_ids.take(), 8);
 }
+
+#[test]
+fn staged_pages_are_limited() {
+    let mut staged = Staged::default();
+    for page in 0..MAX_STAGED_PAGES as u32 {
+        assert!(!staged.is_full());
+        staged.set_row(0, page, &[]);
+    }
+    assert!(staged.is_full());
+}
