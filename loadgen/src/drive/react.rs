@@ -184,7 +184,9 @@ impl Core {
             None if broker != master && presence == Presence::Must => Fault::Lost,
             None => return Ok(()),
             Some(named) if broker == master || parse_addr(named) != Some(master) => Fault::Wrong,
-            Some(_) if matches!(presence, Presence::Gone | Presence::Never) => Fault::Ghost,
+            Some(_) if matches!(presence, Presence::Gone | Presence::Never) => {
+                self.run.truth(sent, now).ghost(master)
+            }
             Some(_) => return Ok(()),
         };
         let named = match named {

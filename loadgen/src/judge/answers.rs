@@ -30,7 +30,7 @@ pub struct Truth<'a> {
 
 impl Truth<'_> {
     /// The fault of a response that shows `broker` after its removal deadline.
-    fn ghost(&self, broker: u32) -> Fault {
+    pub(crate) fn ghost(&self, broker: u32) -> Fault {
         self.state.note_ghost(broker, self.sent);
         Fault::Ghost
     }
