@@ -1,5 +1,5 @@
-//! Finds the offsets that a running consumer group has left behind in topics that it no longer subscribes to.
-//! Nobody will read these messages, so `drain --wait` must not wait for them.
+//! Finds the offsets that a running consumer group does not use: those of topics that it no longer subscribes
+//! to, and all those of a broadcasting group. They never advance, so `drain --wait` must not wait for them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,10 +11,17 @@ use crate::server::remote::client::{Client, Request};
 
 const GET_CONSUMER_RUNNING_INFO: i32 = 307;
 
-/// Returns the part of `unread` whose group is connected, and whose topic no member subscribes to.
+/// Returns the part of `unread` whose group is connected, and either broadcasts or has no member that
+/// subscribes to the topic.
 pub(super) fn find(master: &mut Client, mut unread: Backlog) -> io::Result<Backlog> {
     let mut dropped = Backlog::new();
     for (name, group) in consumer_groups(master, unread.keys().map(String::as_str))? {
+        // Its members store their own offsets, so this one comes from a reset. A 5.x broker tracks their
+        // progress as the group `NAME@broadcast`, which is never connected and therefore still awaited.
+        if group.is_broadcasting {
+            dropped.extend(unread.remove_entry(&name));
+            continue;
+        }
         if group.is_pulling || group.topics.is_empty() {
             continue;
         }

@@ -152,7 +152,10 @@ fn refusal(spec: DrainSpec<'_>, surveys: &[&Survey]) -> Option<String> {
     let stranded = stranded(spec, surveys, "would have no writable queue");
     (!stranded.is_empty()).then(|| {
         let stranded = stranded.join("; ");
-        format!("{stranded}. Create them on another broker, or add --force")
+        format!(
+            "{stranded}. Create them on another broker, read-only for the first minute as \
+             docs/brokers.md says, or add --force"
+        )
     })
 }
 

@@ -125,7 +125,7 @@ struct History {
     received: BTreeMap<String, u64>,
     /// The topics that received the latest messages.
     growing: BTreeSet<String>,
-    /// The backlog in topics that their groups no longer subscribe to. It is skipped once it has stayed the
+    /// The backlog behind offsets that their groups do not use. It is skipped once it has stayed the
     /// same for a client poll, because the master may not know a member that still reads it.
     dropped: Backlog,
     dropped_since: Option<Instant>,
@@ -435,10 +435,9 @@ impl Waiter<'_> {
             }
         )];
         let dropped = backlog_lines(&round.backlog, |group, _| self.is_awaited(group)).into_iter();
-        lines.extend(
-            dropped
-                .map(|line| format!("warning: skipped, because it no longer subscribes: {line}")),
-        );
+        lines.extend(dropped.map(|line| {
+            format!("warning: skipped, because it broadcasts or no longer subscribes: {line}")
+        }));
         let ignored = backlog_lines(&round.backlog, |group, _| !self.is_awaited(group)).into_iter();
         lines.extend(ignored.map(|line| format!("warning: ignored: {line}")));
         lines.extend(self.without_consumers(round)?);
@@ -448,7 +447,7 @@ impl Waiter<'_> {
         }
         lines.push(
             "note: this command cannot see all delayed messages and retries, open transactions, \
-             popped messages without an acknowledgement, or the progress of broadcasting consumers. \
+             popped messages without an acknowledgement, or the progress of all broadcasting consumers. \
              Keep the broker's store if you use them"
                 .to_owned(),
         );

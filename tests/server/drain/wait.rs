@@ -364,6 +364,8 @@ fn subscriptions(code: i64, ext: &Value) -> Option<String> {
         (203, "gone") => pushed("new", &[]),
         (203, "slow") => pushed("orders", &["orders"]),
         (203, "pulling") => Some(connected("CONSUME_ACTIVELY", "new", &["new"])),
+        (203, "broadcasting") => pushed("orders", &["orders"])
+            .map(|body| body.replacen('{', r#"{"messageModel":"BROADCASTING","#, 1)),
         (307, _) if ext["clientId"] != "mute" => {
             Some(json!({"subscriptionSet": [{"topic": ext["clientId"]}]}).to_string())
         }
@@ -387,6 +389,24 @@ fn offset_of_a_dropped_topic_is_skipped_once_it_stands_still() {
     ];
     assert_ended(&scene.wait("--client-poll 1ms --timeout 10s"), 0, &lines);
     assert_eq!(scene.rounds.load(SeqCst), 3);
+}
+
+#[test]
+fn reset_offset_of_a_broadcasting_group_is_skipped() {
+    let scene = Scene::new(Server::start(), |round| State {
+        offsets: match round {
+            0..4 => r#""orders@broadcasting":{0:0},"orders@broadcasting@broadcast":{0:29,1:5}"#,
+            _ => r#""orders@broadcasting":{0:0},"orders@broadcasting@broadcast":{0:30,1:5}"#,
+        },
+        bodies: subscriptions,
+        ..IDLE
+    });
+    let lines = [
+        "group broadcasting@broadcast has 1 message left",
+        "skipped, because it broadcasts or no longer subscribes: group broadcasting has 25",
+    ];
+    assert_ended(&scene.wait("--client-poll 1ms --timeout 10s"), 0, &lines);
+    assert_eq!(scene.rounds.load(SeqCst), 5);
 }
 
 #[test]
