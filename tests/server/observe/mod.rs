@@ -5,6 +5,7 @@ pub(crate) mod browser;
 mod clients;
 pub(crate) mod cluster;
 mod conflicts;
+mod dashboards;
 mod health;
 mod http;
 mod log;

@@ -1,4 +1,4 @@
-//! A real Prometheus server reads the metrics, the alert rules and the queries of the dashboard.
+//! A real Prometheus server reads the metrics and the alert rules.
 //! The tests need the programs `prometheus` and `promtool` (Debian: package `prometheus`).
 
 use std::fs;
@@ -9,13 +9,11 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-#[cfg(feature = "controller")]
-use crate::controller::{Member, Node, form_pair};
 use crate::observe::site::{Site, escaped, get};
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
 use testkit::requests::{BROKER, route};
 
-fn tuning(file: &str) -> PathBuf {
+pub(super) fn tuning(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tuning")
         .join(file)
@@ -183,7 +181,7 @@ fn every_problem_reaches_an_alert_and_no_alert_contradicts_its_check() {
     );
 }
 
-struct Prometheus {
+pub(super) struct Prometheus {
     process: Child,
     url: String,
 }
@@ -196,20 +194,21 @@ impl Drop for Prometheus {
 }
 
 impl Prometheus {
-    /// Reads the metrics at `url` each second.
-    fn start(url: &str, home: &Home) -> Self {
+    /// Reads the metrics at `url` each second as the job `n`, and its own as the job `other`.
+    pub(super) fn start(url: &str, home: &Home) -> Self {
+        let free = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
         let target = url.trim_start_matches("http://");
         let rules = tuning("prometheus/alerts.yml").display().to_string();
         let config = format!(
             "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\n\
              rule_files: [{rules}]\n\
-             scrape_configs: [{{ job_name: n, static_configs: [{{ targets: [\"{target}\"] }}] }}]\n"
+             scrape_configs: [{{ job_name: n, static_configs: [{{ targets: [\"{target}\"] }}] }},\n  \
+             {{ job_name: other, static_configs: [{{ targets: [\"{free}\"] }}] }}]\n"
         );
         fs::write(home.path("prometheus.yml"), config).unwrap();
-        let free = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap();
         let process = Command::new("prometheus")
             .arg(format!("--web.listen-address={free}"))
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
@@ -227,7 +226,7 @@ impl Prometheus {
     }
 
     /// The result of a query.
-    fn query(&self, query: &str) -> Vec<Value> {
+    pub(super) fn query(&self, query: &str) -> Vec<Value> {
         let query = escaped(query);
         let (status, text) = get(&format!("{}/api/v1/query?query={query}", self.url));
         assert_eq!(status, 200, "{text}");
@@ -238,7 +237,7 @@ impl Prometheus {
 
 #[test]
 #[ignore = "tools: Prometheus"]
-fn real_prometheus_understands_metrics_rules_and_dashboard() {
+fn real_prometheus_understands_metrics_and_rules() {
     let site = Site::start();
     let mut peer = site.server.connect();
     peer.ask(&BROKER.register(1, &["t", "u"]));
@@ -259,48 +258,4 @@ fn real_prometheus_understands_metrics_rules_and_dashboard() {
     });
     let (_, rules) = get(&format!("{}/api/v1/rules", prometheus.url));
     assert!(rules.contains("NameServerNotReady"), "{rules}");
-    // Rates need two samples and some requests between them.
-    let mut without_data = dashboard_queries("grafana/nameserver.json");
-    assert!(without_data.len() > 15);
-    // These are empty while all is well.
-    without_data.retain(|query| !query.contains("success|") && !query.contains("brokers_removed"));
-    wait_until("every panel has data", TEST_TIMEOUT, || {
-        peer.ask(&route("t"));
-        without_data.retain(|query| prometheus.query(query).is_empty());
-        without_data.is_empty()
-    });
-}
-
-#[test]
-#[cfg(feature = "controller")]
-#[ignore = "tools: Prometheus"]
-fn every_panel_of_the_controller_has_data() {
-    let (node, home) = (
-        Node::start(&[("namesrv.adminAddress", "127.0.0.1:0")]),
-        Home::new(),
-    );
-    let _brokers = form_pair(&node, &Member::new("a", 1), &Member::new("a", 2));
-    let prometheus = Prometheus::start(&node.url(), &home);
-    let mut without_data = dashboard_queries("grafana/controller.json");
-    assert!(without_data.len() > 10);
-    wait_until("every panel has data", TEST_TIMEOUT, || {
-        without_data.retain(|query| prometheus.query(query).is_empty());
-        without_data.is_empty()
-    });
-}
-
-/// The queries of all panels, with values for Grafana's variables.
-fn dashboard_queries(file: &str) -> Vec<String> {
-    let text = fs::read_to_string(tuning(file)).unwrap();
-    let dashboard: Value = serde_json::from_str(&text).unwrap();
-    let panels = dashboard["panels"].as_array().unwrap();
-    let targets = panels
-        .iter()
-        .flat_map(|panel| panel["targets"].as_array().unwrap());
-    let query = |target: &Value| {
-        let query = target["expr"].as_str().unwrap();
-        let query = query.replace("$job", ".*").replace("$instance", ".*");
-        query.replace("$__rate_interval", "1m")
-    };
-    targets.map(query).collect()
 }
