@@ -1,6 +1,8 @@
 //! Floods: many peers send requests that cost them little and the server much. The server's memory
 //! must stay below a limit, and a well-behaved client must always be answered.
 
+use std::collections::BTreeSet;
+use std::fs;
 use std::io::Write as _;
 use std::net::Shutdown;
 use std::thread;
@@ -28,6 +30,34 @@ fn send_what_fits(peer: &mut Peer, bytes: &[u8]) {
     }
 }
 
+/// Waits until the server is idle. The timeout begins anew whenever the kernel's queues of `peers` change,
+/// so a slow machine gets its time, but a server that works without reading or responding does not.
+fn wait_while_queues_change(server: &Server, peers: &[Peer]) {
+    let port = |peer: &Peer| format!("{:04X}", peer.stream.local_addr().unwrap().port());
+    let ports = BTreeSet::from_iter(peers.iter().map(port));
+    let queues = || {
+        let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
+        let rows = sockets
+            .lines()
+            .map(|line| Vec::from_iter(line.split_whitespace()));
+        let is_peer = |end: &&str| end.split_once(':').is_some_and(|it| ports.contains(it.1));
+        let own = rows.filter(|row| row[1..3].iter().any(is_peer));
+        BTreeSet::from_iter(own.map(|row| row[1..5].join(" ")))
+    };
+    let mut is_idle = false;
+    while !is_idle {
+        let before = queues();
+        wait_until(
+            "the server is idle, or makes progress",
+            TEST_TIMEOUT,
+            || {
+                is_idle = server.is_idle();
+                is_idle || queues() != before
+            },
+        );
+    }
+}
+
 #[test]
 #[ignore = "heavy: floods the server"]
 fn requests_whose_answers_nobody_reads() {
@@ -40,7 +70,7 @@ fn requests_whose_answers_nobody_reads() {
         peers
             .iter_mut()
             .for_each(|peer| send_what_fits(peer, &frames));
-        server.wait_until_idle();
+        wait_while_queues_change(&server, &peers);
     });
     // 200,000 requests. For each peer the server keeps as much as makes it stop reading, and twice
     // that while a buffer grows.

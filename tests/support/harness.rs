@@ -409,6 +409,11 @@ impl Server {
     /// Waits until the main thread and all cores sleep at the same moment. They have then handled
     /// the bytes and signals that reached them, as far as they can without a timer, a file or a peer.
     pub fn wait_until_idle(&self) {
+        wait_until("the server is idle", TEST_TIMEOUT, || self.is_idle());
+    }
+
+    /// One check of [`Self::wait_until_idle`].
+    pub fn is_idle(&self) -> bool {
         let cores = (0..).map_while(|core| self.thread(&format!("namesrv-{core}")));
         let mut threads: Vec<PathBuf> = cores.collect();
         assert!(!threads.is_empty(), "found no core");
@@ -420,9 +425,7 @@ impl Server {
         };
         let sample = || -> Option<Vec<_>> { threads.iter().map(switches_if_asleep).collect() };
         // A thread may wake one that was already checked, so none may run between two samples.
-        wait_until("the server is idle", TEST_TIMEOUT, || {
-            sample().is_some_and(|first| sample() == Some(first))
-        });
+        sample().is_some_and(|first| sample() == Some(first))
     }
 
     /// Waits until the server has ended, after a signal.
