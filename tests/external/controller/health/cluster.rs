@@ -25,7 +25,9 @@ pub(super) const PAIR: &str = "pair";
 /// An old master may need minutes to stop its services.
 const SYNC_LIMIT: Duration = Duration::from_secs(300);
 /// The timer wheel stays on, because a broker of 5.3.3 cannot delete topics without it.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
+    // By default, each broker needs half a CPU to flush that wheel, and three starve each other.
+    "timerFlushIntervalMs=600000",
     "autoCreateTopicEnable=false",
     "messageIndexEnable=false",
     "reviveQueueNum=1",
@@ -106,7 +108,8 @@ impl Site {
 impl Cluster {
     pub(super) fn start(peers: &Peers, directory: &Path, rng: Rng) -> Self {
         let mut site = Site {
-            peers: peers.clone(),
+            // Each probe scans the timer wheel, which takes half a second without the optimizing compiler.
+            peers: peers.with_flags(vec!["-XX:TieredStopAtLevel=4".to_owned()]),
             nodes: Nodes::new(peers, directory, 3),
             directory: directory.to_owned(),
         };
@@ -123,11 +126,11 @@ impl Cluster {
         let mut pair = [site.new_member(), site.new_member()];
         for member in &mut pair {
             member.broker.store_topic("orders");
-            member.broker.start(peers);
+            member.broker.start(&site.peers);
         }
         let mut single = site.new_broker("single");
         single.store_topics(&["orders", "invoices"]);
-        single.start(peers);
+        single.start(&site.peers);
         Self {
             site,
             pair,
