@@ -51,6 +51,11 @@ impl<T: Clone> Tree<T> {
         }
     }
 
+    /// The slot at `index` with its neighbours, which a change of it clones.
+    pub(in crate::route) fn neighbourhood(&self, index: u32) -> &[Option<T>] {
+        self.leaf(index).map_or(&[], |values| values)
+    }
+
     pub(in crate::route) fn set(&mut self, index: u32, value: T) {
         *self.slot_mut(index) = Some(value);
     }

@@ -24,6 +24,7 @@ const MAX_STAGED_PAGES: usize = 4096;
 /// busy core runs only about one slice a millisecond, and a whole batch waits for the update.
 const PAGE_UNITS: usize = CHANGE_UNITS / 4;
 const ROW_UNITS: usize = 8;
+const PREFETCHED_PAGES: usize = 16;
 /// Capacity that remains after an update, so that small changes do not allocate.
 const RETAINED_ROWS: usize = 256;
 
@@ -82,7 +83,11 @@ impl Table {
         let rank = |group| queues.rank(group);
         let mut rows: Vec<NewRow<'_>> = Vec::new();
         staged.pages.sort_unstable();
-        for page in staged.pages.drain(..) {
+        for (done, &page) in staged.pages.iter().enumerate() {
+            if done % PREFETCHED_PAGES == 0 {
+                let rest = &staged.pages[done..];
+                (self.next.topics).prefetch(&rest[..rest.len().min(PREFETCHED_PAGES)]);
+            }
             let mut number = take(&mut staged.newest[page as usize]);
             while let Some(index) = number.checked_sub(1) {
                 let row = &staged.rows[index as usize];
@@ -105,6 +110,7 @@ impl Table {
             pace.step(PAGE_UNITS + ROW_UNITS * rows.len()).await;
             rows.clear();
         }
+        staged.pages.clear();
         staged.rows.clear();
         staged.records.clear();
         staged.rows.shrink_to(RETAINED_ROWS);

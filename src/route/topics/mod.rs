@@ -52,6 +52,25 @@ impl Topics {
         own.zip(other).is_some_and(|(own, other)| own.ptr_eq(other))
     }
 
+    /// Prefetches what edits of these pages read, so that their cache misses overlap. Without that, a lone
+    /// registration of scattered topics takes about 5 % longer.
+    pub(super) fn prefetch(&self, pages: &[u32]) {
+        let mut touched = 0;
+        for &page in pages {
+            for neighbour in self.pages.neighbourhood(page).iter().flatten() {
+                for list in neighbour.lists() {
+                    touched ^= list.touch_count();
+                }
+            }
+        }
+        for &page in pages {
+            for list in self.page(page).lists() {
+                touched ^= list.touch_content();
+            }
+        }
+        std::hint::black_box(touched);
+    }
+
     /// Frees what no other version uses. Each step frees a few values.
     pub(super) fn free_in_steps(self) -> impl Iterator<Item = ()> {
         let pages = self.pages.into_unshared().map(drop);

@@ -21,6 +21,7 @@ pub(in crate::route) const PAGE_TOPICS: u32 = Mask::BITS;
 
 /// A list up to this length has no pieces.
 const SHORT: usize = 128;
+const CACHE_LINE_BYTES: usize = 64;
 
 pub(in crate::route) fn page_of(topic: u32) -> u32 {
     topic / PAGE_TOPICS
@@ -170,6 +171,27 @@ impl Records {
             (Self::Pieces(one), Self::Pieces(other)) => one.as_ptr() == other.as_ptr(),
             _ => false,
         }
+    }
+
+    /// Reads the cache line of the reference count. The result has no meaning.
+    pub(super) fn touch_count(&self) -> usize {
+        match self {
+            Self::Flat(flat) => flat.slice.len(),
+            Self::Pieces(all) => all.slice.len(),
+        }
+    }
+
+    /// The same for the cache lines that an edit copies, as far as the list is short.
+    pub(super) fn touch_content(&self) -> usize {
+        fn touch<T>(items: &[T], topics: impl Fn(&T) -> Mask) -> Mask {
+            let lines = items[..items.len().min(2 * SHORT)].iter();
+            let lines = lines.step_by(CACHE_LINE_BYTES / size_of::<T>());
+            lines.fold(0, |all, item| all ^ topics(item))
+        }
+        usize::from(match self {
+            Self::Flat(flat) => touch(&flat.slice, |record| record.topics),
+            Self::Pieces(all) => touch(&all.slice, |piece| piece.first.topics),
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
