@@ -23,6 +23,7 @@ const SHARE_OF_TABLES: usize = 16;
 
 impl Table {
     /// Called after a registration is stored. `is_first` tells that the broker had not registered under this id.
+    /// Returns whether the writer must see this registration again if the broker repeats it.
     pub(super) async fn note_omissions(
         &mut self,
         now: Now,
@@ -30,7 +31,7 @@ impl Table {
         topics: &TopicList,
         is_first: bool,
         pace: &Pace,
-    ) {
+    ) -> bool {
         let (group, is_master) = (entry.group, entry.broker_id == MASTER_ID);
         if is_master
             && self
@@ -43,13 +44,13 @@ impl Table {
         }
         let old = self.take_omissions(group, &entry.addr);
         let Some(membership) = self.memberships.get_mut(&group) else {
-            return;
+            return false;
         };
         let (entries, stored_digest) = (membership.entries, membership.stored_digest);
         // A master's topics have just been stored, so an equal count means equal sets.
         if entries == 0 || is_master && topics.len() == entries {
             membership.listed_in_round = 0;
-            return;
+            return false;
         }
         let is_increment = is_single_increment(topics, is_master);
         let own_topic = self.next.name_of(entry);
@@ -66,13 +67,13 @@ impl Table {
             is_first || 2 * topics.len() >= entries
         };
         if !should_search && old.is_none() {
-            return;
+            return false;
         }
         let digest = self
             .digest_of(topics.entries(), |it| (topics.name(it), it.shape), pace)
             .await;
         if stored_digest == Some((entries, digest)) {
-            return;
+            return false;
         }
         let mut omissions = old.unwrap_or_else(|| Omissions::new(entry.addr.clone()));
         let listed = self.ids_of_list(topics, pace).await;
@@ -84,11 +85,15 @@ impl Table {
         // changes its version whenever it tries to copy the topics.
         let version = entry.data_version.filter(|_| is_master && !has_own_topic);
         let digest = digest ^ version.map_or(0, |version| version.counter as u64);
-        if !is_increment && replace(&mut omissions.last_digest, digest) == digest {
+        let is_repeat = !is_increment && replace(&mut omissions.last_digest, digest) == digest;
+        if is_repeat {
             entry.live.note_repeat(now.mono_ms);
         }
         omissions.settle(self.next.evidence_of(entry));
-        if should_search {
+        // A slave's list without its own topic may be a part, or all that a failed copy has left. Only a
+        // repeat tells which.
+        let is_ambiguous = !should_search && !is_master && !is_increment;
+        if should_search || is_ambiguous && is_repeat {
             let omitted = self
                 .newly_omitted(group, &listed, &mut omissions, pace)
                 .await;
@@ -102,6 +107,7 @@ impl Table {
             omissions.count_round(now.mono_ms);
         }
         self.put_omissions(group, omissions);
+        is_ambiguous && !is_repeat
     }
 
     /// A topic that a master has lacked is new to its slaves, so their delay for copying it begins again.

@@ -246,13 +246,15 @@ impl Table {
         let is_first = before
             .as_ref()
             .is_none_or(|before| before.broker_id != id.broker_id);
-        self.note_omissions(now, &entry, topics, is_first, pace)
+        let awaits_repeat = self
+            .note_omissions(now, &entry, topics, is_first, pace)
             .await;
         if owner != conn {
             // The next registration on the newest connection no longer repeats the last one.
             self.renew_epoch(group);
         }
-        let is_repeatable = owner == conn && self.is_repeatable(&r, topics, group, pace).await;
+        let is_repeatable =
+            owner == conn && !awaits_repeat && self.is_repeatable(&r, topics, group, pace).await;
         let snapshot = &self.next;
         let found = snapshot.group(group);
         Outcome::Registered(Registered {

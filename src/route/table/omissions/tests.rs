@@ -1,7 +1,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
-use crate::route::command::{Command, Identity, Registration};
+use crate::route::command::{
+    BodyFormat, Command, Identity, Outcome, Registration, RegistrationDigest,
+};
 use crate::route::read::digest::Coverage;
 use crate::route::read::inventory::MAX_SHORTFALL_BYTES;
 use crate::route::table::testing::{apply, table_with};
@@ -23,6 +25,8 @@ struct Scene {
     now: Now,
     /// Each registration advances the counter, as a changing broker does.
     version: DataVersion,
+    /// Whether a core would respond by itself to a repeat of the last registration.
+    is_repeatable: bool,
 }
 
 impl Scene {
@@ -35,6 +39,7 @@ impl Scene {
                 state_version: master_epoch,
                 ..DataVersion::default()
             },
+            is_repeatable: false,
         };
         scene.register(0, MASTER, ALL);
         scene.register(0, SLAVE, ALL);
@@ -73,14 +78,15 @@ impl Scene {
                 data_version: Some(self.version),
                 ..RegisterBody::default()
             },
-            digest: None,
+            digest: Some(RegistrationDigest {
+                hash: 0,
+                format: BodyFormat::V5,
+            }),
         };
-        apply(
-            &mut self.table,
-            conn,
-            Command::Register(Box::new(registration)),
-            self.now,
-        );
+        let command = Command::Register(Box::new(registration));
+        let outcome = apply(&mut self.table, conn, command, self.now);
+        self.is_repeatable =
+            matches!(outcome, Outcome::Registered(it) if it.accepted.digest.is_some());
         self.shortfalls()
     }
 
@@ -144,6 +150,18 @@ fn slave_that_cannot_copy_lacks_its_topics_before_and_after_a_failover() {
             format!("0 lacks {lacking}")
         );
     }
+}
+
+#[test]
+fn slave_that_omits_one_topic_and_then_loses_all_lacks_all() {
+    let mut scene = Scene::new(1);
+    scene.register(10, SLAVE, "b t u v w x y");
+    assert!(scene.is_repeatable);
+    scene.register(10, SLAVE, "");
+    assert!(!scene.is_repeatable);
+    scene.register(10, SLAVE, "");
+    assert!(scene.is_repeatable);
+    assert_eq!(scene.register(30, SLAVE, ""), "1 lacks t u v w x y");
 }
 
 #[test]
