@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,6 +30,10 @@ use testkit::request::Request;
 use testkit::requests::{
     BROKER, Broker, SECOND_BROKER, accepted, get_kv, put_kv, route, update_settings, value,
 };
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/observe/released")
+}
 
 /// A server that starts with the files of the release.
 fn upgraded() -> Site {
@@ -92,21 +96,26 @@ fn files_of_0_2_0_open_whole() {
 }
 
 #[test]
-fn files_of_0_3_0_open_whole() {
-    let home = Home::new();
-    home.write_settings(&[]);
-    fs::create_dir_all(home.path("kv")).unwrap();
-    let write = |name: &str, bytes: &[u8]| fs::write(home.path("kv").join(name), bytes).unwrap();
-    write("kvConfig.json", include_bytes!("0.3.0/kvConfig.json"));
-    write(
-        "kvConfig.json.times",
-        include_bytes!("0.3.0/kvConfig.json.times"),
-    );
-    let server = Server::in_home(home);
-    let mut peer = server.connect();
-    assert_eq!(peer.ask(&get_kv("n", "k")), value("väl"));
-    let drained = peer.ask(&get_kv("NAMESRV_DRAIN", "broker-1"));
-    assert_eq!(drained, value("readonly"));
+fn kv_files_of_0_3_0_and_0_6_0_open_whole() {
+    for (release, drained) in [("0.3.0", "broker-1"), ("0.6.0", "bc")] {
+        let home = Home::new();
+        home.write_settings(&[]);
+        fs::create_dir_all(home.path("kv")).unwrap();
+        for name in ["kvConfig.json", "kvConfig.json.times"] {
+            fs::copy(
+                folder().join(release).join(name),
+                home.path("kv").join(name),
+            )
+            .unwrap();
+        }
+        let server = Server::in_home(home);
+        let mut peer = server.connect();
+        assert_eq!(peer.ask(&get_kv("n", "k")), value("väl"));
+        assert_eq!(
+            peer.ask(&get_kv("NAMESRV_DRAIN", drained)),
+            value("readonly")
+        );
+    }
 }
 
 /// A server ignores a routing table file that is older than ten minutes, so tests load it at a fixed time.
@@ -161,6 +170,18 @@ fn tables_of_0_5_0_keep_both_brokers_of_a_shared_address() {
     assert!(snapshot.live("c", "127.0.0.1:10911").is_some());
 }
 
+/// The broker `bd` has left, with the topic `lost`.
+#[test]
+fn tables_of_0_6_0_open_whole() {
+    let table = restore(include_bytes!("0.6.0/tables"), 1_798_824_844_000);
+    let snapshot = table.snapshot();
+    assert_eq!(
+        ["t", "u", "lost"].map(|topic| snapshot.queues_of(topic).count()),
+        [1, 1, 0]
+    );
+    assert!(snapshot.live("c", "192.0.2.1:10911").is_some());
+}
+
 #[test]
 fn secrets_file_of_0_5_0_keeps_each_entry() {
     let secrets = include_str!("0.5.0/controller-secrets");
@@ -203,6 +224,11 @@ fn controller_store_of_0_4_0_keeps_its_sync_state_set() {
 #[test]
 fn controller_store_of_0_5_0_keeps_its_sync_state_set() {
     assert_has_pair(&upgraded_controller(include_bytes!("0.5.0/raft.redb.gz")));
+}
+
+#[test]
+fn controller_store_of_0_6_0_keeps_its_sync_state_set() {
+    assert_has_pair(&upgraded_controller(include_bytes!("0.6.0/raft.redb.gz")));
 }
 
 /// Asserts that `ba` has the master 1, and the slave 2 in its sync-state set.
@@ -340,8 +366,7 @@ fn commands_print_the_json_fields_of_the_release() {
 
 /// Calls `describe` until it has produced every line of the file `list` in this folder.
 fn assert_pages_have(list: &str, mut describe: impl FnMut(&mut BTreeSet<String>)) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/observe/released");
-    let released = fs::read_to_string(folder.join(list)).unwrap();
+    let released = fs::read_to_string(folder().join(list)).unwrap();
     let mut missing: Vec<_> = released.lines().collect();
     let (mut today, start) = (BTreeSet::new(), Instant::now());
     wait_until("all fields", 2 * TEST_TIMEOUT, || {
