@@ -134,6 +134,13 @@ pub fn listener(addr: SocketAddr) -> Option<i32> {
     (!FORWARDERS.contains(&name.as_str())).then_some(owner.pid)
 }
 
+/// Whether the process runs a `namesrv` from the folder of cargo's debug builds.
+pub(crate) fn is_debug_build(pid: i32) -> bool {
+    let program = Process::new(pid).and_then(|process| process.exe());
+    // The kernel appends " (deleted)" once cargo has replaced the file.
+    program.is_ok_and(|path| path.to_string_lossy().contains("/debug/namesrv"))
+}
+
 pub(crate) fn name_of(pid: i32) -> Option<String> {
     Some(Process::new(pid).ok()?.stat().ok()?.comm)
 }

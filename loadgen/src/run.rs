@@ -93,6 +93,7 @@ impl Target {
         if !options.restart.is_empty() && !server.is_ours() {
             return Err("--restart needs a --server that loadgen starts".into());
         }
+        warn_of_debug_build(options.pid.or_else(|| host::listener(server.addr)));
         Ok(Self {
             server,
             access,
@@ -172,6 +173,10 @@ impl Target {
                 .measure()
                 .inspect_err(|error| run.abort(error.to_string()))
         });
+        // The lines of the progress have moved the first warning out of sight.
+        if !is_quiet {
+            warn_of_debug_build(server_pid);
+        }
         self.last_run = Some(Arc::clone(run));
         if !self.server.is_ours()
             && let Err(why) = remove_brokers(run)
@@ -199,6 +204,15 @@ impl Target {
             eprintln!("setup: the brokers get their ids and roles from the controller at {addr}");
         }
         Failover::start(run, addr, self.tool_cpus.last().copied()).map(Some)
+    }
+}
+
+fn warn_of_debug_build(server_pid: Option<i32>) {
+    if server_pid.is_some_and(host::is_debug_build) {
+        eprintln!(
+            "warning: the server is a debug build, which is many times slower. Stop it, and measure \
+             the one of `cargo build --release`"
+        );
     }
 }
 

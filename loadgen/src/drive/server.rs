@@ -234,8 +234,8 @@ pub(crate) fn own_target() -> Result<String, &'static str> {
     let quoted =
         found.and_then(|program| Some(shlex::try_quote(program.to_str()?).ok()?.into_owned()));
     quoted.ok_or(
-        "there is no namesrv beside loadgen or on the PATH. Build it (cargo build --release \
-         --workspace), or name a server with --server",
+        "there is no namesrv beside loadgen or on the PATH. Build it (cargo build --release), \
+         or name a server with --server",
     )
 }
 

@@ -81,6 +81,21 @@ fn expect(server: &Server, words: &str, code: i32, message: &str) {
     );
 }
 
+#[test]
+fn only_a_debug_server_gets_a_warning() {
+    for (folder, is_debug) in [("debug", true), ("release", false)] {
+        let home = Home::new();
+        let program = home.path(folder).join("namesrv");
+        fs::create_dir(home.path(folder)).unwrap();
+        fs::hard_link(binary(), &program).unwrap();
+        let mut tool = loadgen();
+        tool.args(SMALL).args(["--warmup=0", "--duration=300ms"]);
+        let (_, text) = output(tool.arg("--server").arg(program));
+        assert!(text.contains("route read"), "{text}");
+        assert_eq!(text.contains("is a debug build"), is_debug, "{text}");
+    }
+}
+
 fn protected(signed: &str, tls_mode: &str) -> Server {
     let home = Home::new();
     let write = |name: &str, text: &str| {
