@@ -6,12 +6,13 @@ on:
   pull_request:
   push:
     branches: [main]
+  workflow_call: # by release.yml
 
 permissions:
   contents: read
 
 concurrency:
-  group: pull-request-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -44,7 +45,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
-      - run: cargo install --locked cargo-deny
+      - run: cargo install --locked cargo-deny@0.22.3
       - run: cargo deny --locked check
 
   instructions:
@@ -56,10 +57,11 @@ jobs:
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
-      - run: cargo bench --bench icount --no-default-features --locked
+      - run: cargo bench -p namesrv --bench icount --no-default-features --locked
 
   # Both servers are measured alternately, so a slow runner affects them alike (tuning/ci/README.md).
   compare:
+    if: github.workflow != 'release'
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -72,7 +74,7 @@ jobs:
       - name: Build the base commit
         if: github.event_name == 'pull_request'
         run: git worktree add ../base HEAD^ && cd ../base && cargo build --release --locked --bin namesrv
-      - run: cargo build --release --locked --workspace --bins
+      - run: cargo build --release --locked
       - name: The change needs no more CPU time, and delays no requests
         if: github.event_name == 'pull_request'
         shell: bash # with pipefail

@@ -1,63 +1,98 @@
-# Publishes a version when its tag (v0.6.0) is pushed. The scripts in packaging/ do the work, and
-# tests/external/packaging runs them.
+# Publishes a version when its tag (v0.6.0) is pushed. A manual start does everything but publish.
+# The scripts in packaging/ do the work. Run `.ci/run --all` before you push the tag.
 name: release
 
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
-  contents: write # the release
-  packages: write # the image
+  contents: read
+
+defaults:
+  run:
+    shell: bash # with pipefail
 
 jobs:
-  release:
+  preflight:
     runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      version: ${{ steps.check.outputs.version }}
     steps:
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # the tests build earlier releases
-      - name: Name the image
-        run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/namesrv" >>"$GITHUB_ENV" # registries allow no capital letters
-      - name: Test
+      - name: Version, notes and signing key
+        id: check
         run: |
-          grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml # the version that the server reports
-          grep -Fx "## ${GITHUB_REF_NAME#v}" CHANGELOG.md # the notes
-          sudo --preserve-env env "PATH=$PATH" .ci/run --all
-          # The next steps run without root and write to the same folders.
-          sudo chown -R "$UID" . ~
-      - name: Licences and known vulnerabilities
-        run: cargo install --locked cargo-deny && cargo deny --locked check
-      - name: Build
+          install -m 600 <(printenv KEY) "$RUNNER_TEMP/key"
+          version=$(SIGNING_KEY=$RUNNER_TEMP/key packaging/preflight "$TAG")
+          echo "version=$version" >>"$GITHUB_OUTPUT"
+        env:
+          KEY: ${{ secrets.SIGNING_KEY }}
+          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
+
+  test:
+    needs: preflight
+    uses: ./.github/workflows/pull-request.yml
+
+  release:
+    needs: [preflight, test]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    permissions:
+      contents: write # the release
+      packages: write # the image
+    env:
+      VERSION: ${{ needs.preflight.outputs.version }}
+      CARGO_INCREMENTAL: 0
+      CARGO_PROFILE_DEV_DEBUG: 0
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
+      - uses: docker/setup-qemu-action@v3 # for the image of the other architecture
+      # The runner has runc from Docker, and Maven.
+      - name: Tools
         run: |
-          pip install cargo-zigbuild==0.24.1 ziglang==0.17.1
+          echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/namesrv" >>"$GITHUB_ENV" # registries allow no capital letters
+          sudo apt-get update -qq
+          sudo apt-get install -qq -y debian-archive-keyring jq mmdebstrap openssh-client podman python3-venv rpm
+          python3 -m venv "$RUNNER_TEMP/zig"
+          "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild==0.24.1 ziglang==0.17.1
+          echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"
+          rustup toolchain install # that of rust-toolchain.toml
           rustup target add aarch64-unknown-linux-gnu
           rustup component add llvm-tools # for profile-guided optimization
-          packaging/build amd64 arm64
+      - name: Build
+        run: packaging/build amd64 arm64
       - name: Packages, manifests, bill of materials, notes and signed checksums
         run: |
-          install -m 600 /dev/null signing-key
-          printenv SIGNING_KEY >signing-key
-          SIGNING_KEY=signing-key packaging/release "${GITHUB_REF_NAME#v}" target/dist
-          rm signing-key
+          install -m 600 <(printenv KEY) "$RUNNER_TEMP/key"
+          SIGNING_KEY=$RUNNER_TEMP/key packaging/release "$VERSION" target/dist
+          rm "$RUNNER_TEMP/key"
         env:
-          SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
+          KEY: ${{ secrets.SIGNING_KEY }}
           SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}
-      - uses: docker/setup-qemu-action@v3 # for the image of the other architecture
+      # The tests need root, so the image goes into root's store.
       - name: Image
         run: |
-          podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           for arch in amd64 arm64; do
-            podman build --platform "linux/$arch" --build-arg "binary=target/dist/namesrv-$arch" --format docker \
+            sudo podman build --platform "linux/$arch" --build-arg "binary=target/dist/namesrv-$arch" --format docker \
               --build-arg "loadgen=target/dist/namesrv-loadgen-$arch" \
-              --manifest "$IMAGE:${GITHUB_REF_NAME#v}" --file packaging/Containerfile .
+              --manifest "$IMAGE:$VERSION" --file packaging/Containerfile .
           done
-          podman manifest push --all "$IMAGE:${GITHUB_REF_NAME#v}"
-        env:
-          TOKEN: ${{ github.token }}
-      - name: Publish
+      - name: Test the files and the image
         run: |
+          export RELEASE_FILES=target/dist RELEASE_IMAGE=$IMAGE:$VERSION
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test external -- packaging::published::
+          sudo --preserve-env env "PATH=$PATH" .ci/group containers --test external
+      - name: Publish
+        if: github.event_name == 'push'
+        run: |
+          sudo podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          sudo podman manifest push --all "$IMAGE:$VERSION"
           cd target/dist
-          gh release create "$GITHUB_REF_NAME" --notes-file notes.md ./*"${GITHUB_REF_NAME#v}"* SHA256SUMS*
+          gh release create "$GITHUB_REF_NAME" --notes-file notes.md ./*"$VERSION"* SHA256SUMS*
         env:
           GH_TOKEN: ${{ github.token }}

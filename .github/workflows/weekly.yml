@@ -28,8 +28,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
-      - run: cargo bench --locked --profile release --bench cores -- --sockets | tee -a "$GITHUB_STEP_SUMMARY"
-      - run: cargo bench --locked --profile release --bench cores | tee -a "$GITHUB_STEP_SUMMARY"
+      - run: cargo bench -p namesrv --locked --profile release --bench cores -- --sockets | tee -a "$GITHUB_STEP_SUMMARY"
+      - run: cargo bench -p namesrv --locked --profile release --bench cores | tee -a "$GITHUB_STEP_SUMMARY"
 
   # Plants regressions in a server, and checks that the gate for pull requests finds each one.
   regression-gate:
@@ -44,7 +44,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
-      - run: cargo build --release --locked --workspace --bins
+      - run: cargo build --release --locked
       - run: ".ci/group manual --release --test e2e -- gate::"
 
   sanitizer:
@@ -98,7 +98,7 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
       FAULTS_SEED: ${{ github.run_number }}
-      RELEASE: 5a51406 # 0.5.0
+      RELEASE: 85f8d757 # 0.6.0
       RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
     steps:
       - uses: actions/checkout@v4

@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::interop::probe::{Probe, SUCCESS};
+use crate::packaging::programs::needed_glibc_minor;
 use crate::packaging::target;
 use testkit::ports::free_ports;
 use testkit::process::Process;
@@ -55,13 +56,4 @@ fn binaries_run_and_need_only_an_old_c_library() {
         assert!(server.wait_for_end(LIMIT).success());
         home.remove();
     }
-}
-
-/// 17 for a binary that needs glibc 2.17.
-pub(super) fn needed_glibc_minor(binary: &Path) -> u32 {
-    let output = Command::new("readelf").arg("-V").arg(binary).output();
-    let text = String::from_utf8(output.unwrap().stdout).unwrap();
-    let versions = text.split("Name: GLIBC_2.").skip(1);
-    let minor = |version: &str| version.split(['.', ' ']).next().unwrap().parse().unwrap();
-    versions.map(minor).max().unwrap()
 }

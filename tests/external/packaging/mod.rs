@@ -7,6 +7,8 @@
 //! - The files of a release are made and verified, and its packages installed, upgraded and removed
 //!   below systemd (`packages.rs`). The port stays open across restarts of that service (`restarts.rs`).
 //! - loadgen finds the server in the archive, in both packages and in both images (`loadgen.rs`).
+//! - The release workflow checks the very files that it publishes (`published.rs`).
+//! - The script `broker-metadata` runs with a stand-in for `mqadmin` (`metadata.rs`).
 //! - The binaries of both architectures are built and started, only if asked for (`binaries.rs`).
 //! - The guide for Kubernetes is followed in a cluster, with ordinary mistakes too, only if asked for (`kubernetes.rs`).
 //! - The tutorial is followed with its compose file, only if asked for (`tutorial`).
@@ -18,9 +20,12 @@ mod compile;
 mod image;
 mod kubernetes;
 mod loadgen;
+mod metadata;
 mod mqadmin;
 mod packages;
 mod podman;
+mod programs;
+mod published;
 mod restarts;
 mod tutorial;
 

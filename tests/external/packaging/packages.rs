@@ -9,21 +9,16 @@ use std::time::Duration;
 
 use crate::interop::probe::{Probe, STANDARD, SUCCESS};
 use crate::interop::route::ClusterInfo;
-use crate::packaging::binaries::needed_glibc_minor;
 use crate::packaging::loadgen::check_loadgen;
-use crate::packaging::podman::{Container, copy_program, debian};
+use crate::packaging::podman::{Container, debian};
+use crate::packaging::programs::{ARCH, copy_program, needed_glibc_minor};
 use crate::packaging::{restarts, target};
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
 use testkit::rundir::RunDir;
 
-const BOOT_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const BOOT_LIMIT: Duration = Duration::from_secs(60);
 const REGISTER_BROKER: i64 = 103;
-const ARCH: &str = if cfg!(target_arch = "aarch64") {
-    "arm64"
-} else {
-    "amd64"
-};
 
 const CHANGELOG: &str = "# Changelog
 
@@ -159,6 +154,51 @@ fn a_release_needs_notes_and_an_image_without_a_tag() {
     directory.remove();
 }
 
+#[test]
+#[ignore = "containers: needs ssh-keygen"]
+fn preflight_rejects_a_wrong_tag_missing_notes_and_an_unusable_key() {
+    let (directory, version) = (RunDir::new(&target()), env!("CARGO_PKG_VERSION"));
+    let keys = "ssh-keygen -q -N '' -f key && ssh-keygen -q -N secret -f locked && touch empty";
+    let mut shell = Command::new("sh");
+    succeeds(shell.args(["-c", keys]).current_dir(directory.path()));
+    let (tag, notes) = (format!("v{version}"), format!("## {version}\n\n- News.\n"));
+    for (tag, changelog, key, problem) in [
+        (&*tag, &*notes, "key", ""),
+        ("", &notes, "key", ""),
+        ("v0.0.1", &notes, "key", "is not the version"),
+        (
+            &tag,
+            &format!("## Unreleased\n\n{notes}"),
+            "key",
+            "first section",
+        ),
+        (
+            &tag,
+            &format!("## {version}\n\n## 0.0.1\n- Old.\n"),
+            "key",
+            "first section",
+        ),
+        (&tag, &notes, "empty", "SIGNING_KEY"),
+        (&tag, &notes, "locked", "SIGNING_KEY"),
+        (&tag, &notes, "key.pub", "SIGNING_KEY"),
+    ] {
+        fs::write(directory.path().join("changelog"), changelog).unwrap();
+        let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/preflight"))
+            .arg(tag)
+            .envs([("CHANGELOG", "changelog"), ("SIGNING_KEY", key)])
+            .current_dir(directory.path())
+            .output()
+            .unwrap();
+        assert_eq!(output.status.success(), problem.is_empty(), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(problem),
+            "{output:?}"
+        );
+        assert!(!problem.is_empty() || output.stdout == format!("{version}\n").as_bytes());
+    }
+    directory.remove();
+}
+
 /// Runs a test with a Debian that has these releases in `/packages`, and with a folder of its own.
 fn with_machine(versions: &[&str], run: impl FnOnce(&Container, &Path)) {
     let base = debian().unwrap();
@@ -188,7 +228,7 @@ pub(super) fn with_service(run: impl FnOnce(&Container, SocketAddr, &Path)) {
 }
 
 /// Starts the installed service on a free port, and returns once it accepts connections.
-fn enable(machine: &Container) -> SocketAddr {
+pub(super) fn enable(machine: &Container) -> SocketAddr {
     let [port] = free_ports();
     machine.shell(&format!(
         "printf 'listenPort={port}\\nbindAddress=127.0.0.1\\n' >>/etc/rocketmq/namesrv.properties"
@@ -247,18 +287,20 @@ fn release_command(directory: &Path, version: &str) -> Command {
     command
 }
 
-fn succeeds(command: &mut Command) {
+pub(super) fn succeeds(command: &mut Command) {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
 }
 
 /// Starts a container with Debian and systemd.
-fn boot(base: &str, packages: &Path) -> Container {
+pub(super) fn boot(base: &str, packages: &Path) -> Container {
     let args = [
         "--systemd=always".to_owned(),
         // systemd needs this to mount folders for a service that may not see most others.
         "--cap-add=SYS_ADMIN".to_owned(),
         "--security-opt=seccomp=unconfined".to_owned(),
+        // On Ubuntu, podman's AppArmor profile denies all mounts.
+        "--security-opt=apparmor=unconfined".to_owned(),
         format!("--volume={}:/packages:ro", packages.display()),
         base.to_owned(),
         "/sbin/init".to_owned(),
@@ -330,6 +372,21 @@ fn failed_check_keeps_the_old_process(format: &Format, machine: &Container, addr
     assert_ne!(pid(), old_pid);
 }
 
+/// An administrator forbids packages to stop or restart services.
+fn policy_keeps_the_old_process(machine: &Container) {
+    let pid = || machine.shell("systemctl show -p MainPID namesrv");
+    let old_pid = pid();
+    machine.shell(
+        r"printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d && chmod +x /usr/sbin/policy-rc.d",
+    );
+    let install = "dpkg -i /packages/1.1.0/*.deb";
+    for command in [install, "dpkg -r namesrv", install] {
+        machine.shell(command);
+        assert_eq!(pid(), old_pid, "{command}");
+    }
+    machine.shell("rm /usr/sbin/policy-rc.d");
+}
+
 fn check(format: &Format, machine: &Container) {
     machine.shell(&format.install_command("1.0.0"));
     let [port] = free_ports();
@@ -376,6 +433,7 @@ fn check(format: &Format, machine: &Container) {
     // Both packages have the same unit.
     if format.name == "deb" {
         restarts::check_port(machine, address);
+        policy_keeps_the_old_process(machine);
     }
 
     machine.shell(format.remove);

@@ -5,14 +5,14 @@ use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::packaging::programs::debian_suite;
 use testkit::process::{Process, say};
 
-/// A Debian with what a package needs to be installed and run. It stays in podman's store, so that
-/// only the first run makes it.
-const DEBIAN: &str = "localhost/namesrv-test-debian";
+/// Makes the image `$1` of the suite `$0`, with what a package needs to be installed and run. It stays in
+/// podman's store, so that only the first run makes it.
 const MAKE_DEBIAN: &str = "mmdebstrap --variant=minbase --include=procps,rpm,systemd-sysv \
     --dpkgopt='path-exclude=/usr/share/*/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-    bookworm - | podman import - localhost/namesrv-test-debian";
+    $0 - | podman import - $1";
 
 /// crun, the other runtime, does not work on machines that mix both versions of cgroups.
 pub(super) const RUNTIME: [&str; 2] = ["--runtime", "runc"];
@@ -21,7 +21,7 @@ pub(super) const ULIMITS: [&str; 2] = ["--ulimit=nofile=10000:10000", "--ulimit=
 
 /// The name of an image with Debian, or what is missing to make it.
 pub(crate) fn debian() -> Result<&'static str, String> {
-    static MADE: OnceLock<Result<(), String>> = OnceLock::new();
+    static MADE: OnceLock<Result<String, String>> = OnceLock::new();
     let make = || {
         let programs = [
             "podman",
@@ -34,12 +34,14 @@ pub(crate) fn debian() -> Result<&'static str, String> {
         if let Some(program) = programs.into_iter().find(|name| !is_in_path(name)) {
             return Err(format!("{program} is missing"));
         }
-        if podman(&["image", "exists", DEBIAN]).status.success() {
-            return Ok(());
+        let suite = debian_suite();
+        let image = format!("localhost/namesrv-test-debian-{suite}");
+        if podman(&["image", "exists", &image]).status.success() {
+            return Ok(image);
         }
         say("   making the root of a Debian");
         let made = Command::new("bash")
-            .args(["-o", "pipefail", "-c", MAKE_DEBIAN])
+            .args(["-o", "pipefail", "-c", MAKE_DEBIAN, suite, &image])
             .output()
             .unwrap();
         let why = || {
@@ -48,22 +50,14 @@ pub(crate) fn debian() -> Result<&'static str, String> {
                 String::from_utf8_lossy(&made.stderr)
             )
         };
-        made.status.success().then_some(()).ok_or_else(why)
+        made.status.success().then_some(image).ok_or_else(why)
     };
-    MADE.get_or_init(make).clone().map(|()| DEBIAN)
+    MADE.get_or_init(make).as_deref().map_err(String::clone)
 }
 
 fn is_in_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| folder.join(program).exists())
-}
-
-/// Copies `namesrv` or `loadgen` without its debug symbols.
-pub(crate) fn copy_program(name: &str, copy: &Path) {
-    let program = Path::new(env!("CARGO_BIN_EXE_namesrv")).with_file_name(name);
-    let mut strip = Command::new("strip");
-    strip.arg("-o").arg(copy).arg(program);
-    assert!(strip.status().unwrap().success());
 }
 
 /// Runs podman to its end.

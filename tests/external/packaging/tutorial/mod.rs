@@ -22,7 +22,8 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::packaging::podman::{copy_program, debian};
+use crate::packaging::podman::debian;
+use crate::packaging::programs::copy_program;
 use crate::packaging::target;
 use page::{MessageId, Step};
 use testkit::java::Jars;
