@@ -1,7 +1,7 @@
 //! Route reads on 1, 2, 4 and more cores while the writer publishes 100 changes a second, and the
 //! writer's share of a mass start.
 //!
-//! `cargo bench --profile release --bench cores -- --help` lists the options. The speed of a virtual
+//! `cargo bench -p namesrv --profile release --bench cores -- --help` lists the options. The speed of a virtual
 //! machine changes within seconds, so each round measures every size, and a gain is the median of the
 //! rounds' ratios.
 #![allow(

@@ -1,9 +1,9 @@
 //! Instruction-count gates of the pure half: how much work it does for what the server does most.
 //!
 //! ```text
-//! cargo bench --bench icount --no-default-features              all gates
-//! cargo bench --bench icount --no-default-features -- routes    the gates of one world
-//! UPDATE=1 cargo bench --bench icount --no-default-features     accept what is counted now
+//! cargo bench -p namesrv --bench icount --no-default-features              all gates
+//! cargo bench -p namesrv --bench icount --no-default-features -- routes    the gates of one world
+//! UPDATE=1 cargo bench -p namesrv --bench icount --no-default-features     accept what is counted now
 //! ```
 //!
 //! Counts are valgrind's (`callgrind`), so neither the machine's load nor its speed moves them. A

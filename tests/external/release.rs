@@ -92,16 +92,33 @@ fn server_has_the_same_features_with_and_without_loadgen() {
     let [alone, with_loadgen] = ["--package=namesrv", "--workspace"].map(server_dependencies);
     assert!(
         alone == with_loadgen,
-        "`cargo build --workspace` would compile the server again. Add the missing features of \
+        "`cargo build` would compile the server again. Add the missing features of \
          these crates to the feature `server` in Cargo.toml: {:#?}",
         &BTreeSet::from_iter(&with_loadgen) - &BTreeSet::from_iter(&alone)
     );
 }
 
 #[test]
+fn plain_cargo_builds_both_programs_and_runs_the_server() {
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--frozen", "--no-deps", "--format-version=1"])
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .unwrap();
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let defaults = metadata["workspace_default_members"].as_array().unwrap();
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let built = packages.filter(|package| defaults.contains(&package["id"]));
+    assert_eq!(
+        BTreeSet::from_iter(built.map(|it| (it["name"].as_str(), it["default_run"].as_str()))),
+        [(Some("loadgen"), None), (Some("namesrv"), Some("namesrv"))].into()
+    );
+}
+
+#[test]
 fn tests_reuse_the_build_of_the_server() {
-    let [server, tests] =
-        ["--edges=no-dev", "--workspace"].map(|scope| cargo_tree(&[scope, "--prefix=none"]));
+    let server = cargo_tree(&["--package=namesrv", "--edges=no-dev", "--prefix=none"]);
+    let tests = cargo_tree(&["--workspace", "--prefix=none"]);
     let changed = &BTreeSet::from_iter(server.lines()) - &BTreeSet::from_iter(tests.lines());
     assert!(
         changed.is_empty(),
@@ -191,8 +208,10 @@ fn released_loadgen_builds_with_todays_library() {
 #[test]
 #[ignore = "release: checks old loadgens, from the history of the repository"]
 fn later_loadgens_compile_with_todays_library() {
-    // 0.1.1, 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
-    for commit in ["431775d", "e8b3b44", "dcd4bad", "44b8e4a", "5a51406"] {
+    // 0.1.1, 0.2.0, 0.3.0, 0.4.0, 0.5.0 and 0.6.0.
+    for commit in [
+        "431775d", "e8b3b44", "dcd4bad", "44b8e4a", "5a51406", "85f8d757",
+    ] {
         run(&released_loadgen(commit), "cargo check");
     }
 }

@@ -32,12 +32,12 @@ jobs:
           base=$(git merge-base HEAD "origin/$GITHUB_BASE_REF")
           git worktree add ../base "$base"
           (cd ../base && cargo build --release --locked --bin namesrv --target-dir ../base-target)
-          cargo build --release --locked --workspace --bins
+          cargo build --release --locked
 
       - name: Count instructions
         run: |
           sudo apt-get update -qq && sudo apt-get install -qq -y valgrind
-          cargo bench --bench icount --no-default-features --locked
+          cargo bench -p namesrv --bench icount --no-default-features --locked
 
       # Fails when one kind of request needs significantly more CPU time or takes longer.
       # An inconclusive result is a warning.

@@ -10,7 +10,7 @@
 //! runs in a network namespace.
 //!
 //! ```text
-//! cargo build --release --workspace
+//! cargo build --release
 //! DAY=24h cargo test --test external a_day -- --ignored
 //! ```
 //!
