@@ -419,8 +419,11 @@ impl Waiter<'_> {
                 return Ok(Outcome::Undrained(server.clone()));
             }
         }
-        let groups = round.backlog.keys();
-        let groups: Vec<_> = groups.filter(|group| self.is_awaited(group)).collect();
+        let groups = round.backlog.iter().filter_map(|(group, topics)| {
+            let has_caught_up = topics.values().all(|left| *left == 0);
+            (has_caught_up && self.is_awaited(group)).then_some(group)
+        });
+        let groups = Vec::from_iter(groups);
         let mut lines = vec![format!(
             "{} has stored no message for {}, and {}",
             self.broker,
@@ -447,7 +450,8 @@ impl Waiter<'_> {
         }
         lines.push(
             "note: this command cannot see all delayed messages and retries, open transactions, \
-             popped messages without an acknowledgement, or the progress of all broadcasting consumers. \
+             popped messages without an acknowledgement, or broadcasting consumers that the broker \
+             does not track. \
              Keep the broker's store if you use them"
                 .to_owned(),
         );

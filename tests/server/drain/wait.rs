@@ -403,6 +403,7 @@ fn reset_offset_of_a_broadcasting_group_is_skipped() {
     });
     let lines = [
         "group broadcasting@broadcast has 1 message left",
+        "1 consumer group has caught up: broadcasting@broadcast\n",
         "skipped, because it broadcasts or no longer subscribes: group broadcasting has 25",
     ];
     assert_ended(&scene.wait("--client-poll 1ms --timeout 10s"), 0, &lines);
