@@ -292,3 +292,22 @@ impl Writer {
         (!self.responses.is_empty()).then(|| Action::Answer(take(&mut self.responses)))
     }
 }
+
+#[cfg(all(test, feature = "server"))]
+mod tests {
+    use super::*;
+    use crate::route::table::testing::table_with;
+    use crate::settings::limits::Limits;
+
+    #[test]
+    fn a_batch_waits_only_while_the_parsers_are_behind() {
+        let mut writer = Writer::new(table_with(&Limits::default()));
+        writer.batch = Some(Batch {
+            commands: 1,
+            began_ms: 0,
+        });
+        assert!(!writer.should_await_more(0, 0));
+        assert!(writer.should_await_more(9, 40) && !writer.should_await_more(10, 40));
+        assert!(!writer.should_await_more(MAX_BATCH_MS, 60_000));
+    }
+}
