@@ -67,7 +67,17 @@ fn uncopied_topic(cluster: &mut Cluster) {
     cluster.pair[master].broker.kill();
     cluster.expect_problem("MASTER_LACKS_TOPICS", PAIR, Sends::Fail);
     load_while_drained(cluster, PAIR, new);
+    let copies = |broker: &Broker| {
+        broker.logged("SyncTopicConfig Exception") + broker.logged("Update slave topic config")
+    };
+    let before = copies(&cluster.pair[master].broker);
     cluster.pair[master].broker.start(&cluster.site.peers);
+    // If its failed copies leave a new slave without any topic, the third one succeeds along with the
+    // static mappings. The next change at the master makes it lose them again, and for good.
+    wait_slowly("the slave has tried three copies", || {
+        (copies(&cluster.pair[master].broker) >= before + 3).then_some(())
+    });
+    cluster.mqadmin(&format!("updateTopic -b {new} -t {topic} -r 2 -w 2"));
     cluster.expect_problem("SLAVE_LACKS_TOPICS", &old.to_string(), Sends::Succeed);
     cluster.mqadmin(&format!(
         "updateTopic -b {new} -t {topic} -r 2 -w 2 -a -message.type"
