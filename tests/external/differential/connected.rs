@@ -26,7 +26,7 @@ struct Broker {
 
 impl Connected {
     /// Takes a request that has succeeded.
-    pub(super) fn request(&mut self, conn: u64, req: &Request) {
+    pub(super) fn request(&mut self, conn: u64, req: &Request, ours: &Oracle) {
         let field = |key| req.field(key).unwrap_or_default().to_owned();
         let key = (field("brokerName"), field("brokerAddr"));
         if req.code == 104 {
@@ -36,6 +36,17 @@ impl Connected {
             for ((_, addr), broker) in &mut self.brokers {
                 let is_renamed = *addr == key.1 && broker.used.contains(&source);
                 broker.last.take_if(|_| is_renamed);
+            }
+            // A route has one address for an id, so this broker replaces its competitors, even if it is gone
+            // again before the next check.
+            if ours.address_of(&key.0, id) == Some(&key.1) {
+                for (_, broker) in self
+                    .brokers
+                    .iter_mut()
+                    .filter(|(other, _)| other.0 == key.0)
+                {
+                    broker.last.take_if(|(own_id, _)| *own_id == id);
+                }
             }
             let broker = self.brokers.entry(key).or_default();
             broker.last = Some((id, conn));
@@ -84,7 +95,7 @@ proptest! {
                     req.oneway = false;
                     java.request(conn, &req, 1000);
                     if ours.request(conn, &req, 1000).is_some_and(|answer| answer.code == 0) {
-                        connected.request(conn, &req);
+                        connected.request(conn, &req, &ours);
                     }
                 }
                 Op::Close(index) => {

@@ -263,7 +263,7 @@ impl<'a> Sequence<'a> {
         let results = [&mut self.java, &mut self.ours]
             .map(|side| side.oracle.request(conn, &req, self.now_ms));
         if results[1].as_ref().is_some_and(|ours| ours.code == 0) {
-            self.connected.request(conn, &req);
+            self.connected.request(conn, &req, &self.ours.oracle);
         }
         let mut expected = results.map(|answer| answer.filter(|_| !oneway));
         let differ = !same(&expected[0], &expected[1], req.code);
