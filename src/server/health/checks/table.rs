@@ -47,7 +47,7 @@ checks! {
             "Correct the broker's keys or TLS options, or correct the access rules and send SIGHUP.";
         BROKER_MISSING: Problem, "#brokers/missing",
             "A broker has left without unregistering, and has not returned.",
-            "Start the broker. If it is retired, run `namesrv forget BROKER`.";
+            "Start the broker, or restart it if it hangs. If it is retired, run `namesrv forget BROKER`.";
         BROKER_LATE: Problem, "#brokers/late",
             "A broker has been silent for 5/8 of its timeout, which is usually 75 of 120 seconds.",
             "Check the broker's host, its network, and its pauses for garbage collection. Stop it if it is frozen, \
@@ -220,8 +220,8 @@ checks! {
              5.x resumes only at its diskSpaceCleanForciblyRatio, 85 % by default.";
         SLAVE_STALLED: Problem, "",
             "With `--probe`: a slave is behind its master, and copies nothing for 6 seconds.",
-            "Let the slave reach its master's brokerIP2 and haListenPort, or the dLegerPeers with DLedger. If it \
-             can, its store.log names the cause.";
+            "Correct the master's brokerIP2 and open its haListenPort, or the dLegerPeers with DLedger. If the slave \
+             can connect, its store.log names the cause.";
         BROKER_DISK_HIGH: Notice, "",
             "With `--probe`: a broker's disk usage exceeds its diskSpaceCleanForciblyRatio, 85 % by default.",
             "Free or enlarge the disk of the broker's storePathRootDir, or lower its fileReservedTime.";
