@@ -210,8 +210,8 @@ impl Target {
 fn warn_of_debug_build(server_pid: Option<i32>) {
     if server_pid.is_some_and(host::is_debug_build) {
         eprintln!(
-            "warning: the server is a debug build, which is many times slower. Stop it, and measure \
-             the one of `cargo build --release`"
+            "warning: the server is a debug build, which is many times slower. Measure the one of \
+             `cargo build --release`"
         );
     }
 }
