@@ -191,6 +191,7 @@ impl<'a> Draft<'a> {
             watch: self.liveness.watch(name),
             clock: self.clock,
             allows_unclean: self.options.elect_unclean_master,
+            is_outvoted: self.liveness.peer_reports.outvote(name),
         }
     }
 

@@ -25,6 +25,8 @@ pub(super) struct Ballot<'a> {
     pub(super) watch: &'a Watch,
     pub(super) clock: &'a Clock,
     pub(super) allows_unclean: bool,
+    /// Most controllers hear the master.
+    pub(super) is_outvoted: bool,
 }
 
 impl Ballot<'_> {
@@ -38,14 +40,18 @@ impl Ballot<'_> {
     }
 
     /// Whether the election must wait for a heartbeat that a successor sends after the master's death.
-    /// A slave that has died with the master still counts as alive for a while, and must not win.
+    /// A slave that has died with the master still counts as alive for a while, and must not win. The
+    /// election also waits for the other controllers to miss the master.
     fn awaits_evidence(&self, master: BrokerId) -> bool {
         let death = self.watch.death(self.group, master);
         let Some(death) = death.filter(|_| self.group.members.contains_key(&master)) else {
             return false;
         };
         let may_return = self.has_slave_in_sync(Health::Uncertain);
-        if !self.clock.is_hearing() || may_return && !self.has_slave_in_sync(Health::Alive) {
+        if self.is_outvoted
+            || !self.clock.is_hearing()
+            || may_return && !self.has_slave_in_sync(Health::Alive)
+        {
             return true;
         }
         // The next heartbeat of each healthy slave reports its final offset.

@@ -11,6 +11,7 @@ use super::event::BrokerId;
 use super::groups::{FIRST_ID, Group, Groups};
 use super::hold::{Holder, Sightings, StoredHold, is_unknown_epoch, may_be_member};
 use super::options::Limits;
+use super::quorum::PeerReports;
 use super::request::Heartbeat;
 
 /// A broker that gives up on a request closes its connection within this time.
@@ -154,6 +155,13 @@ impl Watch {
         }
     }
 
+    /// Whether this node tells the others that it misses the broker. One that has yet to connect is not missed.
+    #[cfg(feature = "controller")]
+    pub(super) fn misses(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+        let sender = self.sender(group, id);
+        sender.map_or_else(|| !clock.awaits_connections(), |s| !s.is_punctual(clock))
+    }
+
     /// Whether the whole group is silent, and this broker has timed out.
     pub(super) fn has_timed_out(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
         let sender = self.sender(group, id);
@@ -213,6 +221,7 @@ pub(super) struct Liveness {
     /// When each of those connections last had a request that was waiting for too long.
     delayed_connections: BTreeMap<ConnectionId, u64>,
     senders: usize,
+    pub(super) peer_reports: PeerReports,
 }
 
 static NO_RECORDS: Watch = Watch {

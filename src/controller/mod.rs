@@ -15,6 +15,7 @@ mod groups;
 mod hold;
 mod liveness;
 mod options;
+mod quorum;
 mod report;
 mod request;
 mod response;
@@ -29,6 +30,8 @@ pub use groups::{FIRST_ID, Group, Groups, Member, Outdated};
 pub(crate) use hold::MISSED_IDS;
 pub use liveness::{ConnectionId, Health};
 pub use options::{Limits, Options};
+#[cfg(feature = "controller")]
+pub(crate) use quorum::UnheardMasters;
 pub use report::{GroupReport, MemberReport, Trouble};
 pub use request::{
     DEFAULT_HEARTBEAT_TIMEOUT_MS, Heartbeat, MAX_NAMES_BODY_BYTES, MAX_SET_BODY_BYTES, Request,

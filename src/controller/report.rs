@@ -152,11 +152,11 @@ impl fmt::Display for Trouble {
             ),
             Self::MasterSilent { has_successor } => write!(
                 f,
-                "The master sends no heartbeats. After its timeout, {} take over.",
+                "The master sends no heartbeats to this controller. After its timeout, {}.",
                 if *has_successor {
-                    "a slave will"
+                    "a slave will take over, unless most controllers hear the master"
                 } else {
-                    "no slave can"
+                    "no slave can take over"
                 }
             ),
             Self::NoSlave => {

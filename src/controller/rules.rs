@@ -10,6 +10,8 @@ use super::groups::{Group, Groups};
 use super::hold::StoredHold;
 use super::liveness::{ConnectionId, Liveness, OverLimit};
 use super::options::Options;
+#[cfg(feature = "controller")]
+use super::quorum::{PeerReports, UnheardMasters};
 use super::report::GroupReport;
 use super::request::{Heartbeat, Request};
 use super::response::Response;
@@ -155,6 +157,37 @@ impl Rules {
         self.liveness.count_punctual_members(groups, &self.clock)
     }
 
+    /// This node's report for the other controllers, or `None` if its names would exceed `limit_bytes`.
+    #[cfg(feature = "controller")]
+    pub(crate) fn unheard_masters(
+        &self,
+        groups: &Groups,
+        limit_bytes: usize,
+    ) -> Option<UnheardMasters> {
+        let (mut names, mut free_bytes) = (UnheardMasters::new(), limit_bytes);
+        for (name, group) in groups.iter() {
+            let watch = self.liveness.watch(name);
+            if group
+                .master
+                .is_some_and(|id| watch.misses(group, id, &self.clock))
+            {
+                free_bytes = free_bytes.checked_sub(name.len())?;
+                names.insert(name.to_owned());
+            }
+        }
+        Some(names)
+    }
+
+    #[cfg(feature = "controller")]
+    pub(crate) fn set_peer_reports(&mut self, groups: &Groups, reports: &[Arc<UnheardMasters>]) {
+        self.liveness.peer_reports = PeerReports(reports.to_vec());
+        for name in reports.iter().flat_map(|report| report.iter()) {
+            if self.is_due(groups, name) {
+                self.suspects.insert(name.as_str().into());
+            }
+        }
+    }
+
     /// Whether [`Self::decide`] would elect a master, or store or end a hold, even without a request.
     pub fn has_due_elections(&mut self, groups: &Groups, now_ms: u64) -> bool {
         self.advance(now_ms);
@@ -253,6 +286,7 @@ impl Rules {
             watch: self.liveness.watch(name),
             clock: &self.clock,
             allows_unclean: self.options.elect_unclean_master,
+            is_outvoted: self.liveness.peer_reports.outvote(name),
         }
     }
 }

@@ -16,19 +16,19 @@ use crate::wire::codes::response::SYSTEM_ERROR;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
 
-/// Gives the rules the time and the settings, also while a commit is in flight.
+/// Gives the rules the time, the settings and the reports of the peers, also while a commit is in flight.
 pub(super) async fn tick(node: &Node) {
     for count in 0_u64.. {
         sleep(TICK).await;
         update_rules(node);
-        node.rules.borrow_mut().tick(&node.groups(), node.now_ms());
+        let (mut rules, groups) = (node.rules.borrow_mut(), node.groups());
+        rules.tick(&groups, node.now_ms());
         node.has_work.notify_one();
-        if let Some(replica) = node
-            .replica
-            .get()
-            .filter(|_| count % (SCAN_MS / TICK_MS) == 0)
-        {
-            replica.set_heard_brokers(node.rules.borrow().heard_members(&node.groups()));
+        if let Some(replica) = node.replica.get() {
+            rules.set_peer_reports(&groups, &replica.peer_reports());
+            if count % (SCAN_MS / TICK_MS) == 0 {
+                replica.set_heard_brokers(rules.heard_members(&groups));
+            }
         }
     }
 }

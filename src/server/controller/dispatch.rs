@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_local;
 
-use super::limits::{self, IN_FLIGHT_REQUESTS, SMALL_FRAME_BYTES};
+use super::limits::{self, IN_FLIGHT_REQUESTS, REPORT_BYTES, SMALL_FRAME_BYTES};
 use super::node::Node;
 use super::outbox::{Caller, Outbox};
 use super::peers::{self, Direction, NONCE};
@@ -242,8 +242,9 @@ fn pass_to_replica(
     let nonce = header.ext.get(NONCE).unwrap_or_default().to_owned();
     let (node, message) = (Rc::clone(node), body.to_vec());
     spawn_local(async move {
+        let report = || (node.rules.borrow()).unheard_masters(&node.groups(), REPORT_BYTES);
         let body = match replica(&node) {
-            Ok(replica) => replica.handle(&message).await,
+            Ok(replica) => replica.handle(&message, report).await,
             Err(refusal) => return node.respond(caller, refusal),
         };
         drop((message, memory));

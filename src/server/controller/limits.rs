@@ -32,6 +32,8 @@ pub(super) const BATCH_BYTES: usize = MIB;
 pub(super) const COMMANDS: usize = 8;
 /// Connections to one other controller. Each carries one call at a time.
 pub(super) const CALLS_TO_PEER: usize = 32;
+/// The names of the groups whose masters a controller reports as unheard.
+pub(super) const REPORT_BYTES: usize = 64 * KIB;
 /// Notices that wait for one broker. A further one replaces the oldest, which it outdates.
 pub(super) const NOTICES_TO_BROKER: usize = 16;
 /// Host names of brokers that are looked up at once. The lookups share their threads with the store.
@@ -141,6 +143,8 @@ mod tests {
             ("BATCH_BYTES", BATCH_BYTES, "of requests in one decision", "The others wait for the next."),
             ("COMMANDS", COMMANDS, "settings updates, exports and removals of peers", BUSY),
             ("CALLS_TO_PEER", CALLS_TO_PEER, "connections to each other controller", "Messages wait."),
+            ("REPORT_BYTES", REPORT_BYTES, "of names of groups whose master a controller misses",
+                "It abstains from deciding whether a master is dead."),
             ("MAX_NOTICE_CONNECTIONS", MAX_NOTICE_CONNECTIONS,
                 "connections; each step of one may take `connectTimeoutMillis`", "Notices wait."),
             ("NAME_LOOKUPS", NAME_LOOKUPS, "host names of brokers at once", "Notices to host names wait."),

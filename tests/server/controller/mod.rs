@@ -10,6 +10,7 @@ mod observe;
 mod planned;
 mod port;
 pub(crate) mod protection;
+mod quorum;
 mod rollout;
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -14,6 +14,7 @@ mod network;
 mod options;
 mod plan;
 mod record;
+mod reports;
 mod requests;
 mod shared;
 mod status;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::controller::{Batch, Groups};
+use crate::controller::{Batch, Groups, UnheardMasters};
 use messages::{NodeState, Response};
 use network::Peers;
 pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
@@ -50,7 +51,11 @@ impl Replica {
     /// using its store.
     pub(crate) fn start(options: ReplicaOptions, link: Arc<dyn PeerLink>) -> Self {
         let options = Arc::new(options);
-        let shared = Arc::new(Shared::new(Peers { options, link }));
+        let shared = Arc::new(Shared::new(Peers {
+            options,
+            link,
+            reports: Arc::default(),
+        }));
         let (stop, stopped) = watch::channel(());
         tokio::spawn(life::run(shared.clone(), stopped));
         Self { shared, stop }
@@ -78,8 +83,13 @@ impl Replica {
         member.write(Command::Batch(batch.to_bytes())).await
     }
 
-    /// Responds to a message that another controller gave to its [`PeerLink`].
-    pub(crate) async fn handle(&self, message: &[u8]) -> Vec<u8> {
+    /// Responds to a message that another controller gave to its [`PeerLink`]. A member's response to a
+    /// poll ends with its health and its report, and older releases ignore what they do not know.
+    pub(crate) async fn handle(
+        &self,
+        message: &[u8],
+        report: impl FnOnce() -> Option<UnheardMasters>,
+    ) -> Vec<u8> {
         let response = requests::respond(&self.shared, message).await;
         let mut bytes = format::encode(&response);
         if let Ok(Response::NodeState(NodeState {
@@ -88,8 +98,16 @@ impl Replica {
         })) = &response
         {
             bytes.extend(format::encode(health));
+            bytes.extend(report().iter().flat_map(format::encode));
         }
         bytes
+    }
+
+    /// The reports of the peers that still respond. A poll can wait for one lease.
+    pub(crate) fn peer_reports(&self) -> Vec<Arc<UnheardMasters>> {
+        let options = self.shared.options();
+        let age = options.lease() + 4 * options.time_unit;
+        self.shared.peers.reports.younger_than(age)
     }
 
     /// The leadership moves away from a node that hears far fewer brokers than another.

@@ -18,6 +18,7 @@ use super::format::{PlainEntry, PlainSnapshot, decode, decode_first, encode};
 use super::gate::Gate;
 use super::messages::{Envelope, NodeState, RaftCall, Request, Response};
 use super::options::{PeerLink, ReplicaOptions};
+use super::reports::Reports;
 use super::store::Machine;
 use super::types::{Applied, Snapshot, Types, Vote, invalid};
 use crate::collect::CollectTree as _;
@@ -71,6 +72,7 @@ const UNEXPECTED: &str = "its response does not fit the request";
 pub(super) struct Peers {
     pub(super) options: Arc<ReplicaOptions>,
     pub(super) link: Arc<dyn PeerLink>,
+    pub(super) reports: Arc<Reports>,
 }
 
 impl Peers {
@@ -93,7 +95,10 @@ impl Peers {
         let bytes = self.link.call(peer, message, timeout).await?;
         let (mut response, rest) = decode_first::<Result<_, _>>(&bytes)?;
         if let Ok(Response::NodeState(node_state)) = &mut response {
-            (node_state.health, node_state.round_trip) = (decode(rest).ok(), start.elapsed());
+            let (health, rest) = decode_first(rest).ok().unzip();
+            (node_state.health, node_state.round_trip) = (health, start.elapsed());
+            let report = rest.and_then(|rest| decode(rest).ok());
+            self.reports.record(peer, report);
         }
         response.map_err(CallError::refusal)
     }

@@ -72,7 +72,7 @@ impl PeerLink for Link {
         Box::pin(async move {
             let node = node.ok_or(error)?;
             let request = decode::<Envelope>(&message)?.request;
-            let handled = tokio::spawn(async move { node.handle(&message).await });
+            let handled = tokio::spawn(async move { node.handle(&message, || None).await });
             let response = timeout(limit, handled).await??;
             if matches!(request, Request::Snapshot { .. }) {
                 if let Some(count) = &mut self.wires.lock().unwrap().delayed_snapshots {

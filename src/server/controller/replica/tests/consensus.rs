@@ -132,7 +132,7 @@ async fn messages_for_another_group_node_or_store_are_refused() {
                 call,
             },
         };
-        let response = node.handle(&encode(&envelope)).await;
+        let response = node.handle(&encode(&envelope), || None).await;
         decode::<Result<Response, String>>(&response)
             .unwrap()
             .is_ok()
@@ -150,7 +150,7 @@ async fn messages_for_another_group_node_or_store_are_refused() {
         assert!(!is_accepted(wrong, generation, id).await, "{wrong:?}");
     }
     for garbage in [&[][..], &[1], &[2, 0], &[1, 255, 255, 255, 255, 15]] {
-        let response = decode::<Result<Response, String>>(&node.handle(garbage).await);
+        let response = decode::<Result<Response, String>>(&node.handle(garbage, || None).await);
         assert!(response.unwrap().is_err());
     }
 }

@@ -1,0 +1,93 @@
+//! A master stays while most controllers hear it, whatever the leader hears.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::{Member, Node, ask_all, ask_many, form_pair, leader_of, outlive_master};
+use testkit::harness::{TEST_TIMEOUT, wait_until};
+use testkit::peer::Peer;
+
+/// Several polls among the controllers.
+const POLLS: Duration = Duration::from_secs(2);
+
+/// A group whose master has lost its connection to the leader alone.
+struct Scene {
+    leader: Node,
+    followers: Vec<Node>,
+    master_to_followers: Vec<Peer>,
+    slave: Member,
+    slave_to_leader: Peer,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let nodes = Node::group::<3>(&[]);
+        wait_until("a group", TEST_TIMEOUT, || {
+            nodes[0].command(&["status"]).code == Some(0)
+        });
+        let leader = leader_of(&nodes.each_ref());
+        let mut followers = Vec::from(nodes);
+        let leader = followers.remove(leader);
+        let (master, slave) = (Member::new("a", 1), Member::new("a", 2));
+        let [master_to_leader, slave_to_leader] = form_pair(&leader, &master, &slave);
+        let mut master_to_followers: Vec<_> = followers.iter().map(Node::connect).collect();
+        for peer in &mut master_to_followers {
+            ask_all(peer, &[master.heartbeat(1)]);
+        }
+        sleep(POLLS);
+        drop(master_to_leader);
+        let mut scene = Self {
+            leader,
+            followers,
+            master_to_followers,
+            slave,
+            slave_to_leader,
+        };
+        scene.assert_master_stays();
+        scene
+    }
+
+    fn assert_master_stays(&mut self) {
+        let start = Instant::now();
+        while start.elapsed() < POLLS {
+            ask_all(&mut self.slave_to_leader, &[self.slave.heartbeat(1)]);
+            assert_eq!(self.leader.master_of("a"), (Some(1), 1));
+            sleep(Duration::from_millis(100));
+        }
+    }
+
+    fn await_failover(&mut self) {
+        outlive_master(&self.leader, &self.slave, &mut self.slave_to_leader);
+    }
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn master_is_replaced_only_when_most_controllers_miss_it() {
+    let mut scene = Scene::new();
+    scene.master_to_followers.pop();
+    scene.await_failover();
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn leader_needs_the_only_other_controller_to_miss_the_master() {
+    let mut scene = Scene::new();
+    scene.followers.remove(0).server.kill();
+    scene.assert_master_stays();
+    scene.assert_master_stays();
+    scene.master_to_followers.clear();
+    scene.await_failover();
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn controller_that_misses_too_many_masters_abstains() {
+    let mut scene = Scene::new();
+    let masters = (0..400).map(|number| Member::new(&format!("{number:0200}"), 1));
+    let masters: Vec<_> = masters.collect();
+    let mut to_leader = scene.leader.connect();
+    let start = |master: &Member| [master.claim_id(), master.heartbeat(-1), master.elect()];
+    ask_many(&mut to_leader, masters.iter().flat_map(start));
+    scene.await_failover();
+}
