@@ -2,7 +2,6 @@
 //! must stay below a limit, and a well-behaved client must always be answered.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::Write as _;
 use std::net::Shutdown;
 use std::thread;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use crate::large::compressed;
 use crate::memory::{beside_a_reader, connect_with_small_buffer};
 use crate::secure::{Authority, SecurePeer};
+use crate::sockets::tcp_sockets;
 use crate::tls::HELLO;
 use testkit::harness::{Home, Server, TEST_TIMEOUT, cores, measured, need_descriptors, wait_until};
 use testkit::peer::Peer;
@@ -33,16 +33,12 @@ fn send_what_fits(peer: &mut Peer, bytes: &[u8]) {
 /// Waits until the server is idle. The timeout begins anew whenever the kernel's queues of `peers` change,
 /// so a slow machine gets its time, but a server that works without reading or responding does not.
 fn wait_while_queues_change(server: &Server, peers: &[Peer]) {
-    let port = |peer: &Peer| format!("{:04X}", peer.stream.local_addr().unwrap().port());
+    let port = |peer: &Peer| peer.stream.local_addr().unwrap().port();
     let ports = BTreeSet::from_iter(peers.iter().map(port));
     let queues = || {
-        let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
-        let rows = sockets
-            .lines()
-            .map(|line| Vec::from_iter(line.split_whitespace()));
-        let is_peer = |end: &&str| end.split_once(':').is_some_and(|it| ports.contains(it.1));
-        let own = rows.filter(|row| row[1..3].iter().any(is_peer));
-        BTreeSet::from_iter(own.map(|row| row[1..5].join(" ")))
+        let mut sockets = BTreeSet::from_iter(tcp_sockets());
+        sockets.retain(|it| ports.contains(&it.local_port) || ports.contains(&it.remote_port));
+        sockets
     };
     let mut is_idle = false;
     while !is_idle {

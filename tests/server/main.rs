@@ -44,6 +44,7 @@ mod secure;
 mod settings;
 mod signatures;
 mod silent;
+mod sockets;
 mod start;
 mod status;
 mod stop;

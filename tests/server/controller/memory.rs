@@ -1,11 +1,11 @@
 //! Nothing that arrives at the controller's port gets the server killed under a memory limit.
 
-use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
 
 use super::{Member, Node, form_pair, free_addresses, home_of, leader_of};
 use crate::container::Groups;
+use crate::sockets::tcp_sockets;
 use testkit::harness::{measured, need_descriptors};
 use testkit::request::Request;
 
@@ -25,17 +25,9 @@ fn under_limit(load: impl FnOnce(&Node)) {
 /// The unsent and unread bytes in the sockets of the port, closed ones included. Only cgroup v2 charges
 /// them, so the test counts them itself.
 fn socket_bytes(node: &Node) -> usize {
-    let port = format!(":{:04X}", node.address.port());
-    let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
-    let rows = sockets
-        .lines()
-        .map(|line| Vec::from_iter(line.split_whitespace()));
-    let queues = rows
-        .filter(|row| row[1].ends_with(&port))
-        .flat_map(|row| row[4].split(':'));
-    queues
-        .map(|hex| usize::from_str_radix(hex, 16).unwrap())
-        .sum()
+    let sockets = tcp_sockets().into_iter();
+    let own = sockets.filter(|it| it.local_port == node.address.port());
+    own.map(|it| it.unsent_bytes + it.unread_bytes).sum()
 }
 
 #[test]
