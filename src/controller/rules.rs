@@ -165,17 +165,32 @@ impl Rules {
         limit_bytes: usize,
     ) -> Option<UnheardMasters> {
         let (mut names, mut free_bytes) = (UnheardMasters::new(), limit_bytes);
-        for (name, group) in groups.iter() {
-            let watch = self.liveness.watch(name);
-            if group
-                .master
-                .is_some_and(|id| watch.misses(group, id, &self.clock))
-            {
-                free_bytes = free_bytes.checked_sub(name.len())?;
-                names.insert(name.to_owned());
-            }
+        for name in self.groups_with_unheard_master(groups) {
+            free_bytes = free_bytes.checked_sub(name.len())?;
+            names.insert(name.to_owned());
         }
         Some(names)
+    }
+
+    /// Whether this node misses a master that most controllers hear. Such a master cannot change its
+    /// sync-state set while this node leads.
+    #[cfg(feature = "controller")]
+    pub(crate) fn is_outvoted(&self, groups: &Groups) -> bool {
+        let mut missed = self.groups_with_unheard_master(groups);
+        missed.any(|name| self.liveness.peer_reports.outvote(name))
+    }
+
+    #[cfg(feature = "controller")]
+    fn groups_with_unheard_master<'a>(
+        &'a self,
+        groups: &'a Groups,
+    ) -> impl Iterator<Item = &'a str> {
+        groups.iter().filter_map(|(name, group)| {
+            let watch = self.liveness.watch(name);
+            watch
+                .misses(group, group.master?, &self.clock)
+                .then_some(name)
+        })
     }
 
     #[cfg(feature = "controller")]

@@ -91,3 +91,26 @@ fn controller_that_misses_too_many_masters_abstains() {
     ask_many(&mut to_leader, masters.iter().flat_map(start));
     scene.await_failover();
 }
+
+#[test]
+#[ignore = "waits: for elections"]
+fn leader_that_misses_a_living_master_hands_over() {
+    let scene = Scene::new();
+    // With a second group, no follower hears twice as many brokers as the leader.
+    let (master, slave) = (Member::new("b", 1), Member::new("b", 2));
+    let _to_leader = form_pair(&scene.leader, &master, &slave);
+    let heartbeats = [&scene.slave, &master, &slave].map(|broker| broker.heartbeat(1));
+    let mut to_followers: Vec<_> = scene.followers.iter().map(Node::connect).collect();
+    for peer in &mut to_followers {
+        ask_all(peer, &heartbeats);
+    }
+    let followers: Vec<_> = scene.followers.iter().collect();
+    assert_eq!(
+        followers[leader_of(&followers)].master_of("a"),
+        (Some(1), 1)
+    );
+    scene
+        .leader
+        .server
+        .wait_for_log(&["does not hear a master that most"]);
+}

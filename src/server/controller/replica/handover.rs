@@ -57,9 +57,17 @@ fn is_slow(node: &PeerHealth, unit: Duration) -> bool {
 
 /// Why `other` should lead instead of `own`. The margins keep two nodes from passing the leadership
 /// back and forth.
-fn advantage(own: &PeerHealth, other: &PeerHealth, unit: Duration) -> Option<&'static str> {
+fn advantage(
+    own: &PeerHealth,
+    is_outvoted: bool,
+    other: &PeerHealth,
+    unit: Duration,
+) -> Option<&'static str> {
     if other.heard_brokers > 2 * own.heard_brokers {
         return Some("it hears brokers that this node does not hear");
+    }
+    if is_outvoted && other.heard_brokers > own.heard_brokers && !is_slow(other, unit) {
+        return Some("this node does not hear a master that most controllers hear");
     }
     let others_delay = other.delay?.max(other.last_write_time);
     let is_much_faster = is_slow(own, unit) && own.delay? > others_delay.saturating_mul(4);
@@ -76,8 +84,9 @@ impl Comparison {
         let unit = shared.options().time_unit;
         let own = shared.current().node_state().and_then(|own| own.health);
         let own = own.filter(|_| member.metrics().state == ServerState::Leader);
+        let is_outvoted = shared.current().is_outvoted;
         let with_reason = |other: Successor<'_>| {
-            let reason = advantage(&own?, &other.health, unit)?;
+            let reason = advantage(&own?, is_outvoted, &other.health, unit)?;
             Some((other.name.to_owned(), other.raft_id, reason))
         };
         let better = successors(member, poll, unit)
@@ -180,17 +189,23 @@ mod tests {
             delay: Some(Duration::from_millis(delay_ms)),
             ..PeerHealth::default()
         };
-        for (own, other, moves) in [
-            ((0, 1), (2, 1500), true),
-            ((40, 600), (39, 5), true),
-            ((30, 1), (40, 1), false),
-            ((40, 400), (40, 1), false),
-            ((40, 1500), (40, 1100), false),
-            ((40, 1500), (30, 1), false),
+        for (own, is_outvoted, other, moves) in [
+            ((0, 1), false, (2, 1500), true),
+            ((40, 600), false, (39, 5), true),
+            ((30, 1), false, (40, 1), false),
+            ((40, 400), false, (40, 1), false),
+            ((40, 1500), false, (40, 1100), false),
+            ((40, 1500), false, (30, 1), false),
+            ((39, 1), true, (40, 1), true),
+            ((40, 1), true, (40, 1), false),
+            ((30, 1), true, (40, 600), false),
         ] {
             let (own, other) = (node(own), node(other));
-            assert_eq!(advantage(&own, &other, TIME_UNIT).is_some(), moves);
-            assert_eq!(advantage(&other, &own, TIME_UNIT), None);
+            assert_eq!(
+                advantage(&own, is_outvoted, &other, TIME_UNIT).is_some(),
+                moves
+            );
+            assert_eq!(advantage(&other, is_outvoted, &own, TIME_UNIT), None);
         }
     }
 }

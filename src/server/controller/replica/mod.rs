@@ -110,9 +110,11 @@ impl Replica {
         self.shared.peers.reports.younger_than(age)
     }
 
-    /// The leadership moves away from a node that hears far fewer brokers than another.
-    pub(crate) fn set_heard_brokers(&self, count: usize) {
-        self.shared.current().heard_brokers = count;
+    /// The leadership moves away from a node that hears far fewer brokers than another, or that
+    /// misses a master which most controllers hear.
+    pub(crate) fn set_heard_brokers(&self, count: usize, is_outvoted: bool) {
+        let mut current = self.shared.current();
+        (current.heard_brokers, current.is_outvoted) = (count, is_outvoted);
     }
 
     /// Lets a joining peer become a voter, and hands the leadership over. Messages of peers must still

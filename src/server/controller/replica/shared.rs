@@ -39,6 +39,8 @@ pub(super) struct Current {
     pub(super) member: Option<Arc<Member>>,
     pub(super) stored: Option<Stored>,
     pub(super) heard_brokers: usize,
+    /// This node misses a master that most controllers hear.
+    pub(super) is_outvoted: bool,
 }
 
 /// The parts of a member that exist even while its Raft is stopped.
