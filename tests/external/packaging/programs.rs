@@ -28,7 +28,8 @@ pub(super) fn program(name: &str) -> PathBuf {
 pub(super) fn copy_program(name: &str, copy: &Path) {
     let mut strip = Command::new("strip");
     strip.arg("-o").arg(copy).arg(program(name));
-    assert!(strip.status().unwrap().success());
+    let is_copied = strip.status().unwrap().success();
+    assert!(is_copied, "{name} is missing; run `cargo build` first");
 }
 
 /// 17 for a binary that needs glibc 2.17.
