@@ -54,8 +54,9 @@ const FORMATS: [Format; 2] = [
     },
     Format {
         name: "rpm",
-        install: "rpm -U --nodeps",
-        retry: "rpm -U --nodeps --replacepkgs /packages/1.1.0/*.rpm",
+        // A plugin of rpm 4.20 makes namespaces, which an ordinary container may not.
+        install: "rpm -U --nodeps --noplugins",
+        retry: "rpm -U --nodeps --noplugins --replacepkgs /packages/1.1.0/*.rpm",
         remove: "rpm -e --nodeps namesrv",
     },
 ];

@@ -37,7 +37,10 @@ fn published_packages_and_archive_serve() {
     let volume = format!("--volume={}:/packages:ro", directory.path().display());
     for install in [
         format!("dpkg -i /packages/*_{ARCH}.deb"),
-        format!("rpm -U --nodeps /packages/*.{}.rpm", env::consts::ARCH),
+        format!(
+            "rpm -U --nodeps --noplugins /packages/*.{}.rpm",
+            env::consts::ARCH
+        ),
     ] {
         let machine = boot(base, directory.path());
         machine.shell(&install);
