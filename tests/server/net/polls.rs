@@ -86,7 +86,7 @@ fn a_poll_waits_until_a_short_backlog_has_left() {
 }
 
 #[test]
-#[ignore = "waits: until polls are refused"]
+#[ignore = "root: new kernels let only root attach a packet filter"]
 fn polls_behind_a_lasting_backlog_are_refused_and_their_connections_go_on() {
     let site = Site::with(&[]);
     let _stuck = cause_backlog(&site);
@@ -112,7 +112,7 @@ fn polls_behind_a_lasting_backlog_are_refused_and_their_connections_go_on() {
 
 /// Lists that do not arrive count as a backlog for 10 s. If each poll waited, the last ones would outlast that.
 #[test]
-#[ignore = "waits: until polls are refused"]
+#[ignore = "root: new kernels let only root attach a packet filter"]
 fn the_waits_of_pipelined_polls_do_not_add_up() {
     let site = Site::with(&[]);
     let _stuck = cause_backlog(&site);
