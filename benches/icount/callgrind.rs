@@ -17,6 +17,8 @@ const MEASURED: &str = "icount::measured";
 const FOLDER: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/icount");
 /// The name of this program in the folder of each world.
 const PROGRAM: &str = "./icount";
+/// The C library's functions that allocate.
+const ALLOCATING: [&str; 4] = ["malloc", "calloc", "realloc", "posix_memalign"];
 
 /// Instructions of one gate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +36,8 @@ pub(crate) fn count(world: &str) -> Result<Vec<Count>, String> {
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
     let program = std::env::current_exe().map_err(|e| e.to_string())?;
-    // The program copies its arguments to the heap, so the length of its path would change the work of
-    // every later allocation, and some counts by 5 %.
+    // The program copies its arguments to the heap, so the length of its path would change the alignment
+    // of every later allocation.
     symlink(program, folder.join(PROGRAM)).map_err(|e| format!("{}: {e}", folder.display()))?;
     let file = folder.join("out");
     // Environment variables change the position of the stack, and can make the C library choose
@@ -43,8 +45,6 @@ pub(crate) fn count(world: &str) -> Result<Vec<Count>, String> {
     let run = Command::new("valgrind")
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default())
-        // glibc merges its fast bins in bursts, and any earlier allocation can move a burst into a gate.
-        .env("GLIBC_TUNABLES", "glibc.malloc.mxfast=0")
         .args(["--tool=callgrind", "-q", "--collect-atstart=no"])
         .args(["--collect-bus=yes", "--compress-strings=no"])
         .arg(format!("--toggle-collect={MEASURED}"))
@@ -69,7 +69,7 @@ pub(crate) fn count(world: &str) -> Result<Vec<Count>, String> {
                 .ok_or_else(|| format!("gate {gate}: the output of callgrind has no total"))?;
             Ok(Count {
                 gate: gate.to_owned(),
-                instructions,
+                instructions: instructions - allocator_internals(&text),
                 atomics,
                 allocates: text.lines().any(is_allocator),
             })
@@ -89,5 +89,32 @@ fn totals(text: &str) -> Option<(u64, u64)> {
 /// Whether a line begins the costs of one of the C library's functions that allocate.
 fn is_allocator(line: &str) -> bool {
     let function = line.strip_prefix("fn=").unwrap_or_default();
-    ["malloc", "calloc", "realloc", "posix_memalign"].contains(&function)
+    ALLOCATING.contains(&function)
+}
+
+/// The allocator's instructions except those of `malloc` itself, which stand for the cost of an allocation.
+/// They differ between versions of glibc by up to 6 % of a gate, and the server has another allocator anyway.
+fn allocator_internals(text: &str) -> u64 {
+    // A line of costs is `POSITION INSTRUCTIONS ATOMICS`, and omits zeros at its end.
+    let cost = |line: &str| line.split(' ').nth(1).and_then(|word| word.parse().ok());
+    let (mut in_allocator, mut in_malloc): (u64, u64) = (0, 0);
+    let (mut object, mut function, mut lines) = ("", "", text.lines());
+    while let Some(line) = lines.next() {
+        match line.split_once('=') {
+            Some(("ob", name)) => object = name,
+            Some(("fn", name)) => function = name,
+            // The line `calls=` follows, and then the inclusive costs of these calls.
+            Some(("cfn", name)) => {
+                let inclusive = lines.nth(1).and_then(cost).unwrap_or(0);
+                if !object.contains("/libc.so") && (name == "free" || ALLOCATING.contains(&name)) {
+                    in_allocator += inclusive;
+                }
+            }
+            None if function == "malloc" && !line.contains(':') => {
+                in_malloc += cost(line).unwrap_or(0)
+            }
+            _ => {}
+        }
+    }
+    in_allocator.saturating_sub(in_malloc)
 }
