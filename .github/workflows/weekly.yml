@@ -107,9 +107,9 @@ jobs:
         with: { distribution: temurin, java-version: 17 }
       - run: rustup toolchain install # that of rust-toolchain.toml
       - run: git worktree add /tmp/release "$RELEASE" && cd /tmp/release && cargo build --locked --bin namesrv
-      - run: cargo test --workspace --locked --test pure controller::sim::seeds
+      - run: cargo test --workspace --locked --lib controller::tests::sim
       - run: |
-          sudo --preserve-env env "PATH=$PATH" .ci/group manual --test pure --test server --test external -- controller:: --skip interop::
+          sudo --preserve-env env "PATH=$PATH" .ci/group manual --lib --test server --test external -- controller:: --skip interop::
 
   kubernetes:
     runs-on: ubuntu-24.04

@@ -20,6 +20,8 @@ mod report;
 mod request;
 mod response;
 mod rules;
+#[cfg(all(test, feature = "controller"))]
+mod tests;
 
 pub use clock::{PAUSE_MS, TICK_MS};
 pub use draft::Decision;

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod broker_lists;
-mod controller;
 mod field;
 mod fuzz;
 mod golden;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use namesrv::controller::{BrokerId, ConnectionId, Heartbeat, Request, Response};
+use crate::controller::{BrokerId, ConnectionId, Heartbeat, Request, Response};
 use testkit::rng::Rng;
 
 use super::super::node::{beat, claim_with, elect, get_group, next_id, register};

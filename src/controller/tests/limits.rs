@@ -1,6 +1,6 @@
 //! Each limit of the rules is reached once.
 
-use namesrv::controller::{Groups, Heartbeat, Limits, Options, Request, SCAN_MS};
+use crate::controller::{Groups, Heartbeat, Limits, Options, Request, SCAN_MS};
 
 use super::node::{Node, TIMEOUT_MS, beat, claim, claim_with, next_id, register};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use namesrv::controller::{
+use crate::controller::{
     BrokerId, Decision, Group, Groups, Heartbeat, Options, Request, Response, Rules, TICK_MS,
     Trouble,
 };

@@ -1,6 +1,6 @@
 //! A state that is missing, or older than the one that the brokers know.
 
-use namesrv::controller::{Groups, Heartbeat, Options, SCAN_MS, Trouble};
+use crate::controller::{Groups, Heartbeat, Options, SCAN_MS, Trouble};
 
 use super::node::{
     Node, TIMEOUT_MS, beat, claim, claim_with, clean, designate, elect, get_group, next_id,

@@ -1,6 +1,6 @@
 //! Moves the clock, injects the faults, and carries messages between nodes and brokers.
 
-use namesrv::controller::{Options, TICK_MS};
+use crate::controller::{Options, TICK_MS};
 use testkit::rng::Rng;
 
 use super::broker::{Broker, NODES, News};

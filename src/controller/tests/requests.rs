@@ -1,7 +1,7 @@
 //! Requests and responses as they are on the wire.
 
-use namesrv::controller::{Heartbeat, MAX_NAMES_BODY_BYTES, MAX_SET_BODY_BYTES, Request, Response};
-use namesrv::wire::header::ExtFields;
+use crate::controller::{Heartbeat, MAX_NAMES_BODY_BYTES, MAX_SET_BODY_BYTES, Request, Response};
+use crate::wire::header::ExtFields;
 
 use super::node::{Node, claim, claim_with, clean, designate, elect, next_id};
 

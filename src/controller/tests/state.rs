@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use namesrv::controller::{Batch, Event, FormatError, Groups};
+use crate::controller::{Batch, Event, FormatError, Groups};
 use proptest::prelude::*;
 
 use super::node::{Node, claim, clean, elect, register};

@@ -1,6 +1,6 @@
 //! Three controllers and a few broker groups on a simulated clock, under random faults.
 //!
-//! The nodes run production's [`Rules`](namesrv::controller::Rules). The log stands in for Raft: it
+//! The nodes run production's [`Rules`](crate::controller::Rules). The log stands in for Raft: it
 //! orders batches, and can refuse one, take it late, or lose its acknowledgement. `CONTROLLER_SEEDS`
 //! sets the number of runs. A seed repeats a run exactly.
 

@@ -1,6 +1,6 @@
 //! Who is elected, and when.
 
-use namesrv::controller::{
+use crate::controller::{
     Groups, Heartbeat, Limits, Options, PAUSE_MS, Rules, SCAN_MS, TICK_MS, Trouble,
 };
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use namesrv::controller::{BrokerId, Event, Groups, Request};
+use crate::controller::{BrokerId, Event, Groups, Request};
 
 use super::super::node::TIMEOUT_MS;
 use super::broker::{Broker, News, Pending};

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use namesrv::controller::{
+use crate::controller::{
     Batch, ConnectionId, Decision, Groups, Heartbeat, Notice, Options, Request, Response, Rules,
 };
 use testkit::rng::Rng;
