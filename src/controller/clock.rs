@@ -55,6 +55,8 @@ pub(super) struct Clock {
     counted_until: Option<u64>,
     /// The end of the last blackout, on both clocks.
     blackout_end: Option<(u64, Moment)>,
+    /// The value of `now` at the start of this node's leadership. `None` on a follower.
+    pub(super) leading_since: Option<u64>,
 }
 
 impl Clock {
@@ -65,6 +67,7 @@ impl Clock {
             heard: Moment::default(),
             counted_until: None,
             blackout_end: None,
+            leading_since: None,
         }
     }
 

@@ -41,14 +41,14 @@ impl Ballot<'_> {
 
     /// Whether the election must wait for a heartbeat that a successor sends after the master's death.
     /// A slave that has died with the master still counts as alive for a while, and must not win. The
-    /// election also waits for the other controllers to miss the master.
+    /// election also waits during a veto.
     fn awaits_evidence(&self, master: BrokerId) -> bool {
         let death = self.watch.death(self.group, master);
         let Some(death) = death.filter(|_| self.group.members.contains_key(&master)) else {
             return false;
         };
         let may_return = self.has_slave_in_sync(Health::Uncertain);
-        if self.is_outvoted
+        if self.is_vetoed(master)
             || !self.clock.is_hearing()
             || may_return && !self.has_slave_in_sync(Health::Alive)
         {
@@ -59,6 +59,16 @@ impl Ballot<'_> {
         let is_decided = punctual().any(|slave| slave.has_witnessed(death))
             && punctual().all(|slave| slave.has_outlived(death));
         self.candidates().next().is_some() && !is_decided
+    }
+
+    /// A master that most controllers hear keeps its role, but cannot change its sync-state set. So the
+    /// veto has a time limit, unless no slave in sync could take over.
+    fn is_vetoed(&self, master: BrokerId) -> bool {
+        self.is_outvoted
+            && !(self
+                .watch
+                .has_outlasted_veto(self.group, master, self.clock)
+                && self.has_slave_in_sync(Health::Alive))
     }
 
     fn has_slave_in_sync(&self, health: Health) -> bool {

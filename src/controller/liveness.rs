@@ -20,6 +20,10 @@ const REQUEST_TIMEOUT_MS: u64 = 3000;
 /// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
 const MIN_OVERDUE_MS: u64 = 1500;
 
+/// The other controllers can veto a failover for this long after the master's timeout. In all, the master
+/// gets at least 30 seconds, because a broker needs about 21 to replace a half-open connection to a new leader.
+const VETO_MS: u64 = 20_000;
+
 /// Identifies a connection. The caller must never reuse a number.
 pub type ConnectionId = u64;
 
@@ -121,6 +125,17 @@ impl Watch {
             .filter(|sender| sender.is_alive(clock))
     }
 
+    pub(super) fn punctual_members<'a>(
+        &'a self,
+        group: &'a Group,
+        clock: &'a Clock,
+    ) -> impl Iterator<Item = BrokerId> {
+        let senders = self.senders.iter();
+        senders
+            .filter(|s| s.is_punctual(clock) && s.is_member_of(group))
+            .map(|s| s.id)
+    }
+
     /// `None` if this node has heard no member of the group.
     pub(super) fn death(&self, group: &Group, id: BrokerId) -> Option<Death> {
         if let Some(sender) = self.sender(group, id) {
@@ -155,19 +170,35 @@ impl Watch {
         }
     }
 
-    /// Whether this node tells the others that it misses the broker. One that has yet to connect is not missed.
+    /// Whether this node tells the others that it misses the broker. The report precedes the broker's
+    /// timeout at the leader, so it delays no failover, and a dead master causes no handover.
     #[cfg(feature = "controller")]
     pub(super) fn misses(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+        let sender = self.living(group, id, clock);
+        sender.is_none_or(|s| !clock.is_within(s.timeout_ms / 3 * 2, Some(s.heard_at)))
+    }
+
+    /// Whether the broker has been silent for its whole timeout, with or without a connection.
+    pub(super) fn has_expired(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+        match self.sender(group, id) {
+            Some(sender) => !sender.is_recent(clock),
+            None => self.first_election.is_none() && clock.now > CONNECT_MS,
+        }
+    }
+
+    /// Whether this node has led for so long without hearing the master that a veto may end.
+    pub(super) fn has_outlasted_veto(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
         let sender = self.sender(group, id);
-        sender.map_or_else(|| !clock.awaits_connections(), |s| !s.is_punctual(clock))
+        let (heard_at, timeout_ms) = sender.map_or((0, 0), |s| (s.heard_at, s.timeout_ms));
+        let limit_ms = timeout_ms.max(CONNECT_MS).saturating_add(VETO_MS);
+        (clock.leading_since).is_some_and(|since| clock.now - since.max(heard_at) > limit_ms)
     }
 
     /// Whether the whole group is silent, and this broker has timed out.
     pub(super) fn has_timed_out(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
-        let sender = self.sender(group, id);
         !clock.awaits_connections()
             && !self.senders.iter().any(|sender| sender.is_alive(clock))
-            && sender.map_or_else(|| self.first_election.is_none(), |s| !s.is_recent(clock))
+            && self.has_expired(group, id, clock)
     }
 
     /// Whether a broker that registers has started anew. A running broker registers too after an error,
@@ -241,16 +272,6 @@ impl Liveness {
 
     pub(super) fn sender_count(&self) -> usize {
         self.senders
-    }
-
-    pub(super) fn count_punctual_members(&self, groups: &Groups, clock: &Clock) -> usize {
-        let count = |(name, group): (&str, &Group)| {
-            let senders = self.watch(name).senders.iter();
-            senders
-                .filter(|s| s.is_punctual(clock) && s.is_member_of(group))
-                .count()
-        };
-        groups.iter().map(count).sum()
     }
 
     /// Gives every broker time to connect again. A short blackout extends each deadline only once, so

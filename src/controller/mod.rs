@@ -12,9 +12,13 @@ mod draft;
 mod election;
 mod event;
 mod groups;
+#[cfg(feature = "controller")]
+mod handover;
 mod hold;
 mod liveness;
 mod options;
+#[cfg(feature = "controller")]
+mod peer_reports;
 mod quorum;
 mod report;
 mod request;
@@ -32,11 +36,15 @@ pub use groups::{FIRST_ID, Group, Groups, Member, Outdated};
 pub(crate) use hold::MISSED_IDS;
 pub use liveness::{ConnectionId, Health};
 pub use options::{Limits, Options};
-#[cfg(feature = "controller")]
-pub(crate) use quorum::UnheardMasters;
 pub use report::{GroupReport, MemberReport, Trouble};
 pub use request::{
     DEFAULT_HEARTBEAT_TIMEOUT_MS, Heartbeat, MAX_NAMES_BODY_BYTES, MAX_SET_BODY_BYTES, Request,
 };
 pub use response::{Notice, Response};
 pub use rules::{Rules, SCAN_MS};
+#[cfg(feature = "controller")]
+pub(crate) use {
+    handover::{Comparison, Leader, Reception, Successor},
+    peer_reports::Reports,
+    quorum::UnheardMasters,
+};

@@ -152,9 +152,10 @@ impl fmt::Display for Trouble {
             ),
             Self::MasterSilent { has_successor } => write!(
                 f,
-                "The master sends no heartbeats to this controller. After its timeout, {}.",
+                "The master sends no heartbeats to this controller. After its timeout, {}. If other \
+                 controllers hear the master, check the network; it then keeps its role for longer.",
                 if *has_successor {
-                    "a slave will take over, unless most controllers hear the master"
+                    "a slave will take over"
                 } else {
                     "no slave can take over"
                 }

@@ -10,11 +10,15 @@ use super::groups::{Group, Groups};
 use super::hold::StoredHold;
 use super::liveness::{ConnectionId, Liveness, OverLimit};
 use super::options::Options;
-#[cfg(feature = "controller")]
-use super::quorum::{PeerReports, UnheardMasters};
 use super::report::GroupReport;
 use super::request::{Heartbeat, Request};
 use super::response::Response;
+#[cfg(feature = "controller")]
+use super::{
+    clock::CONNECT_MS,
+    handover::Reception,
+    quorum::{PeerReports, UnheardMasters},
+};
 use crate::collect::CollectTree as _;
 use crate::wire::codes::response::SYSTEM_ERROR;
 
@@ -32,7 +36,6 @@ pub struct Rules {
     /// act as soon as they lead.
     suspects: BTreeSet<Arc<str>>,
     scanned_at: u64,
-    is_leader: bool,
     are_elections_paused: bool,
 }
 
@@ -44,7 +47,6 @@ impl Rules {
             liveness: Liveness::default(),
             suspects: BTreeSet::new(),
             scanned_at: 0,
-            is_leader: false,
             are_elections_paused: false,
         }
     }
@@ -139,25 +141,49 @@ impl Rules {
     /// The node goes on from the heartbeats that it has received as a follower.
     pub fn became_leader(&mut self, now_ms: u64) {
         self.advance(now_ms);
-        self.is_leader = true;
+        self.clock.leading_since = Some(self.clock.now);
     }
 
     pub fn lost_leadership(&mut self, now_ms: u64) {
         self.advance(now_ms);
-        self.is_leader = false;
+        self.clock.leading_since = None;
     }
 
     pub fn is_leader(&self) -> bool {
-        self.is_leader
+        self.clock.leading_since.is_some()
     }
 
     /// The number of members whose heartbeats arrive on time. A leader that hears far fewer than
     /// another node should hand over to it.
     pub fn heard_members(&self, groups: &Groups) -> usize {
-        self.liveness.count_punctual_members(groups, &self.clock)
+        let members = groups.iter().flat_map(|(name, group)| {
+            self.liveness
+                .watch(name)
+                .punctual_members(group, &self.clock)
+        });
+        members.count()
     }
 
-    /// This node's report for the other controllers, or `None` if its names would exceed `limit_bytes`.
+    #[cfg(feature = "controller")]
+    pub(crate) fn reception(&self, groups: &Groups) -> Reception {
+        let mut counts = Reception::default();
+        for (name, group) in groups.iter() {
+            let (watch, mut overdue) = (self.liveness.watch(name), group.master);
+            for id in watch.punctual_members(group, &self.clock) {
+                counts.punctual_members += 1;
+                overdue.take_if(|master| *master == id);
+            }
+            if let Some(master) = overdue {
+                counts.overdue_masters += 1;
+                counts.expired_masters +=
+                    usize::from(watch.has_expired(group, master, &self.clock));
+            }
+        }
+        counts
+    }
+
+    /// This node's report for the other controllers. It abstains if its names would exceed `limit_bytes`,
+    /// or if it has just started and a master has yet to connect.
     #[cfg(feature = "controller")]
     pub(crate) fn unheard_masters(
         &self,
@@ -165,32 +191,26 @@ impl Rules {
         limit_bytes: usize,
     ) -> Option<UnheardMasters> {
         let (mut names, mut free_bytes) = (UnheardMasters::new(), limit_bytes);
-        for name in self.groups_with_unheard_master(groups) {
-            free_bytes = free_bytes.checked_sub(name.len())?;
-            names.insert(name.to_owned());
+        for (name, group) in groups.iter() {
+            let watch = self.liveness.watch(name);
+            if let Some(master) = group
+                .master
+                .filter(|id| watch.misses(group, *id, &self.clock))
+            {
+                if self.clock.now <= CONNECT_MS && watch.sender(group, master).is_none() {
+                    return None;
+                }
+                free_bytes = free_bytes.checked_sub(name.len())?;
+                names.insert(name.to_owned());
+            }
         }
         Some(names)
     }
 
-    /// Whether this node misses a master that most controllers hear. Such a master cannot change its
-    /// sync-state set while this node leads.
+    /// Whether the other controllers would veto a failover of this group.
     #[cfg(feature = "controller")]
-    pub(crate) fn is_outvoted(&self, groups: &Groups) -> bool {
-        let mut missed = self.groups_with_unheard_master(groups);
-        missed.any(|name| self.liveness.peer_reports.outvote(name))
-    }
-
-    #[cfg(feature = "controller")]
-    fn groups_with_unheard_master<'a>(
-        &'a self,
-        groups: &'a Groups,
-    ) -> impl Iterator<Item = &'a str> {
-        groups.iter().filter_map(|(name, group)| {
-            let watch = self.liveness.watch(name);
-            watch
-                .misses(group, group.master?, &self.clock)
-                .then_some(name)
-        })
+    pub(crate) fn is_outvoted(&self, name: &str) -> bool {
+        self.liveness.peer_reports.outvote(name)
     }
 
     #[cfg(feature = "controller")]
@@ -206,7 +226,7 @@ impl Rules {
     /// Whether [`Self::decide`] would elect a master, or store or end a hold, even without a request.
     pub fn has_due_elections(&mut self, groups: &Groups, now_ms: u64) -> bool {
         self.advance(now_ms);
-        while self.is_leader
+        while self.is_leader()
             && let Some(name) = self.suspects.first()
         {
             if self.is_due(groups, name) {
@@ -227,7 +247,7 @@ impl Rules {
     ) -> Decision {
         self.advance(now_ms);
         // A caller that decides is the leader, even if it has not said so yet.
-        self.is_leader = true;
+        self.clock.leading_since.get_or_insert(self.clock.now);
         let mut suspects = std::mem::take(&mut self.suspects);
         suspects.retain(|name| self.is_due(groups, name));
         self.suspects = suspects;

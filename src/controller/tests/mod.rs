@@ -6,6 +6,7 @@ mod elections;
 mod held;
 mod limits;
 mod node;
+mod partitions;
 mod requests;
 mod sim;
 mod state;

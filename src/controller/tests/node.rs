@@ -1,6 +1,7 @@
 //! One leading controller whose commits always succeed.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::controller::{
     BrokerId, Decision, Group, Groups, Heartbeat, Options, Request, Response, Rules, TICK_MS,
@@ -8,6 +9,7 @@ use crate::controller::{
 };
 
 pub(super) const TIMEOUT_MS: u64 = 10_000;
+pub(super) const TIME_UNIT: Duration = Duration::from_millis(250);
 
 pub(super) struct Node {
     pub(super) rules: Rules,

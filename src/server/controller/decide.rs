@@ -27,7 +27,7 @@ pub(super) async fn tick(node: &Node) {
         if let Some(replica) = node.replica.get() {
             rules.set_peer_reports(&groups, &replica.peer_reports());
             if count % (SCAN_MS / TICK_MS) == 0 {
-                replica.set_heard_brokers(rules.heard_members(&groups), rules.is_outvoted(&groups));
+                replica.set_reception(rules.reception(&groups));
             }
         }
     }

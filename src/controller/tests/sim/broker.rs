@@ -8,8 +8,8 @@ use testkit::rng::Rng;
 use super::super::node::{beat, claim_with, elect, get_group, next_id, register};
 use super::node::{Input, Node, Ticket};
 
-pub(super) const NODES: usize = 3;
-const HEARTBEAT_MS: u64 = 1000;
+const MAX_NODES: usize = 5;
+pub(super) const HEARTBEAT_MS: u64 = 1000;
 const POLL_MS: u64 = 5000;
 const REQUEST_TIMEOUT_MS: u64 = 3000;
 
@@ -52,7 +52,7 @@ pub(super) struct Pending {
 /// What a broker loses when it is killed.
 #[derive(Default)]
 struct Memory {
-    connections: [Option<ConnectionId>; NODES],
+    connections: [Option<ConnectionId>; MAX_NODES],
     is_registered: bool,
     master_epoch: i32,
     master: Option<BrokerId>,
@@ -64,7 +64,26 @@ struct Memory {
     next_request: Option<Request>,
 }
 
+/// The network between a broker and one node.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Link {
+    /// Until this time, nothing reaches the node.
+    pub(super) drops_requests_until: u64,
+    /// Until this time, nothing reaches the broker, so it cannot connect either.
+    pub(super) drops_responses_until: u64,
+    /// The start of the present series of heartbeats that arrive.
+    pub(super) heard_since: Option<u64>,
+}
+
+impl Link {
+    pub(super) fn cut_until(&self) -> u64 {
+        self.drops_requests_until.max(self.drops_responses_until)
+    }
+}
+
 pub(super) struct Broker {
+    pub(super) links: [Link; MAX_NODES],
+    heartbeat_ms: u64,
     index: usize,
     pub(super) group: &'static str,
     pub(super) id: Option<BrokerId>,
@@ -85,8 +104,10 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    pub(super) fn new(index: usize, group: &'static str) -> Self {
+    pub(super) fn new(index: usize, group: &'static str, heartbeat_ms: u64) -> Self {
         Self {
+            links: Default::default(),
+            heartbeat_ms,
             index,
             group,
             id: None,
@@ -110,19 +131,31 @@ impl Broker {
     pub(super) fn freeze(&mut self, now: u64, until: u64) {
         (self.down_since, self.down_until) = (now, until);
         (self.beating_since, self.has_closed) = (None, false);
+        self.links
+            .iter_mut()
+            .for_each(|link| link.heard_since = None);
     }
 
     pub(super) fn kill(&mut self, now: u64, until: u64, nodes: &mut [Node]) {
         let was_beating = self.beating_since.is_some();
         self.freeze(now, until);
         self.has_closed = was_beating;
-        (0..NODES).for_each(|node| self.close(node, nodes));
+        (0..nodes.len()).for_each(|node| self.close(now, node, nodes));
         self.memory = Memory::default();
     }
 
-    pub(super) fn close(&mut self, node: usize, nodes: &mut [Node]) {
+    pub(super) fn close(&mut self, now: u64, node: usize, nodes: &mut [Node]) {
         let connection = self.memory.connections[node].take();
-        nodes[node].inbox.extend(connection.map(Input::Closed));
+        self.links[node].heard_since = None;
+        if now >= self.links[node].drops_requests_until {
+            nodes[node].inbox.extend(connection.map(Input::Closed));
+        }
+    }
+
+    /// Whether a cut may have hidden this broker from any node, or may still make it close a connection.
+    pub(super) fn is_cut(&self, at: u64) -> bool {
+        let mut ends = self.links.iter().map(Link::cut_until);
+        ends.any(|end| end > 0 && at <= end + REQUEST_TIMEOUT_MS + self.heartbeat_ms)
     }
 
     /// `in_sync` has the brokers of the group that keep up with a master.
@@ -139,7 +172,7 @@ impl Broker {
         }
         let is_overdue = |pending: &mut Pending| now - pending.sent_at >= REQUEST_TIMEOUT_MS;
         if let Some(pending) = self.memory.pending.take_if(is_overdue) {
-            self.close(pending.node, nodes);
+            self.close(now, pending.node, nodes);
             self.abandoned_requests += 1;
             // The broker has closed the connection through no fault of the controller.
             if pending.sent_at < self.down_until {
@@ -157,17 +190,19 @@ impl Broker {
         let node = if rng.percent(85) {
             leader
         } else {
-            rng.below(NODES as u64) as usize
+            rng.below(nodes.len() as u64) as usize
         };
         self.serial += 1;
-        let ticket = Ticket {
-            broker: self.index,
-            number: self.serial,
-            connection: self.connect(node),
-        };
-        nodes[node]
-            .inbox
-            .push_back(Input::Request(ticket, request.clone()));
+        if let Some(connection) = self.connect(now, node) {
+            let ticket = Ticket {
+                broker: self.index,
+                number: self.serial,
+                connection,
+            };
+            nodes[node]
+                .inbox
+                .push_back(Input::Request(ticket, request.clone()));
+        }
         self.memory.next_request_at = now + rng.below(POLL_MS);
         self.memory.pending = Some(Pending {
             number: self.serial,
@@ -178,7 +213,7 @@ impl Broker {
     }
 
     fn send_heartbeats(&mut self, now: u64, nodes: &mut [Node]) {
-        self.memory.next_heartbeat_at = now + HEARTBEAT_MS;
+        self.memory.next_heartbeat_at = now + self.heartbeat_ms;
         self.beating_since.get_or_insert(now);
         let beat = Heartbeat {
             epoch: self.stored_epoch,
@@ -187,18 +222,24 @@ impl Broker {
         };
         for (index, node) in nodes.iter_mut().enumerate() {
             // After a partition, the brokers find the node again one by one.
-            if node.deaf_until == 0 || now >= node.deaf_until + 400 * self.index as u64 {
-                node.inbox
-                    .push_back(Input::Heartbeat(beat, self.connect(index)));
+            let is_found = node.deaf_until == 0 || now >= node.deaf_until + 400 * self.index as u64;
+            if is_found && let Some(connection) = self.connect(now, index) {
+                node.inbox.push_back(Input::Heartbeat(beat, connection));
+                self.links[index].heard_since.get_or_insert(now);
+            } else {
+                self.links[index].heard_since = None;
             }
         }
     }
 
-    fn connect(&mut self, node: usize) -> ConnectionId {
-        *self.memory.connections[node].get_or_insert_with(|| {
+    /// `None` if a request would not arrive.
+    fn connect(&mut self, now: u64, node: usize) -> Option<ConnectionId> {
+        let (link, connection) = (self.links[node], &mut self.memory.connections[node]);
+        if connection.is_none() && now >= link.cut_until() {
             self.connections_made += 1;
-            self.connections_made << 8 | self.index as u64
-        })
+            *connection = Some(self.connections_made << 8 | self.index as u64);
+        }
+        connection.filter(|_| now >= link.drops_requests_until)
     }
 
     fn periodic_request(

@@ -7,6 +7,7 @@ use crate::controller::{BrokerId, Event, Groups, Request};
 use super::super::node::TIMEOUT_MS;
 use super::broker::{Broker, News, Pending};
 use super::node::{Log, Plant, SLOW_ROUND_TRIP_MS, SLOW_SYNC_MS, apply};
+use super::partitions::Partitions;
 
 /// The wait for a slave that may have died too, a scan, and a round.
 const REACTION_MS: u64 = 5000;
@@ -29,6 +30,9 @@ pub(super) struct Totals {
     pub(super) set_changes: u64,
     pub(super) outdated_batches: u64,
     pub(super) abandoned_requests: u64,
+    pub(super) handovers_for_masters: u64,
+    /// Masters that were replaced although most nodes heard them.
+    pub(super) ended_vetoes: u64,
 }
 
 type Epoch = (String, i32);
@@ -40,6 +44,7 @@ pub(super) struct Checks {
     pub(super) violations: Vec<String>,
     /// The state at the end of the log.
     pub(super) groups: Groups,
+    pub(super) partitions: Partitions,
     applied: usize,
     logged_masters: BTreeMap<Epoch, Option<BrokerId>>,
     logged_sets: BTreeMap<Epoch, BTreeSet<BrokerId>>,
@@ -50,14 +55,14 @@ pub(super) struct Checks {
     changed_at: BTreeMap<String, u64>,
 }
 
-fn find<'a>(brokers: &'a [Broker], group: &str, id: BrokerId) -> Option<&'a Broker> {
+pub(super) fn find<'a>(brokers: &'a [Broker], group: &str, id: BrokerId) -> Option<&'a Broker> {
     brokers
         .iter()
         .find(|b| b.group == group && b.id == Some(id))
 }
 
 impl Checks {
-    fn fail(&mut self, now: u64, text: &str) {
+    pub(super) fn fail(&mut self, now: u64, text: &str) {
         self.violations.push(format!("{now} ms: {text}"));
     }
 
@@ -144,8 +149,16 @@ impl Checks {
                 &format!("{event:?} elects a broker that died with the master"),
             );
         }
-        let since = find(brokers, name, previous).and_then(|broker| broker.beating_since);
-        if since.is_some_and(|since| since + 200 < decided_at) {
+        let Some(previous) = find(brokers, name, previous) else {
+            return;
+        };
+        let is_living = previous
+            .beating_since
+            .is_some_and(|since| since + 200 < decided_at);
+        totals.ended_vetoes += u64::from(self.partitions.is_heard_by_most(decided_at, previous));
+        if is_living
+            && (!previous.is_cut(decided_at) || self.partitions.protects(decided_at, previous))
+        {
             self.fail(decided_at, &format!("{event:?} replaces a living master"));
         }
     }

@@ -1,24 +1,25 @@
-//! Three controllers and a few broker groups on a simulated clock, under random faults.
+//! Three or five controllers and a few broker groups on a simulated clock, under random faults.
 //!
-//! The nodes run production's [`Rules`](crate::controller::Rules). The log stands in for Raft: it
-//! orders batches, and can refuse one, take it late, or lose its acknowledgement. `CONTROLLER_SEEDS`
-//! sets the number of runs. A seed repeats a run exactly.
+//! The nodes run production's [`Rules`](crate::controller::Rules), peer reports and choice of a successor.
+//! The log stands in for Raft: it orders batches, and can refuse one, take it late, or lose its
+//! acknowledgement. `CONTROLLER_SEEDS` sets the number of runs. A seed repeats a run exactly.
 
 mod broker;
 mod checks;
 mod node;
+mod partitions;
+mod polls;
 mod world;
 
 use checks::Totals;
 use node::Plant;
-use world::World;
+use world::{Faults, World};
 
-#[test]
-fn seeds_keep_every_promise_of_the_controller() {
+fn run_seeds(faults: Faults) -> Totals {
     let seeds = std::env::var("CONTROLLER_SEEDS").map_or(12, |text| text.parse().unwrap());
     let mut totals = Totals::default();
     for seed in 0..seeds {
-        let result = World::new(seed, None).run(&mut totals);
+        let result = World::new(seed, faults, None).run(&mut totals);
         assert_eq!(result, Ok(()), "seed {seed}");
     }
     println!("{totals:?}");
@@ -26,10 +27,30 @@ fn seeds_keep_every_promise_of_the_controller() {
         totals.failovers > seeds && totals.set_changes > seeds,
         "{totals:?}"
     );
+    totals
+}
+
+#[test]
+fn seeds_keep_every_promise_of_the_controller() {
+    let totals = run_seeds(Faults::Controllers);
     assert!(
         totals.outdated_batches > 0 && totals.abandoned_requests > 0,
         "{totals:?}"
     );
+}
+
+#[test]
+fn seeds_resolve_every_partial_partition() {
+    let totals = run_seeds(Faults::Links);
+    assert!(
+        totals.handovers_for_masters > 0 && totals.ended_vetoes > 0,
+        "{totals:?}"
+    );
+}
+
+#[test]
+fn seeds_keep_the_leader_whichever_brokers_die() {
+    run_seeds(Faults::OnlyBrokers);
 }
 
 #[test]
@@ -46,11 +67,25 @@ fn simulation_of_the_controller_finds_planted_faults() {
         (Plant::IgnoresCloses, "dead master"),
         (Plant::ForgetsAsFollower, "dead master"),
     ];
-    let missed = plants.into_iter().filter(|(plant, violation)| {
-        !(0..300).any(|seed| {
-            let result = World::new(seed, Some(*plant)).run(&mut Totals::default());
-            result.is_err_and(|found| found.iter().any(|text| text.contains(violation)))
-        })
-    });
+    let of_handovers = [
+        (Faults::Links, (Plant::IgnoresReports, "living master")),
+        (Faults::Links, (Plant::NeverHandsOver, "living master")),
+        (Faults::Links, (Plant::NeverEndsVeto, "reaches the leader")),
+        (Faults::Links, (Plant::HidesCooldown, "second handover")),
+        (
+            Faults::OnlyBrokers,
+            (Plant::ComparesOnePoll, "leader changes"),
+        ),
+    ];
+    let plants = plants.map(|plant| (Faults::Controllers, plant));
+    let missed = plants
+        .into_iter()
+        .chain(of_handovers)
+        .filter(|(faults, (plant, violation))| {
+            !(0..300).any(|seed| {
+                let result = World::new(seed, *faults, Some(*plant)).run(&mut Totals::default());
+                result.is_err_and(|found| found.iter().any(|text| text.contains(violation)))
+            })
+        });
     assert_eq!(missed.collect::<Vec<_>>(), []);
 }

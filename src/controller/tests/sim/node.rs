@@ -8,6 +8,7 @@ use crate::controller::{
 use testkit::rng::Rng;
 
 use super::super::node::beat;
+use super::polls::Poller;
 
 pub(super) const SLOW_ROUND_TRIP_MS: u64 = 600;
 pub(super) const SLOW_SYNC_MS: u64 = 1500;
@@ -24,6 +25,11 @@ pub(super) enum Plant {
     HidesSlowResponses,
     IgnoresCloses,
     ForgetsAsFollower,
+    IgnoresReports,
+    NeverHandsOver,
+    NeverEndsVeto,
+    ComparesOnePoll,
+    HidesCooldown,
 }
 
 /// Identifies a request: its broker, and the number that the broker gave it.
@@ -62,6 +68,15 @@ pub(super) struct Log {
     pub(super) entries: Vec<Proposal>,
     /// Proposals that have timed out, and the times at which they are committed after all.
     pub(super) late: Vec<(u64, Proposal)>,
+    /// Until `cut_until`, the first node of each pair cannot call the second.
+    pub(super) cuts: Vec<(usize, usize)>,
+    pub(super) cut_until: u64,
+}
+
+impl Log {
+    pub(super) fn reaches(&self, now: u64, from: usize, to: usize) -> bool {
+        now >= self.cut_until || !self.cuts.contains(&(from, to))
+    }
 }
 
 struct Waiting {
@@ -85,11 +100,12 @@ struct Round {
 pub(super) struct Node {
     index: usize,
     plant: Option<Plant>,
-    rules: Rules,
+    pub(super) rules: Rules,
+    pub(super) poller: Poller,
     pub(super) groups: Groups,
     applied: usize,
     /// The term in which this node believes that it leads.
-    leads_in: Option<u64>,
+    pub(super) leads_in: Option<u64>,
     pub(super) paused_until: u64,
     /// Until this time, the node hears nothing of the log or of a new leader.
     pub(super) cut_off_until: u64,
@@ -117,6 +133,7 @@ impl Node {
             index,
             plant,
             rules: Rules::new(options, 0),
+            poller: Poller::default(),
             groups: Groups::default(),
             applied: 0,
             leads_in: None,
@@ -145,7 +162,7 @@ impl Node {
         self.applied = log.entries.len();
     }
 
-    fn has(&self, plant: Plant) -> bool {
+    pub(super) fn has(&self, plant: Plant) -> bool {
         self.plant == Some(plant)
     }
 
@@ -158,11 +175,14 @@ impl Node {
                 .heartbeat(&self.groups, &beat("invented", 1), 0, now);
         }
         // News of the log arrives with a delay.
-        if now >= self.cut_off_until && rng.percent(20) {
+        let hears_leader = log
+            .leader
+            .is_none_or(|leader| log.reaches(now, leader, self.index));
+        if now >= self.cut_off_until && hears_leader && rng.percent(20) {
             self.catch_up(log);
             let leads_in = (log.leader == Some(self.index)).then_some(log.term);
             match leads_in {
-                _ if leads_in == self.leads_in => {}
+                _ if leads_in == self.leads_in && !self.has(Plant::NeverEndsVeto) => {}
                 Some(_) => self.rules.became_leader(now),
                 None => self.rules.lost_leadership(now),
             }

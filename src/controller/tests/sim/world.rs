@@ -3,9 +3,11 @@
 use crate::controller::{Options, TICK_MS};
 use testkit::rng::Rng;
 
-use super::broker::{Broker, NODES, News};
+use super::broker::{Broker, HEARTBEAT_MS, News};
 use super::checks::{Calm, Checks, Totals};
 use super::node::{Log, Node, Output, Plant};
+use super::partitions::Partitions;
+use super::polls;
 
 const GROUPS: [(&str, usize); 3] = [("a", 3), ("b", 2), ("c", 3)];
 const FAULTS_END_MS: u64 = 240_000;
@@ -13,7 +15,20 @@ const END_MS: u64 = FAULTS_END_MS + 120_000;
 /// No pause or outage is longer.
 const MAX_FAULT_MS: u64 = 25_000;
 
+/// The faults of a run. Brokers fail in all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Faults {
+    Controllers,
+    /// Lasting cuts of single links, slow nodes, and a few faults of the controllers.
+    Links,
+    /// Many brokers fail within seconds, and some runs have long heartbeat intervals.
+    OnlyBrokers,
+}
+
 pub(super) struct World {
+    faults: Faults,
+    has_deadlines: bool,
+    max_report_delay_ms: u64,
     rng: Rng,
     now: u64,
     log: Log,
@@ -28,31 +43,46 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, plant: Option<Plant>) -> Self {
+    pub(super) fn new(seed: u64, faults: Faults, plant: Option<Plant>) -> Self {
         let options = Options {
             elect_unclean_master: seed % 4 == 3,
             ..Options::default()
         };
-        let start_faults_ms = seed % 2 * MAX_FAULT_MS;
+        let start_faults_ms = u64::from(faults == Faults::Controllers) * (seed % 2) * MAX_FAULT_MS;
+        let mut rng = Rng::new(seed, 0);
+        let nodes = if rng.percent(60) { 3 } else { 5 };
+        let heartbeat_ms = if faults == Faults::OnlyBrokers && rng.percent(40) {
+            5000
+        } else {
+            HEARTBEAT_MS
+        };
         let mut checks = Checks::default();
         (checks.allows_unclean, checks.plant) = (options.elect_unclean_master, plant);
+        checks.partitions = Partitions::new(nodes);
         let names = GROUPS.iter().flat_map(|(name, size)| vec![*name; *size]);
         Self {
-            rng: Rng::new(seed, 0),
+            faults,
+            has_deadlines: faults != Faults::Links && heartbeat_ms == HEARTBEAT_MS,
+            max_report_delay_ms: if rng.percent(50) { 0 } else { 1500 },
+            rng,
             now: 0,
             log: Log {
                 faulty_until: start_faults_ms,
                 ..Log::default()
             },
-            nodes: (0..NODES)
+            nodes: (0..nodes)
                 .map(|index| Node::new(index, options.clone(), plant))
                 .collect(),
             brokers: names
                 .enumerate()
-                .map(|(index, name)| Broker::new(index, name))
+                .map(|(index, name)| Broker::new(index, name, heartbeat_ms))
                 .collect(),
             checks,
-            fault_rate: [3, 9, 20][(seed % 3) as usize],
+            fault_rate: match faults {
+                Faults::Controllers => [3, 9, 20][(seed % 3) as usize],
+                Faults::Links => seed % 3,
+                Faults::OnlyBrokers => 0,
+            },
             next_leader_at: 0,
             calm_since: start_faults_ms + 10_000,
         }
@@ -64,17 +94,23 @@ impl World {
             self.now += TICK_MS;
             if self.now < FAULTS_END_MS {
                 self.disturb_controllers();
+                self.disturb_a_link();
                 self.disturb_a_broker();
             }
             self.step_log();
             self.step_brokers();
             self.step_nodes(totals);
+            self.step_polls(totals);
             let calm = Calm {
                 since: self.calm_since,
                 has_leader_since: self.next_leader_at,
                 slow_until: self.log.slow_until,
             };
-            self.checks.check_progress(self.now, &calm, &self.brokers);
+            if self.has_deadlines {
+                self.checks.check_progress(self.now, &calm, &self.brokers);
+            }
+            self.checks
+                .check_partitions(self.now, &calm, &self.log, &self.nodes, &self.brokers);
         }
         self.checks.check_recovered(self.now, &self.brokers);
         totals.abandoned_requests += self
@@ -101,11 +137,41 @@ impl World {
         self.now + self.rng.below(longest)
     }
 
+    fn any_node(&mut self) -> usize {
+        self.rng.below(self.nodes.len() as u64) as usize
+    }
+
+    fn disturb_a_link(&mut self) {
+        if self.faults != Faults::Links || self.rng.below(1000) >= 6 {
+            return;
+        }
+        let until = (self.now + self.rng.below(150_000)).min(FAULTS_END_MS + MAX_FAULT_MS);
+        let (any, other) = (self.any_node(), self.any_node());
+        let node = self
+            .log
+            .leader
+            .filter(|_| self.rng.percent(50))
+            .unwrap_or(any);
+        let broker = self.rng.below(self.brokers.len() as u64) as usize;
+        let link = &mut self.brokers[broker].links[node];
+        match self.rng.below(16) {
+            0 => self.nodes[node].poller.slow_until = until,
+            // With one such cut at a time, every node still reaches a majority.
+            kind @ (1 | 2) if node != other => {
+                self.log.cuts = [(node, other), (other, node)][..kind as usize].to_vec();
+                self.log.cut_until = until;
+            }
+            3..=5 => link.drops_requests_until = until,
+            6..=8 => link.drops_responses_until = until,
+            _ => (link.drops_requests_until, link.drops_responses_until) = (until, until),
+        }
+    }
+
     fn disturb_controllers(&mut self) {
         if self.rng.below(1000) >= self.fault_rate {
             return;
         }
-        let any = self.rng.below(NODES as u64) as usize;
+        let any = self.any_node();
         let index = self
             .log
             .leader
@@ -129,7 +195,7 @@ impl World {
             }
             1 => {
                 for broker in &mut self.brokers {
-                    broker.close(index, &mut self.nodes);
+                    broker.close(self.now, index, &mut self.nodes);
                 }
                 self.nodes[index].restart();
                 true
@@ -156,10 +222,11 @@ impl World {
     }
 
     fn disturb_a_broker(&mut self) {
-        let rate = if self.now < self.log.faulty_until {
-            40
-        } else {
-            12
+        let rate = match self.faults {
+            _ if self.now < self.log.faulty_until => 40,
+            Faults::OnlyBrokers if self.now % 60_000 > 56_000 => 700,
+            Faults::Links => 2,
+            _ => 12,
         };
         if self.rng.below(1000) >= rate {
             return;
@@ -197,7 +264,7 @@ impl World {
     fn step_log(&mut self) {
         let log = &mut self.log;
         if log.leader.is_none() && self.now >= self.next_leader_at {
-            log.leader = Some(self.rng.below(NODES as u64) as usize);
+            log.leader = Some(self.rng.below(self.nodes.len() as u64) as usize);
             log.term += 1;
         }
         let due = log.late.extract_if(.., |(at, _)| *at <= self.now);
@@ -217,18 +284,43 @@ impl World {
         }
     }
 
+    fn step_polls(&mut self, totals: &mut Totals) {
+        let now = self.now;
+        for index in 0..self.nodes.len() {
+            let delay_ms = || self.rng.between(0, self.max_report_delay_ms);
+            let choice = polls::step(index, &mut self.nodes, now, &self.log, delay_ms);
+            let Some((to, reason)) = choice.filter(|_| self.log.leader == Some(index)) else {
+                continue;
+            };
+            (self.log.leader, self.next_leader_at) = (Some(to), now);
+            self.log.term += 1;
+            self.checks.check_handover(now, reason, totals);
+            if self.faults == Faults::OnlyBrokers {
+                self.checks.fail(
+                    now,
+                    &format!("the leader changes without a fault: {reason:?}"),
+                );
+            }
+        }
+    }
+
     fn step_nodes(&mut self, totals: &mut Totals) {
         let (now, mut outputs) = (self.now, Vec::new());
-        for node in &mut self.nodes {
-            node.step(now, &mut self.log, &mut self.rng, &mut outputs);
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            let mut sent = Vec::new();
+            node.step(now, &mut self.log, &mut self.rng, &mut sent);
+            outputs.extend(sent.into_iter().map(|output| (index, output)));
         }
         self.checks
             .follow_log(now, &self.log, &self.brokers, totals);
-        for output in outputs {
+        for (node, output) in outputs {
             match output {
                 Output::Response(ticket, response) => {
                     let broker = &mut self.brokers[ticket.broker];
-                    let request = broker.receive(ticket.number, &response, now);
+                    let arrives = now >= broker.links[node].drops_responses_until;
+                    let request = arrives
+                        .then(|| broker.receive(ticket.number, &response, now))
+                        .flatten();
                     let news = News::parse(&response.ext, &response.body);
                     self.checks
                         .check_news(now, broker.group, &news, request.as_ref());
@@ -243,7 +335,9 @@ impl World {
                     self.checks.check_news(now, &notice.group, &news, None);
                     let mut brokers = self.brokers.iter_mut();
                     let broker = brokers.find(|b| b.address() == notice.address).unwrap();
-                    if now >= broker.down_until && self.rng.percent(80) {
+                    if now >= broker.down_until.max(broker.links[node].cut_until())
+                        && self.rng.percent(80)
+                    {
                         broker.learn(news);
                     }
                 }

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::format::Position;
 use super::gate::Gate;
-use super::handover::Comparison;
+use super::handover::hand_over_if_due;
 use super::member::Member;
 use super::messages::{Request, Response, Stage};
 use super::network::{CallError, Poll};
@@ -456,7 +456,7 @@ impl Node<'_> {
             Ok(Duty::Run)
         };
         let watch_peers = async {
-            let (mut comparison, mut pause) = (Comparison::default(), interval);
+            let mut pause = interval;
             loop {
                 sleep(pause).await;
                 let poll = self.poll_for_gate(&member.membership()).await;
@@ -464,9 +464,7 @@ impl Node<'_> {
                     Duty::Run => member.admit(&poll).await,
                     other => return other,
                 }
-                comparison
-                    .hand_over_if_due(self.shared, &member, &poll)
-                    .await;
+                hand_over_if_due(self.shared, &member, &poll).await;
                 // A node that is being replaced should vote before the next one is stopped.
                 let missing = self.shared.view(&poll, |view| {
                     view.missing_voters(&member.membership()).len()

@@ -107,6 +107,12 @@ pub(super) struct NodeState {
     /// Follows the encoded response, where 0.2.0 ignores it. Only members of later releases send it.
     #[serde(skip)]
     pub(super) health: Option<PeerHealth>,
+    /// The length of the report that follows `health` from 0.7.0 on, unless the node abstains.
+    #[serde(skip)]
+    pub(super) unheard_masters: Option<usize>,
+    /// The time until the next handover for a master is allowed. It follows the report after 0.7.0.
+    #[serde(skip)]
+    pub(super) cooldown: Duration,
     /// How long the poll has waited for this response.
     #[serde(skip)]
     pub(super) round_trip: Duration,

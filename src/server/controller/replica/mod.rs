@@ -14,7 +14,6 @@ mod network;
 mod options;
 mod plan;
 mod record;
-mod reports;
 mod requests;
 mod shared;
 mod status;
@@ -25,10 +24,11 @@ mod trouble;
 mod types;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::sync::watch;
 
-use crate::controller::{Batch, Groups, UnheardMasters};
+use crate::controller::{Batch, Groups, Reception, UnheardMasters};
 use messages::{NodeState, Response};
 use network::Peers;
 pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
@@ -84,7 +84,7 @@ impl Replica {
     }
 
     /// Responds to a message that another controller gave to its [`PeerLink`]. A member's response to a
-    /// poll ends with its health and its report, and older releases ignore what they do not know.
+    /// poll ends with its health, its report and its cooldown. Older releases ignore what they do not know.
     pub(crate) async fn handle(
         &self,
         message: &[u8],
@@ -98,23 +98,22 @@ impl Replica {
         })) = &response
         {
             bytes.extend(format::encode(health));
-            bytes.extend(report().iter().flat_map(format::encode));
+            if let Some(report) = report() {
+                let cooldown = self.shared.current().comparison.cooldown(Instant::now());
+                bytes.extend(format::encode(&report));
+                bytes.extend(format::encode(&cooldown));
+            }
         }
         bytes
     }
 
-    /// The reports of the peers that still respond. A poll can wait for one lease.
     pub(crate) fn peer_reports(&self) -> Vec<Arc<UnheardMasters>> {
-        let options = self.shared.options();
-        let age = options.lease() + 4 * options.time_unit;
-        self.shared.peers.reports.younger_than(age)
+        let unit = self.shared.options().time_unit;
+        self.shared.peers.reports().recent(unit, Instant::now())
     }
 
-    /// The leadership moves away from a node that hears far fewer brokers than another, or that
-    /// misses a master which most controllers hear.
-    pub(crate) fn set_heard_brokers(&self, count: usize, is_outvoted: bool) {
-        let mut current = self.shared.current();
-        (current.heard_brokers, current.is_outvoted) = (count, is_outvoted);
+    pub(crate) fn set_reception(&self, reception: Reception) {
+        self.shared.current().reception = reception;
     }
 
     /// Lets a joining peer become a voter, and hands the leadership over. Messages of peers must still

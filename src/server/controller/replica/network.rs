@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -18,10 +18,10 @@ use super::format::{PlainEntry, PlainSnapshot, decode, decode_first, encode};
 use super::gate::Gate;
 use super::messages::{Envelope, NodeState, RaftCall, Request, Response};
 use super::options::{PeerLink, ReplicaOptions};
-use super::reports::Reports;
 use super::store::Machine;
 use super::types::{Applied, Snapshot, Types, Vote, invalid};
 use crate::collect::CollectTree as _;
+use crate::controller::{Reports, UnheardMasters};
 use crate::server::outgoing::is_tls_error;
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
@@ -72,10 +72,14 @@ const UNEXPECTED: &str = "its response does not fit the request";
 pub(super) struct Peers {
     pub(super) options: Arc<ReplicaOptions>,
     pub(super) link: Arc<dyn PeerLink>,
-    pub(super) reports: Arc<Reports>,
+    pub(super) reports: Arc<Mutex<Reports>>,
 }
 
 impl Peers {
+    pub(super) fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) async fn call(
         &self,
         peer: &str,
@@ -97,8 +101,10 @@ impl Peers {
         if let Ok(Response::NodeState(node_state)) = &mut response {
             let (health, rest) = decode_first(rest).ok().unzip();
             (node_state.health, node_state.round_trip) = (health, start.elapsed());
-            let report = rest.and_then(|rest| decode(rest).ok());
-            self.reports.record(peer, report);
+            let (report, rest) = rest.and_then(|rest| decode_first(rest).ok()).unzip();
+            node_state.unheard_masters = report.as_ref().map(UnheardMasters::len);
+            node_state.cooldown = rest.and_then(|rest| decode(rest).ok()).unwrap_or_default();
+            self.reports().record(peer, report, Instant::now());
         }
         response.map_err(CallError::refusal)
     }

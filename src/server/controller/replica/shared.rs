@@ -17,6 +17,7 @@ use super::status::{PeerStatus, Role, State, Status, Voting};
 use super::store::{Disk, Machine};
 use super::types::Membership;
 use crate::collect::CollectTree as _;
+use crate::controller::{Comparison, Reception};
 
 const OPENING: &str = "The controller is opening its store. If that takes more than a few \
                        seconds, check the disk of controllerStorePath.";
@@ -38,9 +39,8 @@ pub(super) struct Current {
     pub(super) machine: Option<Machine>,
     pub(super) member: Option<Arc<Member>>,
     pub(super) stored: Option<Stored>,
-    pub(super) heard_brokers: usize,
-    /// This node misses a master that most controllers hear.
-    pub(super) is_outvoted: bool,
+    pub(super) reception: Reception,
+    pub(super) comparison: Comparison,
 }
 
 /// The parts of a member that exist even while its Raft is stopped.
@@ -81,7 +81,7 @@ impl Current {
         let to_majority = round_trips.get(voters.len() / 2);
         Some(PeerHealth {
             is_voter: voters.contains(&raft_id),
-            heard_brokers: self.heard_brokers,
+            heard_brokers: self.reception.punctual_members,
             delay: to_majority.map(|time| *time + disk.usual_write_time),
             last_write_time: disk.last_write_time,
             committed: disk.committed,
@@ -141,6 +141,8 @@ impl Shared {
             exported: export.as_ref().map(|export| export.generation),
             gone: BTreeSet::new(),
             health: None,
+            unheard_masters: None,
+            cooldown: Duration::ZERO,
             round_trip: Duration::ZERO,
         });
         current.stored.take_if(|_| stage.generation().is_none());
