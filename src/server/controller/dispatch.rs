@@ -182,7 +182,11 @@ fn leader(node: &Node) -> Response {
 fn status(node: &Node) -> Response {
     let status = node.status();
     let groups = report::groups(node, &status);
-    let summary = Summary::new(&node.shared, report::describe(node, status), &groups);
+    let summary = Summary::new(
+        &node.shared,
+        report::describe(node, status, &groups),
+        &groups,
+    );
     text(serde_json::to_vec(&summary).unwrap_or_default())
 }
 

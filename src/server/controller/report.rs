@@ -8,30 +8,48 @@ use tokio::time::{sleep, timeout};
 use super::node::Node;
 use super::replica::{ELECTING, Role, State, Status, Voting};
 use crate::controller::{GroupReport, Trouble};
-use crate::server::health::controller::store_problem;
+use crate::server::health::controller::{store_problem, unheard_problem};
 use crate::server::log::phrases::few;
 use crate::server::shared::controller::{NodeReport, NodeState, PeerReport, PeerRole, Report};
 use crate::server::tls::controller_isolation;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// Selects the problems to log. Followers and their reports lag for a moment after each death or
+/// election, so a problem must show twice in a row.
+#[derive(Default)]
+struct Debounce {
+    previous: Option<String>,
+    logged: Option<String>,
+}
+
+impl Debounce {
+    fn confirm(&mut self, problem: Option<String>) -> Option<&str> {
+        let is_new = problem == self.previous && problem != self.logged;
+        self.previous = problem;
+        if is_new {
+            self.logged.clone_from(&self.previous);
+        }
+        self.logged.as_deref().filter(|_| is_new)
+    }
+}
+
 pub(super) async fn publish(node: &Node) {
-    let (mut previous, mut logged) = (None, None);
+    let (mut of_store, mut of_network) = (Debounce::default(), Debounce::default());
     loop {
         let status = node.status();
         let groups = groups(node, &status);
-        // A follower lags for a moment after each election, so two reports must agree.
-        let problem = store_problem(&groups);
-        if problem == previous && problem != logged {
-            problem
-                .iter()
-                .for_each(|problem| tracing::error!("{problem}"));
-            logged.clone_from(&problem);
+        let report = describe(node, status, &groups);
+        if let Some(problem) = of_store.confirm(store_problem(&groups)) {
+            tracing::error!("{problem}");
         }
-        previous = problem;
+        let unheard = unheard_problem(&report).filter(|_| report.is_leader);
+        if let Some(problem) = of_network.confirm(unheard.map(|finding| finding.text)) {
+            tracing::warn!("{problem}");
+        }
         node.state.report.store(Arc::new(Report {
             made_ms: node.now_ms(),
-            node: describe(node, status),
+            node: report,
             groups,
         }));
         match node.replica.get().map(|replica| replica.status()) {
@@ -79,8 +97,13 @@ fn is_held(group: &GroupReport) -> bool {
     group.trouble.as_ref().is_some_and(Trouble::is_held)
 }
 
-pub(super) fn describe(node: &Node, status: Status) -> NodeReport {
+pub(super) fn describe(node: &Node, status: Status, groups: &[GroupReport]) -> NodeReport {
     let mut report = NodeReport::starting(&node.members);
+    let unheard = groups.iter().filter(|group| {
+        matches!(group.trouble, Some(Trouble::MasterSilent { .. }))
+            && node.rules.borrow().is_outvoted(&group.name)
+    });
+    report.unheard_masters = unheard.map(|group| group.name.clone()).collect();
     if !status.peers.is_empty() {
         let peers = status.peers.into_iter().map(|peer| PeerReport {
             address: node.members.find(&peer.id).map(|peer| peer.address.clone()),

@@ -103,13 +103,19 @@ impl Summary {
                 .or_default()
                 .push(group);
         }
-        let of_groups = by_health
+        let counts = by_health
             .iter()
-            .filter_map(|(health, groups)| group_problem(*health, groups));
+            .map(|(health, groups)| (*health, groups.len()))
+            .collect_tree();
+        let of_groups = by_health.into_iter().filter_map(|(health, mut groups)| {
+            groups.retain(|group| node.unheard_masters.binary_search(&group.name).is_err());
+            group_problem(health, &groups)
+        });
         let of_node = node_problem(&node).map(unhealthy).into_iter();
         let checks = Findings(
             of_node
                 .chain(own_problems(&node))
+                .chain(unheard_problem(&node))
                 .chain(of_groups)
                 .collect(),
         );
@@ -117,10 +123,7 @@ impl Summary {
             voters: voters().count(),
             reachable_voters: voters().filter(|peer| peer.is_reachable).count(),
             quorum: voters().count() / 2 + 1,
-            groups: by_health
-                .iter()
-                .map(|(health, groups)| (*health, groups.len()))
-                .collect_tree(),
+            groups: counts,
             problems: checks.texts(Severity::Problem),
             checks,
             node,
@@ -242,13 +245,33 @@ pub(crate) fn store_problem(groups: &[GroupReport]) -> Option<String> {
     group_problem(health, &held.collect::<Vec<_>>()).map(|finding| finding.text)
 }
 
-fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<Finding> {
-    let first = groups.first()?;
-    let names: Vec<_> = groups.iter().map(|group| quoted(&group.name)).collect();
-    let (subject, names) = (
+pub(crate) fn unheard_problem(node: &NodeReport) -> Option<Finding> {
+    node.unheard_masters.first()?;
+    let (subject, names) = count_and_list(node.unheard_masters.iter());
+    let role = if node.is_leader {
+        "leader"
+    } else {
+        "controller"
+    };
+    let text = format!(
+        "The {role} {id} cannot hear the master of {subject}, although other controllers do: {names}. \
+         Check the network between these brokers and {id}.",
+        id = node.id
+    );
+    Some(Finding::new(check::MASTER_UNHEARD, text))
+}
+
+fn count_and_list<'a>(names: impl Iterator<Item = &'a String>) -> (String, String) {
+    let names: Vec<_> = names.map(|name| quoted(name)).collect();
+    (
         count(names.len(), "broker name", "broker names"),
         few(&names),
-    );
+    )
+}
+
+fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<Finding> {
+    let first = groups.first()?;
+    let (subject, names) = count_and_list(groups.iter().map(|group| &group.name));
     let (check, text) = match health {
         GroupHealth::UnknownEpoch => {
             let start = if groups.len() > 1 {

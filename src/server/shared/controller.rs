@@ -184,6 +184,9 @@ pub(crate) struct NodeReport {
     /// The connected controllers that the access rules reject, with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) rejected_peers: BTreeMap<IpAddr, String>,
+    /// The sorted names of the groups whose master only this controller's peers hear.
+    #[serde(skip)]
+    pub(crate) unheard_masters: Vec<String>,
     /// Includes this controller.
     pub(crate) peers: Vec<PeerReport>,
 }
@@ -235,6 +238,7 @@ impl NodeReport {
             is_voting: Some(false),
             are_elections_paused: false,
             rejected_peers: BTreeMap::new(),
+            unheard_masters: Vec::new(),
             peers: peers.collect(),
         }
     }

@@ -223,12 +223,16 @@ impl Member {
 
     /// It is not one-way, so its response shows that it was handled. Its timeout outlasts a test.
     pub(crate) fn heartbeat(&self, epoch: i64) -> Request {
+        self.heartbeat_with_timeout(epoch, 600_000)
+    }
+
+    fn heartbeat_with_timeout(&self, epoch: i64, timeout_ms: u64) -> Request {
         self.request(904)
             .with("brokerId", &self.id.to_string())
             .with("brokerAddr", &self.address.to_string())
             .with("epoch", &epoch.to_string())
             .with("maxOffset", "0")
-            .with("heartbeatTimeoutMills", "600000")
+            .with("heartbeatTimeoutMills", &timeout_ms.to_string())
     }
 
     pub(crate) fn elect(&self) -> Request {

@@ -1,4 +1,4 @@
-//! A master stays while most controllers hear it, whatever the leader hears.
+//! The reports among the controllers: the veto of a failover, and the handover for a master.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -65,6 +65,17 @@ impl Scene {
 #[ignore = "waits: for elections"]
 fn master_is_replaced_only_when_most_controllers_miss_it() {
     let mut scene = Scene::new();
+    let problem = "cannot hear the master of 1 broker name";
+    scene
+        .leader
+        .server
+        .wait_for_log(&["WARN", problem, "Check the network"]);
+    let status = scene.leader.command(&["status"]);
+    assert_eq!(status.code, Some(1));
+    assert!(
+        status.stdout.contains(problem) && !status.stdout.contains("no living master"),
+        "{status:?}"
+    );
     scene.master_to_followers.pop();
     scene.await_failover();
 }
@@ -104,13 +115,21 @@ fn leader_that_misses_a_living_master_hands_over() {
     for peer in &mut to_followers {
         ask_all(peer, &heartbeats);
     }
+    let expire_master_at = |node: &Node| {
+        let last = Member::new("a", 1).heartbeat_with_timeout(1, 100);
+        ask_all(&mut node.connect(), &[last]);
+    };
+    expire_master_at(&scene.leader);
     let followers: Vec<_> = scene.followers.iter().collect();
-    assert_eq!(
-        followers[leader_of(&followers)].master_of("a"),
-        (Some(1), 1)
-    );
+    let new_leader = followers[leader_of(&followers)];
+    assert_eq!(new_leader.master_of("a"), (Some(1), 1));
     scene
         .leader
         .server
-        .wait_for_log(&["does not hear a master that most"]);
+        .wait_for_log(&["hears a master that this node cannot hear"]);
+
+    // The new leader has learned of the cooldown.
+    expire_master_at(new_leader);
+    sleep(2 * POLLS);
+    assert!(new_leader.is_leader());
 }
