@@ -98,7 +98,7 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
       FAULTS_SEED: ${{ github.run_number }}
-      RELEASE: 85f8d757 # 0.6.0
+      RELEASE: 281ba509 # 0.7.0
       RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
     steps:
       - uses: actions/checkout@v4

@@ -64,7 +64,8 @@ impl Brokers {
         let controllers = format!("controllerAddr={}", nodes.list(|node| node.controller));
         let mut all = free_ports::<2>().map(|port| {
             let home = directory.join(format!("broker-{port}"));
-            let broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
+            let mut broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
+            broker.gid = nodes.uses_ports_as_gids.then_some(port.into());
             broker.configure(&SETTINGS);
             broker.configure(more);
             broker.configure(&[&controllers, &format!("namesrvAddr={servers}")]);

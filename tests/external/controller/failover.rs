@@ -118,7 +118,7 @@ fn an_unclean_election_loses_messages() {
 }
 
 /// If a step fails with `INTEROP_SERVER=java` too, the step or the broker is at fault.
-fn program() -> Program {
+pub(super) fn program() -> Program {
     match std::env::var("INTEROP_SERVER").as_deref() {
         Ok("java") => Program::Java,
         _ => Program::Ours,

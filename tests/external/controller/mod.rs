@@ -3,6 +3,7 @@
 //! Goal: no failover loses an acknowledged message, and a cluster can switch between Java's
 //! controller and ours while it runs. The tests cover
 //! - failovers under kills and freezes (`failover.rs`);
+//! - partial partitions (`partitions.rs`);
 //! - the switch from Java and back, with its usual mistakes (`switch.rs`);
 //! - planned switches of a master under all kinds of sends (`planned`);
 //! - the verdict of `namesrv status` after random operations (`health`);
@@ -25,6 +26,7 @@ mod failover;
 mod health;
 mod lockdown;
 mod nodes;
+mod partitions;
 mod planned;
 mod store;
 mod switch;

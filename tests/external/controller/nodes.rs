@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
@@ -43,6 +44,8 @@ pub(super) enum Program {
 pub(super) struct Nodes {
     peers: Peers,
     pub(super) all: Vec<Node>,
+    /// Each controller and broker runs with its port as its group id, for a packet filter. Needs root.
+    pub(super) uses_ports_as_gids: bool,
 }
 
 pub(super) struct Node {
@@ -105,7 +108,11 @@ impl Nodes {
             fs::write(node.file(), settings).unwrap();
         }
         let peers = peers.clone();
-        Self { peers, all }
+        Self {
+            peers,
+            all,
+            uses_ports_as_gids: false,
+        }
     }
 
     /// Adds a line to all files, which counts from the next start. Later lines win.
@@ -132,6 +139,9 @@ impl Nodes {
         };
         if program == Program::OursAlone {
             command.arg("controller");
+        }
+        if self.uses_ports_as_gids {
+            command.gid(self.all[index].controller.port().into());
         }
         command.arg("-c").arg(self.all[index].file());
         command

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(crate) struct Broker {
     pub(crate) release: Release,
     /// The address that the broker registers.
     pub(crate) address: SocketAddr,
+    /// The group id of its process, if that differs from the test's.
+    pub(crate) gid: Option<u32>,
     home: PathBuf,
     has_small_disk: bool,
     process: Option<Process>,
@@ -42,6 +45,7 @@ impl Broker {
             name,
             release: peers.release,
             address: SocketAddr::from(([127, 0, 0, 1], port)),
+            gid: None,
             home: home.to_owned(),
             has_small_disk: false,
             process: None,
@@ -105,6 +109,9 @@ impl Broker {
             flags.push("-Drocketmq.broker.diskSpaceWarningLevelRatio=0.99");
         }
         let mut command = peers.java(MAIN, HEAP_MIB, &self.home, &flags);
+        if let Some(gid) = self.gid {
+            command.gid(gid);
+        }
         command.arg("-c").arg(self.home.join("broker.properties"));
         let mut process = Process::start(&self.name, command, &self.home.join("output.log"));
         process.also_log(program_log(&self.home));

@@ -53,7 +53,7 @@ mod drain;
 mod files;
 pub(crate) mod languages;
 mod like;
-mod network;
+pub(crate) mod network;
 pub(crate) mod peers;
 pub(crate) mod probe;
 pub(crate) mod proxy;
