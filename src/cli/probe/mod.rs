@@ -5,7 +5,7 @@ mod reading;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -60,8 +60,8 @@ pub(super) fn coverage(probe: Option<&Probe>) -> String {
 pub(super) struct Probe {
     pub(super) brokers: usize,
     pub(super) findings: Findings,
-    /// Whether a group uses DLedger, by broker name.
-    is_dledger: BTreeMap<String, bool>,
+    /// The broker names whose settings show DLedger.
+    dledger_groups: BTreeSet<String>,
 }
 
 impl Probe {
@@ -79,39 +79,34 @@ impl Probe {
             is_master: *id == MASTER_ID,
             reading,
         }));
-        let mut probe = Self {
+        let mut findings = Vec::from_iter(brokers.iter().flat_map(Broker::findings));
+        findings.extend(stalled_slaves(&brokers, identity, slave_pauses));
+        let is_dledger = |state: &State| state.settings.as_ref().is_ok_and(|it| it.is_dledger);
+        let dledger = brokers
+            .iter()
+            .filter(|it| it.state().is_some_and(is_dledger));
+        Self {
             brokers: brokers.len(),
-            findings: Findings(brokers.iter().flat_map(Broker::findings).collect()),
-            is_dledger: BTreeMap::new(),
-        };
-        for broker in &brokers {
-            if let Some(Ok(settings)) = broker.state().map(|state| &state.settings) {
-                *probe.is_dledger.entry(broker.name.to_owned()).or_default() |= settings.is_dledger;
-            }
+            findings: Findings(findings),
+            dledger_groups: dledger.map(|it| it.name.to_owned()).collect(),
         }
-        let stalled = stalled_slaves(&brokers, identity, slave_pauses);
-        probe.findings.0.extend(stalled);
-        probe
     }
 
     /// Takes the servers' notices about slaves that lack topics out of `reported`, and makes them problems,
     /// if the slaves are DLedger followers. A follower registers like a plain slave, but can be elected.
     pub(super) fn escalate_followers(&mut self, reported: &mut Findings) {
-        let is_about_follower = |finding: &mut Finding| {
-            if finding.code != check::REPLICA_LACKS_TOPICS.code {
-                return false;
-            }
-            let mut groups = self.is_dledger.iter();
-            match groups.find(|(name, _)| finding.text.contains(&format!(" of {name} at "))) {
-                Some((_, is_dledger)) => *is_dledger,
-                // A notice that sums up further slaves may cover any group.
-                None => self.is_dledger.values().any(|is_dledger| *is_dledger),
-            }
+        let groups = &self.dledger_groups;
+        let is_about_follower = |it: &mut Finding| match &it.broker_names[..] {
+            _ if it.code != check::REPLICA_LACKS_TOPICS.code => false,
+            // An older server sends only a sentence. One that sums up further slaves may cover any group.
+            [] if it.text.contains("Further slaves") => !groups.is_empty(),
+            [] => (groups.iter()).any(|name| it.text.contains(&format!(" of {name} at "))),
+            names => names.iter().any(|name| groups.contains(name)),
         };
         for notice in reported.0.extract_if(.., is_about_follower) {
             let risk = "The brokers' settings show DLedger, so sends would fail after an election.";
             let text = format!("{} {risk}", notice.text);
-            let problem = Finding::new(check::SLAVE_LACKS_TOPICS, text);
+            let problem = Finding::new(check::SLAVE_LACKS_TOPICS, text).at(&notice.broker_names);
             if !self.findings.0.contains(&problem) {
                 self.findings.0.push(problem);
             }

@@ -21,30 +21,31 @@ use crate::wire::pace::Pace;
 /// Further brokers that lack topics share one sentence for each check.
 const MAX_DESCRIBED_SHORTFALLS: usize = 5;
 
+/// A finding before it is worded, so that `why` can filter its subjects. It borrows their names, because an
+/// outage can have a million.
+pub(crate) struct Subjects<'a> {
+    check: &'static Check,
+    /// The key in the `lists` of a report. Empty if there is none.
+    pub(crate) list: &'static str,
+    /// What follows their number, for one and for several.
+    wording: [&'static str; 2],
+    pub(crate) names: Vec<&'a str>,
+}
+
 pub(crate) struct Outage<'a> {
     present: &'a Present,
     /// The broker names that matter, after [`Self::restrict_to`].
-    scope: Option<BTreeSet<&'a str>>,
+    scope: Option<&'a BTreeSet<&'a str>>,
     /// Newest first.
     pub(crate) missing_brokers: Vec<&'a AbsentBroker>,
-    /// Names with a missing broker and no live one, unless they are drained.
-    pub(crate) lost_broker_names: Vec<&'a str>,
-    drained_lost_names: Vec<&'a str>,
-    pub(crate) empty_groups: Vec<&'a str>,
+    groups: Vec<Subjects<'a>>,
+    topics: Vec<Subjects<'a>>,
     pub(crate) conflicts: Vec<LocatedConflict>,
     pub(crate) shortfalls: Vec<Shortfall<'a>>,
     /// The names of brokers that may lack more topics than `shortfalls` counts.
     unchecked_names: Vec<&'a str>,
-    pub(crate) lost_topics: Vec<&'a str>,
-    /// Absent broker names that may have taken along more topics than `lost_topics` has.
+    /// Absent broker names that may have taken along more topics than the record has.
     gaps: Vec<&'a str>,
-    /// The topics of applications come first.
-    pub(crate) unwritable_topics: Vec<&'a str>,
-    pub(crate) partly_writable_topics: Vec<&'a str>,
-    pub(crate) read_only_topics: Vec<&'a str>,
-    pub(crate) silent_topics: Vec<&'a str>,
-    pub(crate) unread_topics: Vec<&'a str>,
-    pub(crate) write_only_topics: Vec<&'a str>,
 }
 
 impl<'a> Outage<'a> {
@@ -67,8 +68,7 @@ impl<'a> Outage<'a> {
                     .all(|it| (&it.broker_name, &it.addr) != (&broker.name, &broker.addr))
         });
         missing_brokers.sort_by_key(|broker| Reverse(broker.time));
-        let lost = absent.topics.iter().filter(|topic| present.is_lost(topic));
-        let failing = failing_topics(present, &pace).await;
+        let topics = check_topics(present, &pace).await;
         let is_application = |topic: &str, _| snapshot.purpose_of(topic) == Purpose::Application;
         let shortfalls = snapshot.shortfalls(&pace).await;
         let unchecked = snapshot.unchecked_brokers().map(|it| &*it.group.name);
@@ -85,56 +85,67 @@ impl<'a> Outage<'a> {
             present,
             scope: None,
             missing_brokers,
-            lost_broker_names,
-            drained_lost_names,
-            empty_groups,
+            groups: vec![
+                Subjects {
+                    check: check::BROKER_MISSING,
+                    list: "lostBrokerNames",
+                    wording: [
+                        "broker name has no broker left",
+                        "broker names have no broker left",
+                    ],
+                    names: lost_broker_names,
+                },
+                Subjects {
+                    check: check::DRAINED_BROKER_GONE,
+                    list: "",
+                    wording: [
+                        "broker name has a drain, and no broker left",
+                        "broker names have a drain, and no broker left",
+                    ],
+                    names: drained_lost_names,
+                },
+                Subjects {
+                    check: check::GROUP_EMPTY,
+                    list: "emptyBrokerNames",
+                    wording: [
+                        "broker name has no application topic, and so no traffic",
+                        "broker names have no application topic, and so no traffic",
+                    ],
+                    names: empty_groups,
+                },
+            ],
+            topics,
             conflicts,
             shortfalls,
             unchecked_names: Vec::from_iter(unchecked.collect_tree::<BTreeSet<_>>()),
             gaps: absent.gaps.iter().map(|gap| &*gap.broker_name).collect(),
-            lost_topics: lost.map(|topic| &*topic.name).collect(),
-            unwritable_topics: failing.unwritable,
-            partly_writable_topics: failing.partly_writable,
-            read_only_topics: failing.read_only,
-            silent_topics: failing.silent,
-            unread_topics: failing.unread,
-            write_only_topics: failing.write_only,
         }
     }
 
-    /// Keeps only what concerns a topic, or the brokers that have or last had its queues.
-    pub(crate) fn restrict_to(&mut self, topic: &str) {
-        let holders = self
-            .present
-            .snapshot
-            .queues_of(topic)
-            .map(|(group, _)| &*group.name);
-        let names: BTreeSet<_> = holders.chain(self.last_broker_of(topic)).collect_tree();
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = &Subjects<'a>> {
+        self.groups.iter().chain(&self.topics)
+    }
+
+    /// The number of broker names or topics that fail a check.
+    pub(crate) fn count(&self, check: &Check) -> usize {
+        let failed = self.subjects().filter(|it| it.check.code == check.code);
+        failed.map(|it| it.names.len()).sum()
+    }
+
+    /// Keeps only what concerns a topic, or the broker names that have or last had its queues.
+    pub(crate) fn restrict_to(&mut self, topic: &str, names: &'a BTreeSet<&'a str>) {
         self.missing_brokers.retain(|it| names.contains(&*it.name));
         self.conflicts.retain(|it| {
             it.claims
                 .iter()
                 .any(|claim| names.contains(&*claim.broker_name))
         });
-        for list in [
-            &mut self.lost_broker_names,
-            &mut self.drained_lost_names,
-            &mut self.empty_groups,
-            &mut self.unchecked_names,
-        ] {
-            list.retain(|name| names.contains(name));
+        self.unchecked_names.retain(|name| names.contains(name));
+        for groups in &mut self.groups {
+            groups.names.retain(|name| names.contains(name));
         }
-        let lists = [
-            &mut self.lost_topics,
-            &mut self.unwritable_topics,
-            &mut self.partly_writable_topics,
-            &mut self.read_only_topics,
-            &mut self.silent_topics,
-            &mut self.unread_topics,
-            &mut self.write_only_topics,
-        ];
-        for list in lists {
-            list.retain(|name| *name == topic);
+        for topics in &mut self.topics {
+            topics.names.retain(|name| *name == topic);
         }
         let (snapshot, absent) = (&self.present.snapshot, &self.present.absent);
         self.shortfalls.retain_mut(|it| {
@@ -149,15 +160,23 @@ impl<'a> Outage<'a> {
     }
 
     pub(crate) fn findings(&self) -> Findings {
-        let is_wanted = |name: &str| self.scope.as_ref().is_none_or(|names| names.contains(name));
+        let is_wanted = |name: &str| self.scope.is_none_or(|names| names.contains(name));
         let mut findings = Findings::default();
         findings.add(
             check::BROKER_REJECTED,
             self.present.rejected.describe(is_wanted),
         );
         self.check_brokers(&mut findings);
+        for it in self.groups.iter().filter(|it| !it.names.is_empty()) {
+            let names = it.names.iter().copied();
+            findings.0.push(self.describe(it).about("BROKER", names));
+        }
         self.check_shortfalls(&mut findings);
-        self.check_topics(&mut findings);
+        for it in self.topics.iter().filter(|it| !it.names.is_empty()) {
+            let brokers = it.names.iter().filter_map(|name| self.last_broker_of(name));
+            let finding = self.describe(it).about("BROKER", brokers);
+            findings.0.push(finding.about("TOPIC", [it.names[0]]));
+        }
         self.check_records(&mut findings);
         conflicts::check(&self.conflicts, &mut findings);
         findings.add(
@@ -167,13 +186,26 @@ impl<'a> Outage<'a> {
         findings
     }
 
+    fn describe(&self, subjects: &Subjects<'_>) -> Finding {
+        let (check, names, [one, many]) = (subjects.check, &subjects.names, subjects.wording);
+        let (start, number) = (self.at_least(check), count(names.len(), one, many));
+        Finding::new(check, format!("{start}{number}: {}.", few(names)))
+    }
+
+    fn at_least(&self, check: &Check) -> &'static str {
+        let absent = &self.present.absent;
+        let is_incomplete = check.code == check::BROKER_MISSING.code && absent.lacks_brokers()
+            || check.code == check::TOPIC_LOST.code && absent.lacks_topics();
+        if is_incomplete { "At least " } else { "" }
+    }
+
     fn last_broker_of(&self, topic: &str) -> Option<&'a str> {
         self.present.absent.topics.get(topic)?.broker_name()
     }
 
     fn check_brokers(&self, findings: &mut Findings) {
         let present = self.present;
-        let start = at_least(present.absent.lacks_brokers());
+        let start = self.at_least(check::BROKER_MISSING);
         let labels = Vec::from_iter(self.missing_brokers.iter().map(|it| present.label(it)));
         let text = match &self.missing_brokers[..] {
             [] => None,
@@ -199,34 +231,6 @@ impl<'a> Outage<'a> {
         let finding =
             text.map(|text| Finding::new(check::BROKER_MISSING, text).about("BROKER", subjects));
         findings.0.extend(finding);
-        for (check, start, names, state) in [
-            (
-                check::BROKER_MISSING,
-                start,
-                &self.lost_broker_names,
-                "no broker left",
-            ),
-            (
-                check::DRAINED_BROKER_GONE,
-                "",
-                &self.drained_lost_names,
-                "a drain, and no broker left",
-            ),
-            (
-                check::GROUP_EMPTY,
-                "",
-                &self.empty_groups,
-                "no application topic, and so no traffic",
-            ),
-        ] {
-            if !names.is_empty() {
-                let subject = count(names.len(), "broker name has", "broker names have");
-                let text = format!("{start}{subject} {state}: {}.", few(names));
-                findings
-                    .0
-                    .push(Finding::new(check, text).about("BROKER", names.iter().copied()));
-            }
-        }
     }
 
     fn check_shortfalls(&self, findings: &mut Findings) {
@@ -258,14 +262,12 @@ impl<'a> Outage<'a> {
                     "The {role} of {name} at {addr} lacks {number}, so {effect}: {}.",
                     phrases::list(it.topics.iter().take(phrases::NAMES), it.count)
                 );
-                findings.0.push(Finding::new(check, text));
+                findings.0.push(Finding::new(check, text).at(&[name]));
             }
             let others = Vec::from_iter(found.map(|it| &it.broker.group.name));
             if !others.is_empty() {
-                findings.add(
-                    check,
-                    [format!("Further {role}s lack topics in {}.", few(&others))],
-                );
+                let text = format!("Further {role}s lack topics in {}.", few(&others));
+                findings.0.push(Finding::new(check, text).at(&others));
             }
         }
     }
@@ -312,73 +314,69 @@ impl<'a> Outage<'a> {
             check::REPLICA_LACKS_TOPICS
         }
     }
+}
 
-    fn check_topics(&self, findings: &mut Findings) {
-        let mut add = |check, start: &str, names: &[&str], [one, many]: [&str; 2]| {
-            if !names.is_empty() {
-                let text = format!("{start}{}: {}.", count(names.len(), one, many), few(names));
-                let brokers = names.iter().filter_map(|name| self.last_broker_of(name));
-                let finding = Finding::new(check, text).about("BROKER", brokers);
-                findings.0.push(finding.about("TOPIC", [names[0]]));
-            }
-        };
-        add(
-            check::TOPIC_LOST,
-            at_least(self.present.absent.lacks_topics()),
-            &self.lost_topics,
-            ["topic has lost its route", "topics have lost their routes"],
-        );
-        add(
-            check::TOPIC_UNWRITABLE,
-            "",
-            &self.unwritable_topics,
-            [
+async fn check_topics<'a>(present: &'a Present, pace: &Pace) -> Vec<Subjects<'a>> {
+    let lost = present
+        .absent
+        .topics
+        .iter()
+        .filter(|it| present.is_lost(it));
+    let failing = failing_topics(present, pace).await;
+    vec![
+        Subjects {
+            check: check::TOPIC_LOST,
+            list: "lostTopics",
+            wording: ["topic has lost its route", "topics have lost their routes"],
+            names: lost.map(|topic| &*topic.name).collect(),
+        },
+        Subjects {
+            check: check::TOPIC_UNWRITABLE,
+            list: "unwritableTopics",
+            wording: [
                 "topic has no writable queue",
                 "topics have no writable queue",
             ],
-        );
-        add(
-            check::TOPIC_PARTLY_WRITABLE,
-            "",
-            &self.partly_writable_topics,
-            [
+            names: failing.unwritable,
+        },
+        Subjects {
+            check: check::TOPIC_PARTLY_WRITABLE,
+            list: "partlyWritableTopics",
+            wording: [
                 "ordered or static topic has queues to which sends fail",
                 "ordered or static topics have queues to which sends fail",
             ],
-        );
-        add(
-            check::MASTER_SILENT,
-            "",
-            &self.silent_topics,
-            [
+            names: failing.partly_writable,
+        },
+        Subjects {
+            check: check::MASTER_SILENT,
+            list: "topicsOnSilentMasters",
+            wording: [
                 "topic has writable queues only on silent masters",
                 "topics have writable queues only on silent masters",
             ],
-        );
-        add(
-            check::TOPIC_READ_ONLY,
-            "",
-            &self.read_only_topics,
-            ["topic is read-only", "topics are read-only"],
-        );
-        add(
-            check::QUEUES_UNREAD,
-            "",
-            &self.unread_topics,
-            [
+            names: failing.silent,
+        },
+        Subjects {
+            check: check::TOPIC_READ_ONLY,
+            list: "readOnlyTopics",
+            wording: ["topic is read-only", "topics are read-only"],
+            names: failing.read_only,
+        },
+        Subjects {
+            check: check::QUEUES_UNREAD,
+            list: "topicsWithUnreadQueues",
+            wording: [
                 "topic gets messages that no consumer reads",
                 "topics get messages that no consumer reads",
             ],
-        );
-        add(
-            check::TOPIC_WRITE_ONLY,
-            "",
-            &self.write_only_topics,
-            ["topic is write-only", "topics are write-only"],
-        );
-    }
-}
-
-fn at_least(is_incomplete: bool) -> &'static str {
-    if is_incomplete { "At least " } else { "" }
+            names: failing.unread,
+        },
+        Subjects {
+            check: check::TOPIC_WRITE_ONLY,
+            list: "writeOnlyTopics",
+            wording: ["topic is write-only", "topics are write-only"],
+            names: failing.write_only,
+        },
+    ]
 }

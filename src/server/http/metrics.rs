@@ -18,7 +18,7 @@ use crate::route::liveness::Source;
 use crate::route::read::overview::ClusterSize;
 use crate::server::health::assessment::{Assessment, RecentLoad};
 use crate::server::health::checks::finding::Findings;
-use crate::server::health::checks::table::OF_SERVERS;
+use crate::server::health::checks::table::{OF_SERVERS, TOPIC_LOST, TOPIC_UNWRITABLE};
 use crate::server::health::conflicts;
 use crate::server::health::recorder::Present;
 use crate::server::health::{readiness, usage};
@@ -217,8 +217,8 @@ impl Page {
         self.gauge_by(&families::ABSENT_BROKERS, absent);
         for (family, count) in [
             (&families::MISSING_BROKERS, outage.missing_brokers.len()),
-            (&families::LOST_TOPICS, outage.lost_topics.len()),
-            (&families::UNWRITABLE_TOPICS, outage.unwritable_topics.len()),
+            (&families::LOST_TOPICS, outage.count(TOPIC_LOST)),
+            (&families::UNWRITABLE_TOPICS, outage.count(TOPIC_UNWRITABLE)),
         ] {
             self.gauge(family, single(count as f64));
         }

@@ -215,23 +215,11 @@ fn add_lists(
         .iter()
         .flat_map(|conflict| &conflict.claims)
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
-    let mut lists = [
+    let mut lists = vec![
         ("missingBrokers", strings(missing)),
         ("stoppedBrokers", strings(stopped_brokers)),
         ("brokersLackingTopics", strings(lacking)),
-        ("emptyBrokerNames", strings(&outage.empty_groups)),
-        ("readOnlyTopics", strings(&outage.read_only_topics)),
         ("rejectedBrokers", strings(present.rejected.names())),
-        ("lostBrokerNames", strings(&outage.lost_broker_names)),
-        ("lostTopics", strings(&outage.lost_topics)),
-        ("unwritableTopics", strings(&outage.unwritable_topics)),
-        (
-            "partlyWritableTopics",
-            strings(&outage.partly_writable_topics),
-        ),
-        ("topicsWithUnreadQueues", strings(&outage.unread_topics)),
-        ("writeOnlyTopics", strings(&outage.write_only_topics)),
-        ("topicsOnSilentMasters", strings(&outage.silent_topics)),
         (
             "withoutMaster",
             strings(broker_names(brokers, |broker| !broker.group.has_master())),
@@ -250,6 +238,8 @@ fn add_lists(
         ("outdatedMasters", strings(&doubts.outdated_masters)),
         ("conflictingBrokers", strings(conflicting)),
     ];
+    let listed = outage.subjects().filter(|it| !it.list.is_empty());
+    lists.extend(listed.map(|it| (it.list, strings(&it.names))));
     // The list with the fewest bytes grows next, so a long one displaces no short one.
     let mut growing = BinaryHeap::from_iter((0..lists.len()).map(|index| Reverse((0, index))));
     let (mut shown, mut free_bytes) = (vec![Vec::new(); lists.len()], free_bytes);

@@ -10,7 +10,9 @@ use super::history::Report;
 use crate::collect::CollectTree as _;
 use crate::server::health::assessment::Assessment;
 use crate::server::health::checks::finding::Findings;
-use crate::server::health::checks::table::Severity;
+use crate::server::health::checks::table::{
+    BROKER_MISSING, Severity, TOPIC_LOST, TOPIC_UNWRITABLE,
+};
 use crate::server::health::controller::Summary;
 use crate::server::health::lockdown::PeersAtRisk;
 use crate::server::health::recorder::Present;
@@ -100,9 +102,9 @@ pub(super) fn status<'a>(
             .iter()
             .map(|broker| brokers::absent_row(present, broker))
             .collect(),
-        lost_broker_names: outage.lost_broker_names.len(),
-        lost_topics: outage.lost_topics.len(),
-        unwritable_topics: outage.unwritable_topics.len(),
+        lost_broker_names: outage.count(BROKER_MISSING),
+        lost_topics: outage.count(TOPIC_LOST),
+        unwritable_topics: outage.count(TOPIC_UNWRITABLE),
         saving_problem: shared.saving.problem(shared.clock.mono_ms()),
         unconfirmed_brokers: snapshot.unconfirmed_brokers,
         rejected_brokers: present.rejected.count(),

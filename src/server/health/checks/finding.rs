@@ -12,6 +12,9 @@ pub(crate) struct Finding {
     pub(crate) severity: Severity,
     pub(crate) text: String,
     pub(crate) remedy: String,
+    /// The groups whose brokers lack topics. Releases up to 0.7.0 send none.
+    #[serde(default, rename = "brokerNames", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) broker_names: Vec<String>,
     #[serde(skip)]
     pub(crate) link: Option<&'static str>,
 }
@@ -23,8 +26,14 @@ impl Finding {
             severity: check.severity,
             text: text.into(),
             remedy: check.remedy.to_owned(),
+            broker_names: Vec::new(),
             link: Some(check.link).filter(|link| !link.is_empty()),
         }
+    }
+
+    pub(crate) fn at(mut self, broker_names: &[impl ToString]) -> Self {
+        self.broker_names = broker_names.iter().map(ToString::to_string).collect();
+        self
     }
 
     /// Puts the subject in the place of a word such as `BROKER` in the remedy's commands, if there is only one.

@@ -203,7 +203,7 @@ pub(super) async fn explain<'a>(
         absent::never_seen(present, topic).await
     };
     let mut outage = Outage::of(shared, present).await;
-    outage.restrict_to(topic);
+    outage.restrict_to(topic, &holders);
     explanation.add_checks(&outage, doubts);
     departures::check(
         present,
