@@ -1,7 +1,7 @@
 //! Connections that this server opens itself, on threads that may block.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,28 @@ use arc_swap::ArcSwap;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
+use crate::settings::host::ip_address;
+
 /// Certificates and rules for outgoing connections. They can be replaced at any time.
 pub(crate) type ClientTls = Arc<ArcSwap<ClientConfig>>;
+
+/// Respells a `host:port` of Java, so that [`SocketAddr`] or the system's resolver reads it as Java does.
+///
+/// Java adds the zone of its own interface to any IPv6 address, but only a link-local one needs it.
+pub(crate) fn normalize_address(address: &str) -> String {
+    let literal = || {
+        let (host, port) = address.rsplit_once(':')?;
+        let zone = host.trim_end_matches(']').split_once('%');
+        Some(match (ip_address(host)?, zone) {
+            // The resolver knows the names of interfaces, but accepts no brackets.
+            (IpAddr::V6(ip), Some((_, zone))) if ip.is_unicast_link_local() => {
+                format!("{ip}%{zone}:{port}")
+            }
+            (ip, _) => SocketAddr::new(ip, port.parse().ok()?).to_string(),
+        })
+    };
+    literal().unwrap_or_else(|| address.to_owned())
+}
 
 /// A connection, with or without TLS.
 pub(crate) enum Outgoing {

@@ -2,9 +2,11 @@
 
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc;
 
 use crate::secure::Authority;
-use testkit::harness::{Home, Server};
+use testkit::harness::{Home, Server, TEST_TIMEOUT};
+use testkit::mock;
 use testkit::peer::Peer;
 use testkit::ports::Unreachable;
 use testkit::requests::Broker;
@@ -71,6 +73,20 @@ fn notices_use_tls_where_that_is_set() {
     let _connections = lose_master(&server, [address]);
     let (stream, _) = listener.accept().unwrap();
     reads_notice(Peer::over(brokers.sign().accept(stream, &servers)));
+}
+
+/// A port of 127.0.0.1 as an IPv6 address, with the zone of an interface on the broker's host.
+pub(crate) fn with_zone(port: u16) -> String {
+    format!("[0:0:0:0:0:ffff:7f00:1%ens77]:{port}")
+}
+
+#[test]
+fn notice_reaches_an_address_with_a_zone() {
+    let server = Server::with(&[("notifyMinBrokerIdChanged", "true")]);
+    let (sender, accepted) = mpsc::channel();
+    let slave = mock::accept_at(1, move |peer| drop(sender.send(peer)));
+    let _connections = lose_master(&server, [with_zone(slave.port())]);
+    reads_notice(accepted.recv_timeout(TEST_TIMEOUT).unwrap());
 }
 
 #[test]

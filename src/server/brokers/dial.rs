@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::server::outgoing::{ClientTls, late};
+use crate::server::outgoing::{ClientTls, late, normalize_address};
 use crate::settings::Settings;
 
 pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
@@ -63,10 +63,10 @@ impl Dialer {
     }
 
     async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
-        if let Ok(literal) = address.parse() {
+        let name = normalize_address(address);
+        if let Ok(literal) = name.parse() {
             return Ok(vec![literal]);
         }
-        let name = address.to_owned();
         look_up(&self.lookups, move || Ok(name.to_socket_addrs()?.collect())).await
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::collect::CollectTree as _;
 use crate::route::recovery::file::is_format_2;
-use crate::server::outgoing::{ClientTls, Outgoing, late, left};
+use crate::server::outgoing::{ClientTls, Outgoing, late, left, normalize_address};
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
 use crate::server::tls::client_tls;
@@ -457,11 +457,11 @@ pub(crate) fn is_local(addr: SocketAddr) -> bool {
 /// Finds the addresses of `host:port`. The system has no time limit for this, so another thread asks
 /// it.
 pub(crate) fn resolve(addr: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
+    let addr = normalize_address(addr);
     if let Ok(addr) = addr.parse() {
         return Ok(vec![addr]);
     }
     let (sender, result) = sync_channel(1);
-    let addr = addr.to_owned();
     let work = move || drop(sender.send(addr.to_socket_addrs().map(Iterator::collect)));
     threads::spawn("namesrv-resolve", work)?;
     result.recv_timeout(limit).unwrap_or_else(|_| Err(late()))
@@ -473,6 +473,22 @@ mod tests {
     use testkit::mock;
 
     use super::*;
+
+    #[test]
+    fn addresses_resolve_as_in_java() {
+        for (registered, dialed) in [
+            ("10.0.0.5:10911", "10.0.0.5:10911"),
+            ("010.0.0.5:10911", "10.0.0.5:10911"),
+            ("fd00::5:10911", "[fd00::5]:10911"),
+            ("[fd00:0:0:0:0:0:0:5%eth0]:10911", "[fd00::5]:10911"),
+            ("fd00::5%absent:10911", "[fd00::5]:10911"),
+            ("[fe80:0:0:0:0:0:0:5%lo]:10911", "[fe80::5%1]:10911"),
+            ("[fe80::5%7]:10911", "[fe80::5%7]:10911"),
+        ] {
+            let addrs = resolve(registered, RESPONSE_LIMIT).unwrap();
+            assert_eq!(addrs, [dialed.parse::<SocketAddr>().unwrap()]);
+        }
+    }
 
     /// Sends 30 requests to a server that needs 100 ms for each, and responds with `code`.
     fn ask_slow_server(code: i32) -> io::Result<()> {

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use serde_json::{Value, json};
 
 use super::{MARKS, assert_ended, perms, run};
+use crate::notices::with_zone;
 use crate::views::register;
 use testkit::harness::{Ended, Server};
-use testkit::mock::{accept_at, response_with, serve};
+use testkit::mock::{accept_at, listen, response_with, serve};
 use testkit::peer::Peer;
 use testkit::ports::refusing_address;
 use testkit::requests::{Broker, SECOND_BROKER, delete_kv};
@@ -203,6 +204,15 @@ fn broker_that_cannot_be_read_never_counts_as_empty() {
     assert_ended(&down, 3, &["cannot be asked"]);
     let absent = run("drain bz --force --wait --client-poll 1ms", &[&server]);
     assert_ended(&absent, 3, &["bz has no master"]);
+}
+
+#[test]
+fn wait_reaches_an_address_with_a_zone() {
+    let server = Server::start();
+    let master = listen(|request, _| Some(respond(request, &IDLE)));
+    let _brokers = register_at(&server, &with_zone(master.port()));
+    let ended = run("drain ba --wait --client-poll 1ms", &[&server]);
+    assert_ended(&ended, 0, &["has caught up: billing"]);
 }
 
 #[test]

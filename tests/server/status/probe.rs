@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{assert_output, run, run_json, send};
 use crate::net::link::Namespace;
+use crate::notices::with_zone;
 use crate::observe::cluster::registration;
 use crate::observe::site::{Site, column};
 use crate::others::switch::like_java;
@@ -159,6 +160,15 @@ fn address_that_does_not_lead_to_the_broker_is_a_problem() {
         assert_output(&scene.run("why t --probe"), 1, &[cause, "brokerIP1"]);
     }
     Scene::new(mock::listen(|_, _| None)).expect(1, &["BROKER_UNRESPONSIVE"]);
+}
+
+#[test]
+fn probe_reaches_an_address_with_a_zone() {
+    let scene = Scene::new(healthy());
+    let request = registration("bb", 0, 1, &["t"]).set("brokerAddr", &with_zone(healthy().port()));
+    let _connection = send(&scene.site.server, &request);
+    scene.expect(0, &[]);
+    assert_output(&scene.run("why t --probe"), 0, &["2 brokers were probed."]);
 }
 
 #[test]

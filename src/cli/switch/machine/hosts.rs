@@ -219,6 +219,7 @@ mod tests {
     fn an_address_has_its_host_in_every_spelling() {
         for (addr, host) in [
             ("[fd00:0:0:0:0:0:0:1]:10911", "fd00::1"),
+            ("[fd00:0:0:0:0:0:0:1%eth0]:10911", "fd00::1"),
             ("fd00::1:10911", "[fd00::1]"),
             ("[::ffff:10.0.0.1]:10911", "10.0.0.1"),
         ] {

@@ -10,6 +10,7 @@ use crate::cli::drain::proxies::{DIRECT_POLL, PROXIED_POLL};
 use crate::cli::suggest::SettingsArgs;
 use crate::route::kv::drain::Drain;
 use crate::settings::controller::Peer;
+use crate::settings::host::ip_address;
 
 /// Maximum age of the cluster state on which an election request or a KV write is based. This keeps the
 /// command from acting on stale state, for example after Ctrl-Z and `fg`.
@@ -94,8 +95,7 @@ impl fmt::Display for Host {
 /// Parses an IP address. Brackets are optional, because Java writes IPv6 addresses both with and without
 /// them.
 pub(crate) fn parse_ip(name: &str) -> Option<IpAddr> {
-    let ip: IpAddr = name.trim_matches(['[', ']']).parse().ok()?;
-    Some(ip.to_canonical())
+    ip_address(name.trim_matches(['[', ']']))
 }
 
 impl Options {
