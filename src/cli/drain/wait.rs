@@ -334,12 +334,13 @@ impl Waiter<'_> {
         Ok(())
     }
 
-    /// Never returns a retry topic, because pop consumers read theirs without a subscription.
+    /// Returns a retry topic only for a broadcast, because pop consumers read theirs without a subscription.
     fn find_dropped(&self, round: &mut Round) -> io::Result<Backlog> {
         let mut unread = round.backlog.clone();
         unread.retain(|group, topics| {
             topics.retain(|topic, left| {
-                *left > 0 && purpose_of(&round.cluster, topic).has_producers()
+                let has_producers = || purpose_of(&round.cluster, topic).has_producers();
+                *left > 0 && (dropped::is_broadcast(group) || has_producers())
             });
             self.is_awaited(group) && !topics.is_empty()
         });
@@ -437,10 +438,16 @@ impl Waiter<'_> {
                 ),
             }
         )];
-        let dropped = backlog_lines(&round.backlog, |group, _| self.is_awaited(group)).into_iter();
-        lines.extend(dropped.map(|line| {
-            format!("warning: skipped, because it broadcasts or no longer subscribes: {line}")
-        }));
+        for (is_broadcast, cause) in [
+            (false, "it broadcasts or no longer subscribes"),
+            (true, "it is deleted or no longer reads this by broadcast"),
+        ] {
+            let skipped = backlog_lines(&round.backlog, |group, _| {
+                self.is_awaited(group) && dropped::is_broadcast(group) == is_broadcast
+            });
+            let warn = |line| format!("warning: skipped, because {cause}: {line}");
+            lines.extend(skipped.into_iter().map(warn));
+        }
         let ignored = backlog_lines(&round.backlog, |group, _| !self.is_awaited(group)).into_iter();
         lines.extend(ignored.map(|line| format!("warning: ignored: {line}")));
         lines.extend(self.without_consumers(round)?);

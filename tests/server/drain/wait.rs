@@ -363,22 +363,31 @@ fn details_that_the_master_withholds_do_not_end_the_wait() {
     );
 }
 
-/// Each member's id is the topic that it subscribes to.
+/// Each member's id is the topic that it subscribes to. All groups exist, except `deleted`.
 fn subscriptions(code: i64, ext: &Value) -> Option<String> {
+    if code == 201 {
+        let groups = json!({
+            "broadcasting": {}, "offline": {}, "slow": {}, "mixed": {}, "unknown": {},
+            "moved": {}, "moving": {}, "leaving": {},
+        });
+        return Some(json!({"subscriptionGroupTable": groups}).to_string());
+    }
     let pushed = |topic, members| Some(connected("CONSUME_PASSIVELY", topic, members));
+    let broadcast = |body: String| body.replacen('{', r#"{"messageModel":"BROADCASTING","#, 1);
+    let member = || json!({"subscriptionSet": [{"topic": ext["clientId"]}]}).to_string();
     match (code, ext["consumerGroup"].as_str()?) {
         (203, "single" | "flaky") => pushed("new", &["mute"]),
         (203, "agreed") => pushed("new", &["new", "other"]),
-        (203, "mixed") => pushed("new", &["new", "orders"]),
+        (203, "mixed" | "leaving") => pushed("new", &["new", "orders"]),
         (203, "unknown") => pushed("new", &["new", "mute"]),
         (203, "gone") => pushed("new", &[]),
         (203, "slow") => pushed("orders", &["orders"]),
         (203, "pulling") => Some(connected("CONSUME_ACTIVELY", "new", &["new"])),
-        (203, "broadcasting") => pushed("orders", &["orders"])
-            .map(|body| body.replacen('{', r#"{"messageModel":"BROADCASTING","#, 1)),
-        (307, _) if ext["clientId"] != "mute" => {
-            Some(json!({"subscriptionSet": [{"topic": ext["clientId"]}]}).to_string())
-        }
+        (203, "broadcasting") => pushed("orders", &["orders"]).map(broadcast),
+        (203, "moved") => pushed("new", &["new", "other"]).map(broadcast),
+        (203, "moving") => pushed("new", &["new", "orders"]).map(broadcast),
+        (307, "leaving") => Some(broadcast(member())),
+        (307, _) if ext["clientId"] != "mute" => Some(member()),
         _ => None,
     }
 }
@@ -421,8 +430,28 @@ fn reset_offset_of_a_broadcasting_group_is_skipped() {
 }
 
 #[test]
+fn broadcast_that_nobody_reads_any_more_is_skipped() {
+    let scene = Scene::new(Server::start(), |_| State {
+        offsets: r#""orders@deleted@broadcast":{0:0},"orders@moved@broadcast":{0:0},
+            "orders@slow@broadcast":{0:0},"orders@mixed@broadcast":{0:0}"#,
+        bodies: subscriptions,
+        ..IDLE
+    });
+    let ended = scene.wait("--client-poll 1ms --timeout 10s");
+    for group in ["deleted", "moved", "slow", "mixed"] {
+        let line = format!("reads this by broadcast: group {group}@broadcast has 25 messages");
+        assert_ended(&ended, 0, &[&line]);
+    }
+}
+
+#[test]
 fn offsets_that_somebody_may_still_read_are_awaited() {
-    const LAGGING: [&str; 8] = [
+    const LAGGING: [&str; 13] = [
+        r#""orders@offline@broadcast":{0:0}"#,
+        r#""orders@broadcasting@broadcast":{0:0}"#,
+        r#""orders@moving@broadcast":{0:0}"#,
+        r#""orders@leaving@broadcast":{0:0}"#,
+        r#""orders@unknown@broadcast":{0:0}"#,
         r#""orders@offline":{0:0}"#,
         r#""orders@gone":{0:0}"#,
         r#""orders@slow":{0:0}"#,
