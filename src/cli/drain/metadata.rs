@@ -37,6 +37,10 @@ impl BrokerSettings {
         value.unwrap_or_default().trim()
     }
 
+    pub(crate) fn is_on(&self, key: &str) -> bool {
+        self.value(key).eq_ignore_ascii_case("true")
+    }
+
     pub(crate) fn name_servers(&self) -> Vec<String> {
         list_items(self.value("namesrvAddr"))
             .map(str::to_owned)

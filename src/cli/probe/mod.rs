@@ -2,6 +2,7 @@
 //! It only reads, and sends no message.
 
 mod reading;
+pub(super) mod replicas;
 #[cfg(test)]
 mod tests;
 
@@ -19,13 +20,23 @@ use crate::wire::answers::ClusterInfo;
 use crate::wire::codes::request;
 use crate::wire::model::MASTER_ID;
 
-/// The pauses before a slave that is behind is read again. A busy slave shows progress after the first.
-/// Together they exceed the 5 seconds after which a slave reconnects to its master.
-const SLAVE_PAUSES: [Duration; 3] = [
-    Duration::from_millis(200),
-    Duration::from_millis(1800),
-    Duration::from_secs(4),
-];
+struct Timing {
+    /// Timeouts for a broker's state, at the first and second attempt. A broker of 5.x scans its whole timer
+    /// wheel for that, so a slow response does not show that sends fail.
+    state_timeouts: [Duration; 2],
+    /// The pauses before a slave that is behind is read again. A busy slave shows progress after the first.
+    /// Together they exceed the 5 seconds after which a slave reconnects to its master.
+    slave_pauses: [Duration; 3],
+}
+
+const TIMING: Timing = Timing {
+    state_timeouts: [Duration::from_secs(10); 2],
+    slave_pauses: [
+        Duration::from_millis(200),
+        Duration::from_millis(1800),
+        Duration::from_secs(4),
+    ],
+};
 
 /// The brokers to probe: the id of each, by broker name and address.
 #[derive(Default)]
@@ -66,12 +77,12 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn run(targets: &Targets, identity: &Identity) -> Self {
-        Self::run_with(targets, identity, &SLAVE_PAUSES)
+        Self::run_with(targets, identity, &TIMING)
     }
 
-    fn run_with(targets: &Targets, identity: &Identity, slave_pauses: &[Duration]) -> Self {
+    fn run_with(targets: &Targets, identity: &Identity, timing: &Timing) -> Self {
         let keys = Vec::from_iter(targets.0.keys().map(|(name, addr)| (&**name, &**addr)));
-        let readings = read_all(&keys, identity).into_iter();
+        let readings = read_all(&keys, identity, timing.state_timeouts).into_iter();
         let brokers = keys.into_iter().zip(targets.0.values()).zip(readings);
         let brokers = Vec::from_iter(brokers.map(|(((name, addr), id), reading)| Broker {
             name,
@@ -80,7 +91,13 @@ impl Probe {
             reading,
         }));
         let mut findings = Vec::from_iter(brokers.iter().flat_map(Broker::findings));
-        findings.extend(stalled_slaves(&brokers, identity, slave_pauses));
+        let stalled = check_slaves(&brokers, identity, timing, &mut findings);
+        for group in brokers.chunk_by(|a, b| a.name == b.name) {
+            let is_copying = |it: &&Broker<'_>| !it.is_master && !stalled.contains(it.addr);
+            let copying = 1 + group.iter().filter(is_copying).count();
+            let masters = group.iter().filter(|it| it.is_master);
+            findings.extend(masters.filter_map(|it| it.check_replicas(copying)));
+        }
         let is_dledger = |state: &State| state.settings.as_ref().is_ok_and(|it| it.is_dledger);
         let dledger = brokers
             .iter()
@@ -137,6 +154,11 @@ impl Broker<'_> {
             Failure::Unreachable(cause) => (check::BROKER_UNREACHABLE, "cannot be reached", cause),
             Failure::Unresponsive(cause) => (check::BROKER_UNRESPONSIVE, "does not respond", cause),
             Failure::Denied(cause) => (check::PROBE_DENIED, "does not show its state", cause),
+            Failure::Slow(cause) => (
+                check::BROKER_STATE_UNKNOWN,
+                "responds, but its state is unknown after two attempts",
+                cause,
+            ),
         };
         self.finding(
             check,
@@ -147,14 +169,33 @@ impl Broker<'_> {
     fn findings(&self) -> Vec<Finding> {
         match &self.reading {
             Ok(state) => {
-                let denial = state.settings.as_ref().err().map(|cause| {
-                    let predicate = format!("does not show its settings: {cause}");
-                    self.finding(check::PROBE_DENIED, &predicate)
+                let slaves = state.ha_status.as_ref().and_then(|it| it.as_ref().err());
+                let denials = [
+                    ("settings", state.settings.as_ref().err()),
+                    ("slaves", slaves),
+                ];
+                let denials = denials.into_iter().filter_map(|(what, cause)| {
+                    let predicate = format!("does not show its {what}: {}", cause?);
+                    Some(self.finding(check::PROBE_DENIED, &predicate))
                 });
-                self.check_disk(state).into_iter().chain(denial).collect()
+                self.check_disk(state).into_iter().chain(denials).collect()
             }
             Err(failure) => vec![self.failure(failure)],
         }
+    }
+
+    /// `copying` counts this master, and its registered slaves that are not stalled.
+    fn check_replicas(&self, copying: usize) -> Option<Finding> {
+        let state = self.state()?;
+        let status = state.ha_status.iter().flatten().next();
+        let lack = state
+            .demands
+            .iter()
+            .find_map(|it| it.check(copying, status))?;
+        let source = &state.settings.as_ref().ok()?.replication_addr;
+        let predicate =
+            format!("{lack}, so sends do not get SEND_OK. Slaves should copy from {source}");
+        Some(self.finding(check::TOO_FEW_REPLICAS, &predicate))
     }
 
     fn check_disk(&self, state: &State) -> Option<Finding> {
@@ -185,12 +226,14 @@ struct Lag<'a> {
     master: &'a State,
 }
 
-/// Finds the slaves that are behind their masters, and whose commit logs do not change during the pauses.
-fn stalled_slaves(
-    brokers: &[Broker<'_>],
+/// Reports the slaves that are behind their masters, and whose commit logs do not change during the pauses.
+/// Returns their addresses.
+fn check_slaves<'a>(
+    brokers: &'a [Broker<'a>],
     identity: &Identity,
-    pauses: &[Duration],
-) -> Vec<Finding> {
+    timing: &Timing,
+    findings: &mut Vec<Finding>,
+) -> BTreeSet<&'a str> {
     let mut lags = Vec::new();
     for group in brokers.chunk_by(|a, b| a.name == b.name) {
         let master = group
@@ -206,14 +249,15 @@ fn stalled_slaves(
             })
         }));
     }
-    let mut findings = Vec::new();
+    let pauses = &timing.slave_pauses;
     for pause in pauses {
         if lags.is_empty() {
             break;
         }
         thread::sleep(*pause);
         let slaves = Vec::from_iter(lags.iter().map(|lag| (lag.slave.name, lag.slave.addr)));
-        let rechecked = lags.into_iter().zip(read_all(&slaves, identity));
+        let readings = read_all(&slaves, identity, timing.state_timeouts);
+        let rechecked = lags.into_iter().zip(readings);
         let unchanged = rechecked.filter_map(|(lag, reading)| match reading {
             Ok(state) => (state.log_end == lag.log_end).then_some(lag),
             Err(failure) => {
@@ -235,5 +279,5 @@ fn stalled_slaves(
         }
         lag.slave.finding(check::SLAVE_STALLED, &predicate)
     }));
-    findings
+    lags.iter().map(|lag| lag.slave.addr).collect()
 }

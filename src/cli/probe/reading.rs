@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::replicas::{Demand, HaStatus, demands};
 use crate::cli::drain::broker::{GET_BROKER_RUNTIME_INFO, unreadable};
 use crate::cli::drain::metadata::BrokerSettings;
 use crate::rt;
@@ -13,11 +14,10 @@ use crate::server::remote::client::{Client, Identity, Request};
 use crate::wire::answers;
 use crate::wire::codes::response;
 
+const GET_BROKER_HA_STATUS: i32 = 907;
+
 /// Timeout for connecting to one broker and reading its settings, which is little work for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for its state. A broker of 5.x scans its whole timer wheel for that, so a slow response does not
-/// show that sends fail.
-const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of brokers that are read at once. Each takes a thread.
 const MAX_CONNECTIONS: u64 = 1000;
 /// Threads that all start at once would spend their timeouts waiting for a CPU.
@@ -46,14 +46,19 @@ pub(super) enum Failure {
     Unresponsive(String),
     /// The broker responds, but does not show its state.
     Denied(String),
+    /// The broker responds, but the request for its state has timed out.
+    Slow(String),
 }
 
 pub(super) struct State {
     /// End offset of the commit log.
     pub(super) log_end: u64,
-    /// Usage of the fuller of the disks with the commit log and the consume queues.
+    /// Usage of the fuller of the disks with the commit log and the consume queues, rounded up.
     pub(super) disk_percent: u32,
     pub(super) settings: Result<Settings, String>,
+    pub(super) demands: Vec<Demand>,
+    /// `None` if no demand needs it.
+    pub(super) ha_status: Option<Result<HaStatus, String>>,
 }
 
 pub(super) struct Settings {
@@ -89,14 +94,18 @@ impl Settings {
                 MIN_CLEAN_DISK_PERCENT,
                 CLEAN_DISK_PERCENT,
             ),
-            is_dledger: value("enableDLegerCommitLog").eq_ignore_ascii_case("true"),
+            is_dledger: settings.is_on("enableDLegerCommitLog"),
             replication_addr: quote(&format!("{}:{}", value("brokerIP2"), value("haListenPort"))),
         }
     }
 }
 
 /// Reads the brokers, which are given as name and address. Returns the readings in the same order.
-pub(super) fn read_all(brokers: &[(&str, &str)], identity: &Identity) -> Vec<Reading> {
+pub(super) fn read_all(
+    brokers: &[(&str, &str)],
+    identity: &Identity,
+    [first_timeout, retry_timeout]: [Duration; 2],
+) -> Vec<Reading> {
     // A shortage of descriptors would make healthy brokers look unreachable.
     let (descriptors, _) = rt::raise_descriptor_limit(MAX_CONNECTIONS * DESCRIPTORS_PER_CONNECTION);
     let connections = MAX_CONNECTIONS.min(descriptors / DESCRIPTORS_PER_CONNECTION) as usize;
@@ -108,7 +117,10 @@ pub(super) fn read_all(brokers: &[(&str, &str)], identity: &Identity) -> Vec<Rea
             let Some((name, addr)) = brokers.get(index) else {
                 break;
             };
-            readings[index].get_or_init(|| read(name, addr, identity));
+            readings[index].get_or_init(|| match read(name, addr, identity, first_timeout) {
+                Err(Failure::Slow(_)) => read(name, addr, identity, retry_timeout),
+                reading => reading,
+            });
         }
     };
     thread::scope(|scope| {
@@ -126,7 +138,7 @@ pub(super) fn read_all(brokers: &[(&str, &str)], identity: &Identity) -> Vec<Rea
     readings.filter_map(OnceLock::into_inner).collect()
 }
 
-fn read(name: &str, addr: &str, identity: &Identity) -> Reading {
+fn read(name: &str, addr: &str, identity: &Identity, state_timeout: Duration) -> Reading {
     let connect = || {
         let mut broker = Client::connect(addr, Instant::now() + TIMEOUT, identity)
             .map_err(|error| Failure::Unreachable(quote(&error)))?;
@@ -149,48 +161,58 @@ fn read(name: &str, addr: &str, identity: &Identity) -> Reading {
         let cause = format!("the address leads to broker {}", quote(&own_name));
         return Err(Failure::Unreachable(cause));
     }
-    broker.until = Instant::now() + STATE_TIMEOUT;
-    let table = answers::kv_table(&runtime_info(&mut broker)?).unwrap_or_default();
+    broker.until = Instant::now() + state_timeout;
+    let (info, version) = ask_state(&mut broker, GET_BROKER_RUNTIME_INFO)?;
+    let table = answers::kv_table(&info).unwrap_or_default();
     let log_end = table
         .get("commitLogMaxOffset")
         .and_then(|it| it.parse().ok());
     let log_end = log_end.ok_or_else(|| Failure::Denied(quote(&unreadable("its status"))))?;
-    // A ratio is -1 until its folder exists, which the cast turns into 0.
-    let percent = |key| Some((table.get(key)?.parse::<f64>().ok()? * 100.0).round() as u32);
+    let percent = |key| table.get(key)?.parse().ok().map(percent_rounded_up);
     let disk_percent = percent("commitLogDiskRatio").max(percent("consumeQueueDiskRatio"));
+    let demands = Vec::from_iter(settings.iter().flat_map(|it| demands(it, version)));
+    let mut ha_status = None;
+    if demands.iter().any(Demand::needs_ha_status) {
+        ha_status = Some(match ask_state(&mut broker, GET_BROKER_HA_STATUS) {
+            Ok((body, _)) => serde_json::from_str(&body).map_err(|_| quote(&unreadable("them"))),
+            Err(Failure::Denied(cause)) => Err(cause),
+            Err(failure) => return Err(failure),
+        });
+    }
     Ok(State {
         log_end,
         disk_percent: disk_percent.unwrap_or(0),
         settings: settings.map(|settings| Settings::of(&settings)),
+        demands,
+        ha_status,
     })
 }
 
-fn runtime_info(broker: &mut Client) -> Result<String, Failure> {
-    let request = Request {
-        code: GET_BROKER_RUNTIME_INFO,
-        ext: &[],
-    };
-    let (mut body, mut code) = (String::new(), None);
-    let result = broker.ask_all(&[request], |_, response| {
-        code = Some(response.code);
-        response.success()?.clone_into(&mut body);
+/// Compares as a broker does with its limits, because `(0.55 * 100.0).ceil()` is 56. A ratio is -1 until its
+/// folder exists.
+fn percent_rounded_up(ratio: f64) -> u32 {
+    let exceeded = (0..100).filter(|limit| ratio > f64::from(*limit) / 100.0);
+    exceeded.count() as u32
+}
+
+/// Returns the body of the response, and the broker's version.
+fn ask_state(broker: &mut Client, code: i32) -> Result<(String, i32), Failure> {
+    let (mut state, mut response_code) = ((String::new(), 0), None);
+    let result = broker.ask_all(&[Request { code, ext: &[] }], |_, response| {
+        response_code = Some(response.code);
+        state = (response.success()?.to_owned(), response.version);
         Ok(())
     });
-    result.map(|()| body).map_err(|error| match code {
-        Some(response::REQUEST_CODE_NOT_SUPPORTED) => {
+    result.map_err(|error| match (response_code, error.kind()) {
+        (Some(response::REQUEST_CODE_NOT_SUPPORTED), _) if code == GET_BROKER_RUNTIME_INFO => {
             Failure::Unreachable("the program at this address is no broker".to_owned())
         }
         // ACL 1.0 denies a request with SYSTEM_ERROR.
-        Some(_) => Failure::Denied(quote(&error)),
-        None if matches!(
-            error.kind(),
-            ErrorKind::PermissionDenied | ErrorKind::TimedOut
-        ) =>
-        {
-            Failure::Denied(quote(&error))
-        }
-        None => Failure::Unresponsive(quote(&error)),
-    })
+        (Some(_), _) | (None, ErrorKind::PermissionDenied) => Failure::Denied(quote(&error)),
+        (None, ErrorKind::TimedOut) => Failure::Slow(quote(&error)),
+        (None, _) => Failure::Unresponsive(quote(&error)),
+    })?;
+    Ok(state)
 }
 
 fn quote(text: &impl ToString) -> String {

@@ -23,9 +23,10 @@ use testkit::request::Request;
 use testkit::requests::BROKER;
 
 const RUNTIME_INFO: i64 = 28;
+const HA_STATUS: i64 = 907;
 const SETTINGS: i64 = 26;
 const PROBED_SETTINGS: &str = "brokerName=\nbrokerIP2=127.0.0.1\nhaListenPort=10912\nenableDLegerCommitLog=false\n\
-                               diskSpaceWarningLevelRatio=90\ndiskSpaceCleanForciblyRatio=85\n";
+                               diskSpaceWarningLevelRatio=90\ndiskSpaceCleanForciblyRatio=85\nbrokerRole=ASYNC_MASTER\n";
 
 fn respond(request: &Value, log_end: u64, ratios: [&str; 2], settings: &str) -> Option<Vec<u8>> {
     let info = json!({"table": {
@@ -99,8 +100,12 @@ impl Scene {
     /// Both commands must report exactly these checks. Returns their texts.
     #[track_caller]
     fn expect(&self, exit_code: i32, codes: &[&str]) -> String {
-        let [status, why] = ["status --probe", "why t --probe"]
-            .map(|line| run_json(line, &self.servers, exit_code)["checks"].take());
+        let servers = &self.servers;
+        let checks = |line| run_json(line, servers, exit_code)["checks"].take();
+        let (status, why) = thread::scope(|scope| {
+            let why = scope.spawn(|| checks("why t --probe"));
+            (checks("status --probe"), why.join().unwrap())
+        });
         assert_eq!(column(&status, "code"), codes, "{status}");
         assert_eq!(column(&why, "text"), column(&status, "text"));
         column(&status, "text").join("\n")
@@ -211,6 +216,9 @@ fn disk_is_full_above_the_limit_of_the_broker() {
         (["0.85", "-1.0"], "", 0, &[][..]),
         (["0.86", "0.2"], "", 0, high),
         (["0.9", "0.9"], "", 0, high),
+        (["0.90199", "0.2"], "", 1, full),
+        (["0.85001", "0.2"], "", 0, high),
+        (["0.55", "0.2"], "diskSpaceWarningLevelRatio=55\n", 0, &[]),
         (["0.91", "0.2"], "", 1, full),
         (["0.2", "0.91"], "", 1, full),
         (["0.58", "0.2"], "diskSpaceWarningLevelRatio=57\n", 1, full),
@@ -219,6 +227,35 @@ fn disk_is_full_above_the_limit_of_the_broker() {
         (["0.51", "0.2"], "diskSpaceCleanForciblyRatio=50\n", 0, high),
     ] {
         Scene::new(broker(ratios, settings)).expect(exit_code, codes);
+    }
+}
+
+#[test]
+fn master_with_too_few_replicas_is_a_problem() {
+    for (mode, key) in [
+        ("enableControllerMode", "minInSyncReplicas"),
+        ("enableSlaveActingMaster", "inSyncReplicas"),
+    ] {
+        let with_connected = |slaves: usize| {
+            let settings =
+                format!("{PROBED_SETTINGS}brokerRole=SYNC_MASTER\n{mode}=true\n{key}=2\n");
+            let connections = vec![json!({"inSync": true}); slaves];
+            let status = json!({"inSyncSlaveNums": slaves, "haConnectionInfo": connections});
+            let master = mock::listen(move |request, _| match request["code"] == HA_STATUS {
+                true => Some(mock::response(request, 0, status.to_string())),
+                false => respond(request, 900, ["0.2"; 2], &settings),
+            });
+            let mut scene = Scene::new(master);
+            scene.add("ba", 1, healthy(), &["t", "u"]);
+            scene
+        };
+        with_connected(1).expect(0, &[]);
+        let text = with_connected(0).expect(1, &["TOO_FEW_REPLICAS"]);
+        let lack = format!("has 1 of the 2 replicas that its {key} demands");
+        assert!(
+            text.contains(&lack) && text.contains("127.0.0.1:10912"),
+            "{text}"
+        );
     }
 }
 
@@ -276,7 +313,7 @@ fn low_descriptor_limit_makes_no_broker_unreachable() {
 }
 
 #[test]
-#[ignore = "waits: a probe waits up to ten seconds for a broker, and six for a slave"]
+#[ignore = "waits: a probe waits up to 20 seconds for a broker, and six for a slave"]
 fn silent_brokers_and_stalled_slaves_are_problems() {
     let (dropping, frozen) = (
         Unreachable::new(),
@@ -295,7 +332,7 @@ fn silent_brokers_and_stalled_slaves_are_problems() {
     let codes = [
         "BROKER_UNREACHABLE",
         "BROKER_UNRESPONSIVE",
-        "PROBE_DENIED",
+        "BROKER_STATE_UNKNOWN",
         "SLAVE_STALLED",
     ];
     let text = scene.expect(1, &codes);
@@ -322,6 +359,7 @@ fn dledger_follower_without_a_topic_is_a_problem() {
             assert_output(&scene.run("status"), 0, &["REPLICA_LACKS_TOPICS"]);
             let status = run_json("status --probe", &scene.servers, exit_code);
             assert_eq!(column(&status["checks"], "code"), [code]);
+            assert_eq!(status["checks"][0]["brokerNames"], json!(["ba"]));
             assert_output(&scene.run("why t --probe"), exit_code, &["lacks 1 topic"]);
             assert_output(&scene.run("why u --probe"), 0, &[]);
         }

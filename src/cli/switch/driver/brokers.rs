@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::cli::drain::broker::{GET_ALL_CONSUMER_OFFSET, ask, consumer_offsets, unreadable};
 use crate::cli::drain::metadata::{BrokerSettings, consumer_groups, group_names, table};
+use crate::cli::probe::replicas::needed_after_election;
 use crate::cli::switch::machine::model::{Config, Consumers, Offsets, Reader, Subscription};
 use crate::server::remote::client::{Client, Request};
 use crate::wire::codes::response::SYSTEM_ERROR;
@@ -17,22 +18,15 @@ const GET_BROKER_EPOCH_CACHE: i32 = 1007;
 
 pub(super) fn config(broker: &mut Client) -> io::Result<Config> {
     let settings = BrokerSettings::read(broker)?;
-    let value = |key| settings.value(key);
-    let count = |key| value(key).parse().unwrap_or(1_usize);
-    let waits_for_slaves = value("allAckInSyncStateSet").eq_ignore_ascii_case("true");
-    let number = |key, default: u64| value(key).parse().unwrap_or(default);
+    let number = |key, default: u64| settings.value(key).parse().unwrap_or(default);
     let check_ms = number("transactionCheckInterval", 30_000);
     Ok(Config {
         transaction_lifetime: Duration::from_millis(
             check_ms.saturating_mul(number("transactionCheckMax", 15)),
         ),
-        has_unreplicated_pop_state: value("popConsumerKVServiceEnable")
-            .eq_ignore_ascii_case("true"),
-        waits_for_slaves,
-        needed_replicas: match waits_for_slaves {
-            true => count("minInSyncReplicas"),
-            false => count("minInSyncReplicas").max(count("inSyncReplicas")),
-        },
+        has_unreplicated_pop_state: settings.is_on("popConsumerKVServiceEnable"),
+        waits_for_slaves: settings.is_on("allAckInSyncStateSet"),
+        needed_replicas: needed_after_election(&settings),
         name_servers: settings.name_servers(),
     })
 }

@@ -226,11 +226,19 @@ checks! {
             "With `--probe`: a slave is behind its master, and copies nothing for 6 seconds.",
             "Correct the master's brokerIP2 and open its haListenPort, or the dLegerPeers with DLedger. If the slave \
              can connect, its store.log names the cause.";
+        TOO_FEW_REPLICAS: Problem, "",
+            "With `--probe`: a master has fewer replicas than its release and settings demand for a send.",
+            "Start a slave, and check that it reaches the master's brokerIP2 and haListenPort. To send with fewer \
+             copies meanwhile, relax the named setting with `mqadmin updateBrokerConfig`.";
+        BROKER_STATE_UNKNOWN: Problem, "",
+            "With `--probe`: a broker responds, but twice does not report its state within 10 seconds.",
+            "Sends may still succeed, but the broker's disk and slaves are unchecked. Check the load on its CPUs and \
+             disk, and run the command again.";
         BROKER_DISK_HIGH: Notice, "",
             "With `--probe`: a broker's disk usage exceeds its diskSpaceCleanForciblyRatio, 85 % by default.",
             "Free or enlarge the disk of the broker's storePathRootDir, or lower its fileReservedTime.";
         PROBE_DENIED: Notice, "",
-            "With `--probe`: a broker responds, but does not show its state or its settings.",
+            "With `--probe`: a broker responds, but does not show its state, its settings or its slaves.",
             "If the broker has aclEnable or authenticationEnabled, give it the admin account of namesrv.accounts.";
     }
 }
