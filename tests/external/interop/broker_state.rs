@@ -22,13 +22,13 @@ use crate::interop::shell::Shell;
 use testkit::harness::Home;
 use testkit::process::{say, wait_for};
 
-const SERVER: &str = "127.0.0.1:9876";
-const TOPIC: &str = "orders";
+pub(super) const SERVER: &str = "127.0.0.1:9876";
+pub(super) const TOPIC: &str = "orders";
 /// The master's `brokerIP1` and `brokerIP2`.
 const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-const REPLICATION_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
+pub(super) const REPLICATION_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 /// A follower first copies topics within a minute, and may then omit one for 75 seconds.
-const LIMIT: Duration = Duration::from_secs(200);
+pub(super) const LIMIT: Duration = Duration::from_secs(200);
 const PAUSE: Duration = Duration::from_secs(1);
 /// A broker checks its disk every ten seconds.
 const DISK_CHECK_TIME: Duration = Duration::from_secs(14);
@@ -179,18 +179,18 @@ fn ip(line: &str) {
 }
 
 /// `add` blocks an address, and `del` opens it again.
-fn route(verb: &str, address: Ipv4Addr) {
+pub(super) fn route(verb: &str, address: Ipv4Addr) {
     ip(&format!("route {verb} unreachable {address} table local"));
 }
 
-struct Producer {
-    shell: Shell,
+pub(super) struct Producer {
+    pub(super) shell: Shell,
     /// Has the causes of the exceptions.
     log: PathBuf,
 }
 
 impl Producer {
-    fn start(peers: &Peers, directory: &Path) -> Self {
+    pub(super) fn start(peers: &Peers, directory: &Path) -> Self {
         let home = directory.join("producer");
         Self {
             shell: Shell::start(peers, "producer", &home, &[]),
@@ -198,13 +198,13 @@ impl Producer {
         }
     }
 
-    fn send(&mut self, count: u32) -> Result<(), String> {
+    pub(super) fn send(&mut self, count: u32) -> Result<(), String> {
         let command = format!("send {SERVER} {TOPIC} producers {count} message-");
         let result = self.shell.try_ask(&command, LIMIT);
         result.map(drop).map_err(|lines| lines.join("\n"))
     }
 
-    fn wait_for_success(&mut self) {
+    pub(super) fn wait_for_success(&mut self) {
         wait_slowly("a send succeeds", || self.send(1).ok());
     }
 
@@ -218,11 +218,11 @@ impl Producer {
 }
 
 /// Names no server, so the commands use the local one.
-struct Operator(Home);
+pub(super) struct Operator(pub(super) Home);
 
 impl Operator {
     /// The exit code, and the codes of the checks.
-    fn run(&self, line: &str) -> (i32, Vec<String>) {
+    pub(super) fn run(&self, line: &str) -> (i32, Vec<String>) {
         let ended = self
             .0
             .run(&Vec::from_iter(line.split(' ').chain(["--json"])));
@@ -230,6 +230,11 @@ impl Operator {
         let checks = report["checks"].as_array().unwrap().iter();
         let codes = checks.map(|it| it["code"].as_str().unwrap().to_owned());
         (ended.code.unwrap(), codes.collect())
+    }
+
+    pub(super) fn has_problem(&self, command: &str, code: &str) -> bool {
+        let (exit_code, codes) = self.run(&format!("{command} --probe"));
+        exit_code == 1 && codes.iter().any(|it| it == code)
     }
 
     fn wait_for(&self, line: &str, exit_code: i32, codes: &[&str]) {
@@ -256,7 +261,7 @@ impl Operator {
     }
 }
 
-fn wait_slowly<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(super) fn wait_slowly<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     wait_for(what, LIMIT, || {
         thread::sleep(PAUSE);
         look()

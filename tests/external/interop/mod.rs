@@ -16,7 +16,7 @@
 //! - the order of routes, and what clients do with it, compared with Java's NameServer (`behaviour`);
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
-//! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`);
+//! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`, `replicas.rs`);
 //! - masters that freeze, only if asked for (`silent`);
 //! - a day in production, only if asked for (`day.rs`);
 //! - our server beside a Java one, with the same brokers (`twins.rs`, only in the full matrix);
@@ -57,6 +57,7 @@ pub(crate) mod network;
 pub(crate) mod peers;
 pub(crate) mod probe;
 pub(crate) mod proxy;
+mod replicas;
 mod restarts;
 pub(crate) mod route;
 pub(crate) mod secure;
@@ -127,6 +128,24 @@ fn probes_agree_with_real_brokers() {
 #[ignore = "manual: runs real brokers in a namespace of their own, as root"]
 fn probes_agree_with_a_dledger_group() {
     with_own_thread(V5_3_3, broker_state::run_with_dledger);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in a namespace of their own, as root"]
+fn probes_agree_on_replicas_of_4_9_4() {
+    with_own_thread(V4_9_4, replicas::run);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in a namespace of their own, as root"]
+fn probes_agree_on_replicas_of_5_3_3() {
+    with_own_thread(V5_3_3, replicas::run);
+}
+
+#[test]
+#[ignore = "manual: runs real brokers in a namespace of their own, as root"]
+fn probes_agree_on_replicas_of_5_5_0() {
+    with_own_thread(V5_5_0, replicas::run);
 }
 
 #[test]
