@@ -175,16 +175,34 @@ impl AbsentBrokers {
             if let Some(holder) = lost {
                 self.record_under(holder, own.id);
             }
-        } else if lost.is_none() {
-            let is_old_master =
-                |other: &&AbsentBroker| is_same(other) && other.departure == Departure::Replaced;
-            let key = self.named(name).find(is_old_master).map(Entry::key);
-            is_new = key.and_then(|key| self.ledger.remove(&key)).is_none() && holder.is_empty();
+        } else {
+            is_new = lost.is_none() && holder.is_empty();
         }
         let absent = Vec::from_iter(self.named(name).filter(|it| is_same(it)).cloned());
         for key in self.newcomers.complete((key, time), is_new, &absent) {
             self.ledger.remove(&key);
         }
+    }
+
+    /// Removes and returns the retired brokers.
+    pub(super) fn forget(
+        &mut self,
+        is_retired: impl Fn(&AbsentBroker) -> bool,
+    ) -> Vec<AbsentBroker> {
+        let retired = self.ledger.remove_if(is_retired);
+        for broker in &retired {
+            let others = self
+                .named(&broker.name)
+                .filter(|it| it.cluster == broker.cluster);
+            let since = others.map(|it| it.time.min(broker.time)).min();
+            self.newcomers.retire(broker.key(), since);
+        }
+        retired
+    }
+
+    pub(super) fn expire_before(&mut self, time: i64) {
+        self.ledger.expire_before(time);
+        self.newcomers.expire(&self.ledger);
     }
 
     /// Records a broker under the id that its successor has vacated.
@@ -270,6 +288,45 @@ mod tests {
         absent.follow(2, Event::BrokerJoined(with_id(0, "s:1")));
         absent.follow(2, Event::BrokerJoined(with_id(4, "t:1")));
         assert!(absent.ledger.iter().map(|it| &*it.addr).eq(["m:1"]));
+    }
+
+    /// A step is `+` (joins), `-` (dies), `~` (changes its id) or `!` (is forgotten), an address, and an id.
+    #[test]
+    fn one_replacement_stands_for_one_broker() {
+        for (steps, expected) in [
+            ("-a1 -b2 +c3 !a1 -m0 +m0", "b"),
+            ("-a1 -b2 +c3 !a1 -m0 +n0", "b"),
+            ("-a1 -b2 !a1 +c3", "b"),
+            ("-a1 -b2 !a1 +c1", "b"),
+            ("-a1 -b2 +c3 -c3 !c3 +a1", "b"),
+            ("-m0 -b2 ~a1 +a0 +c4 !b2", "m"),
+            ("-m0 ~a1 +a0 ~b2 +c2", "m"),
+            // The group has its old size again.
+            ("-a1 -b2 +c3 !a1 +d4", ""),
+            ("-a1 -b2 !a1 +c3 +d4", ""),
+            ("-m0 -b2 ~a1 +a0 +c4 +b2", ""),
+            // The group was reduced in an earlier outage.
+            ("-a1 -b2 !a1 +b2 -b2 +c3", ""),
+            ("-a1 -b2 !a1 !b2 -c3 +d4", ""),
+        ] {
+            let mut absent = AbsentBrokers::new(usize::MAX);
+            for (time, step) in (1..).zip(steps.split(' ')) {
+                let mut broker = broker("g", &step[1..2]);
+                broker.broker_id = step[2..].parse().expect("an id");
+                match &step[..1] {
+                    "+" => absent.follow(time, Event::BrokerJoined(broker)),
+                    "-" => absent.follow(
+                        time,
+                        Event::BrokerLeft(broker, RemovalReason::ConnectionClosed),
+                    ),
+                    "~" => absent.follow(time, Event::BrokerLeft(broker, RemovalReason::Replaced)),
+                    _ => drop(absent.forget(|it| it.addr == broker.addr)),
+                }
+                absent.expire_before(0);
+            }
+            let left = String::from_iter(absent.ledger.iter().map(|it| &*it.addr));
+            assert_eq!(left, expected, "{steps}");
+        }
     }
 
     #[test]

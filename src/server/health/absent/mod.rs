@@ -31,6 +31,8 @@ const UNATTRIBUTED_DELETIONS: usize = 1024;
 pub(crate) struct Forgotten {
     pub(crate) brokers: usize,
     pub(crate) topics: usize,
+    /// The given names and addresses that had no entry. Releases up to 0.7.0 do not send them.
+    pub(crate) unknown: Option<Vec<String>>,
 }
 
 /// Clones share the entries.
@@ -64,7 +66,8 @@ impl Absent {
     }
 
     pub(super) fn lacks_brokers(&self) -> bool {
-        self.brokers.ledger.dropped_time.is_some() || self.gaps.dropped_time.is_some()
+        let ledger = &self.brokers.ledger;
+        ledger.is_enabled() && (ledger.dropped_time.is_some() || self.gaps.dropped_time.is_some())
     }
 
     pub(super) fn lacks_topics(&self) -> bool {
@@ -145,7 +148,7 @@ impl Absent {
         is_retired: impl Fn(&AbsentBroker) -> bool,
         snapshot: &Snapshot,
     ) -> Forgotten {
-        let brokers = self.brokers.ledger.remove_if(is_retired);
+        let brokers = self.brokers.forget(is_retired);
         let mut names: BTreeSet<_> = brokers
             .iter()
             .map(|broker| &*broker.name)
@@ -159,15 +162,26 @@ impl Absent {
         let gaps = names
             .iter()
             .filter_map(|name| self.gaps.remove(&(*name).into()));
-        // A renamed broker has a gap, but no entry.
-        let forgotten_gaps = gaps.count();
+        let gaps = Vec::from_iter(gaps);
+        let topics = match names.is_empty() {
+            true => Vec::new(),
+            false => self.topics.remove_if(is_orphan),
+        };
+        let found = brokers.iter().flat_map(|it| [&*it.name, &*it.addr]);
+        let found: BTreeSet<_> = found
+            .chain(gaps.iter().map(|gap| &*gap.broker_name))
+            .chain(topics.iter().filter_map(AbsentTopic::broker_name))
+            .collect_tree();
         Forgotten {
-            brokers: brokers.len().max(forgotten_gaps),
-            topics: if names.is_empty() {
-                0
-            } else {
-                self.topics.remove_if(is_orphan).len()
-            },
+            // A renamed broker has a gap, but no entry.
+            brokers: brokers.len().max(gaps.len()),
+            topics: topics.len(),
+            unknown: Some(
+                given
+                    .difference(&found)
+                    .map(|it| (*it).to_owned())
+                    .collect(),
+            ),
         }
     }
 
@@ -178,7 +192,7 @@ impl Absent {
     }
 
     pub(super) fn expire(&mut self, now: i64) {
-        self.brokers.ledger.expire_before(now - RETENTION_MS);
+        self.brokers.expire_before(now - RETENTION_MS);
         self.topics.expire_before(now - RETENTION_MS);
         self.gaps.expire_before(now - RETENTION_MS);
     }
