@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::server::complain;
 use crate::server::health::readiness::reachable;
 use crate::server::process::threads::on_each;
-use crate::server::remote::client::resolve;
-use crate::server::start::Review;
+use crate::server::remote::client::{is_local, resolve};
 use crate::settings::Settings;
 use crate::settings::host::ip_address;
 use crate::settings::text::list_items;
@@ -27,39 +25,34 @@ pub(crate) fn servers<'a>(lists: impl IntoIterator<Item = &'a str>) -> Result<Ve
     Ok(found.concat())
 }
 
-/// Whether no argument, no `option` (`-n`) and no `NAMESRV_ADDR` names a server. An empty `-n` counts as an attempt,
-/// because it comes from a script with an unset variable.
-pub(super) fn are_unnamed(arguments: &[String], option: Option<&str>, settings: &Settings) -> bool {
-    let variable = settings.production.namesrv_addr.as_deref();
-    arguments.is_empty()
-        && option.is_none()
-        && variable.into_iter().flat_map(list_items).next().is_none()
-}
-
 /// The address at which this host reaches the server that runs with `settings`.
 pub(super) fn local(settings: &Settings) -> String {
+    reachable(listener(settings))
+}
+
+pub(super) fn listener(settings: &Settings) -> String {
     let (host, port) = (&settings.bind_address, settings.listen_port);
-    reachable(match ip_address(host) {
+    match ip_address(host) {
         Some(ip) => SocketAddr::new(ip, port).to_string(),
         None => format!("{host}:{port}"),
+    }
+}
+
+/// Whether a connection to `server` reaches the socket that listens at `listener`. A wildcard stands for the
+/// addresses of this host.
+pub(super) fn reaches(server: &str, listener: &str) -> bool {
+    let [named, bound] =
+        [server, listener].map(|it| resolve(it, RESOLVE_TIMEOUT).unwrap_or_default());
+    named.iter().any(|named| {
+        bound.iter().any(|bound| {
+            named.port() == bound.port()
+                && (named.ip() == bound.ip() || bound.ip().is_unspecified() && is_local(*named))
+        })
     })
 }
 
-/// For commands that only read: returns `arguments`, or the local server if no server is named.
-pub(super) fn or_local(
-    arguments: &[String],
-    option: Option<&str>,
-    review: &Review,
-) -> Result<Vec<String>, Vec<String>> {
-    let settings = review.clone().into_settings()?;
-    if !are_unnamed(arguments, option, &settings) {
-        return Ok(arguments.to_vec());
-    }
-    let server = local(&settings);
-    complain(&format!(
-        "asking only the local server, {server}; name all NameServers with -n or NAMESRV_ADDR"
-    ));
-    Ok(vec![server])
+pub(super) fn has_address(list: &str) -> bool {
+    list_items(list).any(|item| parse(item).is_ok())
 }
 
 fn parse(item: &str) -> Result<String, String> {

@@ -3,18 +3,22 @@
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 
-use crate::cli::addresses;
+use crate::cli::help::examples;
 use crate::cli::output::Format;
-use crate::settings::Settings;
+use crate::server::start::{Inputs, Review};
+use crate::settings::controller::Program;
 use crate::settings::keys::is_secret;
 use crate::settings::protection::key_in_word;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), ", as RocketMQ 5.3.3");
 
 /// A NameServer for Apache RocketMQ.
+///
+/// Without a command, it starts the server. `namesrv COMMAND --help` explains a command.
 #[derive(Debug, Parser)]
 #[command(name = "namesrv", version = VERSION, disable_version_flag = true)]
 #[command(subcommand_precedence_over_arg = true)]
+#[command(after_help = examples(&["-c namesrv.properties", "status ns1:9876 ns2:9876"]))]
 pub struct Cli {
     /// Command to run instead of the server
     #[command(subcommand)]
@@ -82,12 +86,18 @@ pub struct Cli {
 /// A subcommand that runs instead of the server.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Check whether a running server is ready. Pass the settings that it was started with. Exits with 0 if
-    /// it is ready, otherwise with 1
+    /// Check whether a running server is ready
+    ///
+    /// Pass the settings that it was started with, or name servers with -n after the word health. Exits with 0
+    /// if they are ready, otherwise with 1.
+    #[command(after_help = examples(&["health -c namesrv.properties", "health -n ns1:9876"]))]
     Health,
 
-    /// Compare brokers, topics, routes and key-value tables of several NameServers. Exits with 1 if they
-    /// differ, or if a broker has not registered with every server. Exits with 2 if a server does not respond
+    /// Compare the tables of several NameServers
+    ///
+    /// Compares brokers, topics, routes and key-value tables. Exits with 1 if they differ, or if a broker has
+    /// not registered with every server. Exits with 2 if a server does not respond.
+    #[command(after_help = examples(&["diff ns1:9876 ns2:9876"]))]
     Diff {
         /// Print every difference with its whole values, not only the first 20 of each kind
         #[arg(long)]
@@ -119,29 +129,29 @@ impl Cli {
         defines.cloned().chain(options).collect()
     }
 
-    /// Returns the NameServer addresses from `arguments` and `-n`, or else from `NAMESRV_ADDR`. Never
-    /// defaults to localhost. With that default, `namesrv drain` would report success after updating only one
-    /// of the cluster's NameServers.
-    pub(super) fn servers(
-        &self,
-        arguments: &[String],
-        settings: &Settings,
-    ) -> Result<Vec<String>, String> {
-        let default = settings.production.namesrv_addr.as_ref();
-        let default = default.filter(|_| arguments.is_empty());
-        let lists = arguments
-            .iter()
-            .chain(self.namesrv_addr.as_ref().or(default));
-        addresses::servers(lists.map(String::as_str))
+    pub(super) fn inputs(&self) -> Inputs {
+        Inputs {
+            file: self.config_file.clone(),
+            defines: self.defines(),
+            program: match self.is_controller {
+                true => Program::ControllerAlone,
+                false => Program::NameServer,
+            },
+        }
+    }
+
+    pub(super) fn read_settings(&self) -> Result<Review, Vec<String>> {
+        let inputs = self.inputs();
+        Ok(inputs.settings(&inputs.read_file()?))
     }
 
     /// Rejects an extra argument that looks like a mistyped subcommand, settings file or security setting.
     pub(super) fn check_extra_args(self, program: &mut clap::Command) -> Result<Self, clap::Error> {
         // Detect a subcommand that `-n` has swallowed. In `-n $UNSET switch`, the shell drops the empty
         // variable, so `switch` becomes the value of `-n`.
-        let value = self.namesrv_addr.as_ref();
-        let swallowed = value.and_then(|word| Some((word, nested_command(program, word, 0)?)));
-        let mut words = self.extra_args.iter();
+        let mut servers = self.namesrv_addr.iter().flat_map(|list| list.split(';'));
+        let swallowed = servers.find_map(|word| Some((word, nested_command(program, word, 0)?)));
+        let mut words = self.extra_args.iter().map(String::as_str);
         let mistake = words.find_map(|word| Some((word, self.suggest(word, program)?)));
         let Some((word, suggestion)) = swallowed.or(mistake) else {
             return Ok(self);

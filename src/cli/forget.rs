@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
+use super::context::{Checked, Context};
 use super::output::{DONE, NO_RESPONSE, PROBLEM, print_line};
 use crate::collect::CollectTree as _;
 use crate::server::complain;
 use crate::server::log::phrases::{count, few};
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
-use crate::server::remote::client::{Client, Identity, read_info};
+use crate::server::remote::client::{Client, read_info};
 use crate::server::remote::{kv, report};
 use crate::wire::answers::ClusterInfo;
 
@@ -19,22 +20,27 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the brokers, and the addresses of NameServers. Only the first argument can have addresses of brokers,
 /// because they look like those of NameServers.
-pub(super) fn split_arguments<'a>(
-    first: &'a str,
-    more: &'a [String],
-) -> (Vec<&'a str>, Vec<String>) {
+fn split_arguments<'a>(first: &'a str, more: &'a [String]) -> (Vec<&'a str>, Vec<String>) {
     let is_name = |word: &&String| !word.is_empty() && !word.contains(':');
     let (names, servers): (Vec<_>, Vec<_>) = more.iter().partition(is_name);
-    let first = first.split(|c| c == ',' && first.contains(':'));
-    let brokers = first.chain(names.into_iter().map(String::as_str));
+    let lists = [first]
+        .into_iter()
+        .chain(names.into_iter().map(String::as_str));
+    let brokers = lists.flat_map(|list| list.split([',', ';'])).map(str::trim);
+    let mut seen = BTreeSet::from([""]);
     (
-        brokers.filter(|broker| !broker.is_empty()).collect(),
+        brokers.filter(|broker| seen.insert(*broker)).collect(),
         servers.into_iter().cloned().collect(),
     )
 }
 
-/// Each of `brokers` is a broker name, or the address of one broker. Returns the exit code.
-pub(super) fn run(brokers: &[&str], servers: &[String], identity: &Identity) -> i32 {
+/// Returns the exit code.
+pub(super) fn run(first: &str, more: &[String], context: &Context<'_>) -> Checked<i32> {
+    let (brokers, servers) = split_arguments(first, more);
+    if brokers.is_empty() {
+        return Err(vec![format!("{first:?} names no broker")]);
+    }
+    let (brokers, servers, identity) = (&*brokers, &context.servers(&servers)?, context.admin()?);
     let connections = on_each(servers, |server| {
         let mut client = Client::connect(server, Instant::now() + TIMEOUT, identity)?;
         client.stall_timeout = Some(TIMEOUT);
@@ -42,7 +48,7 @@ pub(super) fn run(brokers: &[&str], servers: &[String], identity: &Identity) -> 
     });
     if let Some(reason) = connections.iter().flatten().find_map(|it| it.0.as_ref()) {
         complain(&printable(&format!("nothing was changed: {reason}")));
-        return PROBLEM;
+        return Ok(PROBLEM);
     }
     let results = on_each(connections, |connection| {
         let mut left = brokers;
@@ -65,7 +71,7 @@ pub(super) fn run(brokers: &[&str], servers: &[String], identity: &Identity) -> 
             }
         }
     }
-    exit_code
+    Ok(exit_code)
 }
 
 /// Names the brokers that are still registered, and says what to do.
@@ -101,20 +107,39 @@ fn forget(left: &mut &[&str], mut client: Client) -> io::Result<String> {
     if !kv::list(&mut client)?.has_inventory {
         return Ok("Java's NameServer keeps no record".to_owned());
     }
-    let (names, mut brokers, mut topics) = (few(left), 0, 0);
+    let (mut brokers, mut topics, mut unknown) = (0, 0, Vec::new());
+    // Releases up to 0.7.0 only count, so a query has one broker until the server has sent `unknown`.
+    let mut batch_size = 1;
     while !left.is_empty() {
-        let forgotten = report::forget(&mut client, left)?;
+        let mut batch = &left[..batch_size];
+        let forgotten = report::forget(&mut client, &mut batch)?;
         let forgotten = forgotten
             .ok_or_else(|| io::Error::other("this release cannot forget a broker; upgrade it"))?;
+        let first = left[0];
+        *left = &left[batch_size - batch.len()..];
         brokers += forgotten.brokers;
         topics += forgotten.topics;
+        batch_size = if forgotten.unknown.is_some() {
+            left.len()
+        } else {
+            1
+        };
+        match forgotten.unknown {
+            Some(words) => unknown.extend(words),
+            None if forgotten.brokers + forgotten.topics == 0 => unknown.push(first.to_owned()),
+            None => {}
+        }
     }
-    Ok(match (brokers, topics) {
-        (0, 0) => format!("there is no record of {names}"),
-        _ => format!(
+    let mut parts = Vec::new();
+    if brokers + topics > 0 {
+        parts.push(format!(
             "forgot {} and {}, system topics included",
             count(brokers, "broker", "brokers"),
             count(topics, "topic", "topics")
-        ),
-    })
+        ));
+    }
+    if !unknown.is_empty() {
+        parts.push(format!("there is no record of {}", unknown.join(", ")));
+    }
+    Ok(parts.join("; "))
 }

@@ -5,47 +5,56 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use clap_complete::Shell;
 
-use super::addresses::or_local;
 use super::args::Cli;
+use super::context::{Checked, Context};
 use super::controller::args::ControllerOptions;
-use super::output::{self, DONE, Format, print_account};
+use super::help::{self, examples};
+use super::output::{self, DONE, Format};
 use super::status::StatusOptions;
 use crate::cli::drain::list::DrainList;
 use crate::cli::drain::wait::{Wait, parse_time};
 use crate::cli::drain::{self, DrainSpec};
-use crate::cli::suggest::SettingsArgs;
-use crate::cli::{forget, why};
+use crate::cli::{forget, shared_options, why};
 use crate::route::kv::drain::Drain;
-use crate::server::remote::client::Identity;
 use crate::server::say;
-use crate::server::start::Review;
 
 const JSON: &str = "json";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Operation {
-    /// Show the state of all NameServers and controllers, including drained brokers and inconsistencies.
-    /// Exits with 0 if all is well, with 1 for a problem, and with 2 if one of them does not respond
+    /// Show the state of all NameServers and controllers
+    ///
+    /// Includes drained brokers and inconsistencies. Exits with 0 if all is well, with 1 for a problem, and
+    /// with 2 if one of them does not respond.
+    #[command(after_help = examples(&["status --probe --wait 5m --fail-on BROKER_STOPPED ns1:9876 ns2:9876"]))]
     Status(StatusOptions),
 
-    /// Make all queues of a broker read-only, until `undrain`. Exits with 1 if the command is
-    /// refused and nothing has changed, with 2 if a NameServer could not be updated, and with 3 if
-    /// --wait times out or fails
+    /// Make all queues of a broker read-only, until `undrain`
+    ///
+    /// Exits with 1 if the command is refused and nothing has changed, with 2 if a NameServer could not be
+    /// updated, and with 3 if --wait times out or fails.
+    #[command(after_help = examples(&["drain broker-a --wait ns1:9876 ns2:9876", "drain --list ns1:9876 ns2:9876"]))]
     Drain(DrainOptions),
 
-    /// Let producers send to a drained broker again. Has the same exit codes as `drain`
+    /// Let producers send to a drained broker again
+    ///
+    /// Exits with 1 if no NameServer knows the broker, and with 2 if one could not be updated.
+    #[command(after_help = examples(&["undrain broker-a ns1:9876 ns2:9876"]))]
     Undrain {
         #[command(flatten)]
         target: Target,
     },
 
-    /// Stop reporting retired brokers and their topics as missing. Exits with 1 if one of them is still
-    /// registered, and with 2 if a NameServer could not be updated
+    /// Stop reporting retired brokers and their topics as missing
+    ///
+    /// Exits with 1 if one of them is still registered, and with 2 if a NameServer could not be updated.
+    #[command(after_help = examples(&["forget broker-a,10.0.1.4:10911 ns1:9876 ns2:9876"]))]
     Forget {
-        /// A brokerName, or the addresses of single brokers, separated by commas
+        /// Broker names, or the addresses of single brokers, separated by commas
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         broker: String,
         /// Further broker names, and the addresses of all NameServers. These default to -n, then NAMESRV_ADDR
@@ -53,9 +62,12 @@ pub(super) enum Operation {
         more: Vec<String>,
     },
 
-    /// Explain why a topic has no route or no writable queue. Exits with 0 if the route is usable,
-    /// with 1 if not, and with 2 if a NameServer does not respond
+    /// Explain why a topic has no route or no writable queue
+    ///
+    /// Exits with 0 if the route is usable, with 1 if not, and with 2 if a NameServer does not respond.
+    #[command(after_help = examples(&["why orders --probe ns1:9876"]))]
     Why {
+        /// The name of the topic
         topic: String,
         /// Explain the route that clients of this zone get
         #[arg(long)]
@@ -69,11 +81,20 @@ pub(super) enum Operation {
         addresses: Vec<String>,
     },
 
-    /// Run the controller alone, as `mqcontroller` does, or send a command to running controllers
+    /// Run the controller alone, or send a command to controllers
+    ///
+    /// Without a command, it starts a controller, as `mqcontroller` does.
+    #[command(after_help = examples(&["controller -c controller.properties"]))]
     Controller(ControllerOptions),
 
     /// Print the completion script for a shell
-    Completion { shell: Shell },
+    ///
+    /// The packages install the scripts for bash, zsh and fish.
+    #[command(after_help = examples(&["completion bash"]))]
+    Completion {
+        /// The shell
+        shell: Shell,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -130,7 +151,7 @@ fn program() -> Command {
     let json = Arg::new(JSON)
         .long(JSON)
         .action(ArgAction::SetTrue)
-        .help("Print the result as JSON, with complete lists");
+        .help("Print the result as JSON");
     let add_json = |command: Command| match command.get_name() {
         "status" | "health" | "diff" | "why" => command.arg(&json),
         "drain" => command.arg(
@@ -141,8 +162,9 @@ fn program() -> Command {
         ),
         _ => command,
     };
-    Operation::augment_subcommands(Cli::command())
-        .mut_subcommands(|command| add_json(command).mut_subcommands(add_json))
+    let program = Operation::augment_subcommands(Cli::command())
+        .mut_subcommands(|command| add_json(command).mut_subcommands(add_json));
+    shared_options::distribute(program)
 }
 
 fn output_format(matches: &ArgMatches) -> Format {
@@ -156,9 +178,9 @@ fn output_format(matches: &ArgMatches) -> Format {
 pub(super) fn parse(
     args: impl Iterator<Item = OsString>,
 ) -> Result<(Cli, Option<Operation>), clap::Error> {
-    let mut program = program();
+    let mut program = help::wrapped(program());
     let mut matches = program.try_get_matches_from_mut(args)?;
-    let format = output_format(&matches);
+    let all_matches = matches.clone();
     let mut operation = None;
     if matches
         .subcommand_name()
@@ -168,10 +190,12 @@ pub(super) fn parse(
         matches.remove_subcommand();
     }
     let mut options = Cli::from_arg_matches(&matches)?;
-    options.format = format;
+    options.format = output_format(&all_matches);
     operation.take_if(
         |operation| matches!(operation, Operation::Controller(own) if own.merge_into(&mut options)),
     );
+    shared_options::collect(&all_matches, &mut options)
+        .map_err(|message| program.error(ErrorKind::ArgumentConflict, message))?;
     if matches!(operation, None | Some(Operation::Status(_))) || options.is_controller {
         super::controller::args::add_operator_variables(&mut options);
     }
@@ -180,25 +204,18 @@ pub(super) fn parse(
 
 impl Operation {
     /// Runs the subcommand, and returns its exit code.
-    pub(super) fn run(
-        &self,
-        options: &Cli,
-        read_settings: impl Fn() -> Result<Review, Vec<String>>,
-    ) -> Result<i32, Vec<String>> {
+    pub(super) fn run(&self, options: &Cli) -> Checked<i32> {
+        let ignores_trial = matches!(self, Self::Why { .. } | Self::Completion { .. });
+        if (options.check || options.print) && !ignores_trial {
+            let problem = "nothing was changed: --check and -p cannot try this command out";
+            return Err(vec![problem.to_owned()]);
+        }
+        let context = || Context::read(options);
         match self {
-            Self::Status(status) => {
-                let review = read_settings()?;
-                let addresses =
-                    or_local(&status.servers, options.namesrv_addr.as_deref(), &review)?;
-                let (servers, identity) =
-                    servers_and_identity(&addresses, options, review.clone())?;
-                Ok(status.run(&servers, &review.into_settings()?, &identity, options))
-            }
-            Self::Drain(drain) => drain.run(options, read_settings()?),
-            Self::Controller(controller) => controller.run(options, read_settings()?),
+            Self::Status(status) => status.run(&context()?),
+            Self::Drain(drain) => drain.run(&context()?),
+            Self::Controller(controller) => controller.run(&context()?),
             Self::Undrain { target } => {
-                let (servers, identity) =
-                    servers_and_identity(&target.servers, options, read_settings()?)?;
                 let spec = DrainSpec {
                     drained_together: &[],
                     broker: &target.broker,
@@ -206,32 +223,15 @@ impl Operation {
                     force: false,
                     wait: None,
                 };
-                Ok(drain::run(
-                    spec,
-                    &servers,
-                    &identity,
-                    &SettingsArgs::of(options),
-                ))
+                drain::run(spec, &target.servers, &context()?)
             }
             Self::Why {
                 topic,
                 zone,
                 probe,
                 addresses,
-            } => why::run(
-                topic,
-                zone.as_deref(),
-                *probe,
-                addresses,
-                options,
-                read_settings()?,
-            ),
-            Self::Forget { broker, more } => {
-                let (brokers, servers) = forget::split_arguments(broker, more);
-                let (servers, identity) =
-                    servers_and_identity(&servers, options, read_settings()?)?;
-                Ok(forget::run(&brokers, &servers, &identity))
-            }
+            } => why::run(topic, zone.as_deref(), *probe, addresses, &context()?),
+            Self::Forget { broker, more } => forget::run(broker, more, &context()?),
             Self::Completion { shell } => {
                 // Generate the script into a buffer, because `clap_complete` panics if it writes to a closed
                 // pipe.
@@ -245,20 +245,12 @@ impl Operation {
 }
 
 impl DrainOptions {
-    fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
+    fn run(&self, context: &Context<'_>) -> Checked<i32> {
         let Some(broker) = &self.broker else {
-            let addresses = or_local(
-                self.list.as_deref().unwrap_or_default(),
-                options.namesrv_addr.as_deref(),
-                &review,
-            )?;
-            let (servers, identity) = servers_and_identity(&addresses, options, review)?;
-            return Ok(output::print(
-                &DrainList::read(&servers, &identity),
-                options.format,
-            ));
+            let servers = context.servers_or_local(self.list.as_deref().unwrap_or_default())?;
+            let list = DrainList::read(&servers, context.admin()?);
+            return Ok(output::print(&list, context.options.format));
         };
-        let (servers, identity) = servers_and_identity(&self.servers, options, review)?;
         let spec = DrainSpec {
             drained_together: &[],
             broker,
@@ -273,32 +265,37 @@ impl DrainOptions {
                 ignored_groups: &self.ignore_group,
             }),
         };
-        Ok(drain::run(
-            spec,
-            &servers,
-            &identity,
-            &SettingsArgs::of(options),
-        ))
+        drain::run(spec, &self.servers, context)
     }
 }
 
-/// Returns the NameServer addresses, and the credentials for them (TLS settings and account).
-fn servers_and_identity(
-    addresses: &[String],
-    options: &Cli,
-    review: Review,
-) -> Result<(Vec<String>, Identity), Vec<String>> {
-    if options.check || options.print {
-        let problem = "nothing was changed: --check and -p cannot try this command out";
-        return Err(vec![problem.to_owned()]);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check_help(command: &mut Command, path: &str) {
+        for help in [command.render_help(), command.render_long_help()] {
+            let help = help.to_string();
+            assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+            let (_, examples) = help.split_once("\nExample").expect(path);
+            for example in examples.lines().skip(1).map(str::trim) {
+                assert!(example.starts_with(path), "{example}");
+                parse(example.split(' ').map(OsString::from)).expect(example);
+            }
+        }
+        for inner in command
+            .get_subcommands_mut()
+            .filter(|it| it.get_name() != "help")
+        {
+            let path = format!("{path} {}", inner.get_name());
+            check_help(inner, &path);
+        }
     }
-    let settings = review.with_credentials().into_settings()?;
-    let servers = options.servers(addresses, &settings).map_err(|e| vec![e])?;
-    if servers.is_empty() {
-        let problem = "name all NameServers at the end, as host:port, or set NAMESRV_ADDR";
-        return Err(vec![problem.to_owned()]);
+
+    #[test]
+    fn each_help_fits_a_terminal_and_has_a_valid_example() {
+        let mut program = help::wrapped(program());
+        program.build();
+        check_help(&mut program, "namesrv");
     }
-    let identity = Identity::of_admin(&settings).map_err(|problem| vec![problem])?;
-    print_account(&identity);
-    Ok((servers, identity))
 }

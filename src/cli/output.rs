@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::server::process::escape::printable;
-use crate::server::remote::client::Identity;
 use crate::server::{complain, say};
 
 /// Exit codes. If the results of several servers differ, the command exits with the highest code.
@@ -85,14 +84,6 @@ fn json_text(value: &Value) -> String {
         }
     }
     text
-}
-
-/// Prints the account that signs our requests, if any. Uses standard error, so that standard output has only
-/// the command's result.
-pub(super) fn print_account(identity: &Identity) {
-    if let Some((name, account)) = &identity.account {
-        complain(&format!("signing as {name:?} ({})", account.role));
-    }
 }
 
 /// The progress of a long step: one line on standard error, if that is a terminal. Dropping it erases the line.

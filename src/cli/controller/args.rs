@@ -6,11 +6,14 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
 use crate::cli::args::{Cli, Command};
+use crate::cli::context::{Checked, Context};
 use crate::cli::controller::{self, status};
-use crate::cli::output::{self, print_account};
+use crate::cli::help::examples;
+use crate::cli::output::{self, PROBLEM};
 use crate::cli::switch::args::SwitchOptions;
-use crate::server::remote::client::Identity;
-use crate::server::start::Review;
+use crate::cli::{health, named};
+use crate::server::complain;
+use crate::server::process::escape::printable;
 
 #[derive(Debug, Args)]
 #[command(subcommand_precedence_over_arg = true)]
@@ -42,27 +45,40 @@ fn extra_arg(word: &str) -> Result<String, &'static str> {
 
 #[derive(Debug, Subcommand)]
 enum ControllerCommand {
-    /// Show the state of all controllers. Exits with 1 if they have a problem, and with 2 if none
-    /// responds
+    /// Show the state of all controllers
+    ///
+    /// Exits with 1 if they have a problem, and with 2 if none responds.
+    #[command(after_help = examples(&["controller status -c namesrv.properties"]))]
     Status,
 
-    /// Promote a slave to master, or move all masters off a host. Drains each group first. Exits with 1 if
-    /// the switch is refused or abandoned, with 3 if a group is left drained, and with 4 if the result is
-    /// unconfirmed
+    /// Promote a slave to master, or move all masters off a host
+    ///
+    /// Drains each group first. Exits with 1 if the switch is refused or abandoned, with 3 if a group is left
+    /// drained, and with 4 if the result is unconfirmed.
+    #[command(after_help = examples(&["controller switch broker-a ns1:9876 ns2:9876 -c namesrv.properties"]))]
     Switch(Box<SwitchOptions>),
 
-    /// Stop all controllers, and export their state in the store format of Java's controller. Exits with 1 if
-    /// that fails, and with 2 if this node's controller does not respond
+    /// Stop all controllers, and export their state
+    ///
+    /// Writes the store format of Java's controller. Exits with 1 if that fails, and with 2 if this node's
+    /// controller does not respond.
+    #[command(after_help = examples(&["controller export -c namesrv.properties"]))]
     Export,
 
-    /// Remove a permanently failed controller from the Raft group. Has the same exit codes as `export`
+    /// Remove a permanently failed controller from the Raft group
+    ///
+    /// Exits with 1 if that fails, and with 2 if this node's controller does not respond.
+    #[command(after_help = examples(&["controller drop-peer n2 -c namesrv.properties"]))]
     DropPeer {
         /// The failed controller's id in controllerDLegerPeers, such as n2
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         id: String,
     },
 
-    /// Check whether a standalone controller is ready. Exits with 0 if it is, otherwise with 1
+    /// Check whether a standalone controller is ready
+    ///
+    /// Exits with 0 if it is, otherwise with 1.
+    #[command(after_help = examples(&["controller health -c controller.properties"]))]
     Health {
         /// Check that the controller is a voter and has caught up with the leader. Use this before stopping
         /// another controller. Also works for a controller embedded in a NameServer
@@ -95,37 +111,33 @@ impl ControllerOptions {
         )
     }
 
-    pub(crate) fn run(&self, options: &Cli, review: Review) -> Result<i32, Vec<String>> {
-        if options.check || options.print {
-            let problem = "nothing was changed: --check and -p cannot try this command out";
-            return Err(vec![problem.to_owned()]);
-        }
-        let settings = review.with_credentials().into_settings()?;
-        let controller = settings.parse_options().controller;
+    pub(crate) fn run(&self, context: &Context<'_>) -> Checked<i32> {
+        let controller = context.settings.parse_options().controller;
         let members = controller.members.map_err(|problem| vec![problem])?;
-        let identity = Identity::of_admin(&settings).map_err(|problem| vec![problem])?;
-        print_account(&identity);
+        let (identity, options) = (context.admin()?, context.options);
         Ok(match &self.command {
-            Some(ControllerCommand::Health { .. }) => {
-                status::voting(&members.own, &identity, options)
+            Some(ControllerCommand::Health { .. }) => health::voting(context, &members.own)?,
+            Some(ControllerCommand::Switch(switch)) => switch.run(context, &members.all)?,
+            Some(ControllerCommand::Status) | None => {
+                let doubt = named::other_cluster(context, &members)?;
+                let mut report = status::Controllers::read(&members, identity, options);
+                report.problems.extend(doubt);
+                output::print(&report, options.format)
+            }
+            _ if let Some(reason) = named::other_cluster(context, &members)? => {
+                complain(&printable(&format!("nothing was changed: {reason}")));
+                PROBLEM
             }
             Some(ControllerCommand::Export) => {
-                let status = controller::export(&members, &identity, options);
+                let status = controller::export(&members, identity, options);
                 if status == 0 && controller.has_jraft_keys {
                     controller::print_dledger_keys(&members, &controller.store_path);
                 }
                 status
             }
             Some(ControllerCommand::DropPeer { id }) => {
-                controller::drop_peer(id, &members, &identity, options)
+                controller::drop_peer(id, &members, identity, options)
             }
-            Some(ControllerCommand::Switch(switch)) => switch
-                .run(options, &settings, &members.all, &identity)
-                .map_err(|problem| vec![problem])?,
-            _ => output::print(
-                &status::Controllers::read(&members, &identity, options),
-                options.format,
-            ),
         })
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity, option
 
 fn change(peer: &Peer, request: Request<'_>, identity: &Identity, options: &Cli) -> i32 {
     let shown = |line: &str| printable(&super::suggest::complete(line, options));
-    match ask(peer, request, CHANGE_TIMEOUT, identity) {
+    match ask(&peer.address, request, CHANGE_TIMEOUT, identity) {
         Ok(Ok(report)) => {
             report.lines().for_each(|line| say(&shown(line)));
             DONE

@@ -1,20 +1,18 @@
-//! `namesrv controller status` and `health --voting`, which report the state of running controllers.
+//! `namesrv controller status`, which reports the state of running controllers.
 
 use std::{fmt, io};
 
 use serde_json::{Value, json};
 
 use crate::cli::args::Cli;
-use crate::cli::output::{DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_json};
+use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::suggest::complete;
 use crate::server::health::checks::finding::Finding;
 use crate::server::health::controller::{GroupHealth, Summary, own_problems, unhealthy};
-use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::summary_of;
 use crate::server::shared::controller::NodeState;
-use crate::server::{complain, say};
 use crate::settings::controller::{Members, Peer};
 
 /// A controller that was asked for its state.
@@ -66,7 +64,7 @@ impl fmt::Display for Node {
 /// The state of each controller, and the problems that they report.
 pub(super) struct Controllers {
     nodes: Vec<Node>,
-    problems: Vec<String>,
+    pub(super) problems: Vec<String>,
 }
 
 impl Controllers {
@@ -168,27 +166,6 @@ pub(crate) fn problems(nodes: &[Node]) -> Vec<Finding> {
         }
     }
     problems
-}
-
-/// Runs `health --voting`, which checks that the local controller votes in Raft. Queries the
-/// controller's own port, so it also works without a NameServer.
-pub(crate) fn voting(own: &Peer, identity: &Identity, options: &Cli) -> i32 {
-    let reason = match summary_of(own, identity) {
-        Ok(summary) if summary.node.is_voting.is_none() => {
-            Some("this release cannot tell; use `namesrv controller status`".to_owned())
-        }
-        Ok(summary) => summary.not_voting(),
-        Err(error) => Some(format!("no response from {}: {error}", own.address)),
-    };
-    let reason = reason.map(|text| complete(&text, options));
-    match &reason {
-        _ if options.format == Format::Json => {
-            print_json(&json!({"isVoting": reason.is_none(), "reason": reason}))
-        }
-        Some(reason) => complain(&printable(&format!("not voting: {reason}"))),
-        None => say("voting"),
-    }
-    reason.map_or(DONE, |_| PROBLEM)
 }
 
 fn describe(summary: &Summary) -> String {

@@ -5,6 +5,7 @@
 //! NameServer is unreachable, the command still updates the others, and exits with 2.
 
 pub(super) mod broker;
+mod change;
 pub(super) mod coverage;
 mod dropped;
 pub(crate) mod list;
@@ -16,22 +17,22 @@ pub(crate) mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use self::survey::{Survey, TopicSet, Topics, check_drained, read_stored_drains};
+use self::change::Change;
+use self::survey::{Survey, TopicSet, Topics, read_stored_drains};
 use self::wait::{Wait, Waiter};
+use crate::cli::context::{Checked, Context};
 use crate::cli::output::print_line;
 use crate::cli::suggest::SettingsArgs;
 use crate::collect::CollectTree as _;
-use crate::route::kv::drain::{Drain, NAMESPACE};
-use crate::route::kv::lease;
+use crate::route::kv::drain::Drain;
 use crate::server::complain;
 use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
-use crate::server::remote::client::{Client, Identity};
-use crate::wire::answers::ClusterInfo;
+use crate::server::remote::client::Identity;
 
 /// Timeout for connecting to a NameServer and for quick requests.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,28 +56,36 @@ pub(crate) struct DrainSpec<'a> {
     pub(crate) drained_together: &'a [String],
 }
 
-/// Drains or undrains the broker on all `servers`, prints the results, and returns the exit code.
-pub(crate) fn run(
+/// Drains or undrains the broker on all servers, prints the results, and returns the exit code.
+pub(super) fn run(
     spec: DrainSpec<'_>,
-    servers: &[String],
-    identity: &Identity,
-    settings: &SettingsArgs,
-) -> i32 {
+    arguments: &[String],
+    context: &Context<'_>,
+) -> Checked<i32> {
+    let (servers, identity) = (&*context.servers(arguments)?, context.admin()?);
+    let settings = &SettingsArgs::of(context.options);
     let surveys = on_each(servers, |server| Survey::read(spec, server, identity));
-    let reached: Vec<_> = surveys.iter().flatten().collect();
-    if let Some(reason) = refusal(spec, &reached) {
-        for (server, survey) in servers.iter().zip(&surveys) {
-            if let Err(error) = survey {
+    let mut changes = on_each(servers.iter().zip(surveys), |(server, survey)| {
+        Change::prepare(spec, server, survey?, identity)
+    });
+    if let Some(reason) = refusal(spec, &surveys_of(&changes)) {
+        for (server, change) in servers.iter().zip(&changes) {
+            if let Err(error) = change {
                 complain(&printable(&format!("{server} cannot be read: {error}")));
             }
         }
         complain(&printable(&format!("nothing was changed: {reason}")));
-        return REFUSED;
+        return Ok(REFUSED);
     }
-    let results = on_each(servers.iter().zip(&surveys), |(server, survey)| {
-        let survey = survey.as_ref().map_err(ToString::to_string)?;
-        change(spec, server, survey, identity).map_err(|error| error.to_string())
+    let results = on_each(&mut changes, |change| {
+        let change = change.as_mut().map_err(|error| error.to_string())?;
+        change.apply().map_err(|error| error.to_string())
     });
+    let reached = surveys_of(&changes);
+    if let Some(reason) = refusal(spec, &reached) {
+        let undrain = settings.command(&["undrain", spec.broker], servers);
+        return Ok(roll_back(&mut changes, servers, &reason, &undrain));
+    }
     for (server, result) in servers.iter().zip(&results) {
         print_line(&match result {
             Ok(state) => format!("{server}: {} {state}", spec.broker),
@@ -96,26 +105,62 @@ pub(crate) fn run(
     }
     let failed = results.iter().filter(|result| result.is_err()).count();
     if failed == 0 {
-        return spec.wait.map_or(0, |options| {
+        let topics = &union(&reached, |topics| &topics.held);
+        let reported =
+            &(&union(&reached, |it| &it.ordered) | &union(&reached, |it| &it.undrainable));
+        // The wait can take hours, and has its own connections.
+        drop(changes);
+        return Ok(spec.wait.map_or(0, |options| {
             let waiter = Waiter {
                 options,
                 broker: spec.broker,
-                topics: &union(&reached, |topics| &topics.held),
-                reported: &(&union(&reached, |it| &it.ordered)
-                    | &union(&reached, |it| &it.undrainable)),
+                topics,
+                reported,
                 servers,
                 identity,
                 settings,
             };
             waiter.run()
-        });
+        }));
     }
     complain(&format!(
         "{failed} of {} servers failed, and their clients may still get the old routes; run this \
          command again when you have repaired or replaced them",
         servers.len()
     ));
-    INCOMPLETE
+    Ok(INCOMPLETE)
+}
+
+fn surveys_of<'a>(changes: &'a [io::Result<Change<'_>>]) -> Vec<&'a Survey> {
+    changes.iter().flatten().map(|it| &it.survey).collect()
+}
+
+/// Undoes a drain that a concurrent one has made unsafe, and returns the exit code.
+fn roll_back(
+    changes: &mut [io::Result<Change<'_>>],
+    servers: &[String],
+    reason: &str,
+    undrain: &str,
+) -> i32 {
+    let results = on_each(changes, |change| {
+        change.as_mut().map_or(Ok(()), Change::undo)
+    });
+    for (server, result) in servers.iter().zip(&results) {
+        if let Err(error) = result {
+            complain(&printable(&format!(
+                "{server} may still have the drain: {error}. End it with: {undrain}"
+            )));
+        }
+    }
+    let (outcome, exit_code) = match results.iter().all(Result::is_ok) {
+        true => ("was undone", REFUSED),
+        false => ("must be undone", INCOMPLETE),
+    };
+    complain(&printable(&format!(
+        "this drain {outcome}, because another one ran at the same time. That one may have been \
+         refused too, so try again. With both, {reason}"
+    )));
+    exit_code
 }
 
 /// Lists up to [`MAX_LISTED_NAMES`] names, and counts the rest.
@@ -282,56 +327,9 @@ fn list(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> Option<String
     (!topics.is_empty()).then(|| phrases::list(names.take(MAX_LISTED_NAMES), topics.len()))
 }
 
-/// Drains or undrains the broker on one NameServer. Returns a status text such as "is no longer drained".
-///
-/// If `controller switch` had drained the broker, also deletes that command's `Owner` record. This keeps a
-/// switch from undoing the operator's change.
-fn change(
-    spec: DrainSpec<'_>,
-    server: &str,
-    survey: &Survey,
-    identity: &Identity,
-) -> io::Result<String> {
-    let mut client = Client::connect(server, Instant::now() + RESPONSE_TIMEOUT, identity)?;
-    let mut replaced = "";
-    let mut values = vec![(NAMESPACE, spec.drain.map(Drain::value))];
-    if owner::read_records(&mut client)?.contains_key(spec.broker) {
-        values.push((lease::NAMESPACE, None));
-        if owner::read_expired(&mut client)?.is_some_and(|expired| expired.contains(spec.broker)) {
-            replaced = " (a switch had left it read-only, with an expired lease)";
-        }
-    }
-    owner::write(&mut client, spec.broker, &values)?;
-    let probe_topic = survey
-        .topics
-        .as_ref()
-        .and_then(|t| t.probe_topic.as_deref());
-    if let Some(topic) = spec.drain.and(probe_topic) {
-        check_drained(&mut client, topic, spec.broker)?;
-    }
-    let state = match spec.drain {
-        Some(drain) => describe(drain),
-        None if survey.stored_drains.contains_key(spec.broker) => "is no longer drained",
-        None => "was not drained",
-    };
-    Ok([
-        state,
-        unregistered_note(&survey.cluster, spec.broker),
-        replaced,
-    ]
-    .concat())
-}
-
 fn describe(drain: Drain) -> &'static str {
     match drain {
         Drain::ReadOnly => "is drained: its queues are read-only",
         Drain::Hidden => "is drained and hidden from clients",
-    }
-}
-
-fn unregistered_note(cluster: &ClusterInfo, broker: &str) -> &'static str {
-    match cluster.brokers.contains_key(broker) {
-        true => "",
-        false => " (it is not registered there)",
     }
 }

@@ -3,23 +3,25 @@
 
 mod cluster;
 mod compare;
+mod demands;
 pub(super) mod report;
 mod server;
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use super::addresses::are_unnamed;
-use super::args::Cli;
+use super::context::{Checked, Context};
+use super::drain::MAX_LISTED_NAMES;
 use super::drain::wait::parse_time;
 use super::output::{self, DONE, Format, Report as _};
 use super::suggest::SettingsArgs;
+use crate::server::complain;
 use crate::server::health::checks::table;
-use crate::server::remote::client::Identity;
-use crate::settings::Settings;
+use crate::server::process::escape::printable;
 use cluster::Cluster;
 use report::Verdict;
 
@@ -35,8 +37,8 @@ pub(super) struct StatusOptions {
     /// Addresses of all NameServers (namesrv or Java). Defaults to -n, then NAMESRV_ADDR, then the local
     /// server
     #[arg(value_name = "HOST:PORT")]
-    pub(super) servers: Vec<String>,
-    /// Wait up to this time, such as 90s or 10m, until all is well
+    servers: Vec<String>,
+    /// Wait up to this time, such as 90s or 10m, until all is well. Prints each change to standard error
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     wait: Option<Duration>,
     /// Do not fail for the health check with this code, such as BROKER_MISSING. May be repeated
@@ -49,7 +51,8 @@ pub(super) struct StatusOptions {
     )]
     #[arg(value_parser = PossibleValuesParser::new(table::all().map(|check| check.code)))]
     ignore: Vec<String>,
-    /// Treat the notice with this code as a problem, such as BROKER_STOPPED. May be repeated
+    /// Treat the notice with this code as a problem, such as BROKER_STOPPED. Also fails if that check
+    /// cannot run. May be repeated
     #[arg(
         long,
         value_name = "CODE",
@@ -66,23 +69,21 @@ pub(super) struct StatusOptions {
 
 impl StatusOptions {
     /// Runs `namesrv status`, prints the report, and returns the exit code.
-    pub(super) fn run(
-        &self,
-        servers: &[String],
-        settings: &Settings,
-        identity: &Identity,
-        options: &Cli,
-    ) -> i32 {
+    pub(super) fn run(&self, context: &Context<'_>) -> Checked<i32> {
+        let servers = &*context.servers_or_local(&self.servers)?;
+        let (identity, options) = (context.admin()?, context.options);
         let (format, settings_args) = (options.format, SettingsArgs::of(options));
         let started_at = Instant::now();
-        let members = settings.parse_options().controller.members;
+        let members = context.settings.parse_options().controller.members;
         let controllers = members.map(|members| members.all).unwrap_or_default();
         let read = || Cluster::read(servers, &controllers, identity, format == Format::Json);
         // A suggested command that changes something must not name the local server alone.
-        let named = match are_unnamed(&self.servers, options.namesrv_addr.as_deref(), settings) {
-            true => &[],
-            false => servers,
+        let named = match context.has_named_servers(&self.servers) {
+            true => servers,
+            false => &[],
         };
+        let demanded = demands::checks(&self.fail_on, &self.ignore);
+        let mut shown = BTreeSet::new();
         let interval = if self.probe {
             PROBE_INTERVAL
         } else {
@@ -106,14 +107,33 @@ impl StatusOptions {
                 .wait
                 .unwrap_or_default()
                 .saturating_sub(started_at.elapsed());
-            let verdict = Verdict::new(cluster, &self.ignore, &self.fail_on, |text| {
+            let skipped = demands::skipped(&demanded, &cluster);
+            let mut verdict = Verdict::new(cluster, &self.ignore, &self.fail_on, |text| {
                 settings_args.complete(text, named)
             });
-            if verdict.exit_code() == DONE || remaining.is_zero() {
-                return output::print(&verdict, format);
+            // No wait makes up for a missing option.
+            let is_futile = !self.probe
+                && demanded.iter().any(|check| demands::needs_probe(check))
+                && skipped.iter().any(|finding| !verdict.is_ignored(finding));
+            verdict.findings.0.extend(skipped);
+            if verdict.exit_code() == DONE || remaining.is_zero() || is_futile {
+                return Ok(output::print(&verdict, format));
             }
+            let pending = verdict.pending();
+            print_changes("no longer", &(&shown - &pending));
+            print_changes("waiting", &(&pending - &shown));
+            shown = pending;
             drop(verdict);
             thread::sleep(interval.min(remaining));
         }
+    }
+}
+
+fn print_changes(label: &str, lines: &BTreeSet<String>) {
+    for line in lines.iter().take(MAX_LISTED_NAMES) {
+        complain(&printable(&format!("{label}: {line}")));
+    }
+    if lines.len() > MAX_LISTED_NAMES {
+        complain(&format!("{label}: {} more", lines.len() - MAX_LISTED_NAMES));
     }
 }

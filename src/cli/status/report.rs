@@ -1,5 +1,7 @@
 //! The text, the JSON and the exit code of `namesrv status`.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
@@ -11,6 +13,7 @@ use crate::server::health::checks::finding::{Finding, Findings, remedies};
 use crate::server::health::checks::table::{SERVERS_DISAGREE, Severity};
 use crate::server::health::report::ServerStatus;
 use crate::server::log::phrases::count;
+use crate::server::remote::controller::is_java_error;
 
 const HEADER: [&str; 7] = [
     "NAMESERVER",
@@ -27,7 +30,7 @@ const MAX_SECTION_LINES: usize = 20;
 /// The state of a cluster, with the failed checks of all its servers.
 pub(super) struct Verdict<'a> {
     cluster: Cluster<'a>,
-    findings: Findings,
+    pub(super) findings: Findings,
     ignored_codes: &'a [String],
 }
 
@@ -74,7 +77,7 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    fn is_ignored(&self, finding: &Finding) -> bool {
+    pub(super) fn is_ignored(&self, finding: &Finding) -> bool {
         has_code(finding, self.ignored_codes)
     }
 
@@ -86,6 +89,17 @@ impl<'a> Verdict<'a> {
                 server.as_ref().err()?
             ))
         })
+    }
+
+    /// One line for each reason why the exit code is not 0.
+    pub(super) fn pending(&self) -> BTreeSet<String> {
+        let is_down = |node: &&Node| node.summary.as_ref().is_err_and(|it| !is_java_error(it));
+        let controllers = self.cluster.controllers.iter().filter(is_down);
+        let problems = self.findings.of(Severity::Problem);
+        self.failures()
+            .chain(controllers.map(Node::to_string))
+            .chain(problems.filter(|it| !self.is_ignored(it)).map(line))
+            .collect()
     }
 
     /// The last line, if the exit code is 0.

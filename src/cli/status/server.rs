@@ -30,6 +30,9 @@ pub(super) struct Server {
     client: Client,
     pub(super) status: ServerStatus,
     pub(super) controller: Option<Summary>,
+    /// Stays set when the cluster takes `controller`.
+    pub(super) has_controller: bool,
+    pub(super) has_master_probes: Option<bool>,
     pub(super) info: ClusterInfo,
     pub(super) listing: Listing,
     pub(super) kv: Tables,
@@ -59,6 +62,8 @@ impl Server {
             listing,
             status: ServerStatus::default(),
             controller: None,
+            has_controller: false,
+            has_master_probes: None,
             drains: Vec::new(),
             topic_digests: None,
             application_digests: None,
@@ -72,6 +77,8 @@ impl Server {
         match report {
             Some(report) => {
                 server.status = report.server;
+                server.has_controller = report.controller.is_some();
+                server.has_master_probes = report.has_master_probes;
                 server.controller = report.controller;
                 server.topic_digests = Some(report.topic_digests);
                 server.application_digests = report.application_digests;

@@ -8,11 +8,9 @@ use clap::{ArgGroup, Args};
 
 use super::driver::{self, ips_of};
 use super::machine::options::{Host, Options, Scope, Target, parse_ip};
-use crate::cli::args::Cli;
+use crate::cli::context::{Checked, Context};
 use crate::cli::drain::wait::parse_time;
 use crate::cli::suggest::SettingsArgs;
-use crate::server::remote::client::Identity;
-use crate::settings::Settings;
 use crate::settings::controller::Peer;
 
 /// Minimum value of `--lease`, the TTL for hiding a group from consumers. A shorter TTL could expire before
@@ -83,13 +81,7 @@ pub(crate) struct SwitchOptions {
 }
 
 impl SwitchOptions {
-    pub(crate) fn run(
-        &self,
-        options: &Cli,
-        settings: &Settings,
-        controllers: &[Peer],
-        identity: &Identity,
-    ) -> Result<i32, String> {
+    pub(crate) fn run(&self, context: &Context<'_>, controllers: &[Peer]) -> Checked<i32> {
         let (mut groups, mut addresses) = (Vec::new(), Vec::new());
         for (index, word) in self.broker.iter().chain(&self.servers).enumerate() {
             match word.contains(':') && (index > 0 || self.away_from.is_some()) {
@@ -98,13 +90,10 @@ impl SwitchOptions {
                 false => groups.push(word.clone()),
             }
         }
-        let (scope, target) = self.scope_and_target(groups)?;
-        let servers = options.servers(&addresses, settings)?;
-        if servers.is_empty() {
-            return Err(
-                "name all NameServers with -n, as host:port, or set NAMESRV_ADDR".to_owned(),
-            );
-        }
+        let (scope, target) = self
+            .scope_and_target(groups)
+            .map_err(|problem| vec![problem])?;
+        let servers = context.servers(&addresses)?;
         let trimmed = |names: &[String]| names.iter().map(|name| name.trim().to_owned()).collect();
         let options = Options {
             run: format!(
@@ -128,9 +117,9 @@ impl SwitchOptions {
             lease: self.lease,
             servers,
             controllers: controllers.to_vec(),
-            settings_args: SettingsArgs::of(options),
+            settings_args: SettingsArgs::of(context.options),
         };
-        driver::run(options, identity.clone())
+        driver::run(options, context.admin()?.clone()).map_err(|problem| vec![problem])
     }
 
     fn scope_and_target(&self, groups: Vec<String>) -> Result<(Scope, Target), String> {

@@ -6,16 +6,15 @@ mod route;
 mod sources;
 
 use std::io;
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::addresses;
-use super::args::Cli;
+use super::context::{Checked, Context};
 use super::drain::MAX_LISTED_NAMES;
-use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_account};
+use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report};
 use super::probe::{self, Probe, Targets};
 use super::status::report::{add_section, line};
 use super::suggest::SettingsArgs;
@@ -25,9 +24,8 @@ use crate::server::health::checks::table::Severity;
 use crate::server::health::report::ReportQuery;
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
-use crate::server::remote::client::{Client, Identity};
+use crate::server::remote::client::Client;
 use crate::server::remote::{kv, report};
-use crate::server::start::Review;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use sources::{Source, is_web_address, page_of};
 
@@ -77,12 +75,8 @@ struct Query<'a> {
     topic: &'a str,
     zone: Option<&'a str>,
     max_rows: usize,
-    /// The TLS settings and account for the NameServer port. Loaded lazily, so that bad credentials do not
-    /// fail a query to an HTTP status page, which needs none.
-    identity: LazyIdentity<'a>,
+    context: &'a Context<'a>,
 }
-
-type LazyIdentity<'a> = &'a (dyn Fn() -> Result<Identity, String> + Sync);
 
 /// Runs `namesrv why`, prints each server's explanation, and returns the exit code.
 pub(super) fn run(
@@ -90,22 +84,15 @@ pub(super) fn run(
     zone: Option<&str>,
     should_probe: bool,
     addresses: &[String],
-    options: &Cli,
-    review: Review,
-) -> Result<i32, Vec<String>> {
-    let settings = review.clone().into_settings()?;
-    let sources =
-        sources::choose(addresses, options, &settings).map_err(|problem| vec![problem])?;
+    context: &Context<'_>,
+) -> Checked<i32> {
+    let (options, sources) = (context.options, sources::choose(addresses, context)?);
     if sources.is_empty() {
         complain(
             "these settings have no status page (namesrv.adminAddress), so name the NameServers with -n",
         );
         return Ok(NO_RESPONSE);
     }
-    let identity = LazyLock::new(|| match review.with_credentials().into_settings() {
-        Ok(settings) => Identity::of_admin(&settings).inspect(print_account),
-        Err(problems) => Err(problems.join("; ")),
-    });
     let needs_all_rows = should_probe || options.format == Format::Json;
     let query = Query {
         topic,
@@ -115,7 +102,7 @@ pub(super) fn run(
         } else {
             MAX_LISTED_NAMES
         },
-        identity: &|| identity.clone(),
+        context,
     };
     let mut responses = on_each(&sources, |source| (source.address(), query.send(source)));
     let servers = sources
@@ -128,18 +115,18 @@ pub(super) fn run(
     let servers = Vec::from_iter(servers.map(|(source, _)| source.address().to_owned()));
     let mut probe = None;
     if should_probe {
-        let identity = identity.clone().map_err(|problem| vec![problem])?;
-        let (mut targets, local) = (Targets::default(), addresses::local(&settings));
+        let identity = context.admin()?;
+        let (mut targets, local) = (Targets::default(), addresses::local(&context.settings));
         for (source, (address, response)) in sources.iter().zip(&responses) {
             let server = match source {
                 Source::OwnPage(_) => Some(&*local),
                 _ => servers.iter().any(|it| it == address).then_some(*address),
             };
             if let Ok(explanation) = response {
-                explanation.add_targets(server, &identity, &mut targets);
+                explanation.add_targets(server, identity, &mut targets);
             }
         }
-        probe = Some(Probe::run(&targets, &identity));
+        probe = Some(Probe::run(&targets, identity));
     }
     for explanation in responses.iter_mut().flat_map(|(_, response)| response) {
         if let Some(probe) = &mut probe {
@@ -254,8 +241,9 @@ impl Query<'_> {
     fn send_to_server(&self, address: &str) -> io::Result<Explanation> {
         let from_page = || self.send_to_page(&page_of(address)?).ok();
         let from_port = || {
-            let identity = (self.identity)().map_err(io::Error::other)?;
-            let mut client = Client::connect(address, Instant::now() + TIMEOUT, &identity)?;
+            let identity = self.context.admin();
+            let identity = identity.map_err(|problems| io::Error::other(problems.join("; ")))?;
+            let mut client = Client::connect(address, Instant::now() + TIMEOUT, identity)?;
             let query = ReportQuery::Why {
                 topic: self.topic.to_owned(),
                 zone: self.zone.map(str::to_owned),

@@ -4,11 +4,11 @@ use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use crate::cli::addresses;
-use crate::cli::args::Cli;
+use crate::cli::context::{Checked, Context};
 use crate::server::health::readiness::reachable;
 use crate::server::outgoing::Outgoing;
 use crate::server::remote::client::is_local;
-use crate::settings::{ADMIN_PORT_DISTANCE, Settings};
+use crate::settings::ADMIN_PORT_DISTANCE;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -28,29 +28,27 @@ impl Source {
 }
 
 /// Returns the addresses to query. In order of preference, they come from the command line, the
-/// HTTP status page in `settings` (if reachable), or `NAMESRV_ADDR`. The variable comes last
+/// HTTP status page in the settings (if reachable), or `NAMESRV_ADDR`. The variable comes last
 /// because it is often set for other programs.
-pub(super) fn choose(
-    arguments: &[String],
-    options: &Cli,
-    settings: &Settings,
-) -> Result<Vec<Source>, String> {
+pub(super) fn choose(arguments: &[String], context: &Context<'_>) -> Checked<Vec<Source>> {
     let mut sources = Vec::new();
     for argument in arguments {
         match is_web_address(argument) {
             true => sources.push(Source::Argument(argument.clone())),
             false => sources.extend(
-                addresses::servers([&**argument])?
+                addresses::servers([&**argument])
+                    .map_err(|problem| vec![problem])?
                     .into_iter()
                     .map(Source::Argument),
             ),
         }
     }
-    let own_page = settings.admin_host_port().map(reachable);
-    let default = settings.production.namesrv_addr.as_deref();
-    let default =
-        || default.filter(|_| sources.is_empty() && !own_page.clone().is_some_and(is_open));
-    let servers = addresses::servers(options.namesrv_addr.as_deref().or_else(default))?;
+    let own_page = context.settings.admin_host_port().map(reachable);
+    let mut servers = context.servers_of_option()?;
+    let needs_default = sources.is_empty() && servers.is_empty() && context.has_named_servers(&[]);
+    if needs_default && !own_page.clone().is_some_and(is_open) {
+        servers = context.servers(&[])?;
+    }
     sources.extend(servers.into_iter().map(Source::NameServer));
     if sources.is_empty() {
         sources.extend(own_page.map(Source::OwnPage));
@@ -80,7 +78,8 @@ pub(super) fn page_of(server: &str) -> Option<String> {
     let is_here = page
         .to_socket_addrs()
         .is_ok_and(|mut all| all.any(is_local));
-    match is_here && !is_open(page.clone()) {
+    // If the named server is down, the page on loopback is another server's.
+    match is_here && !is_open(page.clone()) && is_open(server.to_owned()) {
         true => Some(format!("127.0.0.1:{port}")),
         false => Some(page),
     }

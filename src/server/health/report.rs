@@ -42,6 +42,8 @@ pub(crate) struct StatusReport {
     pub(crate) topic_digests: BTreeMap<String, u64>,
     /// The same for the application topics that the masters have. Releases up to 0.5.0 send none.
     pub(crate) application_digests: Option<BTreeMap<String, u64>>,
+    /// Whether `namesrv.silentBrokerMillis` is set. Releases up to 0.7.0 do not say.
+    pub(crate) has_master_probes: Option<bool>,
 }
 
 /// A server's entry in `namesrv status --json`. `None` means that the server does not report the value.

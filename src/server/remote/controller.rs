@@ -18,7 +18,11 @@ const STATUS_REQUEST: Request<'_> = Request {
 const RUNS_JAVA: &str = "it runs Java's controller, or another program";
 
 pub(crate) fn summary_of(peer: &Peer, identity: &Identity) -> io::Result<Summary> {
-    let text = ask(peer, STATUS_REQUEST, STATUS_LIMIT, identity)?.map_err(io::Error::other)?;
+    summary_at(&peer.address, identity)
+}
+
+pub(crate) fn summary_at(address: &str, identity: &Identity) -> io::Result<Summary> {
+    let text = ask(address, STATUS_REQUEST, STATUS_LIMIT, identity)?.map_err(io::Error::other)?;
     serde_json::from_str(&text).map_err(io::Error::other)
 }
 
@@ -30,7 +34,7 @@ pub(crate) fn is_java_error(error: &io::Error) -> bool {
 /// The first listed node that responds as Java's controller does.
 pub(crate) fn find_java<'a>(members: &'a Members, identity: &Identity) -> Option<&'a Peer> {
     let responses = on_each(&members.all, |peer| {
-        ask(peer, STATUS_REQUEST, STATUS_LIMIT, identity)
+        ask(&peer.address, STATUS_REQUEST, STATUS_LIMIT, identity)
     });
     let is_java = |response: &_| matches!(response, Ok(Err(refusal)) if refusal == RUNS_JAVA);
     members.all.get(responses.iter().position(is_java)?)
@@ -38,12 +42,12 @@ pub(crate) fn find_java<'a>(members: &'a Members, identity: &Identity) -> Option
 
 /// The inner error is the controller's refusal.
 pub(crate) fn ask(
-    peer: &Peer,
+    address: &str,
     request: Request<'_>,
     limit: Duration,
     identity: &Identity,
 ) -> io::Result<Result<String, String>> {
-    let mut client = Client::connect(&peer.address, Instant::now() + limit, identity)?;
+    let mut client = Client::connect(address, Instant::now() + limit, identity)?;
     let mut result = Ok(String::new());
     client.ask_all(&[request], |_, response| {
         result = match response.code {

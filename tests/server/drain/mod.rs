@@ -1,6 +1,7 @@
 //! The commands `drain`, `undrain` and `why`.
 
 mod checks;
+mod concurrent;
 mod leases;
 mod wait;
 

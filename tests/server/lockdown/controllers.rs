@@ -358,8 +358,9 @@ fn suggested_commands_keep_the_options_of_the_present_one() {
         &peers,
         &password,
     ]);
-    let status = format!("`namesrv controller status -c namesrv.properties '-D{peers}'");
-    assert_has(&ended.stderr, &[&status]);
+    // The harness puts `-Duser.home` before the subcommand.
+    let status = "`namesrv controller status -c namesrv.properties -Duser.home=";
+    assert_has(&ended.stderr, &[status, &format!(" '-D{peers}'")]);
     assert!(!ended.stderr.contains(OLD));
     let node = Node::in_home(home);
     wait_until("the advice", TEST_TIMEOUT, || {

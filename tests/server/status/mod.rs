@@ -4,6 +4,9 @@ mod agreement;
 mod checks;
 mod command_line;
 mod defaults;
+#[cfg(feature = "controller")]
+mod every_command;
+mod gates;
 mod lists;
 mod probe;
 mod reports;
