@@ -191,7 +191,7 @@ impl<'a> Draft<'a> {
             watch: self.liveness.watch(name),
             clock: self.clock,
             allows_unclean: self.options.elect_unclean_master,
-            is_outvoted: self.liveness.peer_reports.outvote(name),
+            is_outvoted: self.liveness.peer_reports.protect(name, group.master),
         }
     }
 
@@ -472,9 +472,13 @@ impl<'a> Draft<'a> {
             master_epoch: group.master_epoch,
             is_unclean: before.master_epoch > 0 && master.is_some_and(is_outside),
         });
-        let Some(master) = master.filter(|_| self.options.notify_brokers) else {
+        let Some(master) = master else {
             return;
         };
+        (self.liveness.peer_reports).note_election(name, master, self.clock.now);
+        if !self.options.notify_brokers {
+            return;
+        }
         let watch = self.liveness.watch(name);
         for (id, member) in &group.members {
             if watch.living(group, *id, self.clock).is_some() {

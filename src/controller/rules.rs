@@ -14,11 +14,7 @@ use super::report::GroupReport;
 use super::request::{Heartbeat, Request};
 use super::response::Response;
 #[cfg(feature = "controller")]
-use super::{
-    clock::CONNECT_MS,
-    handover::Reception,
-    quorum::{PeerReports, UnheardMasters},
-};
+use super::{clock::CONNECT_MS, handover::Reception, quorum::UnheardMasters};
 use crate::collect::CollectTree as _;
 use crate::wire::codes::response::SYSTEM_ERROR;
 
@@ -207,7 +203,7 @@ impl Rules {
         Some(names)
     }
 
-    /// Whether the other controllers would veto a failover of this group.
+    /// Whether most controllers hear the master of this group, even if this node does not.
     #[cfg(feature = "controller")]
     pub(crate) fn is_outvoted(&self, name: &str) -> bool {
         self.liveness.peer_reports.outvote(name)
@@ -215,7 +211,7 @@ impl Rules {
 
     #[cfg(feature = "controller")]
     pub(crate) fn set_peer_reports(&mut self, groups: &Groups, reports: &[Arc<UnheardMasters>]) {
-        self.liveness.peer_reports = PeerReports(reports.to_vec());
+        self.liveness.peer_reports.update(reports, self.clock.now);
         for name in reports.iter().flat_map(|report| report.iter()) {
             if self.is_due(groups, name) {
                 self.suspects.insert(name.as_str().into());
@@ -321,7 +317,7 @@ impl Rules {
             watch: self.liveness.watch(name),
             clock: &self.clock,
             allows_unclean: self.options.elect_unclean_master,
-            is_outvoted: self.liveness.peer_reports.outvote(name),
+            is_outvoted: self.liveness.peer_reports.protect(name, group.master),
         }
     }
 }

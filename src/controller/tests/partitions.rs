@@ -48,6 +48,30 @@ fn veto_lasts_while_no_slave_is_in_sync() {
 }
 
 #[test]
+fn report_about_the_previous_master_does_not_depose_its_successor() {
+    let missed = Arc::new(UnheardMasters::from(["a".to_owned()]));
+    for (between, delay_ms, stays) in [
+        (&missed, 100, true),
+        (&missed, 4000, false),
+        (&Arc::default(), 100, false),
+    ] {
+        let mut node = Node::with_group(3);
+        let report = |node: &mut Node, names| {
+            node.rules
+                .set_peer_reports(&node.groups, std::slice::from_ref(names))
+        };
+        report(&mut node, &missed);
+        node.close(1);
+        assert_eq!(node.master(), (Some(2), 2));
+        node.run(delay_ms, &[2, 3]);
+        report(&mut node, between);
+        report(&mut node, &missed);
+        node.close(2);
+        assert_eq!(node.master() == (Some(2), 2), stays);
+    }
+}
+
+#[test]
 fn restarted_node_abstains_and_a_long_heartbeat_interval_is_no_miss() {
     let mut node = Node::with(Options::default(), Node::with_group(2).groups);
     node.rules.lost_leadership(0);

@@ -186,7 +186,7 @@ impl Broker {
             return;
         }
         let request = self.memory.next_request.take();
-        let request = request.unwrap_or_else(|| self.periodic_request(in_sync, rng));
+        let request = request.unwrap_or_else(|| self.periodic_request(in_sync));
         let node = if rng.percent(85) {
             leader
         } else {
@@ -242,11 +242,7 @@ impl Broker {
         connection.filter(|_| now >= link.drops_requests_until)
     }
 
-    fn periodic_request(
-        &self,
-        in_sync: impl FnOnce() -> BTreeSet<BrokerId>,
-        rng: &mut Rng,
-    ) -> Request {
+    fn periodic_request(&self, in_sync: impl FnOnce() -> BTreeSet<BrokerId>) -> Request {
         let (memory, group) = (&self.memory, self.group);
         let Some(id) = self.id else {
             return next_id(group);
@@ -259,7 +255,8 @@ impl Broker {
         }
         let mut set = in_sync();
         set.insert(id);
-        if memory.master != Some(id) || set == memory.set.1 || rng.percent(30) {
+        // A real master reads the state on a timer, so it never keeps an outdated epoch for long.
+        if memory.master != Some(id) || set == memory.set.1 || self.serial.is_multiple_of(3) {
             return get_group(group);
         }
         Request::ChangeSet {
