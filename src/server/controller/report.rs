@@ -43,7 +43,9 @@ pub(super) async fn publish(node: &Node) {
         if let Some(problem) = of_store.confirm(store_problem(&groups)) {
             tracing::error!("{problem}");
         }
-        let unheard = unheard_problem(&report).filter(|_| report.is_leader);
+        // A leader that has just handed over still names the masters that were the reason.
+        let unheard =
+            unheard_problem(&report).filter(|_| report.is_leader || of_network.previous.is_some());
         if let Some(problem) = of_network.confirm(unheard.map(|finding| finding.text)) {
             tracing::warn!("{problem}");
         }
