@@ -18,6 +18,7 @@ const ALWAYS_RUN: &[&Check] = &[
 const OF_CONNECTIONS: &[&Check] = &[
     check::BROKER_UNREACHABLE,
     check::BROKER_UNRESPONSIVE,
+    check::BROKER_STATE_UNKNOWN,
     check::PROBE_DENIED,
 ];
 const OF_CONTROLLERS: &[&Check] = &[
@@ -25,6 +26,7 @@ const OF_CONTROLLERS: &[&Check] = &[
     check::CONTROLLER_REJECTED,
     check::CONTROLLER_STORE_OUTDATED,
     check::ELECTIONS_PAUSED,
+    check::MASTER_UNHEARD,
     check::NO_ELECTED_MASTER,
     check::NO_FAILOVER,
 ];
@@ -74,6 +76,7 @@ fn reason(demanded: &Check, cluster: &Cluster<'_>) -> Option<String> {
             return Some("It needs --probe.".to_owned());
         };
         return text_of(check::PROBE_DENIED, &probe.findings.0)
+            .or_else(|| text_of(check::BROKER_STATE_UNKNOWN, &probe.findings.0))
             .filter(|_| !is_among(demanded, OF_CONNECTIONS));
     }
     if is_among(demanded, OF_CONTROLLERS) {
