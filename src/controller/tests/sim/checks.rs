@@ -83,7 +83,10 @@ impl Checks {
                 totals.set_changes += u64::from(matches!(event, Event::SetChanged { .. }));
                 self.groups.apply(event);
                 let name = event.group().to_owned();
-                let group = self.groups.get(&name).unwrap();
+                let Some(group) = self.groups.get(&name) else {
+                    self.fail(now, &format!("{event:?} holds or removes a group"));
+                    continue;
+                };
                 let set = group.sync_state_set.clone();
                 let set_epoch = (name.clone(), group.sync_state_set_epoch);
                 let master_epoch = (name.clone(), group.master_epoch);
