@@ -43,6 +43,7 @@ mod tasks;
 #[cfg(feature = "server")]
 mod tcp_info;
 mod timers;
+mod timestamps;
 mod wake;
 mod watch;
 mod yielding;
@@ -81,4 +82,5 @@ pub use stream::Stream;
 #[cfg(feature = "controller")]
 pub(crate) use stream::buffers::{fix_receive_buffer, unacknowledged_bytes};
 pub use tasks::{Panicked, Queue};
+pub use timestamps::{Received, enable_timestamps, recv_timestamped};
 pub use yielding::{sleep, yield_if_needed, yield_now, yield_to_io};

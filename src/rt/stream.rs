@@ -11,7 +11,7 @@ use socket2::{SockAddr, Socket};
 
 use super::sockets::ring::BULK_BYTES;
 use super::sockets::{MAX_SLICES, Reading, SEND_FLAGS};
-
+use super::timestamps::{Received, enable_timestamps, recv_timestamped};
 use super::watch::Watch;
 
 #[cfg(feature = "server")]
@@ -58,6 +58,31 @@ impl Stream {
         self.poll_socket(cx, buf.len(), || {
             Ok(recv(&self.socket, buf, RecvFlags::DONTWAIT)?.0)
         })
+    }
+
+    /// Asks for the timestamps of [`Self::poll_recv_timestamped`].
+    ///
+    /// # Errors
+    /// The kernel has no such timestamps.
+    pub fn enable_timestamps(&self) -> io::Result<()> {
+        enable_timestamps(self.socket.as_fd())
+    }
+
+    /// Like [`Self::poll_recv`], but also returns when the bytes arrived.
+    pub fn poll_recv_timestamped(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<Received>> {
+        debug_assert!(!self.has_completions(), "this would overtake the ring");
+        let mut at = None;
+        let polled = self.poll_socket(cx, buf.len(), || {
+            let received = recv_timestamped(self.socket.as_fd(), buf)
+                .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;
+            at = received.at;
+            Ok(received.bytes)
+        });
+        polled.map_ok(|bytes| Received { bytes, at })
     }
 
     /// Like [`Self::poll_recv`], but appends up to `max_bytes` to `buf`, which must have the capacity.
