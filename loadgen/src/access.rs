@@ -10,6 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use hmac::{Hmac, KeyInit, Mac};
 use namesrv::session::access::{ACCESS_KEY, SIGNATURE};
 use namesrv::settings::text::trimmed_lines;
+use namesrv::wire::pace::{Pace, SLICE_UNITS, run_to_end};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
@@ -87,6 +88,15 @@ impl Access {
     /// Signs a request as Java's `AclClientRPCHook` does: adds the access key and the signature to the
     /// request's ext fields. Does nothing without `--account`.
     pub(crate) fn sign(&self, ext: &mut Vec<(&'static str, String)>, body: &[u8]) {
+        run_to_end(self.sign_in_slices(ext, body, &Pace::default()));
+    }
+
+    pub(crate) async fn sign_in_slices(
+        &self,
+        ext: &mut Vec<(&'static str, String)>,
+        body: &[u8],
+        pace: &Pace,
+    ) {
         let Some((access_key, mut mac)) = self.account.clone() else {
             return;
         };
@@ -95,7 +105,10 @@ impl Access {
         for (_, value) in &*ext {
             mac.update(value.as_bytes());
         }
-        mac.update(body);
+        for chunk in body.chunks(SLICE_UNITS) {
+            mac.update(chunk);
+            pace.step(chunk.len()).await;
+        }
         ext.push((
             SIGNATURE,
             BASE64_STANDARD.encode(mac.finalize().into_bytes()),

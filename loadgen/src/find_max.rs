@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::compare::limit::Limit;
 use crate::compare::{FAILED, Stop, write};
+use crate::console;
 use crate::judge::verdict::{BUSY_LIMIT, Verdict};
 use crate::options::{ExtraOptions, Options};
 use crate::report::metric::{check_path, text, value};
@@ -198,7 +199,7 @@ fn search(args: &FindMaxArgs) -> Outcome<Vec<Try>> {
         }
         let tried = Try::new(args, rate, bounds(&tries).0 == Some(rate), &result);
         if !args.quiet {
-            eprintln!("{}", tried.line(args));
+            console::log(tried.line(args));
         }
         retries += 1;
         if tried.verdict != Word::ToolLate || retries > args.retries {
@@ -221,21 +222,23 @@ pub fn find_max(args: &FindMaxArgs) -> Outcome<i32> {
     let (knee, failed) = bounds(&tries);
     let is_tool_the_limit = failed.is_some_and(|failed| failed.verdict == Word::ToolLate);
     let slo: Vec<&str> = args.slo.iter().map(|(text, _)| text.as_str()).collect();
-    println!("Server {}", args.options.server);
+    console::print(format!("Server {}", args.options.server));
     for tried in &tries {
-        println!("{}", tried.line(args));
+        console::print(tried.line(args));
     }
     let objective = slo.join(" and ");
     match knee.map(count_text) {
-        Some(knee) => println!("\nknee: {knee} route reads/s with {objective}"),
-        None => println!("\nno knee: {objective} holds at no rate that was tried"),
+        Some(knee) => console::print(format!("\nknee: {knee} route reads/s with {objective}")),
+        None => console::print(format!(
+            "\nno knee: {objective} holds at no rate that was tried"
+        )),
     }
     match failed.map(|failed| count_text(failed.rate)) {
-        Some(rate) if is_tool_the_limit => println!(
+        Some(rate) if is_tool_the_limit => console::print(format!(
             "loadgen or the machine is the limit at {rate}/s, so the server may sustain more"
-        ),
-        Some(rate) => println!("not sustained: {rate}/s"),
-        None => println!("no rate failed up to --max-rate"),
+        )),
+        Some(rate) => console::print(format!("not sustained: {rate}/s")),
+        None => console::print("no rate failed up to --max-rate"),
     }
     let exit_code = match knee {
         _ if is_tool_the_limit => Verdict::Unclear.exit_code(),

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use namesrv::settings::text::TextError;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -32,6 +32,13 @@ const FORWARDERS: [&str; 6] = [
 /// Nanoseconds since the machine started, never 0.
 pub fn now() -> Nanos {
     read_clock(ClockId::CLOCK_MONOTONIC)
+}
+
+/// Converts a recent time of the wall clock to the clock of [`now`]. Returns `None` for a time in the future.
+pub(crate) fn from_wall_clock(time: SystemTime) -> Option<Nanos> {
+    // In this order, a pause between the two readings makes the result later, and never earlier.
+    let age = time.elapsed().ok()?;
+    now().checked_sub(age.as_nanos().try_into().ok()?)
 }
 
 /// CPU time of the calling thread.
@@ -218,6 +225,14 @@ mod tests {
         let listener_socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener_socket.local_addr().unwrap();
         assert_eq!(listener(addr), Some(pid));
+    }
+
+    #[test]
+    fn a_time_of_the_wall_clock_is_converted_unless_the_clock_was_set() {
+        let (before, wall, second) = (now(), SystemTime::now(), Duration::from_secs(1));
+        let converted = from_wall_clock(wall - second).unwrap() + second.as_nanos() as Nanos;
+        assert!((before..=now()).contains(&converted));
+        assert_eq!(from_wall_clock(wall + 3600 * second), None);
     }
 
     #[test]

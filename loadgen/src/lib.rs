@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `units` | times and shares |
+//! | `units`, `console` | times and shares, and printing |
 //! | `host`, `options` | the machine, and the options of a run |
 //! | `access` | TLS and signatures |
 //! | `plan` | the requests and their schedule, derived from the options alone |
@@ -21,8 +21,16 @@
 //! Each module uses only those in earlier rows of the table. A run talks to the server under test only over
 //! TCP, so loadgen can test the Java NameServer too.
 
+#![warn(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "they panic at a closed pipe"
+)]
+
 mod access;
 pub mod compare;
+#[doc(hidden)]
+pub mod console;
 pub mod drive;
 mod failover;
 #[doc(hidden)]

@@ -1,16 +1,23 @@
 //! The command line of the load generator.
 
+#![warn(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "they panic at a closed pipe"
+)]
+
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::exit;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use loadgen::compare::ratio::{FailIf, Word, compare};
+use loadgen::compare::ratio::FailIf;
+use loadgen::compare::single::{self, Baseline};
 use loadgen::compare::{
-    CompareArgs, FAILED, Output, Stop, check_stored, primary_of, read_result, run_compare_with,
-    write,
+    CompareArgs, Output, Stop, check_stored, read_result, run_compare_with, stored, write,
 };
+use loadgen::console;
 use loadgen::drive::server::default_target;
 use loadgen::find_max::{FindMaxArgs, find_max};
 use loadgen::host::description;
@@ -27,6 +34,9 @@ const COMMON_OPTIONS: [&str; 12] = [
     "scenario", "server", "like", "brokers", "topics", "clients", "duration", "tls", "json",
     "html", "baseline", "fail_if",
 ];
+
+/// From this share on, a `--min-effect` without a percent sign is probably meant as a percentage.
+const SUSPICIOUS_MIN_EFFECT: f64 = 0.5;
 
 /// mimalloc is faster than the system allocator for the small buffers that thousands of connections keep
 /// allocating and freeing.
@@ -82,15 +92,13 @@ enum Command {
     /// Compare two servers, or stored results, and say which one is faster
     ///
     /// Two local servers are measured as a pair: both run at once on the same CPUs. loadgen alternates
-    /// between them, sending route reads, broker list reads and registrations. Each paired run defaults to
-    /// --warmup=200ms and --duration=2.5s.
+    /// between them, sending route reads, broker list reads and registrations.
     ///
-    /// With a remote server, --scenario or --rate, the servers are measured in separate runs. Each run then
-    /// defaults to --warmup=1s and --duration=2s.
+    /// With a remote server, --scenario or --rate, the servers are measured in separate runs.
     Compare(Box<CompareArgs>),
     /// Find the highest rate of route reads at which a server meets a latency objective
     ///
-    /// Each rate is tested in a short run: --warmup defaults to 2s, and --duration to 5s.
+    /// Each rate is tested in a short run.
     FindMax(Box<FindMaxArgs>),
     /// Draw results as one SVG picture
     #[command(hide = true)]
@@ -151,7 +159,7 @@ A result, explained:
 
 fn main() {
     exit(execute().unwrap_or_else(|error| {
-        eprintln!("loadgen: {error}");
+        console::log(format!("loadgen: {error}"));
         let stop = error.downcast_ref::<Stop>();
         stop.map_or(1, |stop| stop.exit_code)
     }));
@@ -162,6 +170,7 @@ fn execute() -> Result<i32, Box<dyn Error>> {
         let is_common = COMMON_OPTIONS.contains(&arg.get_id().as_str());
         arg.hide_short_help(!is_common)
     });
+    let command = command.mut_subcommands(show_own_defaults);
     let cli = Cli::from_arg_matches(&command.get_matches_from(expand_scenario(std::env::args())))?;
     // Parse again without expanding the scenario, to see which options the user has typed.
     let typed = Cli::command().ignore_errors(true).get_matches();
@@ -178,6 +187,7 @@ fn execute() -> Result<i32, Box<dyn Error>> {
         Some(Command::Report { results, out }) => draw(&results, &out, |runs| Ok(page(runs)?)),
         Some(Command::Plot { results, out, op }) => draw(&results, &out, |runs| picture(runs, &op)),
         Some(Command::Compare(mut args)) => {
+            warn_of_missing_percent_sign(&typed, args.min_effect);
             args.set_defaults(is_given);
             run_compare_with(&args, &extra, is_given("scenario"))
         }
@@ -187,14 +197,11 @@ fn execute() -> Result<i32, Box<dyn Error>> {
             find_max(&args)
         }
         Some(Command::SelfTest(options)) => {
-            println!(
-                "{}",
-                self_test(*options).map_err(|error| error.to_string())?
-            );
+            console::print(self_test(*options).map_err(|error| error.to_string())?);
             Ok(0)
         }
         None => {
-            let baseline = cli.baseline.as_deref().map(read_result).transpose()?;
+            let baseline = cli.baseline.as_deref().map(Baseline::read).transpose()?;
             let mut options = baseline.as_ref().map_or(cli.options, options_with_baseline);
             if baseline.is_none() && cli.output.fail_if.iter().any(FailIf::is_relative) {
                 return Err(
@@ -205,7 +212,7 @@ fn execute() -> Result<i32, Box<dyn Error>> {
             if let Some(path) = &cli.baseline
                 && let Some(remark) = extra.inherit(path)?
             {
-                println!("{remark}");
+                console::print(remark);
             }
             match &cli.like {
                 Some(target) => {
@@ -221,7 +228,7 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                         server,
                         ..derived.options
                     };
-                    print!("{}", like.report(&options));
+                    like.report(&options).lines().for_each(console::print);
                 }
                 None => choose_server(&mut options)?,
             }
@@ -235,10 +242,47 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                 extra,
                 size,
                 &cli.output,
-                baseline,
+                baseline.as_ref(),
                 cli.hlog.as_deref(),
             )
         }
+    }
+}
+
+/// Makes the help of a subcommand show the defaults that [`expand_scenario`] gives it. The parser's own defaults
+/// must stay, because other scenarios rely on them.
+fn show_own_defaults(command: clap::Command) -> clap::Command {
+    let words = expand_scenario(["loadgen", command.get_name()].map(str::to_owned));
+    let is_compare = command.get_name() == "compare";
+    command.mut_args(|arg| {
+        let name = arg.get_long().unwrap_or_default();
+        let prefix = format!("--{name}=");
+        let Some(value) = words.iter().find_map(|word| word.strip_prefix(&prefix)) else {
+            return arg;
+        };
+        let paired = match name {
+            "warmup" if is_compare => "200ms if paired, otherwise ",
+            "duration" if is_compare => "2.5s if paired, otherwise ",
+            _ => "",
+        };
+        let help = arg.get_help().cloned().unwrap_or_default();
+        arg.help(format!("{help} [default: {paired}{value}]"))
+            .hide_default_value(true)
+    })
+}
+
+/// `--min-effect 1` means 100 %, which lets almost any regression pass.
+fn warn_of_missing_percent_sign(typed: &ArgMatches, min_effect: f64) {
+    let given = typed
+        .subcommand()
+        .and_then(|(_, of_command)| of_command.get_raw("min_effect")?.next_back()?.to_str());
+    if let Some(text) =
+        given.filter(|text| min_effect >= SUSPICIOUS_MIN_EFFECT && !text.ends_with('%'))
+    {
+        let percent = min_effect * 100.0;
+        console::log(format!(
+            "warning: --min-effect {text} means {percent:.0} %, so smaller regressions pass. Did you mean {text}%?"
+        ));
     }
 }
 
@@ -259,8 +303,8 @@ enum SizeSource {
 }
 
 /// Parses the command line again, using the options stored in the `--baseline` result as defaults.
-fn options_with_baseline(baseline: &RunResult) -> Options {
-    parse_with_defaults(baseline.options.portable().words()).options
+fn options_with_baseline(baseline: &Baseline) -> Options {
+    parse_with_defaults(baseline.result.options.portable().words()).options
 }
 
 fn parse_with_defaults(defaults: Vec<String>) -> Cli {
@@ -280,7 +324,10 @@ fn draw(
     let runs = runs.collect::<Result<Vec<_>, _>>()?;
     let runs: Vec<_> = names.iter().map(String::as_str).zip(&runs).collect();
     write(out, &render(&runs)?)?;
-    println!("{}", out.display());
+    if stored::are_mixed(results) {
+        console::log(stored::NOT_COMPARABLE);
+    }
+    console::print(out.display());
     Ok(0)
 }
 
@@ -289,14 +336,17 @@ fn run_once(
     extra: ExtraOptions,
     size: SizeSource,
     output: &Output,
-    baseline: Option<RunResult>,
+    baseline: Option<&Baseline>,
     hlog: Option<&Path>,
 ) -> Result<i32, Box<dyn Error>> {
-    if let Some(baseline) = &baseline {
+    if let Some(baseline) = baseline.map(|baseline| &baseline.result) {
         check_stored(baseline, &options, &description())?;
-        println!("With the options of the baseline: {}", options.command());
+        console::print(format!(
+            "With the options of the baseline: {}",
+            options.command()
+        ));
         if let Some(caveat) = baseline.caveat() {
-            println!("The baseline is {caveat}.");
+            console::print(format!("The baseline is {caveat}."));
         }
     }
     output.check_folders()?;
@@ -305,38 +355,16 @@ fn run_once(
         && let Some(brokers) = target.fewer_brokers(&options)
     {
         let wanted = std::mem::replace(&mut options.brokers, brokers);
-        println!(
+        console::print(format!(
             "With --brokers {brokers}, because this machine may not keep up with the lists of {wanted}."
-        );
+        ));
     }
     let extended = target.run_extended(options, extra, output.quiet, hlog)?;
     if let Some(advice) =
         memory_advice(&extended.result).filter(|_| size == SizeSource::RealCluster)
     {
-        println!("{advice}\n");
+        console::print(format!("{advice}\n"));
     }
-    print!("{}", extended.summary());
-    let earlier = baseline.iter().map(|baseline| ("baseline", baseline));
-    let runs: Vec<_> = earlier.chain([("this run", &extended.result)]).collect();
-    output.write(&extended, &runs)?;
-    let result = extended.result.clone();
-    let mut exit_code = result.exit_code;
-    let primary = primary_of(&[], baseline.as_ref().unwrap_or(&result));
-    let rounds = [[baseline.into_iter().collect(), vec![result]]];
-    let mut conditions = output.fail_if.iter();
-    let (verdict, rows) = match conditions.any(|fail_if| fail_if.metric().is_none()) {
-        true => compare(&rounds, &primary, 0.0)?,
-        false => (Word::NoDifference, Vec::new()),
-    };
-    for fail_if in &output.fail_if {
-        let checked = match fail_if.check_alone(&extended) {
-            Some(checked) => checked,
-            None => fail_if.check(&rounds, verdict, &rows)?,
-        };
-        println!("{checked}");
-        if checked.failed && exit_code == 0 {
-            exit_code = FAILED;
-        }
-    }
-    Ok(exit_code)
+    console::print(extended.summary().trim_end());
+    single::finish(extended, baseline, output)
 }

@@ -17,6 +17,7 @@ use namesrv::rt::{raise_descriptor_limit, usable_cpus};
 use self::collect::Collector;
 pub(crate) use self::cpus::choose_cpus;
 use crate::access::Access;
+use crate::console;
 use crate::drive::capacity::drivable_brokers;
 use crate::drive::probe::{REMOVAL_TIMEOUT, remaining_brokers, unregister_all, wait_until_gone};
 use crate::drive::real_brokers;
@@ -70,7 +71,9 @@ impl Drop for Target {
     fn drop(&mut self) {
         let last_run = self.last_run.as_deref().filter(|_| !self.server.is_ours());
         if let Some(Err(error)) = last_run.map(unregister_all) {
-            eprintln!("the simulated brokers are gone, but could not be unregistered: {error}");
+            console::log(format!(
+                "the simulated brokers are gone, but could not be unregistered: {error}"
+            ));
         }
     }
 }
@@ -181,7 +184,7 @@ impl Target {
         if !self.server.is_ours()
             && let Err(why) = remove_brokers(run)
         {
-            eprintln!("{why}");
+            console::log(why);
             self.last_run = None;
         }
         let mut extended = run.abort_reason().map_or(result, |why| Err(why.into()))?;
@@ -201,7 +204,9 @@ impl Target {
             return Ok(None);
         };
         if !is_quiet {
-            eprintln!("setup: the brokers get their ids and roles from the controller at {addr}");
+            console::log(format!(
+                "setup: the brokers get their ids and roles from the controller at {addr}"
+            ));
         }
         Failover::start(run, addr, self.tool_cpus.last().copied()).map(Some)
     }
@@ -209,9 +214,9 @@ impl Target {
 
 fn warn_of_debug_build(server_pid: Option<i32>) {
     if server_pid.is_some_and(host::is_debug_build) {
-        eprintln!(
+        console::log(
             "warning: the server is a debug build, which is many times slower. Measure the one of \
-             `cargo build --release`"
+             `cargo build --release`",
         );
     }
 }

@@ -14,16 +14,17 @@ pub type Nanos = u64;
 pub const SECOND: Nanos = 1_000_000_000;
 pub const MILLISECOND: Nanos = 1_000_000;
 
-/// A duration option: `500us`, `200ms`, `1.5s`, `2m` or `0`.
+/// A duration option: `500us`, `200ms`, `1.5s`, `2m`, `1h` or `0`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Time(pub Nanos);
 
-const UNITS: [(&str, Nanos); 4] = [
+const UNITS: [(&str, Nanos); 5] = [
     ("us", 1000),
     ("ms", MILLISECOND),
     ("s", SECOND),
     ("m", 60 * SECOND),
+    ("h", 3600 * SECOND),
 ];
 
 impl FromStr for Time {
@@ -35,10 +36,10 @@ impl FromStr for Time {
         let factor = UNITS.iter().find(|(name, _)| *name == unit);
         match (number.parse::<f64>(), factor) {
             (Ok(0.0), _) => Ok(Self(0)),
-            (Ok(number), Some((_, factor))) if (0.0..1e9).contains(&number) => {
+            (Ok(number), Some((_, factor))) if (0.0..1e18).contains(&(number * *factor as f64)) => {
                 Ok(Self((number * *factor as f64) as Nanos))
             }
-            _ => Err("write a duration as 500us, 200ms, 30s, 2m or 0".to_owned()),
+            _ => Err("write a duration as 500us, 200ms, 30s, 2m, 1h or 0".to_owned()),
         }
     }
 }
@@ -128,8 +129,9 @@ mod tests {
             assert_eq!(text.parse::<Time>().map(String::from), Ok(text.to_owned()));
         }
         assert_eq!("2m".parse(), Ok(Time(120 * SECOND)));
+        assert_eq!("1h".parse(), Ok(Time(3600 * SECOND)));
         assert_eq!("1.5s".parse(), Ok(Time(1500 * MILLISECOND)));
-        for text in ["", "5", "s", "-1s", "1h", "1e400s", "nans"] {
+        for text in ["", "5", "s", "-1s", "1d", "9999999h", "1e400s", "nans"] {
             assert!(text.parse::<Time>().is_err(), "{text}");
         }
     }

@@ -4,6 +4,7 @@
 use std::cell::OnceCell;
 
 use crate::compare::CompareArgs;
+use crate::console;
 use crate::host;
 use crate::run::Target;
 use crate::units::{Nanos, SECOND, Time};
@@ -43,7 +44,9 @@ impl<'a> ColdJvms<'a> {
                 .is_some_and(|cpu| !self.will_be_warm(is_kept, cpu));
             if is_cold && !args.output.quiet {
                 let (name, options) = (["A", "B"][side], self.missing_options());
-                eprintln!("{name} is a cold JVM, so the result will be void. Add {options}");
+                console::log(format!(
+                    "{name} is a cold JVM, so the result will be void. Add {options}"
+                ));
             }
             is_cold
         });

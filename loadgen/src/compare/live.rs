@@ -14,6 +14,7 @@ use crate::compare::jvm::ColdJvms;
 use crate::compare::percentiles::lacks_samples;
 use crate::compare::ratio::{ERROR, Round, Word, compare};
 use crate::compare::{CompareArgs, Runs, check_verdict, open_loop, primary, write};
+use crate::console;
 use crate::host;
 use crate::judge::verdict::Verdict;
 use crate::options::{ExtraOptions, Options};
@@ -179,7 +180,7 @@ impl Side<'_> {
             let result = &extended.result;
             let why = format!("{name}: {}", verdict(result));
             if !args.output.quiet {
-                eprintln!("{why}");
+                console::log(&why);
             }
             if result.verdict == Verdict::Unclear && retries.next().is_some() {
                 continue;

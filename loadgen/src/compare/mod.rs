@@ -8,6 +8,10 @@ mod paired;
 mod paired_metrics;
 mod percentiles;
 pub mod ratio;
+#[doc(hidden)]
+pub mod single;
+#[doc(hidden)]
+pub mod stored;
 
 use std::error::Error;
 use std::fmt::{Display, Write};
@@ -22,8 +26,9 @@ use crate::compare::jvm::{ColdJvms, VOID};
 use crate::compare::paired_metrics::Metric;
 use crate::compare::ratio::{
     Checked, ERROR, FailIf, INCONCLUSIVE, Round, Row, Word, compare_with_error, inconclusive,
-    word_for,
+    overall, ratio_text, word_for,
 };
+use crate::console;
 use crate::judge::verdict::Verdict;
 use crate::options::{ExtraOptions, Options};
 use crate::report::metric::{check_path, metrics, text, value};
@@ -91,7 +96,7 @@ pub struct CompareArgs {
     /// separate runs, the default is the CPU time per request, plus the latency or throughput of route reads
     #[arg(long, value_delimiter = ',')]
     pub primary: Vec<String>,
-    /// Smallest relative difference between A and B that counts as faster or slower
+    /// Smallest relative difference between A and B that counts as faster or slower, as 2% or 0.02
     #[arg(long, default_value = "5%", value_parser = parse_share)]
     pub min_effect: f64,
     /// Write the results of all runs to this folder
@@ -324,7 +329,7 @@ pub fn run_compare_with(
     if let Some(note) = void {
         comparison.declare_void(note);
     }
-    print!("{}", comparison.markdown());
+    console::print(comparison.markdown().trim_end());
     if let Some(path) = &args.md {
         write(path, &comparison.markdown())?;
     }
@@ -363,16 +368,28 @@ fn compare_separate_runs(
         false => stored_runs(a, b)?,
     };
     let primary = primary_of(&args.primary, &runs.rounds[0][0][0]);
-    let (verdict, rows) = runs.compare(&primary, args.min_effect)?;
+    let (_, mut rows) = runs.compare(&primary, args.min_effect)?;
+    let files = Vec::from_iter(args.results.iter().flat_map(|list| list.split(',')));
+    let is_mixed = stored::are_mixed(&files);
+    if is_mixed {
+        stored::withdraw_latencies(&mut rows);
+    }
+    let verdict = overall(&rows);
     let conditions = args.output.fail_if.iter();
     let checked = conditions.map(|fail_if| fail_if.check(&runs.rounds, verdict, &rows));
-    let method = is_live.then(|| format!("The servers were not paired, because {why_unpaired}."));
+    let mut checked = checked.collect::<Result<Vec<_>, _>>()?;
+    let method = if is_mixed {
+        stored::mark_conditions(&args.output.fail_if, &mut checked);
+        Some(stored::NOT_COMPARABLE.to_owned())
+    } else {
+        is_live.then(|| format!("The servers were not paired, because {why_unpaired}."))
+    };
     let open_loop = open_loop::note(&runs.open_rounds, args.min_effect);
     let metrics = rows.iter().map(|row| row.metric.as_str());
     let undersampled = metrics.filter(|metric| percentiles::lacks_samples(metric, &runs.rounds));
     let notes = open_loop.into_iter().chain(method);
     Ok(Evaluation {
-        checked: checked.collect::<Result<_, _>>()?,
+        checked,
         notes: notes.chain(undersampled.map(percentiles::note)).collect(),
         rounds: runs.rounds,
         verdict,
@@ -414,7 +431,8 @@ pub fn primary_of(given: &[String], stored: &RunResult) -> Vec<String> {
 /// # Errors
 /// The file could not be written. The error names the file.
 pub fn write(path: &Path, text: &str) -> Result<(), String> {
-    std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
+    console::ignore_closed_pipe(std::fs::write(path, text))
+        .map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Reads a result file that `--json` has written.
@@ -444,7 +462,9 @@ pub fn check_stored(stored: &RunResult, options: &Options, host: &str) -> Result
     check_verdict(stored, format!("stored result of {server}: {found}"))?;
     let stored_host = &stored.host;
     if stored_host != host {
-        eprintln!("the runs took place on different machines: {stored_host} and {host}");
+        console::log(format!(
+            "the runs took place on different machines: {stored_host} and {host}"
+        ));
     }
     let is_same = stored.options.load() == options.load();
     let (a, b) = (stored.options.load().words(), options.load().words());
@@ -501,6 +521,9 @@ impl Comparison {
             _ if let Some(why) = void => &format!("This result is **void**\n\n{why}"),
             Word::Faster | Word::Slower => &format!("B is **{word}** than A"),
             Word::NoDifference => "**No difference** between A and B",
+            Word::CannotTell if self.notes.iter().any(|note| note == stored::NOT_COMPARABLE) => {
+                "These runs **cannot tell** whether A and B differ: their latencies are not comparable"
+            }
             Word::CannotTell
                 if self
                     .rows
@@ -532,7 +555,7 @@ impl Comparison {
                 line([&metric, "", "", "", "too few samples", row.verdict.text()]);
                 continue;
             }
-            let interval = |(low, high)| format!("{low:.3} to {high:.3}");
+            let interval = |(low, high)| format!("{low:.3} to {}", ratio_text(high));
             line([
                 &metric,
                 &text(&row.metric, row.a),

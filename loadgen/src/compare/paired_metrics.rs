@@ -4,7 +4,7 @@
 use crate::plan::request::Op;
 use crate::report::metric::resolve;
 
-/// One stage of the load on the two compared servers. Each phase sends only one kind of request, so that a
+/// One stage of the load on the two compared servers. Each phase of `ALL` sends only one kind of request, so that a
 /// server's CPU time can be attributed to that kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -13,8 +13,11 @@ pub(super) enum Phase {
     ClosedLoop,
     Reads,
     /// Registrations that change a topic. A server may defer some of this work until after its response. This
-    /// phase comes last, so that the deferred work cannot be charged to another phase.
+    /// phase comes last in `ALL`, so that the deferred work cannot be charged to another phase.
     Changes,
+    /// Route reads while the same server handles a large registration. This phase follows all others, and is
+    /// left out if a server refuses that registration.
+    DuringRegistration,
 }
 
 impl Phase {
@@ -30,17 +33,18 @@ impl Phase {
         match self {
             Self::Lists => Op::BrokerList,
             Self::Registrations => Op::Register,
-            Self::ClosedLoop | Self::Reads => Op::Route,
+            Self::ClosedLoop | Self::Reads | Self::DuringRegistration => Op::Route,
             Self::Changes => Op::Change,
         }
     }
 
     /// Returns this phase's share of `--warmup` and `--duration`, in percent. By default, `Reads` lasts 1 s
     /// out of 2.5 s. So its measurement includes any server task that runs once a second.
+    /// The shares of `ALL` add up to 100.
     pub(super) const fn percent(self) -> u64 {
         match self {
             Self::Lists | Self::Registrations => 12,
-            Self::ClosedLoop => 16,
+            Self::ClosedLoop | Self::DuringRegistration => 16,
             Self::Reads => 40,
             Self::Changes => 20,
         }
@@ -51,6 +55,7 @@ impl Phase {
 pub(super) enum Statistic {
     Cpu,
     P50,
+    P90,
     P99,
     Throughput,
     Memory,
@@ -63,9 +68,9 @@ pub(super) struct Metric {
     pub(super) statistic: Statistic,
 }
 
-pub(super) const METRICS: [Metric; 17] = {
-    use Phase::{Changes, ClosedLoop, Lists, Reads, Registrations};
-    use Statistic::{Cpu, Memory, P50, P99, Throughput};
+pub(super) const METRICS: [Metric; 19] = {
+    use Phase::{Changes, ClosedLoop, DuringRegistration, Lists, Reads, Registrations};
+    use Statistic::{Cpu, Memory, P50, P90, P99, Throughput};
     const fn metric(name: &'static str, phase: Phase, statistic: Statistic) -> Metric {
         Metric {
             name,
@@ -88,6 +93,8 @@ pub(super) const METRICS: [Metric; 17] = {
         metric("requests.change.cpu_us", Changes, Cpu),
         metric("requests.change.p50_us", Changes, P50),
         metric("requests.change.p99_us", Changes, P99),
+        metric("during_registration.route.p50_us", DuringRegistration, P50),
+        metric("during_registration.route.p90_us", DuringRegistration, P90),
         metric("server.memory_bytes", Reads, Memory),
         metric("requests.route.p50_us", ClosedLoop, P50),
         metric("requests.route.p99_us", ClosedLoop, P99),
@@ -114,6 +121,7 @@ impl Metric {
     pub(super) const fn min_effect(self, given: f64) -> f64 {
         given.max(match (self.phase, self.statistic) {
             (_, Statistic::Cpu | Statistic::Memory) => 0.0,
+            (Phase::DuringRegistration, _) | (_, Statistic::P90) => 0.25,
             (_, Statistic::P50 | Statistic::Throughput) => 0.1,
             (Phase::Reads, Statistic::P99) => 0.25,
             (_, Statistic::P99) => 1.0,

@@ -30,6 +30,9 @@ const SINGLE_PAIR: f64 = 1.5;
 /// (three decimals).
 pub(super) const SMALLEST: f64 = 0.001;
 
+/// Few rounds can give an interval of astronomical width. Larger bounds than this are not spelled out.
+const MAX_SHOWN_RATIO: f64 = 1000.0;
+
 pub(super) const INCONCLUSIVE: &str = "inconclusive";
 
 /// One round of a comparison: the runs of server A and the runs of server B, measured close together in time.
@@ -145,7 +148,11 @@ pub(super) fn confidence_interval(logs: &[f64], error: f64) -> Option<(f64, f64)
     let (count, mean) = (logs.len() as f64, logs.mean());
     let t = StudentsT::new(0.0, 1.0, count - 1.0).ok()?;
     let reach = t.inverse_cdf(1.0 - error / 2.0) * logs.std_dev() / count.sqrt();
-    Some(((mean - reach).exp(), (mean + reach).exp()))
+    // JSON has no infinity.
+    Some((
+        (mean - reach).exp(),
+        (mean + reach).exp().min(f32::MAX.into()),
+    ))
 }
 
 /// Combines the verdicts of the rows marked `is_primary` into the verdict of the whole comparison.
@@ -179,6 +186,9 @@ pub(super) fn inconclusive(rows: &[Row]) -> Option<String> {
         match worst {
             None => format!("`{metric}` has no interval, so no regression is excluded"),
             Some(..=0.0) => format!("`{metric}` is not worse"),
+            Some(MAX_SHOWN_RATIO..) => {
+                format!("`{metric}` varies too much to exclude any regression")
+            }
             Some(share) => format!(
                 "`{metric}` is at most {:.1} % worse",
                 (share * 1e3).ceil() / 10.0
@@ -188,6 +198,13 @@ pub(super) fn inconclusive(rows: &[Row]) -> Option<String> {
     let bounds: Vec<String> = undecided.map(bound).collect();
     let is_slower = matches!(overall(rows), Word::Slower | Word::Mixed);
     (!is_slower && !bounds.is_empty()).then(|| bounds.join("; "))
+}
+
+pub(super) fn ratio_text(ratio: f64) -> String {
+    match ratio > MAX_SHOWN_RATIO {
+        true => format!(">{MAX_SHOWN_RATIO}"),
+        false => format!("{ratio:.3}"),
+    }
 }
 
 pub(super) fn median(values: Vec<f64>) -> f64 {
@@ -362,7 +379,7 @@ impl Limit {
     fn check_ratio(&self, row: &Row) -> (bool, String) {
         let (low, high) = row.interval.unwrap_or((row.ratio, row.ratio));
         let is_shown = self.holds_for(1.0) || low > 1.0 || high < 1.0;
-        let found = format!("{:.3}x ({low:.3}x to {high:.3}x)", row.ratio);
+        let found = format!("{:.3}x ({low:.3}x to {}x)", row.ratio, ratio_text(high));
         (self.holds_for(row.ratio) && is_shown, found)
     }
 

@@ -9,17 +9,18 @@ use std::sync::mpsc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use namesrv::rt::Received;
 
 use super::Message;
 use super::broker::{Broker, Effect};
 use super::buffers::Buffers;
 use super::capacity::{LISTED_BYTES, LISTED_MEMBER_BYTES, RECEIVE_BYTES};
-use super::conn::{Conn, Held, InFlight, Link, decrypt};
+use super::conn::{Arrival, Conn, Held, InFlight, Link, decrypt};
 use super::inbound::{Denied, TooLarge};
 use super::lag::WorkClock;
 use crate::host;
 use crate::judge::lists::KnownEntries;
-use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Timing};
+use crate::judge::measure::{End, Milestone, RECORD_DELAY, Recorder, Sent, Timing};
 use crate::judge::merged::MergedTables;
 use crate::judge::run::Run;
 use crate::judge::{Fault, JudgeQueue, KnownAnswers, WATCH_BY_ROUTE, herd};
@@ -62,6 +63,8 @@ pub(super) struct Core {
     pub(super) starting: Vec<usize>,
     /// Actions to run again, each with the time at which it is due. The earliest comes first.
     pub(super) retries: BinaryHeap<Reverse<(Nanos, Peer, Action)>>,
+    /// Requests that wait to be encoded. The first one is in progress.
+    pub(super) encoding: VecDeque<Job>,
     pub(super) recorder: Recorder,
     pub(super) work: Arc<WorkClock>,
     pub(super) known: KnownAnswers,
@@ -111,6 +114,15 @@ pub(super) enum ConnPoll {
     Ended,
 }
 
+/// A request that has yet to be encoded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Job {
+    pub(super) slot: usize,
+    pub(super) generation: u32,
+    pub(super) opaque: i32,
+    pub(super) sent: Sent,
+}
+
 impl Core {
     pub(super) fn new(
         run: Arc<Run>,
@@ -149,6 +161,7 @@ impl Core {
             due_starts: VecDeque::new(),
             due_reconnects: VecDeque::new(),
             starting: Vec::new(),
+            encoding: VecDeque::new(),
             recorder: Recorder::with(
                 options.clone(),
                 run.limits(),
@@ -273,14 +286,12 @@ impl Core {
         generation: u32,
         cx: &mut Context<'_>,
     ) -> Poll<ConnPoll> {
-        if let Stage::Running(start) = self.stage {
-            self.send_due(host::now(), start);
-        }
+        self.send_due_now();
         if self.conns[slot].generation != generation {
             return Poll::Ready(ConnPoll::Ended);
         }
         self.conns[slot].waker = Some(cx.waker().clone());
-        if let Err(error) = self.conns[slot].flush(&self.run, Some(cx)) {
+        if let Err(error) = self.conns[slot].flush(Some(cx)) {
             self.disconnected(slot, &error.to_string());
             return Poll::Ready(ConnPoll::Ended);
         }
@@ -293,10 +304,13 @@ impl Core {
             if limit == 0 {
                 return Poll::Pending;
             }
-            let problem = match stream.poll_recv(cx, &mut self.receive_buffer[..limit]) {
+            let problem = match stream.poll_recv_timestamped(cx, &mut self.receive_buffer[..limit])
+            {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(0)) => Some("the server closed the connection".to_owned()),
-                Poll::Ready(Ok(bytes)) => self.received(slot, bytes),
+                Poll::Ready(Ok(Received { bytes: 0, .. })) => {
+                    Some("the server closed the connection".to_owned())
+                }
+                Poll::Ready(Ok(received)) => self.received(slot, received),
                 Poll::Ready(Err(error)) => Some(error.to_string()),
             };
             if let Some(problem) = problem {
@@ -306,9 +320,10 @@ impl Core {
         Poll::Ready(ConnPoll::More)
     }
 
-    /// Handles the responses in the first `bytes` bytes of `receive_buffer`. Returns an error
+    /// Handles the responses that a read has put into `receive_buffer`. Returns an error
     /// message if the data is invalid, in which case the caller closes the connection.
-    fn received(&mut self, slot: usize, bytes: usize) -> Option<String> {
+    fn received(&mut self, slot: usize, received: Received) -> Option<String> {
+        let (bytes, at) = (received.bytes, received.at.and_then(host::from_wall_clock));
         self.received_bytes += bytes as u64;
         if let Some(allowance) = &mut self.conns[slot].allowance {
             *allowance -= bytes;
@@ -325,6 +340,7 @@ impl Core {
         let buffer = std::mem::take(&mut self.receive_buffer);
         let mut input = plain.as_deref().unwrap_or_else(|| &buffer[..bytes]);
         let mut problem = None;
+        let mut is_first = self.conns[slot].inbound.is_between_frames();
         while !input.is_empty() && problem.is_none() && self.conns[slot].generation == generation {
             let conn = &mut self.conns[slot];
             let expected = |opaque| {
@@ -339,7 +355,10 @@ impl Core {
                 .inbound
                 .next_in(&mut self.buffers, &mut input, expected)
             {
-                Ok(Some(answer)) => self.answered(slot, answer),
+                Ok(Some(answer)) => {
+                    let is_single_read = std::mem::take(&mut is_first) && input.is_empty();
+                    self.answered(slot, answer, Arrival { at, is_single_read });
+                }
                 Ok(None) => {}
                 Err(error) => {
                     if error.is::<Denied>() || error.is::<TooLarge>() {
@@ -365,12 +384,18 @@ impl Core {
         milestone: Option<(Milestone, Nanos)>,
     ) {
         let sent = self.recorder.send(op, request, due, milestone);
-        self.conns[slot].submit(sent, Timing::default());
+        self.enqueue(slot, sent, Timing::default());
     }
 
     pub(super) fn flush(&mut self, slot: usize) {
         // Ignore a send error here. The connection's own task will notice the failure and handle it.
-        let _ = self.conns[slot].flush(&self.run, None);
+        let _ = self.conns[slot].flush(None);
+    }
+
+    pub(super) fn send_due_now(&mut self) {
+        if let Stage::Running(start) = self.stage {
+            self.send_due(host::now(), start);
+        }
     }
 
     fn send_due(&mut self, now: Nanos, start: Nanos) {
@@ -446,6 +471,7 @@ impl Core {
                         count,
                         is_behind_mass_start,
                         lag_before,
+                        behind_encoding: 0,
                     });
                 } else {
                     self.apply_effects(slot, effects, due, Timing::default());
@@ -478,7 +504,7 @@ impl Core {
             is_mass_start: herd::limit(&self.run.plan.options).is_some(),
             ..Timing::default()
         };
-        self.conns[slot].submit(sent, timing);
+        self.enqueue(slot, sent, timing);
     }
 
     /// Sends a client's next route read after the response to request `opaque`. Used in a closed

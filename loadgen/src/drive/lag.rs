@@ -5,6 +5,9 @@
 //! become ready earlier, while the thread was busy and not polling. That busy time counts as lag too, so the
 //! lag is an upper estimate.
 //!
+//! A latency ends with the kernel's receive timestamp, so it needs this estimate only if lag can have delayed that
+//! timestamp: an exchange took several writes or reads, or the kernel merged queued responses.
+//!
 //! Each clock is used by only one thread. Its fields are atomics only because a waker must be `Sync`.
 
 use std::future::{Future, poll_fn};

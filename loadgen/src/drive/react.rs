@@ -8,7 +8,7 @@ use std::time::Duration;
 use namesrv::wire::codes::response;
 
 use super::broker::{Effect, RECONNECT_AFTER};
-use super::conn::{InFlight, Link};
+use super::conn::{Arrival, InFlight, Link};
 use super::core::{Core, Stage};
 use super::inbound::Answer;
 use crate::host;
@@ -28,16 +28,17 @@ const fn reconnect_delay(slot: usize) -> Nanos {
 }
 
 impl Core {
-    pub(super) fn answered(&mut self, slot: usize, answer: Answer) {
+    pub(super) fn answered(&mut self, slot: usize, answer: Answer, arrival: Arrival) {
         if let Some(delay) = self.run.extra.read_delay
             && slot < self.brokers.len()
             && self.run.started_at().is_some()
         {
             thread::sleep(Duration::from_nanos(delay.0));
         }
+        let now = host::now();
         let Some(InFlight {
             sent, mut timing, ..
-        }) = self.conns[slot].take_request(answer.opaque)
+        }) = self.conns[slot].take_request(answer.opaque, arrival, now)
         else {
             let text = format!(
                 "a response to request {}, which was never sent",
@@ -50,7 +51,6 @@ impl Core {
         if matches!(peer, Peer::SlowReader(_)) {
             return;
         }
-        let now = host::now();
         let is_refused = answer.code == response::SYSTEM_BUSY;
         let end = if is_refused {
             End::Refused
@@ -271,9 +271,10 @@ impl Core {
             };
             self.recorder.end_hold(held.due, now, !effects.is_empty());
             let timing = Timing {
-                held: now.saturating_sub(held.due),
+                held: now.saturating_sub(held.due + held.behind_encoding),
                 is_mass_start: held.is_behind_mass_start,
                 lag: self.conns[slot].lag(now).saturating_sub(held.lag_before),
+                ..Timing::default()
             };
             self.apply_effects(slot, effects, held.due, timing);
         }
@@ -306,10 +307,9 @@ impl Core {
                                 && (timing.is_mass_start || self.is_in_mass_start(slot))
                         }
                     };
-                    let sent = self
-                        .recorder
-                        .send_held(op, request, due, milestone, timing.held);
-                    self.conns[slot].submit(
+                    let sent = self.recorder.send(op, request, due, milestone);
+                    self.enqueue(
+                        slot,
                         sent,
                         Timing {
                             is_mass_start,

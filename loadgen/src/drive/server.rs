@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,6 +19,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::access::Access;
+use crate::console;
 use crate::drive::probe::list_brokers_with;
 use crate::host;
 use crate::options::Restart;
@@ -81,6 +83,12 @@ impl Server {
             });
         }
         let mut words = shlex::split(target).ok_or("--server: a quote is missing")?;
+        if let [word] = &words[..]
+            && !word.contains('/')
+            && !path_folders().any(|folder| folder.join(word).is_file())
+        {
+            return Err(unknown_server(word).into());
+        }
         if is_binary(&words) {
             words.splice(1..1, NAMESRV.split(' ').map(str::to_owned));
         }
@@ -134,8 +142,8 @@ impl Server {
         if host::listening_socket(addr)
             .is_some_and(|socket| socket.local_address.ip().is_unspecified())
         {
-            eprintln!(
-                "other machines can reach the started server: add bindAddress=127.0.0.1 to its command"
+            console::log(
+                "other machines can reach the started server: add bindAddress=127.0.0.1 to its command",
             );
         }
         Ok(server)
@@ -197,6 +205,25 @@ impl Drop for Server {
     }
 }
 
+/// The error for a single word that is neither a known address nor a program.
+fn unknown_server(word: &str) -> String {
+    let addr = match word.parse() {
+        Ok(ip) => SocketAddr::new(ip, 9876).to_string(),
+        Err(_) if word.contains(':') => {
+            return format!("--server: cannot resolve {word:?} as HOST:PORT");
+        }
+        Err(_) => format!("{word}:9876"),
+    };
+    format!(
+        "--server: {word:?} is no program on the PATH. Write {addr} for a running server, or ./{word} for a file"
+    )
+}
+
+fn path_folders() -> impl Iterator<Item = PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    Vec::from_iter(std::env::split_paths(&path)).into_iter()
+}
+
 fn has_port(word: &str) -> bool {
     word.contains("{port}") || word.contains("{addr}")
 }
@@ -225,8 +252,7 @@ pub fn default_target(addr: &str) -> Result<String, String> {
 /// Returns the shell-quoted path of the `namesrv` binary in loadgen's folder or on the PATH.
 pub(crate) fn own_target() -> Result<String, &'static str> {
     let beside = std::env::current_exe().map(|own| own.with_file_name("namesrv"));
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).filter(|folder| folder.is_absolute());
+    let on_path = path_folders().filter(|folder| folder.is_absolute());
     let mut candidates = beside
         .into_iter()
         .chain(on_path.map(|folder| folder.join("namesrv")));
@@ -297,6 +323,9 @@ mod tests {
         let ended = start("sh -c 'echo the port is taken; exit 3' {port}");
         assert!(ended.contains("ended (exit status: 3)"), "{ended}");
         assert!(ended.ends_with("\nthe port is taken"), "{ended}");
+        for (host, spelling) in [("localhost", "localhost:9876"), ("::1", "[::1]:9876")] {
+            assert!(start(host).contains(spelling), "{host}");
+        }
         for wrong in ["java Start", "a 'b {port}"] {
             assert!(start(wrong).starts_with("--server: "), "{wrong}");
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use namesrv::rt::{Queue, connect_within, spawn, yield_if_needed, yield_to_io};
 
-use super::conn::Link;
+use super::conn::{InFlight, Link};
 use super::core::{ConnPoll, Core, Stage};
 use super::lag::LagClock;
 use super::{Message, report_panic};
@@ -65,8 +65,10 @@ impl Core {
                 // Yield before connecting, so that the thread reads responses between two connects.
                 // A loopback connect completes at once, so it would not yield by itself.
                 yield_to_io().await;
-                core.borrow_mut().conns[slot].dialled_at = Some(host::now());
             }
+            core.borrow_mut().conns[slot].dialled_at = Some(host::now());
+            // The queued requests now wait for the server.
+            core.borrow_mut().flush(slot);
             let connected = connect_within(addr, source, CONNECT_TIMEOUT).await;
             {
                 let mut core = core.borrow_mut();
@@ -76,6 +78,8 @@ impl Core {
                 let tls = core.run.access.begin_tls(addr);
                 match connected.and_then(|stream| Ok((stream, tls?))) {
                     Ok((stream, tls)) => {
+                        // Without timestamps, latencies end when loadgen reads, and the report says so.
+                        let _ = stream.enable_timestamps();
                         core.conns[slot].link = Link::Open(stream);
                         core.conns[slot].tls = tls;
                     }
@@ -121,7 +125,7 @@ impl Core {
         self.starting.retain(|slot| {
             let conn = &self.conns[*slot];
             let waits_for_server = conn.dialled_at.is_some_and(|at| now >= at + STARTING_TIME);
-            matches!(conn.link, Link::Connecting) && !waits_for_server
+            matches!(conn.link, Link::Connecting) && !waits_for_server || conn.is_encoding()
         });
         let at_once = STARTING_TOPICS.div_ceil(self.run.plan.options.topics.max(1)) as usize;
         while self.starting.len() < at_once
@@ -181,8 +185,9 @@ impl Core {
             return;
         };
         let limit = Op::Register.time_limit(&self.run.plan.options);
-        let mut requests = self.conns.iter().flat_map(|conn| &conn.in_flight);
-        if requests.any(|request| now > request.sent.at + limit.max(MIN_SETUP_TIMEOUT)) {
+        let requests = self.conns.iter().flat_map(|conn| &conn.in_flight);
+        let mut starts = requests.filter_map(InFlight::started_at);
+        if starts.any(|at| now > at + limit.max(MIN_SETUP_TIMEOUT)) {
             self.run
                 .abort("the server stopped responding before the run began".to_owned());
         }

@@ -16,7 +16,7 @@ use crate::units::{MILLISECOND, Nanos, SECOND, latency_text};
 
 /// Lag threshold at which loadgen counts as "behind". With this much lag, even a correct server may shed
 /// load, close loadgen's connections and expire brokers.
-const BEHIND: Nanos = SECOND;
+pub(super) const BEHIND: Nanos = SECOND;
 /// If loadgen reads responses this late, a correct server may close the connection. namesrv disconnects slow
 /// readers after 3 s. This value leaves a safety margin of 1 s.
 const SLOW_CONSUMER_AFTER: Nanos = 2 * SECOND;
@@ -146,10 +146,15 @@ impl LagTracker {
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct LagReport {
     pub(crate) longest_us: u64,
+    /// Share of the responses without a usable receive timestamp. Results up to 0.7.0 lack this field.
+    pub(crate) unstamped_share: f64,
     /// Number of requests that were refused or timed out, possibly because loadgen itself was lagging.
     pub(crate) excused_failures: u64,
     /// Faults that are not blamed on the server, because loadgen's own lag or stalls may have caused them.
     pub(crate) dismissed: BTreeMap<Fault, u64>,
+    /// Total length of the seconds in which the load threads had no CPU time to spare.
+    #[serde(skip)]
+    pub(crate) saturated: Nanos,
     /// Estimate of how many brokers this machine can simulate. Measured only if loadgen lagged by
     /// at least [`BEHIND`].
     #[serde(skip)]
@@ -159,7 +164,14 @@ pub(crate) struct LagReport {
 impl LagReport {
     pub(crate) fn text(&self) -> String {
         let longest = latency_text(self.longest_us as f64);
-        format!("loadgen read or sent up to {longest} late")
+        let mut text = format!("loadgen read or sent up to {longest} late");
+        if self.unstamped_share > 0.0 {
+            let percent = self.unstamped_share * 100.0;
+            text += &format!(
+                "; {percent:.1} % of the responses had no usable receive timestamp, so their latencies include lag"
+            );
+        }
+        text
     }
 
     /// Returns advice for the user: flags that simulate a smaller cluster, so that loadgen can keep up.

@@ -1,8 +1,8 @@
 //! Records the latencies of each kind of request, and the results of verifying the responses.
 //!
-//! Latency is measured from the moment a request is handed to the socket. loadgen's own delay in
-//! sending is recorded separately. But if a simulated broker holds a request back until an earlier
-//! one gets its response, that wait counts as latency.
+//! A latency runs from the first attempt to write a request until the kernel has received the end of
+//! its response. loadgen's own delays before and after that are recorded separately. But if a simulated
+//! broker holds a request back until an earlier one gets its response, that wait counts as latency.
 //!
 //! Each kind of request has two latency histograms: one of all requests, and one that omits
 //! requests delayed by a stall of the machine.
@@ -16,7 +16,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::host;
-use crate::judge::lag::LagTracker;
+use crate::judge::lag::{BEHIND, LagTracker};
 use crate::judge::limits::Limits;
 use crate::judge::samples::{Cause, Phase, RECOVERY_TIME, Samples};
 use crate::judge::stalls::Stalls;
@@ -105,7 +105,7 @@ pub struct Measured {
     pub with_stalls: Latencies,
     /// Delay between each request's scheduled and actual send time.
     pub send_delay: Latencies,
-    /// Latencies measured from the scheduled send time. They include `send_delay`.
+    /// Times from the scheduled send time until loadgen has read the response. They include `send_delay`.
     pub from_due: Latencies,
 }
 
@@ -262,7 +262,7 @@ impl Findings {
 pub struct Sent {
     pub op: Op,
     pub request: Request,
-    /// Scheduled send time. `at` is the actual send time.
+    /// Scheduled send time. `at` is the time at which loadgen began to prepare the request.
     pub due: Nanos,
     pub at: Nanos,
     /// Whether the request was due during the measurement period.
@@ -288,6 +288,10 @@ pub(crate) struct Timing {
     pub(crate) is_mass_start: bool,
     /// The part of the latency that loadgen itself caused by servicing the connection late.
     pub(crate) lag: Nanos,
+    /// Time from [`Sent::at`] until the first attempt to write the request.
+    pub(crate) preparation: Nanos,
+    /// Time for which the complete response waited for loadgen. `None` without a usable receive timestamp.
+    pub(crate) unread: Option<Nanos>,
 }
 
 /// How a request ended.
@@ -360,25 +364,15 @@ impl Recorder {
         due: Nanos,
         milestone: Option<(Milestone, Nanos)>,
     ) -> Sent {
-        self.send_held(op, request, due, milestone, 0)
-    }
-
-    /// Records that a request was sent. `held` is the time that it was queued behind the simulated
-    /// broker's previous request.
-    pub(crate) fn send_held(
-        &mut self,
-        op: Op,
-        request: Request,
-        due: Nanos,
-        milestone: Option<(Milestone, Nanos)>,
-        held: Nanos,
-    ) -> Sent {
         let at = host::now();
         let is_measured = self.measured.contains(&due);
         if is_measured {
             let record = self.now.ops.entry(op).or_default();
             record.sent += 1;
-            record.send_delay.record(at.saturating_sub(due + held));
+            // The delay of other requests is recorded with their latency.
+            if op.is_oneway() {
+                record.send_delay.record(at.saturating_sub(due));
+            }
         }
         let milestone = milestone.filter(|(_, from)| self.measured.contains(from));
         Sent {
@@ -406,7 +400,8 @@ impl Recorder {
     }
 
     pub(crate) fn finish_timed(&mut self, sent: Sent, timing: Timing, now: Nanos, end: End) {
-        self.lag.note(now.saturating_sub(timing.lag), now);
+        let lag = timing.lag + timing.unread.unwrap_or(0);
+        self.lag.note(now.saturating_sub(lag), now);
         if sent.is_measured {
             self.waiting.push_back((sent, now, end, timing));
         }
@@ -428,8 +423,10 @@ impl Recorder {
         }
     }
 
-    fn record(&mut self, sent: &Sent, timing: Timing, finished: Nanos, end: End) {
-        let began = sent.at.saturating_sub(timing.held);
+    fn record(&mut self, sent: &Sent, timing: Timing, read_at: Nanos, end: End) {
+        let began = (sent.at + timing.preparation).saturating_sub(timing.held);
+        let unread = timing.unread.unwrap_or(0);
+        let finished = read_at.saturating_sub(unread);
         let (latency, limit) = (finished.saturating_sub(began), self.limits.of(sent.op));
         let send_delay = began.saturating_sub(sent.due);
         let has_failed = matches!(end, End::Refused | End::Unanswered);
@@ -443,10 +440,15 @@ impl Recorder {
         let is_read = matches!(sent.request, Request::Route(_) | Request::BrokerList);
         let is_shed = end == End::Refused || has_failed && self.options.has_overload();
         let lag = timing.lag.max(behind);
+        // A loadgen that is this late does not deliver the planned load, so a fast response proves nothing.
+        let is_overloaded = |limit: Nanos| {
+            timing.preparation >= limit.max(BEHIND)
+                || unread > limit && unread - limit > self.stalls.explained(finished, read_at)
+        };
         let miss = |limit: Nanos| match end {
             _ if is_shed && behind > 0 && is_read => Some(Cause::Lag),
             End::Refused | End::Unanswered => Some(Cause::Server),
-            _ if latency <= limit => None,
+            _ if latency <= limit => is_overloaded(limit).then_some(Cause::Lag),
             _ if latency <= limit + stalled => Some(Cause::Stall),
             _ if latency <= limit + stalled + lag => Some(Cause::Lag),
             _ => Some(Cause::Server),
@@ -466,12 +468,16 @@ impl Recorder {
         counts.errors.count(error);
         counts.refused += u64::from(end == End::Refused);
         counts.unanswered += u64::from(end == End::Unanswered);
-        counts.longest_lag = counts.longest_lag.max(send_delay + lag);
+        let has_response = matches!(end, End::Answered | End::Refused);
+        counts.unstamped += u64::from(has_response && timing.unread.is_none());
+        counts.longest_lag = counts.longest_lag.max(send_delay + lag + unread);
 
         let record = self.now.ops.entry(sent.op).or_default();
         record.answered += u64::from(end == End::Answered);
         record.with_stalls.record(latency);
-        record.from_due.record(send_delay + latency);
+        record.send_delay.record(send_delay);
+        let from_due = send_delay + latency + unread;
+        record.from_due.record(from_due);
         if !slow.map_or(stalled > latency, |cause| cause == Cause::Stall) {
             record.latency.record(latency);
         }
@@ -481,9 +487,9 @@ impl Recorder {
             Some(Cause::Stall) => record.slow_by_stalls += 1,
             Some(Cause::Lag) => record.slow_by_tool += 1,
             None => {
-                let excess = (send_delay + latency).saturating_sub(limit);
+                let excess = from_due.saturating_sub(limit);
                 record.sent_late +=
-                    u64::from(excess > 0 && excess > self.stalls.explained(sent.due, finished));
+                    u64::from(excess > 0 && excess > self.stalls.explained(sent.due, read_at));
             }
         }
         if sent.op == Op::Route {

@@ -85,6 +85,8 @@ pub(crate) struct Counts {
     pub(crate) errors: Misses,
     pub(crate) refused: u64,
     pub(crate) unanswered: u64,
+    /// Responses without a usable receive timestamp.
+    pub(crate) unstamped: u64,
     /// Longest delay that loadgen itself caused, by sending a request late or reading its response late.
     pub(crate) longest_lag: Nanos,
 }
@@ -96,6 +98,7 @@ impl Counts {
         self.errors.add(other.errors);
         self.refused += other.refused;
         self.unanswered += other.unanswered;
+        self.unstamped += other.unstamped;
         self.longest_lag = self.longest_lag.max(other.longest_lag);
     }
 }

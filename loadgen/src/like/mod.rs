@@ -9,6 +9,7 @@ use namesrv::settings::limits::min_memory_limit;
 
 use self::survey::Survey;
 use crate::access::Access;
+use crate::console;
 use crate::drive::server::own_target;
 use crate::options::Options;
 use crate::plan::topology::SYSTEM_TOPICS;
@@ -41,7 +42,7 @@ impl Like {
                 Ok(survey) => {
                     errors
                         .iter()
-                        .for_each(|error| eprintln!("skipped: {error}"));
+                        .for_each(|error| console::log(format!("skipped: {error}")));
                     return Ok(Self(survey));
                 }
                 Err(error) => errors.push(error.to_string()),
@@ -139,8 +140,8 @@ impl Like {
         let text = format!(
             "Found        {brokers} in {groups} and {clusters}{topics}\n\
              Derived      {}\n\
-             Assumed      {clients} clients, which read {client_topics} routes each {reads}. A NameServer does \
-             not list its clients, so give --clients and --client-topics\n\
+             Assumed      {clients} clients, which read {client_topics} routes each {reads}. loadgen does \
+             not derive the clients, so give --clients and --client-topics\n\
              Assumed      each broker registers every {register}, and reads the broker list every {cluster_poll} \
              (for brokers of 4.x, give --cluster-poll=0)\n\
              Assumed      all groups, clusters and routes have the average size, and no topic spans clusters\n\

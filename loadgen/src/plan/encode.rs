@@ -1,7 +1,7 @@
 //! Encodes requests as Java 5.3.3 brokers and clients do.
 //!
 //! The body of a registration is encoded each time it is sent, because 5,000 stored bodies with
-//! 1,000 topics each would take 870 MB.
+//! 1,000 topics each would take 870 MB. That can take many milliseconds, so the work reports to a [`Pace`].
 
 use std::io::Write;
 
@@ -12,6 +12,7 @@ use namesrv::wire::codes::{FLAG_ONEWAY, version};
 use namesrv::wire::fastjson::write_i32;
 use namesrv::wire::frame::SerializeType;
 use namesrv::wire::header::{EncodeError, HeaderFields, encode_request};
+use namesrv::wire::pace::{Pace, SLICE_UNITS, run_to_end};
 
 use crate::access::Access;
 use crate::plan::Plan;
@@ -27,6 +28,15 @@ const V4_9_3: i32 = 399;
 
 /// A generous estimate of one topic's JSON size, for preallocation.
 const TOPIC_BYTES: usize = 224;
+
+/// The work of writing one topic as JSON, in the units of [`Pace`].
+const JSON_TOPIC_UNITS: usize = 64;
+/// The work of compressing one topic.
+const COMPRESSED_TOPIC_UNITS: usize = 2048;
+/// Each call of the compressor has a fixed cost, so it gets about this many bytes.
+const COMPRESSED_AT_ONCE_BYTES: usize = 512;
+/// Bytes that are copied or checksummed in one unit of work.
+const BYTES_PER_UNIT: usize = 8;
 
 /// Appends a request to `out`.
 ///
@@ -51,40 +61,75 @@ pub(crate) fn encode_signed(
     op: Op,
     opaque: i32,
 ) -> Result<(), EncodeError> {
-    encode_in_role(out, plan, access, request, op, opaque, false)
+    let pace = &Pace::default();
+    run_to_end(Encoder { plan, access, pace }.request(out, request, op, opaque, false))
 }
 
-/// Like [`encode_signed`]. If `is_promoted` is true, the request comes from a slave that was
-/// elected master, so it carries broker id 0 and a higher `stateVersion`.
-pub(crate) fn encode_in_role(
-    out: &mut Vec<u8>,
-    plan: &Plan,
-    access: &Access,
-    request: &Request,
-    op: Op,
-    opaque: i32,
-    is_promoted: bool,
-) -> Result<(), EncodeError> {
-    let mut body = Vec::new();
-    let topic = |name: String| vec![("topic", name)];
-    let ext = match request {
-        Request::Register(registration) => {
-            write_body(&mut body, plan, registration, is_promoted);
-            register_fields(plan, registration.broker, is_promoted, &body)
-        }
-        Request::Unregister(broker) => identity(plan, *broker, is_promoted),
-        Request::Route(number) => topic(plan.topology.topic(*number).name.clone()),
-        Request::AbsentRoute(number) => topic(format!("no-such-topic-{number}")),
-        Request::BrokerList => Vec::new(),
-        Request::Version(broker, versions) => {
-            let last = chunks(plan, plan.topology.group(*broker)) - 1;
-            body = data_version(versions, last, is_promoted).into_bytes();
-            identity(plan, *broker, is_promoted)
-        }
-    };
-    let is_old = op == Op::Route && plan.options.has_old_producers();
-    let version = if is_old { V4_9_3 } else { version::V5_3_3 };
-    encode_frame(out, access, op, version, opaque, ext, &body)
+pub(crate) struct Encoder<'a> {
+    pub(crate) plan: &'a Plan,
+    pub(crate) access: &'a Access,
+    pub(crate) pace: &'a Pace,
+}
+
+impl Encoder<'_> {
+    /// Appends a request. If `is_promoted` is true, the request comes from a slave that was elected
+    /// master, so it carries broker id 0 and a higher `stateVersion`.
+    pub(crate) async fn request(
+        &self,
+        out: &mut Vec<u8>,
+        request: &Request,
+        op: Op,
+        opaque: i32,
+        is_promoted: bool,
+    ) -> Result<(), EncodeError> {
+        let Self { plan, access, pace } = self;
+        let mut body = Vec::new();
+        let topic = |name: String| vec![("topic", name)];
+        let ext = match request {
+            Request::Register(registration) => {
+                write_body(&mut body, plan, registration, is_promoted, pace).await;
+                register_fields(plan, registration.broker, is_promoted, &body, pace).await
+            }
+            Request::Unregister(broker) => identity(plan, *broker, is_promoted),
+            Request::Route(number) => topic(plan.topology.topic(*number).name.clone()),
+            Request::AbsentRoute(number) => topic(format!("no-such-topic-{number}")),
+            Request::BrokerList => Vec::new(),
+            Request::Version(broker, versions) => {
+                let last = chunks(plan, plan.topology.group(*broker)) - 1;
+                body = data_version(versions, last, is_promoted).into_bytes();
+                identity(plan, *broker, is_promoted)
+            }
+        };
+        let is_old = op == Op::Route && plan.options.has_old_producers();
+        let version = if is_old { V4_9_3 } else { version::V5_3_3 };
+        write_frame(out, access, header(op, version, opaque), ext, &body, pace).await
+    }
+
+    /// Returns the registration of a `broker` outside the plan's cluster. The first of its `topics` has
+    /// changed `changes` times.
+    pub(crate) async fn outside_registration(
+        &self,
+        broker: u32,
+        topics: &[String],
+        changes: u32,
+        opaque: i32,
+    ) -> Result<Vec<u8>, EncodeError> {
+        let Self { plan, access, pace } = self;
+        let topics = topics.iter().enumerate().map(|(index, name)| {
+            let version = if index == 0 { changes } else { 0 };
+            (
+                name.as_str(),
+                Shape { queues: 8, perm: 6 }.at_version(version),
+            )
+        });
+        let (mut out, mut body) = (Vec::new(), Vec::new());
+        let data_version = data_version(&[changes; HOT_TOPICS], 0, false);
+        write_topics(&mut body, plan, topics, &data_version, pace).await;
+        let ext = register_fields(plan, broker, false, &body, pace).await;
+        let header = header(Op::Register, version::V5_3_3, opaque);
+        write_frame(&mut out, access, header, ext, &body, pace).await?;
+        Ok(out)
+    }
 }
 
 /// Appends a request with these ext fields and this body.
@@ -97,8 +142,26 @@ pub(crate) fn encode_frame(
     ext: Fields,
     body: &[u8],
 ) -> Result<(), EncodeError> {
-    let flag = if op.is_oneway() { FLAG_ONEWAY } else { 0 };
-    encode_code(out, access, (op.code(), flag), version, opaque, ext, body)
+    let header = header(op, version, opaque);
+    run_to_end(write_frame(
+        out,
+        access,
+        header,
+        ext,
+        body,
+        &Pace::default(),
+    ))
+}
+
+const fn header(op: Op, version: i32, opaque: i32) -> HeaderFields<'static> {
+    HeaderFields {
+        code: op.code(),
+        version,
+        opaque,
+        flag: if op.is_oneway() { FLAG_ONEWAY } else { 0 },
+        remark: None,
+        ext: None,
+    }
 }
 
 /// Appends the request of `namesrv forget`. Java's NameServer responds with its settings.
@@ -109,38 +172,47 @@ pub(crate) fn encode_forget(
 ) -> Result<(), EncodeError> {
     let names = Vec::from_iter(groups.iter().copied().map(group_name));
     let ext = vec![("report", format!("forget {}", names.join("\n")))];
-    encode_code(
-        out,
-        access,
-        (GET_NAMESRV_CONFIG, 0),
-        version::V5_3_3,
-        0,
-        ext,
-        &[],
-    )
+    let header = HeaderFields {
+        code: GET_NAMESRV_CONFIG,
+        version: version::V5_3_3,
+        ..HeaderFields::default()
+    };
+    run_to_end(write_frame(out, access, header, ext, &[], &Pace::default()))
 }
 
-fn encode_code(
+async fn write_frame(
     out: &mut Vec<u8>,
     access: &Access,
-    (code, flag): (i32, i32),
-    version: i32,
-    opaque: i32,
+    header: HeaderFields<'static>,
     mut ext: Fields,
     body: &[u8],
+    pace: &Pace,
 ) -> Result<(), EncodeError> {
-    access.sign(&mut ext, body);
+    access.sign_in_slices(&mut ext, body, pace).await;
     let ext = ext.iter().map(|(key, value)| (*key, value.as_str()));
     let ext: Vec<_> = ext.collect();
     let fields = HeaderFields {
-        code,
-        version,
-        opaque,
-        flag,
-        remark: None,
         ext: (!ext.is_empty()).then_some(&ext),
+        ..header
     };
-    encode_request(out, SerializeType::Json, &fields, body)
+    let length_word = out.len()..out.len() + size_of::<i32>();
+    // `encode_request` would copy the body in one step.
+    encode_request(out, SerializeType::Json, &fields, &[])?;
+    let Ok(length) = i32::try_from(out.len() - length_word.end + body.len()) else {
+        out.truncate(length_word.start);
+        return Err(EncodeError::Frame);
+    };
+    out[length_word].copy_from_slice(&length.to_be_bytes());
+    out.reserve(body.len());
+    for_each_chunk(body, pace, |chunk| out.extend_from_slice(chunk)).await;
+    Ok(())
+}
+
+async fn for_each_chunk(bytes: &[u8], pace: &Pace, mut work: impl FnMut(&[u8])) {
+    for chunk in bytes.chunks(SLICE_UNITS) {
+        work(chunk);
+        pace.step(chunk.len() / BYTES_PER_UNIT).await;
+    }
 }
 
 /// Returns the number of requests in one full registration by a broker of `group`. Always 1 unless `--split`
@@ -174,9 +246,17 @@ fn identity(plan: &Plan, broker: u32, is_promoted: bool) -> Fields {
     ]
 }
 
-fn register_fields(plan: &Plan, broker: u32, is_promoted: bool, body: &[u8]) -> Fields {
+async fn register_fields(
+    plan: &Plan,
+    broker: u32,
+    is_promoted: bool,
+    body: &[u8],
+    pace: &Pace,
+) -> Fields {
     let mut fields = identity(plan, broker, is_promoted);
-    let crc = crc32fast::hash(body) & 0x7fff_ffff;
+    let mut crc = crc32fast::Hasher::new();
+    for_each_chunk(body, pace, |chunk| crc.update(chunk)).await;
+    let crc = crc.finalize() & 0x7fff_ffff;
     fields.push(("bodyCrc32", crc.to_string()));
     fields.push(("enableActingMaster", plan.options.acting_master.to_string()));
     fields.push(("haServerAddr", ha_addr(broker)));
@@ -188,7 +268,13 @@ fn register_fields(plan: &Plan, broker: u32, is_promoted: bool, body: &[u8]) -> 
     fields
 }
 
-fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration, is_promoted: bool) {
+async fn write_body(
+    out: &mut Vec<u8>,
+    plan: &Plan,
+    what: &Registration,
+    is_promoted: bool,
+    pace: &Pace,
+) {
     let topology = &plan.topology;
     let group = topology.group(what.broker);
     let all = topology.topics_of(group);
@@ -203,7 +289,6 @@ fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration, is_promoted: 
             (one.as_slice(), chunks(plan, group) - 1)
         }
     };
-    out.reserve((topics.len() + 2) * TOPIC_BYTES);
     let hot_topics: Vec<u32> = topology.hot_topics(group).collect();
     let topics = topics.iter().map(|number| {
         let topic = topology.topic(*number);
@@ -212,18 +297,30 @@ fn write_body(out: &mut Vec<u8>, plan: &Plan, what: &Registration, is_promoted: 
         (topic.name.as_str(), topic.shape.at_version(version))
     });
     let data_version = data_version(&what.versions, chunk, is_promoted);
+    write_topics(out, plan, topics, &data_version, pace).await;
+}
+
+async fn write_topics<'a>(
+    out: &mut Vec<u8>,
+    plan: &Plan,
+    topics: impl ExactSizeIterator<Item = (&'a str, Shape)>,
+    data_version: &str,
+    pace: &Pace,
+) {
     // Writing into memory cannot fail.
     let _ = if plan.options.compressed {
-        write_compressed(out, topics, &data_version)
+        write_compressed(out, topics, data_version, pace).await
     } else {
-        write_json(out, topics, &data_version)
+        out.reserve((topics.len() + 2) * TOPIC_BYTES);
+        write_json(out, topics, data_version, pace).await
     };
 }
 
-fn write_json<'a>(
+async fn write_json<'a>(
     out: &mut Vec<u8>,
     topics: impl Iterator<Item = (&'a str, Shape)>,
     data_version: &str,
+    pace: &Pace,
 ) -> std::io::Result<()> {
     write!(
         out,
@@ -242,22 +339,20 @@ fn write_json<'a>(
         out.extend_from_slice(br#"","topicSysFlag":0,"writeQueueNums":"#);
         write_i32(out, queues);
         out.push(b'}');
+        pace.step(JSON_TOPIC_UNITS).await;
     }
     out.write_all(br#"},"topicQueueMappingDetailMap":{},"topicQueueMappingInfoMap":{}}}"#)
 }
 
 /// Writes a compressed registration body, as Java's `RegisterBrokerBody.encode` does:
 /// length-prefixed strings in a zlib stream.
-fn write_compressed<'a>(
+async fn write_compressed<'a>(
     out: &mut Vec<u8>,
-    topics: impl Iterator<Item = (&'a str, Shape)>,
+    topics: impl ExactSizeIterator<Item = (&'a str, Shape)>,
     data_version: &str,
+    pace: &Pace,
 ) -> std::io::Result<()> {
-    let topics: Vec<String> = topics
-        .map(|(name, Shape { queues, perm })| {
-            format!("{name} {queues} {queues} {perm} SINGLE_TAG {{}}")
-        })
-        .collect();
+    let mut encoder = ZlibEncoder::new(out, Compression::best());
     let mut plain = Vec::new();
     let number = |out: &mut Vec<u8>, number: usize| out.extend((number as u32).to_be_bytes());
     let text = |out: &mut Vec<u8>, text: &str| {
@@ -266,13 +361,20 @@ fn write_compressed<'a>(
     };
     text(&mut plain, data_version);
     number(&mut plain, topics.len());
-    for topic in &topics {
-        text(&mut plain, topic);
+    for (name, Shape { queues, perm }) in topics {
+        text(
+            &mut plain,
+            &format!("{name} {queues} {queues} {perm} SINGLE_TAG {{}}"),
+        );
+        if plain.len() >= COMPRESSED_AT_ONCE_BYTES {
+            encoder.write_all(&plain)?;
+            plain.clear();
+        }
+        pace.step(COMPRESSED_TOPIC_UNITS).await;
     }
     // The body ends with an empty list of filter servers and a count of zero static topics.
     text(&mut plain, "[]");
     number(&mut plain, 0);
-    let mut encoder = ZlibEncoder::new(out, Compression::best());
     encoder.write_all(&plain)?;
     encoder.finish().map(drop)
 }

@@ -185,7 +185,7 @@ impl ExtraOptions {
         self.overload = self.overload.or(factor);
         Ok((!limits.is_object() && !self.has_given_slow).then_some(
             "The baseline is from a release before 0.4.0, which had one limit for all requests. Its \
-             latencies are comparable, but its verdict and answers.slow_share are not.",
+             verdict and answers.slow_share are not comparable.",
         ))
     }
 }

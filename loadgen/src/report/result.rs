@@ -78,7 +78,7 @@ pub struct Requests {
     pub with_stalls: Option<Quantiles>,
     /// Latencies excluding requests delayed by a machine stall.
     pub without_stalls: Option<Quantiles>,
-    /// Latencies measured from the scheduled send time. They include loadgen's send delay.
+    /// Times from the scheduled send time until loadgen has read the response. They include loadgen's own delays.
     pub from_due: Option<Quantiles>,
     /// p99 delay between a request's scheduled and actual send time.
     pub send_delay_p99_us: u64,

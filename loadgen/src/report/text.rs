@@ -200,7 +200,7 @@ fn requests(result: &RunResult) -> String {
             out += &format!("{:>21}", p99(of));
         }
     }
-    out + "\nA latency is the time from sending a request until its response is complete. All requests count.\n"
+    out + "\nA latency is the time from writing a request until the kernel has received its response. All requests count.\n"
 }
 
 pub(super) fn machine(result: &RunResult) -> String {
@@ -250,6 +250,9 @@ fn tool(result: &RunResult) -> String {
         percent(result.machine.tool_busy_share),
         us(late.unwrap_or(0)),
     );
+    if let Some(route) = result.requests.get(&Op::Route) {
+        text += &format!(" (route reads: {})", us(route.send_delay_p99_us));
+    }
     let closed = result.answers.closed_slow_readers;
     if closed > 0 {
         text += &format!("; the server closed the connections of {closed} slow readers");

@@ -11,6 +11,7 @@ use std::time::Duration;
 use namesrv::rt::usable_memory_bytes;
 
 use super::memory;
+use crate::console;
 use crate::drive::capacity::drivable_brokers;
 use crate::drive::server::Server;
 use crate::drive::{self, Message, gap, probe};
@@ -34,6 +35,9 @@ use crate::units::{MILLISECOND, Nanos, SECOND, round};
 
 /// How often the main thread checks for a wrong response or an abort.
 const POLL: Nanos = 200 * MILLISECOND;
+
+/// Load threads with this utilization are saturated, because the stall detector and the kernel need the rest.
+const SATURATED_SHARE: f64 = 0.85;
 
 /// Tells the stall detector which processes belong to the benchmark: loadgen and the server (`pid`).
 ///
@@ -93,6 +97,8 @@ pub(super) struct Collector<'a> {
     /// CPU and memory usage at the start and at the end of the measurement.
     samples: Vec<Sample>,
     peak_memory_bytes: u64,
+    /// See [`LagReport::saturated`].
+    saturated: Nanos,
 }
 
 impl<'a> Collector<'a> {
@@ -121,6 +127,7 @@ impl<'a> Collector<'a> {
             seconds: Vec::new(),
             samples: Vec::new(),
             peak_memory_bytes: 0,
+            saturated: 0,
         }
     }
 
@@ -219,7 +226,7 @@ impl<'a> Collector<'a> {
             }
         }
         if io::stderr().is_terminal() && !self.is_quiet {
-            eprintln!();
+            console::log("");
         }
         Ok(())
     }
@@ -292,6 +299,9 @@ impl<'a> Collector<'a> {
             return Ok(());
         };
         self.total.add(&interval);
+        if interval.busy as f64 > SATURATED_SHARE * interval.wall as f64 {
+            self.saturated += SECOND;
+        }
         let server = self
             .machine
             .server_pid
@@ -360,10 +370,15 @@ impl<'a> Collector<'a> {
             ));
         }
         let measure = || drivable_brokers(&plan.options, &self.machine.tool_cpus);
+        let all = self.run.samples().of_all_kinds(&Phase::ALL);
         LagReport {
             longest_us: lag.longest_us(),
-            excused_failures: self.run.samples().of_all_kinds(&Phase::ALL).errors.lag,
+            unstamped_share: round(
+                all.unstamped as f64 / (all.total - all.unanswered).max(1) as f64,
+            ),
+            excused_failures: all.errors.lag,
             dismissed,
+            saturated: self.saturated,
             drivable_brokers: lag.has_been_behind().then(measure).flatten(),
         }
     }

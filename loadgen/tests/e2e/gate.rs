@@ -104,3 +104,15 @@ fn a_pause_that_costs_no_cpu_time_fails() {
     let found = gate(binary(), &server_behind(&sleeps), 6);
     assert_eq!(row(&found, "open_loop.route.p99_us").verdict, Word::Slower);
 }
+
+/// The core serves nothing for 3 ms of each large registration, as if it did not yield.
+#[test]
+#[ignore = "manual: a minute, and an optimized build"]
+fn reads_that_wait_for_a_large_registration_fail() {
+    let found = plant("LARGE", 0, 3000);
+    assert_eq!(
+        row(&found, "during_registration.route.p90_us").verdict,
+        Word::Slower
+    );
+    assert_ne!(row(&found, "open_loop.route.p50_us").verdict, Word::Slower);
+}

@@ -13,7 +13,8 @@ use crate::tool::{Finished, run, run_with_default_limits, start};
 
 /// The brokers of `SMALL` get 120 responses a second, and with this loadgen reads 50.
 const SLOW_READER: &str = "--read-delay=20ms";
-const TINY: &str = "--brokers=4 --topics=13 --clients=1 --poll=100ms --warmup=0 --duration=200ms";
+pub(crate) const TINY: &str =
+    "--brokers=4 --topics=13 --clients=1 --poll=100ms --warmup=0 --duration=200ms";
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
@@ -23,7 +24,7 @@ fn run_line(addr: SocketAddr, line: &str) -> Finished {
     run_with_default_limits(addr, &words(line))
 }
 
-/// Every list takes longer than its timeout. A stall may explain that too, so the verdict can vary.
+/// loadgen reads every list after its timeout. A stall may explain that too, so the verdict can vary.
 #[test]
 fn responses_that_loadgen_reads_late_are_not_late() {
     let server = Server::start();
@@ -33,8 +34,10 @@ fn responses_that_loadgen_reads_late_are_not_late() {
     );
     let (code, text, json) = start(server.address, &words(&line)).end();
     let result: serde_json::Value = serde_json::from_str(&json).expect(&text);
-    let list_us = result["requests"]["broker_list"]["max_us"].as_u64();
-    assert!(list_us > Some(1_000_000), "{text}");
+    let list = &result["requests"]["broker_list"];
+    let [latency_us, from_due_us] =
+        [list, &list["from_due"]].map(|of| of["max_us"].as_u64().unwrap());
+    assert!(from_due_us > latency_us + 1_000_000, "{text}");
     assert!(
         result["lag"]["longest_us"].as_u64() > Some(1_000_000),
         "{text}"

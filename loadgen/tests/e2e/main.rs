@@ -17,5 +17,6 @@ mod overload;
 mod paired;
 mod released;
 mod scenarios;
+mod scripts;
 mod stalls;
 mod tool;

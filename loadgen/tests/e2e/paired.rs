@@ -70,6 +70,7 @@ fn pairs_have_fresh_processes_unless_they_are_kept() {
             "requests.route.p99_us",
             "requests.register.p99_us",
             "open_loop.route.p99_us",
+            "during_registration.route.p90_us",
         ] {
             let row = row(&found, released);
             assert!(row.a > 0.0 && row.b > 0.0 && row.rounds.len() == found.rounds);
@@ -200,4 +201,24 @@ fn a_paired_metric_is_refused_for_separate_runs() {
         1,
     );
     assert!(text.contains("needs a paired measurement, but --churn"));
+}
+
+#[test]
+#[ignore = "waits: two comparisons"]
+fn a_server_that_refuses_large_registrations_is_compared_without_them() {
+    let limited = format!(
+        "{} -Dcom.rocketmq.remoting.frameMaxLength=1000000",
+        binary()
+    );
+    let refusal = "server B did not accept a registration";
+    let found = compare(binary(), &limited, &short(&[]), 0);
+    assert!(found.notes.iter().any(|note| note.contains(refusal)));
+    assert!(
+        found
+            .rows
+            .iter()
+            .all(|row| !row.metric.starts_with("during"))
+    );
+    let words = short(&["--primary=during_registration.route.p90_us"]);
+    assert!(expect(binary(), &limited, &words, 1).contains(refusal));
 }

@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { READ = 1, LIST = 2, REPEAT = 4, CHANGE = 8, ALL = 15 };
+enum { READ = 1, LIST = 2, REPEAT = 4, CHANGE = 8, ALL = 15, LARGE = 16 };
 
 static long long cpu_ns(void) {
   struct timespec now;
@@ -30,6 +30,7 @@ static int kind_of(const struct iovec *parts, size_t count) {
   static _Atomic int masters_in_a_row;
   if (contains(parts, count, "brokerDatas") || contains(parts, count, "\"code\":17")) return READ;
   if (contains(parts, count, "brokerAddrTable")) return LIST;
+  if (contains(parts, count, "\"opaque\":2147483647")) return LARGE;
   // Masters and slaves repeat their registrations alternately, but only masters change topics.
   masters_in_a_row = contains(parts, count, "masterAddr") ? 0 : masters_in_a_row + 1;
   return masters_in_a_row > 2 ? CHANGE : REPEAT;

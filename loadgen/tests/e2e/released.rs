@@ -84,11 +84,12 @@ fn an_old_baseline_supplies_its_options() {
     let server = Server::start();
     let (home, addr, pid) = (&server.home, server.address, server.pid());
     let flags = "--late-limit 60s --check-share 20% --hlog run.hlog --json run.json";
-    expect(
+    let text = expect(
         home,
         0,
         &format!("--addr {addr} --pid {pid} --baseline 1.json --slow 60s {flags}"),
     );
+    assert!(text.contains("latencies are not comparable"), "{text}");
     let result = RunResult::parse(&home.read("run.json")).unwrap();
     assert_eq!(value(&result, "requests.heartbeat.sent"), Some(20.0));
     let log = home.read("run.hlog");

@@ -65,7 +65,7 @@ impl<'a> Cluster<'a> {
                 request: Request::BrokerList,
             },
             Phase::Registrations => self.registration(number % options.brokers),
-            Phase::ClosedLoop | Phase::Reads => {
+            Phase::ClosedLoop | Phase::Reads | Phase::DuringRegistration => {
                 self.read(number % options.clients, number / options.clients)
             }
             Phase::Changes => {

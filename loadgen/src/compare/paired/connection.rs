@@ -1,15 +1,20 @@
 //! A connection from a simulated broker or client to one of the compared servers, with or without TLS.
 
+use std::borrow::Cow;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
+use namesrv::rt::recv_timestamped;
 use rustls::ClientConnection;
 
 use crate::access::Access;
 use crate::drive::probe::connect;
+use crate::host;
+use crate::units::Nanos;
 
-/// A blocking connection. Call `receive` only after epoll has reported the socket as readable.
+/// A connection whose sends block, and whose receives do not.
 pub(super) struct Connection {
     pub(super) socket: TcpStream,
     tls: Option<Box<ClientConnection>>,
@@ -38,25 +43,37 @@ impl Connection {
     }
 
     pub(super) fn send(&mut self, frame: &[u8]) -> io::Result<()> {
-        let Some(tls) = &mut self.tls else {
-            return self.socket.write_all(frame);
-        };
-        tls.writer().write_all(frame)?;
-        while tls.wants_write() {
-            tls.write_tls(&mut self.socket)?;
-        }
-        Ok(())
+        let bytes = self.encrypt(frame)?;
+        self.socket.write_all(&bytes)
     }
 
-    /// Reads from the socket once, and returns the plaintext. Returns an empty slice if only part of a TLS
-    /// record has arrived.
-    pub(super) fn receive<'a>(&'a mut self, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
-        let mut received = match self.socket.read(buffer)? {
+    /// Returns the bytes that must be written to the socket next, in order to send `frame`.
+    pub(super) fn encrypt<'a>(&mut self, frame: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
+        let Some(tls) = &mut self.tls else {
+            return Ok(frame.into());
+        };
+        tls.writer().write_all(frame)?;
+        let mut records = Vec::new();
+        while tls.wants_write() {
+            tls.write_tls(&mut records)?;
+        }
+        Ok(records.into())
+    }
+
+    /// Reads from the socket once, and returns the plaintext with the kernel's receive timestamp, if that is
+    /// enabled. The plaintext is empty if only part of a TLS record has arrived.
+    pub(super) fn receive<'a>(
+        &'a mut self,
+        buffer: &'a mut [u8],
+    ) -> io::Result<(&'a [u8], Option<Nanos>)> {
+        let read = recv_timestamped(self.socket.as_fd(), buffer)?;
+        let at = read.at.and_then(host::from_wall_clock);
+        let mut received = match read.bytes {
             0 => return Err(ErrorKind::UnexpectedEof.into()),
             bytes => &buffer[..bytes],
         };
         let Some(tls) = &mut self.tls else {
-            return Ok(received);
+            return Ok((received, at));
         };
         self.plaintext.clear();
         while !received.is_empty() && tls.read_tls(&mut received)? > 0 {
@@ -66,6 +83,6 @@ impl Connection {
                 .resize(start + state.plaintext_bytes_to_read(), 0);
             tls.reader().read_exact(&mut self.plaintext[start..])?;
         }
-        Ok(&self.plaintext)
+        Ok((&self.plaintext, at))
     }
 }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use bytes::Bytes;
+use namesrv::rt::enable_timestamps;
 use namesrv::wire::codes::response;
 use nix::time::ClockId;
 use nix::unistd::Pid;
@@ -92,7 +93,7 @@ pub(super) struct Driver<'a> {
     pub(super) servers: &'a [Endpoint; 2],
     /// One latency sample per response, for servers A and B, in the order of arrival.
     pub(super) samples: [Vec<Sample>; 2],
-    access: &'a Access,
+    pub(super) access: &'a Access,
     sides: [Side; 2],
     epoll: OwnedFd,
     buffer: Vec<u8>,
@@ -152,6 +153,14 @@ impl<'a> Driver<'a> {
             last_sent: 0,
             has_own_cpu: servers.iter().all(|server| !server.cpus.contains(&cpu)),
         })
+    }
+
+    /// From now on, a latency ends with the kernel's receive timestamp, if there is one. Call this before the
+    /// thread takes on other work than polling.
+    pub(super) fn enable_timestamps(&self) {
+        for peer in self.sides.iter().flat_map(|side| &side.peers) {
+            let _ = enable_timestamps(peer.connection.socket.as_fd());
+        }
     }
 
     pub(super) fn encode(&mut self, call: Call) -> Result<Frame, Stop> {
@@ -296,10 +305,10 @@ impl<'a> Driver<'a> {
             inbound,
             in_flight,
         } = &mut own.peers[peer as usize];
-        let mut input = connection
+        let (mut input, timestamp) = connection
             .receive(&mut self.buffer)
             .map_err(|error| broken(side, &error))?;
-        let arrived = host::now();
+        let read_at = host::now();
         let garbled = |detail: &str| failure(side, &Finding::new(Fault::Garbled, detail));
         while !input.is_empty() {
             let expected = |opaque| {
@@ -335,6 +344,9 @@ impl<'a> Driver<'a> {
                 own.verified
                     .extend(is_cacheable.then_some((request, answer.body)));
             }
+            let arrived = timestamp
+                .filter(|at| *at >= pending.sent)
+                .unwrap_or(read_at);
             self.samples[side].push(Sample {
                 peer,
                 sent: pending.sent,

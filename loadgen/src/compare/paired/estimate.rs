@@ -43,7 +43,7 @@ pub(super) struct Analysis<'a> {
 
 impl Analysis<'_> {
     /// Calls `measure_round` until the verdict is final or time runs out, but at least `min_rounds` times.
-    /// Returns one estimate per metric.
+    /// Returns one estimate for each metric that all pairs have.
     pub(super) fn run<E>(
         &self,
         mut has_time: impl FnMut(usize) -> bool,
@@ -78,8 +78,10 @@ impl Analysis<'_> {
             [] => metric.is_primary(),
             _ => given(metric).is_some(),
         };
-        let shared_error = error / METRICS.into_iter().filter(is_primary).count() as f64;
-        let mut estimates = METRICS.map(|metric| {
+        let is_measured = |metric: &Metric| pairs.iter().all(|pair| pair.contains_key(metric.name));
+        let metrics = METRICS.into_iter().filter(is_measured);
+        let shared_error = error / metrics.clone().filter(is_primary).count() as f64;
+        let estimates = metrics.map(|metric| {
             let values = pairs.iter().map(|pair| pair[metric.name].values);
             let logs: Vec<f64> = values
                 .clone()
@@ -128,8 +130,9 @@ impl Analysis<'_> {
                 lacks_samples,
             }
         });
+        let mut estimates = Vec::from_iter(estimates);
         estimates.sort_by_key(|estimate| !estimate.row.is_primary);
-        estimates.into()
+        estimates
     }
 
     /// Whether the comparison can stop early. Considers only the metrics that decide the verdict. Either all

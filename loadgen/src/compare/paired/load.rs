@@ -17,7 +17,7 @@ use crate::units::{MILLISECOND, Nanos};
 /// checked.
 const SETUP_IN_FLIGHT: usize = 256;
 /// Maximum number of requests in flight in an open loop. Bounds the backlog while a server pauses.
-const MAX_IN_FLIGHT: usize = 1024;
+pub(super) const MAX_IN_FLIGHT: usize = 1024;
 /// Sets the open-loop request rate: the interval is this factor times the slower server's median latency.
 ///
 /// It must exceed 1, or requests would queue at the slower server. That server would then process
@@ -30,10 +30,10 @@ const SLICE_READS: usize = 256;
 const MAX_SLICE_TIME: Nanos = 200 * MILLISECOND;
 /// Delay before reading a server's CPU clock, to let the server go idle. The clock is exact only while the
 /// server sleeps.
-const SETTLE_TIME: Nanos = 2 * MILLISECOND;
+pub(super) const SETTLE_TIME: Nanos = 2 * MILLISECOND;
 /// How long to wait for work that a server does after acknowledging a change, such as saving its routing
 /// tables.
-const DEFERRED_WORK_TIME: Nanos = 30 * MILLISECOND;
+pub(super) const DEFERRED_WORK_TIME: Nanos = 30 * MILLISECOND;
 
 /// Registers all brokers with both servers.
 pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
@@ -54,7 +54,7 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     driver.receive_until(host::now() + DEFERRED_WORK_TIME)
 }
 
-/// Runs every [`Phase`] of the load, and returns the measurements of servers A and B.
+/// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.
 pub(super) fn measure(driver: &mut Driver<'_>) -> Result<[Measurement; 2], Stop> {
     let mut measurements = <[Measurement; 2]>::default();
     // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
@@ -131,7 +131,7 @@ fn sample_processes(driver: &mut Driver<'_>, phase: Phase) -> Result<[ProcessSam
 }
 
 /// Yields 0, 1, 2, ... until `duration` has passed. Always yields at least one number.
-fn count_for(duration: Nanos) -> impl Iterator<Item = u32> {
+pub(super) fn count_for(duration: Nanos) -> impl Iterator<Item = u32> {
     let end = host::now() + duration;
     (0..).take_while(move |number| *number == 0 || host::now() < end)
 }

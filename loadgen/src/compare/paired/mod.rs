@@ -9,6 +9,7 @@ mod cluster;
 mod connection;
 mod driver;
 mod estimate;
+mod large_broker;
 mod load;
 pub(super) mod method;
 mod results;
@@ -25,6 +26,7 @@ use crate::compare::jvm::ColdJvms;
 use crate::compare::paired_metrics::{METRICS, Metric, Phase};
 use crate::compare::ratio::{Checked, FailIf, Round, Row, overall};
 use crate::compare::{CompareArgs, Evaluation, Stop, percentiles, write};
+use crate::console;
 use crate::host;
 use crate::judge::verdict::Verdict;
 use crate::options::{ExtraOptions, Options};
@@ -75,10 +77,10 @@ pub(super) fn compare(
         let pairs = [measure(0)?, measure(1)?];
         rounds.push(round);
         if !args.output.quiet {
-            eprintln!(
+            console::log(format!(
                 "round{number}: OK after {} s",
                 (host::now() - began) / SECOND
-            );
+            ));
         }
         Ok::<_, Box<dyn Error>>(pairs)
     })?;
@@ -96,6 +98,7 @@ pub(super) fn compare(
         format!("Paired measurement of {pairs} pairs in {seconds} s. {processes}."),
         min_effects(args.min_effect),
     ];
+    notes.extend(servers.large_broker.refusal.take());
     let undersampled = estimates.iter().filter(|it| it.lacks_samples);
     notes.extend(undersampled.map(|it| percentiles::note(&it.row.metric)));
     Ok(Evaluation {
@@ -153,15 +156,21 @@ fn measure_pair(
         round[side].push(result(Phase::ClosedLoop));
     }
     let reading = |metric: Metric| {
-        let [a, b] = sides
-            .each_ref()
-            .map(|(measurement, _)| &measurement[&metric.phase]);
-        Reading {
+        let [(a, _), (b, _)] = &sides;
+        let [a, b] = [a.get(&metric.phase)?, b.get(&metric.phase)?];
+        let reading = Reading {
             values: [a, b].map(|result| result.value(metric.statistic)),
             samples: a.samples.len().min(b.samples.len()),
-        }
+        };
+        Some((metric.name, reading))
     };
-    Ok(METRICS.map(|metric| (metric.name, reading(metric))).into())
+    let pair: Pair = METRICS.into_iter().filter_map(reading).collect();
+    let is_missing =
+        |name| Metric::find(name).is_some_and(|metric| !pair.contains_key(metric.name));
+    match &servers.large_broker.refusal {
+        Some(why) if args.named_metrics().any(is_missing) => Err(why.as_str().into()),
+        _ => Ok(pair),
+    }
 }
 
 fn is_saturated(error: &(dyn Error + 'static)) -> bool {
@@ -184,6 +193,6 @@ fn min_effects(given: f64) -> String {
     });
     format!(
         "The minimum effect is {cpu} % for CPU time, {p50} % for medians and throughput, {read_p99} % for \
-         `open_loop.route.p99_us`, and {p99} % for any other p99."
+         `open_loop.route.p99_us` and `during_registration.*`, and {p99} % for any other p99."
     )
 }

@@ -36,6 +36,7 @@ impl PhaseResult {
         match statistic {
             Statistic::Cpu => self.cpu as f64 / 1e3 / self.samples.len() as f64,
             Statistic::P50 => quantile(&self.samples, 0.5) as f64 / 1e3,
+            Statistic::P90 => quantile(&self.samples, 0.9) as f64 / 1e3,
             Statistic::P99 => quantile(&self.samples, 0.99) as f64 / 1e3,
             Statistic::Throughput => self.per_second,
             Statistic::Memory => self.memory_bytes as f64,

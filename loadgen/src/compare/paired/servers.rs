@@ -6,10 +6,12 @@ use std::thread;
 
 use super::cluster::Cluster;
 use super::driver::{Driver, Endpoint};
+use super::large_broker::{self, LargeBroker};
 use super::load;
 use super::samples::Measurement;
 use crate::compare::Stop;
 use crate::compare::jvm::ColdJvms;
+use crate::console;
 use crate::drive::probe::{list_brokers_with, unregister_all, wait_until_gone};
 use crate::host;
 use crate::judge::run::Run;
@@ -27,21 +29,19 @@ pub(in crate::compare) struct HiddenProcess;
 
 pub(super) struct Servers<'a> {
     pub(super) options: [Options; 2],
+    pub(super) large_broker: LargeBroker,
     should_keep: bool,
     targets: [Option<Target>; 2],
     jvms: &'a ColdJvms<'a>,
 }
 
 impl<'a> Servers<'a> {
-    pub(super) const fn new(
-        options: [Options; 2],
-        should_keep: bool,
-        jvms: &'a ColdJvms<'a>,
-    ) -> Self {
+    pub(super) fn new(options: [Options; 2], should_keep: bool, jvms: &'a ColdJvms<'a>) -> Self {
         Self {
             options,
             should_keep,
             targets: [None, None],
+            large_broker: LargeBroker::default(),
             jvms,
         }
     }
@@ -67,7 +67,9 @@ impl<'a> Servers<'a> {
             let cluster = Cluster::new(plan);
             let mut driver = Driver::connect(&cluster, &endpoints, access, cpu)?;
             load::register(&mut driver)?;
-            load::measure(&mut driver)
+            let mut measurements = load::measure(&mut driver)?;
+            self.large_broker.measure(&mut driver, &mut measurements)?;
+            Ok(measurements)
         };
         // Generate the load on a new thread, because `drive` pins its thread. The calling thread must stay
         // unpinned: its affinity mask determines the CPUs of the next server processes.
@@ -143,9 +145,16 @@ impl Drop for Servers<'_> {
 }
 
 fn unregister(target: &Target, options: &Options) {
-    let mut run = Run::new(Plan::new(options.clone()), target.server.addr);
+    let with_large_broker = Options {
+        brokers: large_broker::number(options) + 1,
+        replicas: options.replicas.min(options.brokers),
+        ..options.clone()
+    };
+    let mut run = Run::new(Plan::new(with_large_broker), target.server.addr);
     run.access = target.access.clone();
     if let Err(error) = unregister_all(&run) {
-        eprintln!("the simulated brokers could not be unregistered: {error}");
+        console::log(format!(
+            "the simulated brokers could not be unregistered: {error}"
+        ));
     }
 }

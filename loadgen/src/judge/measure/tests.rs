@@ -131,13 +131,36 @@ fn waiting_for_an_earlier_response_is_the_servers_time() {
         let timing = Timing {
             held: SECOND,
             is_mass_start,
-            lag: 0,
+            ..Timing::default()
         };
         recorder.finish_timed(sent, timing, sent.at, End::Answered);
     }
     let record = recorder.take(Nanos::MAX).all_ops();
     assert_eq!((record.slow, record.slow_in_mass_start), (1, 1));
     assert!(record.with_stalls.0.min() > 999_000);
+}
+
+#[test]
+fn only_the_time_from_due_includes_the_preparation_and_the_wait_for_a_read() {
+    for (unread, latency_us, unstamped) in [(Some(300_000), 400, 0), (None, 700, 1)] {
+        let mut recorder = recorder_for("10ms", Arc::default());
+        recorder.begin(&PHASES, 0);
+        let mut sent = recorder.send(Op::Route, Request::Route(0), SECOND, None);
+        sent.at = SECOND + 100_000;
+        let timing = Timing {
+            preparation: 200_000,
+            unread,
+            ..Timing::default()
+        };
+        recorder.finish_timed(sent, timing, SECOND + MILLISECOND, End::Answered);
+        let record = recorder.take(Nanos::MAX).all_ops();
+        let times = [record.send_delay, record.with_stalls, record.from_due];
+        assert_eq!(times.map(|of| of.0.max()), [300, latency_us, 1000]);
+        assert_eq!(
+            recorder.samples.of_all_kinds(&Phase::ALL).unstamped,
+            unstamped
+        );
+    }
 }
 
 #[test]

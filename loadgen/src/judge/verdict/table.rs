@@ -101,7 +101,23 @@ impl Measurements<'_> {
                 Verdict::Saturated,
             )
         });
-        latency.into_iter().chain(errors)
+        // A server delays and refuses lists while earlier ones are unread, also those of other connections.
+        let is_doubtful = op == Op::BrokerList && self.has_limited_mass_start();
+        latency.into_iter().chain(errors).map(move |mut row| {
+            if is_doubtful && row.verdict != Verdict::Ok {
+                row.verdict = Verdict::Unclear;
+                return row.with_hint("loadgen had too little CPU time to read the lists");
+            }
+            row
+        })
+    }
+
+    /// Whether a mass start has missed its deadline because loadgen was saturated for at least that long.
+    fn has_limited_mass_start(&self) -> bool {
+        self.lag.saturated >= self.options.visible_within.0
+            && self
+                .mass_start()
+                .is_some_and(|row| row.verdict == Verdict::Unclear)
     }
 
     fn mass_start(&self) -> Option<Threshold> {

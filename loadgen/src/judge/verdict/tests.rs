@@ -7,6 +7,7 @@ use crate::judge::Fault;
 use crate::judge::measure::Milestone;
 use crate::judge::samples::Misses;
 use crate::plan::request::Op;
+use crate::units::SECOND;
 
 /// Builds the totals of 1,000 route reads, of which `touched` were delayed by stalls of the machine.
 fn requests(touched: u64, slow: u64, slow_by_stalls: u64) -> Interval {
@@ -209,5 +210,35 @@ fn without_a_verdict_there_is_a_command_that_helps() {
         (remedy(Some(7), &[1], &[0], 0.99), "loadgen --brokers 500"),
     ] {
         assert!(text.contains(command), "{text}");
+    }
+}
+
+#[test]
+fn refused_lists_are_inconclusive_if_a_saturated_loadgen_has_delayed_the_mass_start() {
+    for (op, saturated_s, late_s, expected) in [
+        (Op::BrokerList, 10, 10, Verdict::Unclear),
+        (Op::BrokerList, 1, 10, Verdict::Saturated),
+        (Op::BrokerList, 10, 1, Verdict::Saturated),
+        (Op::Route, 10, 10, Verdict::Saturated),
+    ] {
+        let options = &Options::parse(["--scenario=cold-start"]).unwrap();
+        let (mut samples, mut findings) = (Samples::default(), Findings::default());
+        findings.reach(Milestone::BrokerVisible, 0, 11 * SECOND);
+        samples.entry(Op::Register, Phase::Burst).longest_lag = late_s * SECOND;
+        let counts = samples.entry(op, Phase::During);
+        (counts.total, counts.errors.server) = (1000, 100);
+        let run = Measurements {
+            options,
+            limits: Limits::new(options, &ExtraOptions::default()),
+            total: &Interval::default(),
+            samples: &samples,
+            findings: &findings,
+            machine: &Machine::default(),
+            lag: &LagReport {
+                saturated: saturated_s * SECOND,
+                ..LagReport::default()
+            },
+        };
+        assert_eq!(conclude(&run.thresholds()).0, expected, "{op:?}");
     }
 }

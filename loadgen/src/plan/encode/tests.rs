@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use std::io::Read;
+use std::pin::pin;
+use std::task::{Context, Waker};
 
 use namesrv::wire::frame::{FrameLimits, cut};
 use namesrv::wire::header::Header;
@@ -194,4 +196,26 @@ fn small_requests_are_those_of_java() {
     );
     let (text, _) = header(&Request::AbsentRoute(5), Op::Route);
     assert!(text.contains(r#"{"topic":"no-such-topic-5"}"#), "{text}");
+}
+
+#[test]
+fn a_large_registration_is_encoded_in_many_slices() {
+    for (word, min_slices) in [("--same-topics", 5), ("--compressed", 100)] {
+        let (plan, access, pace) = (
+            &plan(&["--topics=2000", word]),
+            &Access::default(),
+            &Pace::default(),
+        );
+        let (encoder, request, mut out) = (
+            Encoder { plan, access, pace },
+            register(Part::Chunk(0)),
+            Vec::new(),
+        );
+        let mut work = pin!(encoder.request(&mut out, &request, Op::Register, 7, false));
+        let mut cx = Context::from_waker(Waker::noop());
+        assert!(
+            (0..min_slices).all(|_| work.as_mut().poll(&mut cx).is_pending()),
+            "{word}"
+        );
+    }
 }
