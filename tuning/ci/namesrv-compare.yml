@@ -40,7 +40,7 @@ jobs:
           cargo bench -p namesrv --bench icount --no-default-features --locked
 
       # Fails when one kind of request needs significantly more CPU time or takes longer.
-      # An inconclusive result is a warning.
+      # An inconclusive or incomplete result is a warning.
       - name: Compare
         if: always() && steps.build.outcome == 'success'
         run: |
@@ -48,7 +48,7 @@ jobs:
             --a ../base-target/release/namesrv --b target/release/namesrv \
             --min-effect 2% --fail-if slower --json comparison.json --html comparison.html --out comparison \
             >> "$GITHUB_STEP_SUMMARY"
-          jq -r '.notes[] | select(startswith("Inconclusive")) | "::warning::" + .' comparison.json
+          jq -r '.notes[] | select(test("^(Inconclusive|Not measured)")) | "::warning::" + .' comparison.json
 
       - uses: actions/upload-artifact@v4
         if: always()
