@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use super::quorum::UnheardMasters;
 
-/// A poll can wait 8 time units for a frozen peer, and the next one begins 2 units later.
-const MAX_AGE_UNITS: u32 = 12;
+/// A poll can wait 8 time units for a frozen peer, and the next one begins 2 units later. A response
+/// to that one may take 8 units too.
+const MAX_AGE_UNITS: u32 = 20;
 
 #[derive(Default)]
 pub(crate) struct Reports(BTreeMap<String, (Instant, Arc<UnheardMasters>)>);

@@ -92,8 +92,8 @@ fn restarted_node_abstains_and_a_long_heartbeat_interval_is_no_miss() {
 fn a_report_ends_with_its_age_or_an_abstention() {
     let (mut reports, now) = (Reports::default(), Instant::now());
     reports.record("n1", Some(UnheardMasters::new()), now);
-    assert_eq!(reports.recent(TIME_UNIT, now + 10 * TIME_UNIT).len(), 1);
-    assert_eq!(reports.recent(TIME_UNIT, now + 12 * TIME_UNIT).len(), 0);
+    assert_eq!(reports.recent(TIME_UNIT, now + 18 * TIME_UNIT).len(), 1);
+    assert_eq!(reports.recent(TIME_UNIT, now + 20 * TIME_UNIT).len(), 0);
     reports.record("n1", None, now);
     assert_eq!(reports.recent(TIME_UNIT, now).len(), 0);
 }

@@ -85,8 +85,8 @@ fn master_is_replaced_only_when_most_controllers_miss_it() {
 fn leader_needs_the_only_other_controller_to_miss_the_master() {
     let mut scene = Scene::new();
     scene.followers.remove(0).server.kill();
-    scene.assert_master_stays();
-    scene.assert_master_stays();
+    // This outlasts the last report of the killed node.
+    (0..3).for_each(|_| scene.assert_master_stays());
     scene.master_to_followers.clear();
     scene.await_failover();
 }

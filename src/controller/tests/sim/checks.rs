@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::controller::clock::BLACKOUT_MS;
 use crate::controller::{BrokerId, Event, Groups, Request};
 
 use super::super::node::TIMEOUT_MS;
 use super::broker::{Broker, News, Pending};
-use super::node::{Log, Plant, SLOW_ROUND_TRIP_MS, SLOW_SYNC_MS, apply};
+use super::node::{Log, Plant, Proposal, SLOW_ROUND_TRIP_MS, SLOW_SYNC_MS, apply};
 use super::partitions::Partitions;
 
 /// The wait for a slave that may have died too, a scan, and a round.
@@ -79,7 +80,7 @@ impl Checks {
                 continue;
             };
             for event in &batch.events {
-                self.check_election(event, entry.decided_at, brokers, totals);
+                self.check_election(event, entry, brokers, totals);
                 totals.set_changes += u64::from(matches!(event, Event::SetChanged { .. }));
                 self.groups.apply(event);
                 let name = event.group().to_owned();
@@ -115,10 +116,11 @@ impl Checks {
     fn check_election(
         &mut self,
         event: &Event,
-        decided_at: u64,
+        entry: &Proposal,
         brokers: &[Broker],
         totals: &mut Totals,
     ) {
+        let decided_at = entry.decided_at;
         let Event::Elected {
             group: name,
             master,
@@ -155,9 +157,11 @@ impl Checks {
         let Some(previous) = find(brokers, name, previous) else {
             return;
         };
+        // A dead master may return before the leader can notice that it has become deaf.
+        let unnoticed_ms = if entry.was_deaf { BLACKOUT_MS } else { 200 };
         let is_living = previous
             .beating_since
-            .is_some_and(|since| since + 200 < decided_at);
+            .is_some_and(|since| since + unnoticed_ms < decided_at);
         totals.ended_vetoes += u64::from(self.partitions.is_heard_by_most(decided_at, previous));
         if is_living
             && (!previous.is_cut(decided_at) || self.partitions.protects(decided_at, previous))

@@ -55,6 +55,8 @@ pub(super) enum Output {
 pub(super) struct Proposal {
     pub(super) bytes: Vec<u8>,
     pub(super) decided_at: u64,
+    /// Its node got nothing from brokers at that time.
+    pub(super) was_deaf: bool,
 }
 
 #[derive(Default)]
@@ -88,7 +90,7 @@ struct Waiting {
 enum Phase {
     Confirming,
     Deciding(Groups),
-    Committing(Decision, u64),
+    Committing(Decision, u64, bool),
 }
 
 struct Round {
@@ -281,16 +283,17 @@ impl Node {
                             out,
                         );
                     }
-                    round.phase = Phase::Committing(decision, now);
+                    round.phase = Phase::Committing(decision, now, now < self.deaf_until);
                     round.continues_at = now + delay(rng).max(round_trip_ms + sync_ms);
                     self.round = Some(round);
                     return;
                 }
             }
-            Phase::Committing(decision, decided_at) => {
+            Phase::Committing(decision, decided_at, was_deaf) => {
                 let proposal = Proposal {
                     bytes: decision.batch.to_bytes(),
                     decided_at,
+                    was_deaf,
                 };
                 // A late batch would do most harm just after an election.
                 if !decision.elections.is_empty() {
