@@ -126,6 +126,8 @@ pub(super) struct Conn {
     /// Measures scheduling delay: the time that this connection is ready but loadgen is busy. `None` while
     /// the connection is closed.
     pub(super) lag_clock: Option<Arc<LagClock>>,
+    /// The lag of this peer's earlier connections, because a held action can outlast them.
+    earlier_lag: Nanos,
     outbound: Outbound,
     /// The number of requests in the state [`Progress::Encoded`]. It ends the search for them early.
     encoded: usize,
@@ -235,7 +237,7 @@ impl Conn {
 
     /// Total scheduling delay of this connection: the time it was ready but waiting for loadgen.
     pub(super) fn lag(&self, now: Nanos) -> Nanos {
-        self.lag_clock.as_ref().map_or(0, |clock| clock.total(now))
+        self.earlier_lag + self.lag_clock.as_ref().map_or(0, |clock| clock.total(now))
     }
 
     /// Whether the request has timed out. Time spent waiting for loadgen itself does not count.
@@ -273,6 +275,7 @@ impl Conn {
         let requests = self.take_requests();
         let old = std::mem::take(self);
         self.generation = old.generation.wrapping_add(1);
+        self.earlier_lag = old.lag(host::now());
         self.allowance = old.allowance;
         self.held = old.held;
         requests
