@@ -11,7 +11,27 @@ use super::event::BrokerId;
 const LATE_REPORT_MS: u64 = 4000;
 
 /// The groups whose master one controller does not hear. It is empty in a healthy cluster.
-pub(crate) type UnheardMasters = BTreeSet<String>;
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UnheardMasters {
+    pub(crate) missed: BTreeSet<String>,
+    /// The controller has just started, and abstains for these groups until their masters connect.
+    pub(crate) unconnected: BTreeSet<String>,
+}
+
+impl UnheardMasters {
+    #[cfg(feature = "controller")]
+    pub(crate) fn len(&self) -> usize {
+        self.missed.len() + self.unconnected.len()
+    }
+
+    #[cfg(test)]
+    pub(super) fn missing(name: &str) -> Arc<Self> {
+        Arc::new(Self {
+            missed: [name.to_owned()].into(),
+            ..Self::default()
+        })
+    }
+}
 
 /// The recent reports of the other controllers. One that is down, or of a release up to 0.6.0, has none.
 #[derive(Clone, Debug, Default)]
@@ -44,8 +64,12 @@ impl PeerReports {
 
     /// Whether at least half of the reporting controllers hear a master that this one does not hear.
     pub(super) fn outvote(&self, group: &str) -> bool {
-        let hearing = self.reports.iter().filter(|it| !it.contains(group)).count();
-        2 * hearing > self.reports.len()
+        let voters = || {
+            self.reports
+                .iter()
+                .filter(|it| !it.unconnected.contains(group))
+        };
+        2 * voters().filter(|it| !it.missed.contains(group)).count() > voters().count()
     }
 }
 
@@ -65,7 +89,7 @@ mod tests {
             (2, 2, false),
             (3, 1, true),
         ] {
-            let report = |name: &str| Arc::new(UnheardMasters::from([name.to_owned()]));
+            let report = UnheardMasters::missing;
             let reports = [vec![report("other"); hearing], vec![report("a"); deaf]];
             let reports = PeerReports {
                 reports: reports.concat(),

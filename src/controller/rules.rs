@@ -178,29 +178,29 @@ impl Rules {
         counts
     }
 
-    /// This node's report for the other controllers. It abstains if its names would exceed `limit_bytes`,
-    /// or if it has just started and a master has yet to connect.
+    /// This node's report for the other controllers, or `None` if its names would exceed `limit_bytes`.
     #[cfg(feature = "controller")]
     pub(crate) fn unheard_masters(
         &self,
         groups: &Groups,
         limit_bytes: usize,
     ) -> Option<UnheardMasters> {
-        let (mut names, mut free_bytes) = (UnheardMasters::new(), limit_bytes);
+        let (mut report, mut free_bytes) = (UnheardMasters::default(), limit_bytes);
         for (name, group) in groups.iter() {
             let watch = self.liveness.watch(name);
             if let Some(master) = group
                 .master
                 .filter(|id| watch.misses(group, *id, &self.clock))
             {
-                if self.clock.now <= CONNECT_MS && watch.sender(group, master).is_none() {
-                    return None;
-                }
+                let names = match watch.sender(group, master) {
+                    None if self.clock.now <= CONNECT_MS => &mut report.unconnected,
+                    _ => &mut report.missed,
+                };
                 free_bytes = free_bytes.checked_sub(name.len())?;
                 names.insert(name.to_owned());
             }
         }
-        Some(names)
+        Some(report)
     }
 
     /// Whether most controllers hear the master of this group, even if this node does not.
@@ -212,7 +212,7 @@ impl Rules {
     #[cfg(feature = "controller")]
     pub(crate) fn set_peer_reports(&mut self, groups: &Groups, reports: &[Arc<UnheardMasters>]) {
         self.liveness.peer_reports.update(reports, self.clock.now);
-        for name in reports.iter().flat_map(|report| report.iter()) {
+        for name in reports.iter().flat_map(|report| &report.missed) {
             if self.is_due(groups, name) {
                 self.suspects.insert(name.as_str().into());
             }

@@ -49,7 +49,7 @@ fn veto_lasts_while_no_slave_is_in_sync() {
 
 #[test]
 fn report_about_the_previous_master_does_not_depose_its_successor() {
-    let missed = Arc::new(UnheardMasters::from(["a".to_owned()]));
+    let missed = UnheardMasters::missing("a");
     for (between, delay_ms, stays) in [
         (&missed, 100, true),
         (&missed, 4000, false),
@@ -72,11 +72,33 @@ fn report_about_the_previous_master_does_not_depose_its_successor() {
 }
 
 #[test]
-fn restarted_node_abstains_and_a_long_heartbeat_interval_is_no_miss() {
+fn restarted_node_abstains_only_for_the_masters_that_have_yet_to_connect() {
+    let mut leader = Node::with_group(2);
+    leader.add_group("b", 2, 10);
+    let mut follower = Node::with(Options::default(), leader.groups.clone());
+    follower.run(1000, &[1]);
+    let report = Arc::new(
+        follower
+            .rules
+            .unheard_masters(&follower.groups, 100)
+            .unwrap(),
+    );
+    assert_eq!(report.len(), 1);
+    for (other, is_b_vetoed) in [(Arc::clone(&report), false), (Arc::default(), true)] {
+        leader
+            .rules
+            .set_peer_reports(&leader.groups, &[Arc::clone(&report), other]);
+        assert!(leader.rules.is_outvoted("a"));
+        assert_eq!(leader.rules.is_outvoted("b"), is_b_vetoed);
+    }
+}
+
+#[test]
+fn neither_a_start_nor_a_long_heartbeat_interval_is_a_miss() {
     let mut node = Node::with(Options::default(), Node::with_group(2).groups);
     node.rules.lost_leadership(0);
     for (duration_ms, living, unheard) in [
-        (9000, 2, None),
+        (9000, 2, Some(0)),
         (2000, 2, Some(1)),
         (100, 1, Some(0)),
         (6000, 2, Some(0)),
@@ -84,14 +106,19 @@ fn restarted_node_abstains_and_a_long_heartbeat_interval_is_no_miss() {
     ] {
         node.run(duration_ms, &[living]);
         let report = node.rules.unheard_masters(&node.groups, 100);
-        assert_eq!(report.map(|it| it.len()), unheard, "{} ms", node.now_ms);
+        assert_eq!(
+            report.map(|it| it.missed.len()),
+            unheard,
+            "{} ms",
+            node.now_ms
+        );
     }
 }
 
 #[test]
 fn a_report_ends_with_its_age_or_an_abstention() {
     let (mut reports, now) = (Reports::default(), Instant::now());
-    reports.record("n1", Some(UnheardMasters::new()), now);
+    reports.record("n1", Some(UnheardMasters::default()), now);
     assert_eq!(reports.recent(TIME_UNIT, now + 18 * TIME_UNIT).len(), 1);
     assert_eq!(reports.recent(TIME_UNIT, now + 20 * TIME_UNIT).len(), 0);
     reports.record("n1", None, now);

@@ -100,8 +100,8 @@ impl Replica {
             bytes.extend(format::encode(health));
             if let Some(report) = report() {
                 let cooldown = self.shared.current().comparison.cooldown(Instant::now());
-                bytes.extend(format::encode(&report));
-                bytes.extend(format::encode(&cooldown));
+                bytes.extend(format::encode(&report.missed));
+                bytes.extend(format::encode(&(report.unconnected, cooldown)));
             }
         }
         bytes

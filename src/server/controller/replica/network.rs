@@ -101,9 +101,16 @@ impl Peers {
         if let Ok(Response::NodeState(node_state)) = &mut response {
             let (health, rest) = decode_first(rest).ok().unzip();
             (node_state.health, node_state.round_trip) = (health, start.elapsed());
-            let (report, rest) = rest.and_then(|rest| decode_first(rest).ok()).unzip();
+            let (missed, rest) = rest.and_then(|rest| decode_first(rest).ok()).unzip();
+            // The response of 0.7.0 ends here.
+            let (unconnected, cooldown) =
+                rest.and_then(|rest| decode(rest).ok()).unwrap_or_default();
+            let report = missed.map(|missed| UnheardMasters {
+                missed,
+                unconnected,
+            });
             node_state.unheard_masters = report.as_ref().map(UnheardMasters::len);
-            node_state.cooldown = rest.and_then(|rest| decode(rest).ok()).unwrap_or_default();
+            node_state.cooldown = cooldown;
             self.reports().record(peer, report, Instant::now());
         }
         response.map_err(CallError::refusal)
