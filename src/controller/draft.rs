@@ -310,6 +310,13 @@ impl<'a> Draft<'a> {
         };
         let is_restarted_master =
             group.master == Some(id) && ballot.watch.has_restarted(group, id, self.clock);
+        // After a blackout of this node, the request may be one that a running master has long given up.
+        if is_restarted_master && ballot.is_outvoted && !self.clock.is_hearing() {
+            return refuse(
+                SYSTEM_BUSY,
+                "other controllers still hear this master; try again",
+            );
+        }
         let mut response = match ballot.master_health() {
             Some(Health::Alive) if !is_restarted_master && ballot.unknown_epoch().is_none() => {
                 with_master(Response::success(), group)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::node::{Node, TIME_UNIT};
+use super::node::{Node, TIME_UNIT, register};
 use crate::controller::handover::Reason;
 use crate::controller::{
     Comparison, Leader, Options, Reception, Reports, Successor, UnheardMasters,
@@ -45,6 +45,18 @@ fn veto_lasts_while_no_slave_is_in_sync() {
         node.run(60_000, &[2]);
         assert_eq!(node.master(), (Some(1), 1));
     }
+}
+
+#[test]
+fn registration_after_a_blackout_deposes_no_master_that_the_others_hear() {
+    let mut node = outvoted();
+    node.run(15_000, &[]);
+    assert_ne!(node.send(&register("a", 1, "h:1")).code, 0);
+    assert_eq!(node.master(), (Some(1), 1));
+    node.rules
+        .set_peer_reports(&node.groups, &[UnheardMasters::missing("a")]);
+    assert_eq!(node.send(&register("a", 1, "h:1")).code, 0);
+    assert_eq!(node.master(), (None, 2));
 }
 
 #[test]
