@@ -36,7 +36,7 @@ fn wait_while_queues_change(server: &Server, peers: &[Peer]) {
     let port = |peer: &Peer| peer.stream.local_addr().unwrap().port();
     let ports = BTreeSet::from_iter(peers.iter().map(port));
     let queues = || {
-        let mut sockets = BTreeSet::from_iter(tcp_sockets());
+        let mut sockets = BTreeSet::from_iter(tcp_sockets(server));
         sockets.retain(|it| ports.contains(&it.local_port) || ports.contains(&it.remote_port));
         sockets
     };

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::{
     Member, Node, ask_many, connect_from, form_pair, free_addresses, get_group, home_of, leader_of,
 };
+use crate::sockets::{SYN_SENT, tcp_sockets};
 use crate::stuck::Stuck;
 use testkit::harness::{Server, TEST_TIMEOUT, measured, need_descriptors, wait_until};
 use testkit::peer::{End, Peer, Received};
@@ -269,9 +270,9 @@ fn notices_use_a_sixteenth_of_the_descriptors() {
     drop(masters);
     outlive_masters(&node, &mut slaves, dead.len());
     let connecting = || {
-        let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
+        let sockets = tcp_sockets(&node.server);
         let is_waiting = |to: &std::net::SocketAddr| {
-            sockets.contains(&format!("0100007F:{:04X} 02 ", to.port()))
+            (sockets.iter()).any(|it| it.state == SYN_SENT && it.remote_port == to.port())
         };
         addresses.clone().filter(is_waiting).count()
     };

@@ -25,7 +25,7 @@ fn under_limit(load: impl FnOnce(&Node)) {
 /// The unsent and unread bytes in the sockets of the port, closed ones included. Only cgroup v2 charges
 /// them, so the test counts them itself.
 fn socket_bytes(node: &Node) -> usize {
-    let sockets = tcp_sockets().into_iter();
+    let sockets = tcp_sockets(&node.server).into_iter();
     let own = sockets.filter(|it| it.local_port == node.address.port());
     own.map(|it| it.unsent_bytes + it.unread_bytes).sum()
 }

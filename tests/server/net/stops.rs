@@ -1,20 +1,17 @@
 //! A client gets every response that the server has made, even if one side has already closed its
 //! sending direction.
 
-use std::fs;
 use std::io::Read as _;
 use std::time::Duration;
 
 use crate::net::brokers::register;
 use crate::net::link::Link;
+use crate::sockets::{LISTEN, tcp_sockets};
 use testkit::answer::read_answers;
 use testkit::harness::{Server, TEST_TIMEOUT, wait_until};
 use testkit::peer::Peer;
 use testkit::request::Request;
 use testkit::requests::{CLUSTER_INFO, route};
-
-/// The state of a listener in `/proc/net/tcp`.
-const LISTENING: &str = " 0A ";
 
 /// A response of half a megabyte takes half a second on this link.
 fn link() -> Link {
@@ -45,8 +42,7 @@ fn answers_on_their_way_arrive_although_the_server_stops() {
         client.wait_for_bytes();
         server.signal("TERM");
         wait_until("the stop begins", TEST_TIMEOUT, || {
-            let sockets = fs::read_to_string(format!("/proc/{}/net/tcp", server.pid()));
-            !sockets.unwrap_or_default().contains(LISTENING)
+            tcp_sockets(&server).iter().all(|it| it.state != LISTEN)
         });
         // The server has stopped reading.
         client.send(&route("missing").json_frame());
