@@ -185,14 +185,14 @@ impl<'a> Draft<'a> {
     }
 
     fn ballot<'b>(&'b self, name: &str, group: &'b Group) -> Ballot<'b> {
-        Ballot {
+        Ballot::new(
+            name,
             group,
-            hold: StoredHold(self.groups.hold(name)),
-            watch: self.liveness.watch(name),
-            clock: self.clock,
-            allows_unclean: self.options.elect_unclean_master,
-            is_outvoted: self.liveness.peer_reports.protect(name, group.master),
-        }
+            &self.groups,
+            self.liveness,
+            self.clock,
+            self.options,
+        )
     }
 
     /// The group, or a refusal with `code` if its brokers know a later epoch than the state.

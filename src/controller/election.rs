@@ -2,9 +2,10 @@
 
 use super::clock::Clock;
 use super::event::BrokerId;
-use super::groups::Group;
+use super::groups::{Group, Groups};
 use super::hold::{Holder, StoredHold, is_unknown_epoch};
-use super::liveness::{Health, Sender, Watch};
+use super::liveness::{Health, Liveness, Sender, Watch};
+use super::options::Options;
 
 /// A change of a group's master, for the log and the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +30,25 @@ pub(super) struct Ballot<'a> {
     pub(super) is_outvoted: bool,
 }
 
-impl Ballot<'_> {
+impl<'a> Ballot<'a> {
+    pub(super) fn new(
+        name: &str,
+        group: &'a Group,
+        groups: &'a Groups,
+        liveness: &'a Liveness,
+        clock: &'a Clock,
+        options: &Options,
+    ) -> Self {
+        Self {
+            group,
+            hold: StoredHold(groups.hold(name)),
+            watch: liveness.watch(name),
+            clock,
+            allows_unclean: options.elect_unclean_master,
+            is_outvoted: liveness.peer_reports.protect(name, group.master),
+        }
+    }
+
     pub(super) fn health(&self, id: BrokerId) -> Health {
         match self.watch.health(self.group, id, self.clock) {
             Health::Dead if self.group.master == Some(id) && self.awaits_evidence(id) => {

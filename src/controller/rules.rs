@@ -7,7 +7,6 @@ use super::clock::{Clock, PAUSE_MS};
 use super::draft::{Decision, Draft};
 use super::election::Ballot;
 use super::groups::{Group, Groups};
-use super::hold::StoredHold;
 use super::liveness::{ConnectionId, Liveness, OverLimit};
 use super::options::Options;
 use super::report::GroupReport;
@@ -311,13 +310,13 @@ impl Rules {
     }
 
     fn ballot<'a>(&'a self, groups: &'a Groups, name: &str, group: &'a Group) -> Ballot<'a> {
-        Ballot {
+        Ballot::new(
+            name,
             group,
-            hold: StoredHold(groups.hold(name)),
-            watch: self.liveness.watch(name),
-            clock: &self.clock,
-            allows_unclean: self.options.elect_unclean_master,
-            is_outvoted: self.liveness.peer_reports.protect(name, group.master),
-        }
+            groups,
+            &self.liveness,
+            &self.clock,
+            &self.options,
+        )
     }
 }
