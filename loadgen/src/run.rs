@@ -96,13 +96,19 @@ impl Target {
         if !options.restart.is_empty() && !server.is_ours() {
             return Err("--restart needs a --server that loadgen starts".into());
         }
-        warn_of_debug_build(options.pid.or_else(|| host::listener(server.addr)));
-        Ok(Self {
+        let target = Self {
             server,
             access,
             tool_cpus,
             last_run: None,
-        })
+        };
+        warn_of_debug_build(target.server_pid(options.pid));
+        Ok(target)
+    }
+
+    /// The process that listens now, unless the user has named one. It can change between runs.
+    pub(crate) fn server_pid(&self, given: Option<i32>) -> Option<i32> {
+        given.or_else(|| host::listener(self.server.addr))
     }
 
     /// Returns a reduced broker count if this machine cannot simulate `options.brokers`. Applies only to the
@@ -156,7 +162,7 @@ impl Target {
         }
         wait_until_gone(addr, &self.access)?;
         let hlog = hlog.map(HistogramLog::create).transpose()?;
-        let server_pid = options.pid.or_else(|| host::listener(addr));
+        let server_pid = self.server_pid(options.pid);
         let machine = Machine {
             tool_cpus: self.tool_cpus.clone(),
             server_pid,

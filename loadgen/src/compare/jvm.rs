@@ -36,7 +36,7 @@ impl<'a> ColdJvms<'a> {
     pub(super) fn inspect(&self, side: usize, target: &Target) {
         let args = self.args;
         self.is_cold[side].get_or_init(|| {
-            let pid = [args.a_pid, args.b_pid][side].or_else(|| host::listener(target.server.addr));
+            let pid = target.server_pid([args.a_pid, args.b_pid][side]);
             let jvm = pid.filter(|pid| host::name_of(*pid).is_some_and(|name| name == "java"));
             let is_kept = args.keep_servers || !target.server.is_ours();
             let is_cold = jvm

@@ -116,10 +116,7 @@ impl<'a> Servers<'a> {
         wait(&target)?;
         self.jvms.inspect(side, &target);
         let addr = target.server.addr;
-        let pid = options
-            .pid
-            .or_else(|| host::listener(addr))
-            .ok_or(HiddenProcess)?;
+        let pid = target.server_pid(options.pid).ok_or(HiddenProcess)?;
         Ok((
             target,
             Endpoint {
