@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::Args;
 use clap::builder::PossibleValuesParser;
+use clap::{Arg, Args};
 
 use super::context::{Checked, Context};
 use super::drain::MAX_LISTED_NAMES;
@@ -32,7 +32,21 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// propagates, so a disagreement is reported only if the recheck confirms it.
 const RECHECK_DELAY: Duration = Duration::from_millis(300);
 
+/// Makes `--ignore` and `--fail-on` take the codes of health checks.
+fn take_check_codes(arg: Arg) -> Arg {
+    if !matches!(arg.get_id().as_str(), "ignore" | "fail_on") {
+        return arg;
+    }
+    let codes = PossibleValuesParser::new(table::all().map(|check| check.code));
+    arg.value_name("CODE")
+        .value_delimiter(',')
+        .ignore_case(true)
+        .hide_possible_values(true)
+        .value_parser(codes)
+}
+
 #[derive(Debug, Args)]
+#[command(mut_args(take_check_codes))]
 pub(super) struct StatusOptions {
     /// Addresses of all NameServers (namesrv or Java). Defaults to -n, then NAMESRV_ADDR, then the local
     /// server
@@ -42,25 +56,11 @@ pub(super) struct StatusOptions {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     wait: Option<Duration>,
     /// Do not fail for the health check with this code, such as BROKER_MISSING. May be repeated
-    #[arg(
-        long,
-        value_name = "CODE",
-        value_delimiter = ',',
-        ignore_case = true,
-        hide_possible_values = true
-    )]
-    #[arg(value_parser = PossibleValuesParser::new(table::all().map(|check| check.code)))]
+    #[arg(long)]
     ignore: Vec<String>,
     /// Treat the notice with this code as a problem, such as BROKER_STOPPED. Also fails if that check
     /// cannot run. May be repeated
-    #[arg(
-        long,
-        value_name = "CODE",
-        value_delimiter = ',',
-        ignore_case = true,
-        hide_possible_values = true
-    )]
-    #[arg(value_parser = PossibleValuesParser::new(table::all().map(|check| check.code)))]
+    #[arg(long)]
     fail_on: Vec<String>,
     /// Also connect to each broker, and check its address, its disk and its slaves
     #[arg(long)]
