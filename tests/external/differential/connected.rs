@@ -37,20 +37,17 @@ impl Connected {
                 let is_renamed = *addr == key.1 && broker.used.contains(&source);
                 broker.last.take_if(|_| is_renamed);
             }
-            // A route has one address for an id, so this broker replaces its competitors, even if it is gone
-            // again before the next check.
-            if ours.address_of(&key.0, id) == Some(&key.1) {
-                for (_, broker) in self
-                    .brokers
-                    .iter_mut()
-                    .filter(|(other, _)| other.0 == key.0)
-                {
-                    broker.last.take_if(|(own_id, _)| *own_id == id);
-                }
-            }
             let broker = self.brokers.entry(key).or_default();
             broker.last = Some((id, conn));
             broker.used.insert(source);
+        }
+        // A route has one address for an id, so one of two competitors must be absent.
+        for ((name, addr), broker) in &mut self.brokers {
+            let is_taken = |id| {
+                ours.address_of(name, id)
+                    .is_some_and(|holder| holder != addr)
+            };
+            broker.last.take_if(|(id, _)| is_taken(*id));
         }
     }
 
@@ -61,20 +58,15 @@ impl Connected {
         }
     }
 
-    pub(super) fn check(&mut self, java: &Oracle, ours: &Oracle) -> Result<(), String> {
-        for ((name, addr), broker) in &mut self.brokers {
-            let Some((id, _)) = broker.last else {
-                continue;
-            };
-            match ours.address_of(name, id) {
-                None if java.address_of(name, id) == Some(addr) => {
-                    return Err(format!(
-                        "only Java has the connected broker {name} at {addr}: {broker:?}"
-                    ));
-                }
-                // A route has one address for an id, so one of two competitors must be absent.
-                Some(holder) if holder != addr => broker.last = None,
-                _ => {}
+    pub(super) fn check(&self, java: &Oracle, ours: &Oracle) -> Result<(), String> {
+        for ((name, addr), broker) in &self.brokers {
+            if let Some((id, _)) = broker.last
+                && ours.address_of(name, id).is_none()
+                && java.address_of(name, id) == Some(addr)
+            {
+                return Err(format!(
+                    "only Java has the connected broker {name} at {addr}: {broker:?}"
+                ));
             }
         }
         Ok(())

@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::route::Now;
-use crate::route::command::{Command, Identity, Outcome, Refusal};
+use crate::route::command::{Command, Outcome, Refusal};
 use crate::route::recovery::footprint::TOO_LARGE;
 use crate::route::recovery::saved::Saved;
 
-use crate::route::table::testing::{apply, table_with};
-use crate::wire::register::{RegisterBody, TopicConfig};
+use crate::route::table::testing::{apply, master, table_with};
+use crate::wire::register::TopicConfig;
 
 const QUEUES: QueueShape = QueueShape {
     read_queues: 8,
@@ -32,22 +32,10 @@ fn registration(broker: u64) -> Registration {
         name: format!("topic-{}-{n}", if n < 20 { broker } else { 0 }),
         shape: QUEUES,
     };
+    let (name, addr) = (format!("broker-{broker}"), format!("host:{broker}"));
     Registration {
-        identity: Identity {
-            cluster: "c".to_owned(),
-            broker_name: format!("broker-{broker}"),
-            broker_addr: format!("host:{broker}"),
-            broker_id: 0,
-        },
-        ha_server_addr: None,
         zone_name: Some("zone".to_owned()),
-        enable_acting_master: None,
-        heartbeat_timeout_ms: None,
-        body: RegisterBody {
-            topics: (0..40).map(topic).collect(),
-            ..RegisterBody::default()
-        },
-        digest: None,
+        ..master(name, addr, (0..40).map(topic))
     }
 }
 

@@ -6,13 +6,13 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::route::Now;
-use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Registration};
+use crate::route::command::{Command, Effects, Registration};
 use crate::route::table::journal::Note;
-use crate::route::table::testing::table_with;
+use crate::route::table::testing::{envelope, master, table_with};
 use crate::settings::limits::Limits;
 use crate::wire::model::QueueShape;
 use crate::wire::pace::run_to_end;
-use crate::wire::register::{RegisterBody, TopicConfig};
+use crate::wire::register::TopicConfig;
 
 /// Each group has only a master, whose connection has the group's number.
 #[derive(Clone, Debug)]
@@ -35,23 +35,11 @@ fn registration(group: u64, topics: &BTreeMap<u32, i32>) -> Registration {
             topic_sys_flag: 0,
         },
     };
-    Registration {
-        identity: Identity {
-            cluster: "c".to_owned(),
-            broker_name: format!("b{group}"),
-            broker_addr: format!("h:{group}"),
-            broker_id: 0,
-        },
-        ha_server_addr: None,
-        zone_name: None,
-        enable_acting_master: None,
-        heartbeat_timeout_ms: None,
-        body: RegisterBody {
-            topics: topics.iter().map(topic).collect(),
-            ..RegisterBody::default()
-        },
-        digest: None,
-    }
+    master(
+        format!("b{group}"),
+        format!("h:{group}"),
+        topics.iter().map(topic),
+    )
 }
 
 fn stage(table: &mut Table, step: &Step) {
@@ -70,14 +58,7 @@ fn stage(table: &mut Table, step: &Step) {
             (u64::MAX, Command::DeleteTopic { topic, cluster })
         }
     };
-    let origin = Origin {
-        core: 0,
-        conn,
-        code: 0,
-        opaque: 0,
-        oneway: false,
-    };
-    let (submission, pace) = (Envelope { origin, command }.into(), Pace::default());
+    let (submission, pace) = (envelope(conn, command).into(), Pace::default());
     run_to_end(table.stage(Now::default(), submission, &mut Effects::default(), &pace));
 }
 
