@@ -17,6 +17,7 @@ const VERSION_4: &str = include_str!("../released/run-version-4.json");
 const RELEASE_0_4_0: &str = include_str!("../released/run-0.4.0.json");
 const RELEASE_0_5_0: &str = include_str!("../released/run-0.5.0.json");
 const RELEASE_0_6_0: &str = include_str!("../released/run-0.6.0.json");
+const RELEASE_0_7_0: &str = include_str!("../released/run-0.7.0.json");
 
 /// Runs a command line in a folder with `1.json` and `3.json`, and returns its output.
 fn expect(home: &Home, code: i32, line: &str) -> String {
@@ -47,6 +48,7 @@ fn old_results_keep_their_figures() {
         (RELEASE_0_5_0, "requests.route.p99_us", 15847),
         (RELEASE_0_5_0, "requests.route.without_stalls.p99_us", 9175),
         (RELEASE_0_6_0, "requests.route.p99_us", 1171),
+        (RELEASE_0_7_0, "requests.route.p99_us", 4303),
     ] {
         let result = RunResult::parse(file).unwrap();
         let again = RunResult::parse(&serde_json::to_string(&result).unwrap()).unwrap();

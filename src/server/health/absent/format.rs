@@ -310,6 +310,17 @@ mod tests {
         );
     }
 
+    /// The record was full when `bg` left.
+    #[test]
+    fn file_of_0_7_0_keeps_its_gap() {
+        let bytes = include_bytes!("../../../../tests/server/observe/released/0.7.0/missing");
+        let Decoded { content, is_cut } = decode(bytes).unwrap();
+        assert!(!is_cut);
+        assert!(content.brokers.iter().map(|b| &*b.name).eq(["bd", "bg"]));
+        assert!(content.topics.iter().map(|t| &*t.name).eq(["lost"]));
+        assert!(content.gaps.iter().map(|gap| &*gap.broker_name).eq(["bg"]));
+    }
+
     #[test]
     fn every_cut_and_every_changed_byte_is_noticed() {
         for bytes in [encode_file(content()).unwrap(), format_1()] {

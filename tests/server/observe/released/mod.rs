@@ -96,8 +96,8 @@ fn files_of_0_2_0_open_whole() {
 }
 
 #[test]
-fn kv_files_of_0_3_0_and_0_6_0_open_whole() {
-    for (release, drained) in [("0.3.0", "broker-1"), ("0.6.0", "bc")] {
+fn kv_files_of_0_3_0_to_0_7_0_open_whole() {
+    for (release, drained) in [("0.3.0", "broker-1"), ("0.6.0", "bc"), ("0.7.0", "bc")] {
         let home = Home::new();
         home.write_settings(&[]);
         fs::create_dir_all(home.path("kv")).unwrap();
@@ -172,14 +172,19 @@ fn tables_of_0_5_0_keep_both_brokers_of_a_shared_address() {
 
 /// The broker `bd` has left, with the topic `lost`.
 #[test]
-fn tables_of_0_6_0_open_whole() {
-    let table = restore(include_bytes!("0.6.0/tables"), 1_798_824_844_000);
-    let snapshot = table.snapshot();
-    assert_eq!(
-        ["t", "u", "lost"].map(|topic| snapshot.queues_of(topic).count()),
-        [1, 1, 0]
-    );
-    assert!(snapshot.live("c", "192.0.2.1:10911").is_some());
+fn tables_of_0_6_0_and_0_7_0_open_whole() {
+    for (release, wall_ms, addr) in [
+        ("0.6.0", 1_798_824_844_000, "192.0.2.1:10911"),
+        ("0.7.0", 1_798_874_254_000, "127.0.0.1:10911"),
+    ] {
+        let file = fs::read(folder().join(release).join("tables")).unwrap();
+        let snapshot = restore(&file, wall_ms).snapshot();
+        assert_eq!(
+            ["t", "u", "lost"].map(|topic| snapshot.queues_of(topic).count()),
+            [1, 1, 0]
+        );
+        assert!(snapshot.live("c", addr).is_some());
+    }
 }
 
 #[test]
@@ -229,6 +234,11 @@ fn controller_store_of_0_5_0_keeps_its_sync_state_set() {
 #[test]
 fn controller_store_of_0_6_0_keeps_its_sync_state_set() {
     assert_has_pair(&upgraded_controller(include_bytes!("0.6.0/raft.redb.gz")));
+}
+
+#[test]
+fn controller_store_of_0_7_0_keeps_its_sync_state_set() {
+    assert_has_pair(&upgraded_controller(include_bytes!("0.7.0/raft.redb.gz")));
 }
 
 /// Asserts that `ba` has the master 1, and the slave 2 in its sync-state set.
