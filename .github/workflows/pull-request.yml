@@ -1,4 +1,4 @@
-# Checks a pull request. The tests that need Java, root or minutes run before a release (.ci/run --all).
+# Checks a pull request. The tests that need Java, root or minutes run weekly (.ci/run --all).
 # It also runs on main, to fill the caches: a pull request can read those of its base branch, but not
 # those of other pull requests.
 name: pull request

@@ -10,14 +10,16 @@ permissions:
   contents: read
 
 jobs:
-  debian-testing:
+  all-steps:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
-      - run: sudo apt-get update -qq && sudo apt-get install -qq -y debian-archive-keyring mmdebstrap
+        with: { fetch-depth: 0 }
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: 17 }
       - run: rustup toolchain install # that of rust-toolchain.toml
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/debian-testing
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
   cores:
     runs-on: ubuntu-24.04
