@@ -41,7 +41,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 const TABLES: &str = "kv/tables-0";
 
 #[test]
-#[ignore = "waits: for saves and for brokers to expire"]
+#[ignore = "waits: for saves and for brokers to expire; KILLS=1000 runs longer"]
 fn no_kill_is_noticed() {
     let kills = env::var(KILLS).map(|text| text.parse().unwrap());
     thread::scope(|scope| {

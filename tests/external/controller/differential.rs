@@ -33,7 +33,7 @@ const OUTCOMES: [(i32, &[i32]); 9] = [
 ];
 
 #[test]
-#[ignore = "java: compares with Java's controller"]
+#[ignore = "java: compares with Java's controller; CONTROLLER_OPS=100000 runs longer"]
 fn controller_responds_as_javas() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let (operations, seed) = (number("CONTROLLER_OPS", 600), number("DIFF_SEED", 1));

@@ -85,19 +85,19 @@ fn real_master_that_restarts_before_it_is_deposed_gets_its_slave_back() {
 }
 
 #[test]
-#[ignore = "manual: needs Java and ten minutes"]
+#[ignore = "manual: needs Java and ten minutes; FAILOVERS=100 runs longer"]
 fn brokers_of_5_3_3_lose_no_message() {
     with_release(V5_3_3, |peers, directory| run(peers, directory, 20));
 }
 
 #[test]
-#[ignore = "manual: needs Java and ten minutes"]
+#[ignore = "manual: needs Java and ten minutes; FAILOVERS=100 runs longer"]
 fn brokers_of_5_5_0_lose_no_message() {
     with_release(V5_5_0, |peers, directory| run(peers, directory, 20));
 }
 
 #[test]
-#[ignore = "manual: needs Java and minutes"]
+#[ignore = "manual: needs Java and minutes; FAILOVERS=100 runs longer"]
 fn brokers_of_5_1_4_lose_no_message() {
     with_release(V5_1_4, |peers, directory| run(peers, directory, 5));
 }

@@ -58,7 +58,7 @@ const SEQUENCE: usize = 80;
 const MOST_SHOWN: usize = 60;
 
 #[test]
-#[ignore = "java: compares with the Java NameServer"]
+#[ignore = "java: compares with the Java NameServer; DIFF_OPS=100000 runs longer, DIFF_VERSION=5.5.0 or 4.9.4 chooses the release"]
 fn answers_of_java() {
     let (jars, dialect) = prepare();
     let (ops, seed) = (number("DIFF_OPS", 2_000), number("DIFF_SEED", 1));

@@ -228,13 +228,13 @@ fn drain_hides_a_master_that_restarts_and_no_message_repeats() {
 }
 
 #[test]
-#[ignore = "manual: needs Java and two minutes"]
+#[ignore = "manual: needs Java and two minutes; INTEROP_RELEASES=all uses 5.5.0"]
 fn drain_waits_under_load_and_no_send_fails() {
     with_ours(|_, peers, directory| drain::wait::run(newest(peers), directory));
 }
 
 #[test]
-#[ignore = "manual: needs Java and half a minute"]
+#[ignore = "manual: needs Java and half a minute; CHOICE_SEED=2 makes other routes"]
 fn why_names_the_queues_that_a_real_producer_chooses() {
     with_ours(|_, peers, directory| drain::choice::run(newest(peers), directory));
 }
@@ -252,7 +252,7 @@ fn clients_in_other_languages_send_and_receive() {
 }
 
 #[test]
-#[ignore = "manual: needs Java, root and a day"]
+#[ignore = "manual: needs Java, root and a day; set DAY=24h, after `cargo build --release`"]
 fn a_day_in_production_passes() {
     let length = std::env::var("DAY").expect("set the length, such as DAY=24h");
     with_peers(|_, peers, _| day::run(peers, &length));

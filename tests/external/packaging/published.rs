@@ -14,7 +14,7 @@ use testkit::rundir::RunDir;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[test]
-#[ignore = "manual: needs root, podman, and the files of a release"]
+#[ignore = "manual: needs root, podman, and the files of a release; set RELEASE_FILES=target/dist"]
 fn published_packages_and_archive_serve() {
     let files = release_files().expect("RELEASE_FILES names the folder of packaging/release");
     for name in ["namesrv", "loadgen"] {
@@ -59,7 +59,7 @@ fn published_packages_and_archive_serve() {
 }
 
 #[test]
-#[ignore = "manual: needs root, podman, and the image of a release"]
+#[ignore = "manual: needs root, podman, and the image of a release; set RELEASE_IMAGE"]
 fn published_image_serves() {
     let image = env::var("RELEASE_IMAGE").expect("RELEASE_IMAGE names the image");
     let output = Command::new("podman")

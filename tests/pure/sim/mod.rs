@@ -39,7 +39,7 @@ fn seeds_keep_the_guarantees() {
 }
 
 #[test]
-#[ignore = "heavy: 600 worlds"]
+#[ignore = "heavy: 600 worlds; SIM_SEEDS=10000 runs longer"]
 fn many_seeds_keep_the_guarantees() {
     check_seeds(600);
 }

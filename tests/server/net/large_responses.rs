@@ -45,7 +45,7 @@ fn ask_behind_large_answers(server: &Server, brokers: usize) {
 
 /// Runs for five minutes with `NET=long`.
 #[test]
-#[ignore = "alone: 5,000 threads, in network namespaces"]
+#[ignore = "alone: 5,000 threads, in network namespaces; NET=long runs for five minutes"]
 fn brokers_that_poll_stay_registered() {
     let is_long = std::env::var("NET").as_deref() == Ok("long");
     let rounds = if is_long { 60 } else { 4 };

@@ -8,7 +8,7 @@ use super::crowd::Limited;
 use super::memory::register_at_once;
 
 #[test]
-#[ignore = "manual: has the kernel kill servers, in `tests/debian-kernel --memory`"]
+#[ignore = "manual: has the kernel kill servers, in `tests/debian-kernel --memory`; set FILTER=overload::largest"]
 fn a_burst_that_kills_fits_into_twice_the_limit() {
     let survives = |mib, brokers| {
         let mut server = Limited::start(mib, 1, "auto");

@@ -257,13 +257,13 @@ fn run_commands(usual_brokers: usize, topics_in_set: usize) {
 }
 
 #[test]
-#[ignore = "manual: two servers with 2,000 brokers and a million topics; needs a release build"]
+#[ignore = "manual: two servers with 2,000 brokers and a million topics; needs a release build; SCALE=1 is a tenth"]
 fn commands_work_with_many_topics_on_each_broker() {
     run_commands(200, 10_000);
 }
 
 #[test]
-#[ignore = "manual: two servers with 50,000 brokers and a million topics; needs a release build"]
+#[ignore = "manual: two servers with 50,000 brokers and a million topics; needs a release build; SCALE=1 is a tenth"]
 fn commands_work_with_many_brokers() {
     run_commands(5000, 200);
 }

@@ -22,7 +22,7 @@ const STEPS: usize = 8;
 const SEEDS_PER_DECK: usize = 3;
 
 #[test]
-#[ignore = "manual: needs root, a JDK, Maven and jq, and takes an hour"]
+#[ignore = "manual: needs root, a JDK, Maven and jq, and takes an hour; HEALTH_SEEDS=4,5,6 or HEALTH_STEPS=fail_over chooses the steps"]
 fn status_agrees_with_real_producers() {
     let seeds = env::var("HEALTH_SEEDS").unwrap_or_else(|_| "1,2,3".to_owned());
     with_release(V5_3_3, |peers, directory| {

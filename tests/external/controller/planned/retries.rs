@@ -39,13 +39,13 @@ const GO_CONSUMER: Language = Language {
 };
 
 #[test]
-#[ignore = "manual: needs Java, Go and minutes"]
+#[ignore = "manual: needs Java, Go and minutes; SWITCHES=10 runs longer"]
 fn paused_consumers_lose_nothing_with_5_3_3() {
     assert_eq!(lost_messages(V5_3_3, "--pause-consumers"), [""; 0]);
 }
 
 #[test]
-#[ignore = "manual: needs Java, Go and minutes"]
+#[ignore = "manual: needs Java, Go and minutes; SWITCHES=10 runs longer"]
 fn paused_consumers_lose_nothing_with_5_5_1() {
     assert_eq!(lost_messages(V5_5_1, "--pause-consumers"), [""; 0]);
 }

@@ -266,7 +266,7 @@ fn random_fault(victim: usize, rng: &mut Rng) -> Fault {
 }
 
 #[test]
-#[ignore = "manual: takes minutes; needs root"]
+#[ignore = "manual: takes minutes; needs root; FAULTS_SECONDS=600 runs longer, FAULTS_SEED=2 chooses other faults"]
 fn promises_hold_under_random_faults() {
     let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let (seed, seconds) = (setting("FAULTS_SEED", 1), setting("FAULTS_SECONDS", 300));

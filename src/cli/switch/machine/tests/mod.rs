@@ -250,7 +250,7 @@ fn operator_undrains_and_drains(world: &mut World, options: &Options) {
 }
 
 #[test]
-#[ignore = "manual: takes minutes"]
+#[ignore = "manual: takes minutes; SWITCH_SEED=7 chooses another seed"]
 fn every_fault_at_every_step() {
     let seed = std::env::var("SWITCH_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut failures = Vec::new();

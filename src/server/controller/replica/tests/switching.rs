@@ -277,7 +277,7 @@ async fn export_is_finished_after_a_crash() {
 }
 
 #[tokio::test]
-#[ignore = "waits: for elections"]
+#[ignore = "waits: for elections; SWITCH_ROUNDS=100 runs longer"]
 async fn crashes_during_imports_and_exports_lose_nothing() {
     let rounds = std::env::var("SWITCH_ROUNDS").map_or(2, |rounds| rounds.parse().unwrap());
     let cluster = Cluster::new(&THREE);
