@@ -24,7 +24,7 @@ class Figures(unittest.TestCase):
     def add(self, server: str, cpu_s: float, verdict: str = "ok", late: int = 0, **noise: float) -> Any:
         """Stores the server's next run, and returns all results. A run has 100 seconds and 100 requests."""
         round_number = len(list(self.folder.glob(f"{server}-*"))) + 1
-        counts = {"faults": {"late": late}, "requests": {"route": {"sent": 100}}}
+        counts = {"faults": {"late": late}, "requests": {"route": {"sent": 100, "p99_us": 2000}}}
         run = figures.Run({"verdict": verdict, "server": {"cpu_s": cpu_s}, **counts}, 100, 0, 0, 0)
         self.write(f"{server}-{round_number}.run", json.dumps(vars(run) | noise))
         return figures.Results(self.folder, 2)
@@ -58,6 +58,12 @@ class Figures(unittest.TestCase):
         report = figures.Report(figures.MANY_CLIENTS, results, {server: {} for server in results.runs})
         self.assertEqual(report.bars(figures.CPU), {OURS: 10, JAVA: 40})
         self.assertRegex(figures.draw_chart([report], False), r'(?s)width="19.0".*>10 %<.*width="76.0".*>40 %<')
+
+    def test_latency_is_charted_only_up_to_half_of_a_cpu(self) -> None:
+        self.add(OURS, 50)
+        results = self.add(JAVA, 51)
+        report = figures.Report(figures.LIGHT, results, {server: {} for server in results.runs})
+        self.assertEqual(report.bars(figures.P99), {OURS: 2, JAVA: "too busy to compare"})
 
     def test_numbers_are_rounded(self) -> None:
         self.assertEqual(list(map(figures.number, (0.3449, 0.996, 99.7, 3276.8))), ["0.34", "1.0", "100", "3,280"])
