@@ -38,7 +38,33 @@ pub(super) fn pin_thread(cpu: usize) -> io::Result<()> {
     }
 }
 
-/// Lets the calling thread run only when no other thread wants its CPU.
+/// Lets the calling thread preempt others as soon as it wakes, from Linux 6.12 on. Otherwise a thread with
+/// any nice value may finish a time slice of milliseconds first. The thread's share of the CPU stays the same.
+#[cfg(feature = "server")]
+pub(crate) fn shorten_time_slice() {
+    const SHORTEST_SLICE_NS: u64 = 100_000;
+    let is_default = |it: &libc::sched_attr| it.sched_policy == libc::SCHED_OTHER as u32;
+    if let Some(mut attributes) = scheduling().filter(is_default) {
+        attributes.sched_runtime = SHORTEST_SLICE_NS;
+        attributes.sched_flags = libc::SCHED_FLAG_RESET_ON_FORK as u64;
+        // SAFETY: the kernel reads `attributes.size` bytes, as many as it has written. A failure changes nothing.
+        unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
+    }
+}
+
+/// The calling thread's policy, nice value and time slice.
+#[cfg(feature = "server")]
+fn scheduling() -> Option<libc::sched_attr> {
+    // SAFETY: the struct has only integers, and the kernel writes no more than its size.
+    unsafe {
+        let mut attributes: libc::sched_attr = std::mem::zeroed();
+        let size = size_of_val(&attributes);
+        (libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0) == 0)
+            .then_some(attributes)
+    }
+}
+
+/// Leaves the calling thread about 1.5 % of a CPU that another thread keeps busy.
 pub fn lower_priority() {
     // On Linux this changes one thread, not the process. A failure changes nothing.
     let _ = setpriority_process(None, 19);
@@ -213,5 +239,28 @@ mod tests {
         buffer.resize(4 << 20, 2);
         assert!(faults() - before < 20, "{} faults", faults() - before);
         assert_eq!(std::hint::black_box(buffer)[99..101], [1, 2]);
+    }
+
+    #[test]
+    #[cfg(feature = "server")]
+    fn a_short_time_slice_keeps_the_priority_and_is_not_inherited() {
+        let read = || {
+            scheduling()
+                .map(|it| (it.sched_policy, it.sched_nice, it.sched_runtime))
+                .unwrap()
+        };
+        let test = move || {
+            lower_priority();
+            let before @ (policy, nice, slice_ns) = read();
+            shorten_time_slice();
+            // Kernels before 6.12 report no slice.
+            let is_adjustable = slice_ns > 0 && policy == libc::SCHED_OTHER as u32;
+            assert_eq!(
+                read(),
+                (policy, nice, if is_adjustable { 100_000 } else { slice_ns })
+            );
+            assert_eq!(std::thread::spawn(read).join().unwrap(), before);
+        };
+        std::thread::spawn(test).join().unwrap();
     }
 }

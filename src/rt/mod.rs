@@ -69,6 +69,7 @@ pub use host::{
 pub(crate) use host::{
     boot_time_us, disable_purge_delay, enable_purge_delay, is_small_memory_limit, map_pages,
     reduce_share, reserve_descriptors, return_free_memory, return_free_memory_soon,
+    shorten_time_slice,
 };
 pub use idle::IdleThread;
 #[cfg(feature = "server")]

@@ -425,6 +425,7 @@ fn start_cores(
         let (shared, upstream) = (Arc::clone(shared), upstream.clone());
         let writer = writer.take();
         let main = move || async move {
+            rt::shorten_time_slice();
             if let Some(writer) = writer {
                 spawn_writer(writer);
             }
