@@ -2,6 +2,10 @@
 //!
 //! If no task is runnable, the core checks them and sleeps until one is. While tasks never wait, it
 //! checks them once a millisecond. [`Schedule`] decides which runnable task comes next.
+//!
+//! A task can declare itself a **reader**: its next step will be short, and a client waits for it. All other
+//! steps count as bulk work. Between two of those, the core checks its sockets, and ready readers overtake
+//! every queue.
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -19,9 +23,14 @@ use slab::Slab;
 use super::sockets::{Reading, Sockets, State};
 use super::timers::Timers;
 use super::wake::{Remote, TaskWaker};
+use overtaking::{BULK_PERIOD, Overtaking};
 use schedule::Schedule;
 
+mod overtaking;
+mod runnable;
 pub(super) mod schedule;
+#[cfg(test)]
+mod tests;
 
 /// Maximum number of task polls before another queue runs. One poll of a connection handles a batch of
 /// requests, in some 10 µs.
@@ -33,7 +42,8 @@ const POLL_PERIOD: Duration = Duration::from_millis(1);
 /// The queue in which a task runs. Every core has all three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Queue {
-    /// Short tasks that many others wait for. They run after at most 16 steps of other tasks.
+    /// Short tasks that many others wait for. They run after at most 16 steps of other tasks, not counting
+    /// readers that overtake.
     Urgent,
     /// Connections and everything else.
     Default,
@@ -79,6 +89,10 @@ pub(super) struct Core {
     event: Rc<State>,
     pub(super) polls: Cell<u64>,
     last_poll: Cell<Instant>,
+    /// Absent until the first task becomes a reader.
+    overtaking: OnceCell<Overtaking>,
+    /// Whether the tasks that are woken now get their next step in the urgent queue.
+    pub(super) wakes_urgently: Cell<bool>,
     waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
     /// The task that runs now, or ran last.
@@ -92,6 +106,7 @@ pub(super) struct Core {
 
 struct Task {
     queue: Queue,
+    is_reader: bool,
     is_runnable: bool,
     /// Absent while the task runs.
     body: Option<Body>,
@@ -117,6 +132,8 @@ impl Core {
             timers: RefCell::default(),
             polls: Cell::new(0),
             last_poll: Cell::new(Instant::now()),
+            overtaking: OnceCell::new(),
+            wakes_urgently: Cell::new(false),
             waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
             running: Cell::new(0),
@@ -172,6 +189,7 @@ impl Core {
         }));
         place.insert(Task {
             queue,
+            is_reader: false,
             is_runnable: true,
             body: Some(Body {
                 future,
@@ -180,7 +198,7 @@ impl Core {
             }),
         });
         self.runnable.set(self.runnable.get() + 1);
-        self.schedule.push(queue, id);
+        self.schedule.push(queue, id, false);
     }
 
     pub(super) fn make_runnable(&self, id: usize) {
@@ -189,12 +207,52 @@ impl Core {
         {
             task.is_runnable = true;
             self.runnable.set(self.runnable.get() + 1);
-            self.schedule.push(task.queue, id);
+            match self.wakes_urgently.get() {
+                true => self.schedule.push(Queue::Urgent, id, false),
+                false => self.schedule.push(task.queue, id, task.is_reader),
+            }
         }
     }
 
-    /// Runs one step of a task.
+    /// Runs one step of a task, after the readers that may overtake it.
     pub(super) fn run(&self, id: usize) {
+        if let Some(overtaking) = self.overtaking.get() {
+            let is_reader = self
+                .tasks
+                .borrow()
+                .get(id)
+                .is_some_and(|task| task.is_reader);
+            match is_reader {
+                true => overtaking.note_read(),
+                false => self.let_readers_overtake(overtaking),
+            }
+        }
+        self.step(id);
+        self.after_step();
+    }
+
+    /// The readers' steps do not count against the running queue, and their check of the sockets is no poll. So
+    /// all other tasks keep their order.
+    fn let_readers_overtake(&self, overtaking: &Overtaking) {
+        let began = Instant::now();
+        if !overtaking.begin_bulk_step(began) {
+            return;
+        }
+        if began - self.last_poll.get() >= BULK_PERIOD {
+            self.sockets.borrow_mut().poll_events(Some(Duration::ZERO));
+        }
+        let steps = self.steps.take();
+        while self.steps.get() < STEPS_PER_QUEUE
+            && let Some(id) = self.schedule.pop_reader()
+        {
+            self.step(id);
+        }
+        self.sockets.borrow_mut().submit_sends();
+        self.steps.set(steps);
+        overtaking.charge(began, Instant::now());
+    }
+
+    fn step(&self, id: usize) {
         let Some(mut body) = self.begin(id) else {
             return;
         };
@@ -212,7 +270,6 @@ impl Core {
                 self.has_continued.set(false);
             }
         }
-        self.after_step();
     }
 
     fn begin(&self, id: usize) -> Option<Body> {
@@ -266,6 +323,14 @@ impl Core {
     pub(super) fn move_running_task(&self, queue: Queue) {
         self.tasks.borrow_mut()[self.running.get()].queue = queue;
         self.has_moved.set(true);
+    }
+
+    pub(super) fn set_reader(&self, is_reader: bool) {
+        self.tasks.borrow_mut()[self.running.get()].is_reader = is_reader;
+        if is_reader {
+            self.overtaking
+                .get_or_init(|| Overtaking::new(self.last_poll.get()));
+        }
     }
 
     /// Makes the running task the next one of its queue. A task that has just moved there, or has left

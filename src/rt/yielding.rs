@@ -48,9 +48,22 @@ pub async fn yield_to_io() {
     .await;
 }
 
+/// Gives the waiting tasks that `wake` wakes their next step in [`Queue::Urgent`].
+pub(crate) fn wake_urgently(wake: impl FnOnce()) {
+    Core::with(|core| core.wakes_urgently.set(true));
+    wake();
+    Core::with(|core| core.wakes_urgently.set(false));
+}
+
 /// From its next wake on, the running task belongs to `queue`.
 pub(crate) fn move_to(queue: Queue) {
     Core::with(|core| core.move_running_task(queue));
+}
+
+/// Declares whether the running task's next step will be a short read, which may overtake bulk work. A reader
+/// belongs to [`Queue::Default`].
+pub(crate) fn set_reader(is_reader: bool) {
+    Core::with(|core| core.set_reader(is_reader));
 }
 
 /// Ends a step of the running task, which stays first in its queue. Other queues are scheduled as usual.

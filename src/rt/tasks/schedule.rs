@@ -10,13 +10,13 @@
 //! time to share, and the main task runs that work without a switch.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use glommio::{Latency, LocalExecutor, Shares};
 
+use super::runnable::Runnable;
 use super::{Core, Queue};
 
 /// The queues with their weights in glommio. The background gets 5 % while others never wait.
@@ -28,8 +28,7 @@ const SHARES: [(Queue, usize); 3] = [
 
 #[derive(Default)]
 pub(in crate::rt) struct Schedule {
-    /// Identifiers of runnable tasks, by queue.
-    runnable: RefCell<[VecDeque<usize>; 3]>,
+    runnable: RefCell<Runnable>,
     /// The running queue has used up its time slice.
     should_change_queue: Cell<bool>,
     /// Present until the core runs, and only with io_uring.
@@ -59,12 +58,16 @@ impl Schedule {
     }
 
     /// A task has become runnable.
-    pub(super) fn push(&self, queue: Queue, id: usize) {
-        self.runnable.borrow_mut()[queue as usize].push_back(id);
+    pub(super) fn push(&self, queue: Queue, id: usize, is_reader: bool) {
+        self.runnable.borrow_mut().push(queue, id, is_reader);
     }
 
     pub(super) fn push_first(&self, queue: Queue, id: usize) {
-        self.runnable.borrow_mut()[queue as usize].push_front(id);
+        self.runnable.borrow_mut().push_first(queue, id);
+    }
+
+    pub(super) fn pop_reader(&self) -> Option<usize> {
+        self.runnable.borrow_mut().pop_reader()
     }
 
     /// Lets the other queues run.
@@ -73,11 +76,11 @@ impl Schedule {
     }
 
     fn pop(&self, queue: Queue) -> Option<usize> {
-        self.runnable.borrow_mut()[queue as usize].pop_front()
+        self.runnable.borrow_mut().pop(queue)
     }
 
-    fn has_work(&self, queue: Queue) -> bool {
-        !self.runnable.borrow()[queue as usize].is_empty()
+    pub(super) fn has_work(&self, queue: Queue) -> bool {
+        self.runnable.borrow().has_work(queue)
     }
 
     fn run_by_priority(&self, core: &Core) {

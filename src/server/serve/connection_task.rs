@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use super::core::{Core, LimitedLine};
 use super::link::{Link, Mail};
-use super::tuning::{SOCKET_CHECK_MS, SWEEP_MS};
+use super::tuning::{FRAME_STEP_BYTES, SOCKET_CHECK_MS, SWEEP_MS};
 use crate::connection::{Action, Connection, EndReason, Events, Step};
 use crate::load::tuning::IDLE_MS;
 use crate::load::{FollowUp, Order, Pressure, Reservation};
@@ -184,6 +184,7 @@ impl Task {
         if self.queue() != queue {
             rt::move_to(self.queue());
         }
+        rt::set_reader(self.is_reader());
         let has_responded = self.count_responses(began_us);
         self.account(has_responded);
         poll
@@ -196,6 +197,14 @@ impl Task {
             true => Queue::Background,
             false => Queue::Default,
         }
+    }
+
+    /// Whether this is an established client that waits for nothing, so that its next event is probably a read.
+    fn is_reader(&self) -> bool {
+        self.client.is_some()
+            && self.connection.is_caught_up()
+            && self.connection.waiting_requests() == 0
+            && self.connection.end_command().is_none()
     }
 
     /// Records metrics for the responses of this poll. Returns whether there were any.
@@ -352,6 +361,7 @@ impl Task {
         let is_plain = matches!(self.transport, Transport::Plain);
         let received =
             if let Some((frame, max_bytes)) = self.connection.appendable().filter(|_| is_plain) {
+                let max_bytes = max_bytes.min(FRAME_STEP_BYTES);
                 let received = ready!(self.stream.poll_append(cx, frame, max_bytes))?;
                 let action = self.call(|connection, env| connection.filled(received, env));
                 self.perform(action);
