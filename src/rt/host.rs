@@ -73,8 +73,9 @@ pub fn lower_priority() {
 /// Leaves the calling thread about a tenth of a CPU that another thread keeps busy.
 #[cfg(feature = "server")]
 pub(crate) fn reduce_share() {
+    let nice = scheduling().map_or(0, |it| it.sched_nice);
     // A failure changes nothing.
-    let _ = setpriority_process(None, 10);
+    let _ = setpriority_process(None, nice + 10);
 }
 
 /// The machine's memory, capped by its control groups and by `RLIMIT_AS`.
@@ -251,7 +252,9 @@ mod tests {
         };
         let test = move || {
             lower_priority();
+            reduce_share();
             let before @ (policy, nice, slice_ns) = read();
+            assert_eq!(nice, 19, "a reduced share must not raise the priority");
             shorten_time_slice();
             // Kernels before 6.12 report no slice.
             let is_adjustable = slice_ns > 0 && policy == libc::SCHED_OTHER as u32;
