@@ -23,7 +23,7 @@ use slab::Slab;
 use super::sockets::{Reading, Sockets, State};
 use super::timers::Timers;
 use super::wake::{Remote, TaskWaker};
-use overtaking::{BULK_PERIOD, Overtaking};
+use overtaking::{BULK_PERIOD, MAX_PAUSE, Overtaking};
 use schedule::Schedule;
 
 mod overtaking;
@@ -217,11 +217,7 @@ impl Core {
     /// Runs one step of a task, after the readers that may overtake it.
     pub(super) fn run(&self, id: usize) {
         if let Some(overtaking) = self.overtaking.get() {
-            let is_reader = self
-                .tasks
-                .borrow()
-                .get(id)
-                .is_some_and(|task| task.is_reader);
+            let is_reader = matches!(self.tasks.borrow().get(id), Some(task) if task.is_reader);
             match is_reader {
                 true => overtaking.note_read(),
                 false => self.let_readers_overtake(overtaking),
@@ -235,7 +231,7 @@ impl Core {
     /// all other tasks keep their order.
     fn let_readers_overtake(&self, overtaking: &Overtaking) {
         let began = Instant::now();
-        if !overtaking.begin_bulk_step(began) {
+        if !overtaking.begin_bulk_step(began, self.schedule.has_readers()) {
             return;
         }
         if began - self.last_poll.get() >= BULK_PERIOD {
@@ -246,6 +242,9 @@ impl Core {
             && let Some(id) = self.schedule.pop_reader()
         {
             self.step(id);
+            if began.elapsed() >= MAX_PAUSE {
+                break;
+            }
         }
         self.sockets.borrow_mut().submit_sends();
         self.steps.set(steps);

@@ -5,7 +5,6 @@ use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::thread;
 
-use super::overtaking::MAX_PAUSE;
 use super::runnable::Runnable;
 use super::*;
 use crate::rt::yielding::{set_reader, wake_urgently};
@@ -102,7 +101,7 @@ fn endless_reads_overtake_for_a_tenth_of_the_time() {
     let (mut now, step) = (Instant::now(), Duration::from_micros(50));
     let (overtaking, mut reads) = (Overtaking::new(now), 0);
     for _slice in 0..900 {
-        if overtaking.begin_bulk_step(now) {
+        if overtaking.begin_bulk_step(now, false) {
             overtaking.charge(now, now + step);
             (now, reads) = (now + step, reads + 1);
         }
@@ -111,5 +110,20 @@ fn endless_reads_overtake_for_a_tenth_of_the_time() {
     assert_eq!(reads, 100);
     let after_preemption = now + Duration::from_secs(1);
     overtaking.charge(now, after_preemption);
-    assert!(overtaking.begin_bulk_step(after_preemption + MAX_PAUSE));
+    assert!(overtaking.begin_bulk_step(after_preemption + MAX_PAUSE, true));
+}
+
+#[test]
+fn readers_that_saturate_the_core_leave_bulk_work_its_share() {
+    for is_saturated in [false, true] {
+        let now = Instant::now();
+        let overtaking = Overtaking::new(now);
+        overtaking.note_read();
+        assert!(!overtaking.begin_bulk_step(now, is_saturated));
+        assert_eq!(
+            overtaking.begin_bulk_step(now + BULK_PERIOD, true),
+            !is_saturated
+        );
+        assert!(overtaking.begin_bulk_step(now + MAX_PAUSE, true));
+    }
 }
