@@ -57,7 +57,7 @@ pub(crate) use self::{
     net::acceptor::Acceptor,
     sockets::{inbox::limit_read_ahead, ring::ACCEPTED_AHEAD, uring::Payload},
     tcp_info::inspect_accepted,
-    yielding::{has_other_work, move_to, set_reader, wake_urgently, yield_to_other_queues},
+    yielding::{has_other_work, move_to, set_reader, yield_to_other_queues},
 };
 pub use cgroup::memory_limit_bytes;
 pub use engine::{Engine, NoIoUring};

@@ -23,7 +23,7 @@ use slab::Slab;
 use super::sockets::{Reading, Sockets, State};
 use super::timers::Timers;
 use super::wake::{Remote, TaskWaker};
-use overtaking::{BULK_PERIOD, MAX_PAUSE, Overtaking};
+use overtaking::{BULK_PERIOD, Overtaking};
 use schedule::Schedule;
 
 mod overtaking;
@@ -91,8 +91,6 @@ pub(super) struct Core {
     last_poll: Cell<Instant>,
     /// Absent until the first task becomes a reader.
     overtaking: OnceCell<Overtaking>,
-    /// Whether the tasks that are woken now get their next step in the urgent queue.
-    pub(super) wakes_urgently: Cell<bool>,
     waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
     /// The task that runs now, or ran last.
@@ -133,7 +131,6 @@ impl Core {
             polls: Cell::new(0),
             last_poll: Cell::new(Instant::now()),
             overtaking: OnceCell::new(),
-            wakes_urgently: Cell::new(false),
             waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
             running: Cell::new(0),
@@ -207,17 +204,18 @@ impl Core {
         {
             task.is_runnable = true;
             self.runnable.set(self.runnable.get() + 1);
-            match self.wakes_urgently.get() {
-                true => self.schedule.push(Queue::Urgent, id, false),
-                false => self.schedule.push(task.queue, id, task.is_reader),
-            }
+            self.schedule.push(task.queue, id, task.is_reader);
         }
     }
 
     /// Runs one step of a task, after the readers that may overtake it.
     pub(super) fn run(&self, id: usize) {
         if let Some(overtaking) = self.overtaking.get() {
-            let is_reader = matches!(self.tasks.borrow().get(id), Some(task) if task.is_reader);
+            let is_reader = self
+                .tasks
+                .borrow()
+                .get(id)
+                .is_some_and(|task| task.is_reader);
             match is_reader {
                 true => overtaking.note_read(),
                 false => self.let_readers_overtake(overtaking),
@@ -231,7 +229,7 @@ impl Core {
     /// all other tasks keep their order.
     fn let_readers_overtake(&self, overtaking: &Overtaking) {
         let began = Instant::now();
-        if !overtaking.begin_bulk_step(began, self.schedule.has_readers()) {
+        if !overtaking.begin_bulk_step(began) {
             return;
         }
         if began - self.last_poll.get() >= BULK_PERIOD {
@@ -242,9 +240,6 @@ impl Core {
             && let Some(id) = self.schedule.pop_reader()
         {
             self.step(id);
-            if began.elapsed() >= MAX_PAUSE {
-                break;
-            }
         }
         self.sockets.borrow_mut().submit_sends();
         self.steps.set(steps);

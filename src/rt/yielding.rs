@@ -48,13 +48,6 @@ pub async fn yield_to_io() {
     .await;
 }
 
-/// Gives the waiting tasks that `wake` wakes their next step in [`Queue::Urgent`].
-pub(crate) fn wake_urgently(wake: impl FnOnce()) {
-    Core::with(|core| core.wakes_urgently.set(true));
-    wake();
-    Core::with(|core| core.wakes_urgently.set(false));
-}
-
 /// From its next wake on, the running task belongs to `queue`.
 pub(crate) fn move_to(queue: Queue) {
     Core::with(|core| core.move_running_task(queue));

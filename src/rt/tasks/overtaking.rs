@@ -13,7 +13,7 @@ const TIME_PARTS: u32 = 10;
 /// A burst of reads can claim the unused share of this much time.
 const BURST_WINDOW: Duration = Duration::from_millis(10);
 
-/// Limits one overtaking, and the pause after it. The kernel may have preempted a long one.
+/// Limits the pause after a long overtaking, which the kernel may have preempted.
 pub(super) const MAX_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) struct Overtaking {
@@ -37,13 +37,7 @@ impl Overtaking {
     }
 
     /// Records the start of a bulk step, and returns whether readers go first.
-    ///
-    /// If a series of reads ends while readers still wait, they saturate the core, and bulk work now gets its
-    /// small share. Nobody overtakes then, because glommio would deduct that time from the share.
-    pub(super) fn begin_bulk_step(&self, now: Instant, readers_wait: bool) -> bool {
-        if readers_wait && self.bulk_since.get().is_none() {
-            self.allowed_at.set(now + MAX_PAUSE);
-        }
+    pub(super) fn begin_bulk_step(&self, now: Instant) -> bool {
         let since = self.bulk_since.get().unwrap_or(now);
         self.bulk_since.set(Some(since));
         now - since >= BULK_PERIOD && now >= self.allowed_at.get()

@@ -5,9 +5,10 @@ use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::thread;
 
+use super::overtaking::MAX_PAUSE;
 use super::runnable::Runnable;
 use super::*;
-use crate::rt::yielding::{set_reader, wake_urgently};
+use crate::rt::yielding::set_reader;
 use crate::rt::{Engine, Stream, spawn, spawn_core, yield_now, yield_to_io};
 
 /// One letter for each step, in the order of the steps.
@@ -68,24 +69,6 @@ fn a_ready_read_runs_before_the_next_slice() {
 }
 
 #[test]
-fn an_urgent_wake_applies_to_one_step() {
-    assert_steps("UD", async |steps| {
-        let mut waits = 0..2;
-        poll_fn(|cx| {
-            match waits.next() {
-                Some(0) => wake_urgently(|| cx.waker().wake_by_ref()),
-                Some(_) => cx.waker().wake_by_ref(),
-                None => return Poll::Ready(()),
-            }
-            let is_urgent = Core::with(|core| core.schedule.has_work(Queue::Urgent));
-            steps.borrow_mut().push(if is_urgent { 'U' } else { 'D' });
-            Poll::Pending
-        })
-        .await;
-    });
-}
-
-#[test]
 fn readers_that_do_not_overtake_keep_their_place() {
     let mut runnable = Runnable::default();
     for (id, is_reader) in [false, true, true, false, true].into_iter().enumerate() {
@@ -101,7 +84,7 @@ fn endless_reads_overtake_for_a_tenth_of_the_time() {
     let (mut now, step) = (Instant::now(), Duration::from_micros(50));
     let (overtaking, mut reads) = (Overtaking::new(now), 0);
     for _slice in 0..900 {
-        if overtaking.begin_bulk_step(now, false) {
+        if overtaking.begin_bulk_step(now) {
             overtaking.charge(now, now + step);
             (now, reads) = (now + step, reads + 1);
         }
@@ -110,20 +93,5 @@ fn endless_reads_overtake_for_a_tenth_of_the_time() {
     assert_eq!(reads, 100);
     let after_preemption = now + Duration::from_secs(1);
     overtaking.charge(now, after_preemption);
-    assert!(overtaking.begin_bulk_step(after_preemption + MAX_PAUSE, true));
-}
-
-#[test]
-fn readers_that_saturate_the_core_leave_bulk_work_its_share() {
-    for is_saturated in [false, true] {
-        let now = Instant::now();
-        let overtaking = Overtaking::new(now);
-        overtaking.note_read();
-        assert!(!overtaking.begin_bulk_step(now, is_saturated));
-        assert_eq!(
-            overtaking.begin_bulk_step(now + BULK_PERIOD, true),
-            !is_saturated
-        );
-        assert!(overtaking.begin_bulk_step(now + MAX_PAUSE, true));
-    }
+    assert!(overtaking.begin_bulk_step(after_preemption + MAX_PAUSE));
 }

@@ -7,19 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::core::Core;
-use super::link::{Link, Mail};
+use super::link::Mail;
 use super::tuning::RETRY;
 use crate::load::tuning::PERMITS_PER_BATCH;
 use crate::load::{Admission, Class, Decision, Reservation, Rivals, WantedTurn};
 use crate::rt::{self, Queue};
-
-fn send_permit(connection: &Link, memory: Option<Reservation>, queue: Queue) {
-    let send = || connection.send(Mail::Permit(memory));
-    match queue {
-        Queue::Urgent => rt::wake_urgently(send),
-        _ => send(),
-    }
-}
 
 impl Core {
     /// Waits for permission to build a large response, and returns the memory reserved for it. Returns `None`
@@ -64,25 +56,16 @@ impl Core {
     /// Admits or refuses the queued broker list requests, oldest first. Yields regularly to avoid starving
     /// route reads.
     pub(super) async fn issue_list_permits(self: Rc<Self>) {
-        let mut last_batch_ms = 0;
         for count in (0..PERMITS_PER_BATCH).cycle() {
             let (connection, wanted) = self.jobs.broker_lists.next().await;
             let memory = self.admit(wanted).await;
             let is_granted = memory.is_some();
             let now_us = self.shared.clock.mono_us();
             let is_batch = self.admission.is_batch_due(self.pending_work(), now_us);
-            // The first batch waits behind the requests that have arrived with it. A backlog does not, because
-            // in a mass start one pass of the default queue takes longer than the next batch needs to arrive.
-            let queue = match is_batch && wanted.since_ms < last_batch_ms {
-                true => Queue::Urgent,
-                false => Queue::Default,
-            };
-            send_permit(&connection, memory, queue);
+            connection.send(Mail::Permit(memory));
             if is_batch {
-                self.finish_batch(queue).await;
-                let end_us = self.shared.clock.mono_us();
-                self.admission.end_batch(now_us, end_us);
-                last_batch_ms = end_us / 1000;
+                self.finish_batch().await;
+                (self.admission).end_batch(now_us, self.shared.clock.mono_us());
             } else if is_granted {
                 self.yield_to_reads().await;
             } else if count == 0 {
@@ -103,15 +86,15 @@ impl Core {
     }
 
     /// Admits or refuses the rest of a batch of broker list requests. Then yields to let the connections
-    /// respond in `queue`.
-    async fn finish_batch(&self, queue: Queue) {
-        let lists = &self.jobs.broker_lists;
-        for (connection, wanted) in (1..PERMITS_PER_BATCH).map_while(|_| lists.pop()) {
-            send_permit(&connection, self.admit(wanted).await, queue);
+    /// respond.
+    async fn finish_batch(&self) {
+        let queue = &self.jobs.broker_lists;
+        for (connection, wanted) in (1..PERMITS_PER_BATCH).map_while(|_| queue.pop()) {
+            connection.send(Mail::Permit(self.admit(wanted).await));
         }
         // Requeue this task behind the connections that it has just woken, so that they respond first.
         // `yield_to_reads` then lets the event loop submit their sends.
-        rt::move_to(queue);
+        rt::move_to(Queue::Default);
         rt::yield_now().await;
         rt::move_to(Queue::Urgent);
         self.yield_to_reads().await;
