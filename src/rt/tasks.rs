@@ -210,19 +210,15 @@ impl Core {
 
     /// Runs one step of a task, after the readers that may overtake it.
     pub(super) fn run(&self, id: usize) {
+        let is_reader = matches!(self.tasks.borrow().get(id), Some(task) if task.is_reader);
         if let Some(overtaking) = self.overtaking.get() {
-            let is_reader = self
-                .tasks
-                .borrow()
-                .get(id)
-                .is_some_and(|task| task.is_reader);
             match is_reader {
                 true => overtaking.note_read(),
                 false => self.let_readers_overtake(overtaking),
             }
         }
         self.step(id);
-        self.after_step();
+        self.after_step(!is_reader || self.has_continued.get());
     }
 
     /// The readers' steps do not count against the running queue, and their check of the sockets is no poll. So
@@ -240,6 +236,9 @@ impl Core {
             && let Some(id) = self.schedule.pop_reader()
         {
             self.step(id);
+            if began.elapsed() >= POLL_PERIOD {
+                break;
+            }
         }
         self.sockets.borrow_mut().submit_sends();
         self.steps.set(steps);
@@ -255,9 +254,7 @@ impl Core {
             Ok(Poll::Pending) => {
                 let task = &mut self.tasks.borrow_mut()[id];
                 task.body = Some(body);
-                // A step in the background is long, so it is worth a look at the clock.
-                self.has_continued
-                    .set(task.is_runnable || task.queue == Queue::Background);
+                self.has_continued.set(task.is_runnable);
             }
             ended => {
                 self.end(id, body, ended.err());
@@ -298,9 +295,10 @@ impl Core {
         }
     }
 
-    fn after_step(&self) {
+    /// Only a step that may have been long is worth a look at the clock.
+    fn after_step(&self, may_be_long: bool) {
         let mut is_over = self.steps.get() >= STEPS_PER_QUEUE;
-        if (is_over || self.has_continued.get()) && self.is_poll_due() {
+        if (is_over || may_be_long) && self.is_poll_due() {
             self.poll_events();
             is_over = true;
         }

@@ -68,6 +68,23 @@ fn a_ready_read_runs_before_the_next_slice() {
     }
 }
 
+/// The writer's next slice waits for a poll, so it would otherwise run only once in 16 such steps.
+#[test]
+fn a_long_step_of_the_default_queue_is_followed_by_a_poll() {
+    assert_steps("PPPP", async |steps| {
+        let seen_polls = Rc::new(Cell::new(None));
+        for _ in 0..4 {
+            let seen_polls = Rc::clone(&seen_polls);
+            start(Queue::Default, &steps, async move |steps| {
+                let polls = Some(Core::with(|core| core.polls.get()));
+                let has_polled = seen_polls.replace(polls) != polls;
+                steps.borrow_mut().push(if has_polled { 'P' } else { '-' });
+                thread::sleep(POLL_PERIOD);
+            });
+        }
+    });
+}
+
 #[test]
 fn readers_that_do_not_overtake_keep_their_place() {
     let mut runnable = Runnable::default();
