@@ -26,7 +26,7 @@ pub(crate) mod stall;
 mod state;
 mod static_topics;
 #[cfg(test)]
-pub(super) mod testing;
+pub(crate) mod testing;
 mod unconfirmed;
 mod unregister;
 

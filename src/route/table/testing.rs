@@ -17,7 +17,7 @@ pub(in crate::route) fn table_with(limits: &Limits) -> Table {
 }
 
 /// The registration of a master of cluster `c`.
-pub(in crate::route) fn master(
+pub(crate) fn master(
     broker_name: String,
     broker_addr: String,
     topics: impl Iterator<Item = TopicConfig>,

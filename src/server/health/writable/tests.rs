@@ -8,12 +8,13 @@ use ahash::RandomState;
 
 use super::*;
 use crate::route::Now;
-use crate::route::command::{Command, Effects, Envelope, Identity, Origin, Registration};
+use crate::route::command::{Command, Effects, Envelope, Origin};
 use crate::route::table::Table;
+use crate::route::table::testing::master;
 use crate::settings::limits::Limits;
 use crate::wire::model::DataVersion;
 use crate::wire::pace::run_to_end;
-use crate::wire::register::{RegisterBody, TopicConfig};
+use crate::wire::register::TopicConfig;
 
 const GROUPS: u64 = 40;
 const TOPICS: usize = 320;
@@ -72,27 +73,13 @@ impl Cluster {
                 name,
                 shape,
             });
-            Command::Register(Box::new(Registration {
-                identity: Identity {
-                    cluster: "c".to_owned(),
-                    broker_name: format!("b{group}"),
-                    broker_addr: format!("h{group}:{id}"),
-                    broker_id: id as i64,
-                },
-                ha_server_addr: None,
-                zone_name: None,
-                enable_acting_master: None,
-                heartbeat_timeout_ms: None,
-                body: RegisterBody {
-                    topics: topics.collect(),
-                    data_version: Some(DataVersion {
-                        counter,
-                        ..DataVersion::default()
-                    }),
-                    ..RegisterBody::default()
-                },
-                digest: None,
-            }))
+            let mut registration = master(format!("b{group}"), format!("h{group}:{id}"), topics);
+            registration.identity.broker_id = id as i64;
+            registration.body.data_version = Some(DataVersion {
+                counter,
+                ..DataVersion::default()
+            });
+            Command::Register(Box::new(registration))
         });
     }
 
