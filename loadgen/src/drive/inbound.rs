@@ -223,6 +223,12 @@ impl Partial {
     }
 }
 
+/// Returns the `masterAddr` that a broker acts on. `rocketmq-namesrv` sends masters an empty one instead of none,
+/// which is harmless, because only a slave connects to that address.
+pub(crate) fn effective_master(named: Option<&str>, is_master: bool) -> Option<&str> {
+    named.filter(|addr| !(is_master && addr.is_empty()))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
@@ -263,6 +269,13 @@ mod tests {
             }
         }
         (answers, inbound)
+    }
+
+    #[test]
+    fn only_a_master_ignores_an_empty_master_addr() {
+        assert_eq!(effective_master(Some(""), true), None);
+        assert_eq!(effective_master(Some(""), false), Some(""));
+        assert_eq!(effective_master(Some("h:1"), true), Some("h:1"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use namesrv::wire::codes::response;
 use super::broker::{Effect, RECONNECT_AFTER};
 use super::conn::{Arrival, InFlight, Link};
 use super::core::{Core, Stage};
-use super::inbound::Answer;
+use super::inbound::{Answer, effective_master};
 use crate::host;
 use crate::judge::answers::refused;
 use crate::judge::measure::{End, Milestone, Sent, Timing};
@@ -179,7 +179,7 @@ impl Core {
                 && topology.members(topology.group(broker)).contains(&other)
                 && self.run.state.may_be_promoted(other)
         };
-        let fault = match named {
+        let fault = match effective_master(named, broker == master) {
             Some(named) if parse_addr(named).is_some_and(is_new_master) => return Ok(()),
             None if broker != master && presence == Presence::Must => Fault::Lost,
             None => return Ok(()),

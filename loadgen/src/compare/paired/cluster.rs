@@ -3,7 +3,7 @@
 use namesrv::wire::codes::response;
 
 use crate::compare::paired_metrics::Phase;
-use crate::drive::inbound::Answer;
+use crate::drive::inbound::{Answer, effective_master};
 use crate::host;
 use crate::judge::answers::{Truth, check_broker_list, check_partial_list, check_route, refused};
 use crate::judge::merged::ListKind;
@@ -130,11 +130,12 @@ impl<'a> Cluster<'a> {
             (Request::BrokerList, code) => check_broker_list(truth, code, &answer.body).map(drop),
             (Request::Register(Registration { broker, .. }), response::SUCCESS) => {
                 let master = topology.members(topology.group(broker)).start;
-                if answer.master_addr == (broker != master).then(|| broker_addr(master)) {
+                let named = effective_master(answer.master_addr.as_deref(), broker == master);
+                if named == (broker != master).then(|| broker_addr(master)).as_deref() {
                     return Ok(());
                 }
-                let found = answer.master_addr.as_deref().unwrap_or("missing");
-                let detail = format!("masterAddr for {} is {found}", broker_addr(broker));
+                let found = named.unwrap_or("missing");
+                let detail = format!("masterAddr for {} is {found:?}", broker_addr(broker));
                 Err(Finding::new(Fault::Wrong, detail))
             }
             (_, code) => Err(refused(code)),
