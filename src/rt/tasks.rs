@@ -298,7 +298,7 @@ impl Core {
     /// Only a step that may have been long is worth a look at the clock.
     fn after_step(&self, may_be_long: bool) {
         let mut is_over = self.steps.get() >= STEPS_PER_QUEUE;
-        if (is_over || may_be_long) && self.is_poll_due() {
+        if (is_over || may_be_long) && !self.has_ended() && self.is_poll_due() {
             self.poll_events();
             is_over = true;
         }

@@ -227,6 +227,8 @@ fn a_core_that_ends_with_operations_in_flight_leaves_the_memory_alone() {
         yield_to_io().await;
         let stream = Stream::with_reading(sending.into(), Reading::Receive);
         stream.queue_send(Box::new(Watched(tell)));
+        // A poll becomes due, which would complete the send.
+        thread::sleep(Duration::from_millis(2));
         std::mem::forget(stream);
     });
     // The sender would disconnect if the payload were dropped without its completion.
