@@ -12,13 +12,13 @@ use super::conn::{Arrival, InFlight, Link};
 use super::core::{Core, Stage};
 use super::inbound::{Answer, effective_master};
 use crate::host;
-use crate::judge::answers::refused;
+use crate::judge::answers::{refused, wrong_master};
 use crate::judge::measure::{End, Milestone, Sent, Timing};
 use crate::judge::state::Presence;
 use crate::judge::{Case, Fault, Finding, herd};
 use crate::plan::request::{Op, Request};
 use crate::plan::schedule::{Action, Peer};
-use crate::plan::topology::{broker_addr, parse_addr};
+use crate::plan::topology::parse_addr;
 use crate::units::{MILLISECOND, Nanos};
 
 /// Returns a reconnect delay of one to two seconds. The peer's index provides jitter, which avoids a
@@ -173,7 +173,6 @@ impl Core {
         let topology = &self.run.plan.topology;
         let master = topology.members(topology.group(broker)).start;
         let presence = self.run.state.presence(master, sent, now);
-        let addr = broker_addr(broker);
         let is_new_master = |other: u32| {
             other != broker
                 && topology.members(topology.group(broker)).contains(&other)
@@ -189,15 +188,7 @@ impl Core {
             }
             Some(_) => return Ok(()),
         };
-        let named = match named {
-            None => "missing",
-            Some("") => "empty",
-            Some(named) => named,
-        };
-        Err(Finding::new(
-            fault,
-            format!("masterAddr for {addr} is {named}"),
-        ))
+        Err(wrong_master(fault, broker, named))
     }
 
     /// Handles the end of a connection that loadgen did not close.

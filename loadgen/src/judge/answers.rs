@@ -446,6 +446,17 @@ pub fn refused(code: i32) -> Finding {
     Finding::new(Fault::Refused, format!("response code {code}"))
 }
 
+/// The finding for the `masterAddr` field (`named`) of the response to a registration of `broker`.
+pub(crate) fn wrong_master(fault: Fault, broker: u32, named: Option<&str>) -> Finding {
+    let named = match named {
+        None => "missing",
+        Some("") => "empty",
+        Some(named) => named,
+    };
+    let addr = broker_addr(broker);
+    Finding::new(fault, format!("masterAddr for {addr} is {named}"))
+}
+
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Finding> {
     serde_json::from_slice(&quote_integer_keys(body))
         .map_err(|error| Finding::new(Fault::Garbled, error.to_string()))

@@ -5,7 +5,9 @@ use namesrv::wire::codes::response;
 use crate::compare::paired_metrics::Phase;
 use crate::drive::inbound::{Answer, effective_master};
 use crate::host;
-use crate::judge::answers::{Truth, check_broker_list, check_partial_list, check_route, refused};
+use crate::judge::answers::{
+    Truth, check_broker_list, check_partial_list, check_route, refused, wrong_master,
+};
 use crate::judge::merged::ListKind;
 use crate::judge::state::ClusterState;
 use crate::judge::{Fault, Finding};
@@ -134,9 +136,7 @@ impl<'a> Cluster<'a> {
                 if named == (broker != master).then(|| broker_addr(master)).as_deref() {
                     return Ok(());
                 }
-                let found = named.unwrap_or("missing");
-                let detail = format!("masterAddr for {} is {found:?}", broker_addr(broker));
-                Err(Finding::new(Fault::Wrong, detail))
+                Err(wrong_master(Fault::Wrong, broker, named))
             }
             (_, code) => Err(refused(code)),
         }
