@@ -131,6 +131,13 @@ impl Like {
                 options.topics
             ),
         };
+        let unrouted = widths.iter().filter(|&&width| width == 0).count();
+        topics.extend((unrouted > 0).then(|| {
+            format!(
+                "\nAssumed      no broker has the topics without a route ({unrouted} in the sample). If brokers are \
+                 down, the derived cluster is too small"
+            )
+        }));
         topics.extend(
             self.0
                 .error
@@ -228,6 +235,20 @@ mod tests {
             let options = Options::parse(words).expect("valid options");
             assert_eq!(min_limit_mib(&options, 41), expected_mib, "{words:?}");
         }
+    }
+
+    #[test]
+    fn topics_without_a_route_are_reported() {
+        let options = Options::parse(["--brokers=2"]).expect("valid options");
+        let report = |widths| {
+            let survey = Survey {
+                widths,
+                ..Survey::default()
+            };
+            Like(survey).report(&options)
+        };
+        assert!(report(vec![1, 0, 0]).contains("without a route (2 in the sample)"));
+        assert!(!report(vec![1, 1, 1]).contains("without a route"));
     }
 
     #[test]
