@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::exit;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use loadgen::compare::ratio::FailIf;
 use loadgen::compare::single::{self, Baseline};
 use loadgen::compare::{
@@ -34,6 +34,8 @@ const COMMON_OPTIONS: [&str; 12] = [
     "scenario", "server", "like", "brokers", "topics", "clients", "duration", "tls", "json",
     "html", "baseline", "fail_if",
 ];
+
+const ROUTE_WIDTH: &str = "route_width";
 
 /// From this share on, a `--min-effect` without a percent sign is probably meant as a percentage.
 const SUSPICIOUS_MIN_EFFECT: f64 = 0.5;
@@ -95,10 +97,12 @@ enum Command {
     /// between them, sending route reads, broker list reads and registrations.
     ///
     /// With a remote server, --scenario or --rate, the servers are measured in separate runs.
+    #[command(args = route_width_option())]
     Compare(Box<CompareArgs>),
     /// Find the highest rate of route reads at which a server meets a latency objective
     ///
     /// Each rate is tested in a short run.
+    #[command(args = route_width_option())]
     FindMax(Box<FindMaxArgs>),
     /// Draw results as one SVG picture
     #[command(hide = true)]
@@ -114,6 +118,13 @@ enum Command {
     /// Measure loadgen alone, without sockets
     #[command(hide = true)]
     SelfTest(Box<Options>),
+}
+
+/// The only one of [`ExtraOptions`] that subcommands take, because it is part of the shape that `--like` prints.
+fn route_width_option() -> Option<Arg> {
+    let extra = ExtraOptions::augment_args(clap::Command::default());
+    let mut options = extra.get_arguments();
+    options.find(|arg| arg.get_id() == ROUTE_WIDTH).cloned()
 }
 
 fn help() -> String {
@@ -171,7 +182,8 @@ fn execute() -> Result<i32, Box<dyn Error>> {
         arg.hide_short_help(!is_common)
     });
     let command = command.mut_subcommands(show_own_defaults);
-    let cli = Cli::from_arg_matches(&command.get_matches_from(expand_scenario(std::env::args())))?;
+    let matches = command.get_matches_from(expand_scenario(std::env::args()));
+    let cli = Cli::from_arg_matches(&matches)?;
     // Parse again without expanding the scenario, to see which options the user has typed.
     let typed = Cli::command().ignore_errors(true).get_matches();
     let is_given = |id: &str| has_option(&typed, id);
@@ -183,6 +195,9 @@ fn execute() -> Result<i32, Box<dyn Error>> {
     };
     let mut extra = cli.extra;
     extra.has_given_slow = is_given("slow");
+    if let Some((_, of_command)) = matches.subcommand().filter(|_| is_given(ROUTE_WIDTH)) {
+        extra.route_width = of_command.get_one(ROUTE_WIDTH).copied();
+    }
     match cli.command {
         Some(Command::Report { results, out }) => draw(&results, &out, |runs| Ok(page(runs)?)),
         Some(Command::Plot { results, out, op }) => draw(&results, &out, |runs| picture(runs, &op)),
@@ -221,7 +236,7 @@ fn execute() -> Result<i32, Box<dyn Error>> {
                     let mut words = like.words();
                     // --like may add --same-topics, which overrides --route-width. Drop --same-topics if the
                     // user gave --route-width explicitly.
-                    words.retain(|word| word != "--same-topics" || !is_given("route_width"));
+                    words.retain(|word| word != "--same-topics" || !is_given(ROUTE_WIDTH));
                     let derived = parse_with_defaults(words);
                     extra.route_width = derived.extra.route_width;
                     options = Options {

@@ -269,7 +269,7 @@ pub struct Options {
 }
 
 /// Additional options of a run. Adding them to [`Options`] would break its public API. Subcommands such as
-/// `compare` do not accept these flags.
+/// `compare` accept only `--route-width`.
 #[derive(Args, Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ExtraOptions {

@@ -314,8 +314,10 @@ pub fn run_compare_with(
     let bounds = inconclusive(&rows)
         .filter(|_| void.is_none())
         .map(|bounds| format!("Inconclusive: {bounds}."));
+    let width = extra.route_width.filter(|_| args.results.is_empty());
+    let width = width.map(|width| format!("The runs also had `--route-width {width}`."));
     let mut comparison = Comparison {
-        notes: caveats.chain(notes).chain(bounds).collect(),
+        notes: caveats.chain(notes).chain(bounds).chain(width).collect(),
         a: a.clone(),
         b: b.clone(),
         tool: first_a.tool.clone(),

@@ -19,6 +19,7 @@ use testkit::harness::{Home, Server, binary};
 use testkit::mock;
 use testkit::requests::Broker;
 
+use crate::compare::QUICK;
 use crate::tool::{loadgen, output, server_behind};
 
 /// The error code with which a server responds, by the request's code and its number on the connection.
@@ -150,6 +151,29 @@ fn a_given_width_wins_over_derived_equal_topics() {
     let (text, result) = run_like(cluster, &["--route-width=2"]);
     assert_eq!(result["route_width"], 2.0, "{text}");
     assert_ne!(result["options"]["same-topics"], true, "{text}");
+}
+
+#[test]
+#[ignore = "waits: five runs"]
+fn compare_and_find_max_take_a_derived_width() {
+    let (home, server) = (Home::new(), Server::start());
+    let addr = server.address;
+    let run = |line: String, file: &str| {
+        let mut tool = loadgen();
+        tool.current_dir(home.path(""))
+            .args(line.split(' '))
+            .args(QUICK)
+            .args(["--route-width=2.5", "--duration=300ms", "--out=."]);
+        let (code, text) = output(&mut tool);
+        assert_eq!(code, 0, "{text}");
+        let result: Value = serde_json::from_str(&home.read(file)).unwrap();
+        assert_eq!(result["route_width"], 2.5, "{line}");
+        text
+    };
+    let compare = format!("compare --a={addr} --b={addr} --rounds=1 --rate=200");
+    assert!(run(compare, "round1-1a.json").contains("`--route-width 2.5`"));
+    let search = "--start-rate=200 --max-rate=200 --confirm=0 --slo=requests.route.p50_us<60s";
+    run(format!("find-max --server={addr} {search}"), "try1.json");
 }
 
 #[test]
