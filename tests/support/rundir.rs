@@ -33,8 +33,13 @@ impl RunDir {
     pub fn path(&self) -> &Path {
         &self.0
     }
+}
 
-    pub fn remove(self) {
-        fs::remove_dir_all(self.0).unwrap();
+/// Processes that the test has started in this folder are dropped first, so none of them still writes.
+impl Drop for RunDir {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            fs::remove_dir_all(&self.0).unwrap();
+        }
     }
 }

@@ -59,6 +59,4 @@ fn controller_responds_as_javas() {
             );
         }
     }
-    drop(sides);
-    directory.remove();
 }

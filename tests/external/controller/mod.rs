@@ -44,5 +44,4 @@ fn with_release(release: Release, run: impl FnOnce(&Peers, &Path)) {
     let peers = peers.with_flags(vec!["-Dtls.server.mode=disabled".to_owned()]);
     let directory = RunDir::new(&target());
     run(&peers, directory.path());
-    directory.remove();
 }

@@ -107,7 +107,6 @@ fn answers_of_java() {
         }
     }
     report(&tally, count, seed, dialect, start);
-    directory.remove();
 }
 
 #[test]
@@ -147,7 +146,6 @@ fn odd_requests() {
         "unexplained differences:\n{}",
         differences.join("\n")
     );
-    directory.remove();
 }
 
 /// Removes operations as long as the difference remains.

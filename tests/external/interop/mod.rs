@@ -264,7 +264,6 @@ fn with_peers(run: impl FnOnce(Kind, &'static [Peers], &Path)) {
     let peers = PEERS.get_or_init(prepare).as_ref().unwrap();
     let directory = RunDir::new(&target());
     run(server_kind(), peers, directory.path());
-    directory.remove();
 }
 
 /// The same for a test of something that only our server does.
@@ -286,7 +285,6 @@ fn with_own_thread(release: Release, run: fn(&Peers, &Path)) {
     std::thread::scope(|scope| {
         scope.spawn(|| run(&peers, directory.path()));
     });
-    directory.remove();
 }
 
 /// The peers of 5.3.3, or of 5.5.0 if all releases are wanted.

@@ -54,6 +54,5 @@ fn binaries_run_and_need_only_an_old_c_library() {
         assert_eq!(probe.kv("binaries", "key").ext["value"], arch);
         server.terminate();
         assert!(server.wait_for_end(LIMIT).success());
-        home.remove();
     }
 }

@@ -75,7 +75,6 @@ fn image_builds_from_the_sources() {
     assert!(server.wait_for_end(GRACE).success());
     check_loadgen(&[&image], "true");
     podman(&["rmi", &image, &rust]);
-    directory.remove();
 }
 
 /// Runs a line of shell in the checkout, and returns its output.

@@ -109,7 +109,6 @@ fn image_takes_the_place_of_apaches() {
     broker.kill();
     check_loadgen(&[&image], "true");
     podman(&["rmi", &image]);
-    directory.remove();
 }
 
 #[test]
@@ -120,7 +119,6 @@ fn image_builds_from_the_server_binary_alone() {
     // The build itself runs `namesrv --version`.
     let image = build_with(&[&base], directory.path());
     podman(&["rmi", &image]);
-    directory.remove();
 }
 
 /// Each usual probe finds the server's process and port, and no others.

@@ -41,8 +41,6 @@ fn guide_installs_and_upgrades_without_a_failed_send() {
     let directory = RunDir::new(&target());
     let cluster = Cluster::start(directory.path());
     follow_guide(&cluster, &peers);
-    drop(cluster);
-    directory.remove();
 }
 
 #[test]
@@ -94,8 +92,6 @@ fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_resta
         cat status
         test "$code $(grep -c '^  controller[12] .*: no response' status)" = '2 2'"#,
     );
-    drop(cluster);
-    directory.remove();
 }
 
 /// Installs the NameServers, and gives them a broker and an order topic. Also returns their addresses.

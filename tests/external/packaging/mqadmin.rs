@@ -83,7 +83,6 @@ fn second_image_runs_mqadmin_beside_our_server() {
     assert_eq!(server.wait_for_end(GRACE).code(), Some(0));
     check_loadgen(&[&image], "true");
     podman(&["rmi", &image, &base]);
-    directory.remove();
 }
 
 fn mount_java() -> Vec<String> {

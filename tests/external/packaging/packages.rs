@@ -97,7 +97,6 @@ fn packages_take_loadgen_from_a_cargo_build_or_an_archive() {
                 .args(["-c", script, packages, ARCH])
                 .current_dir(directory.path()),
         );
-        directory.remove();
     }
 }
 
@@ -135,7 +134,6 @@ fn a_release_has_its_notes_and_manifests_with_its_image() {
             .args(["-exc", CHECK_DEPLOY_ARCHIVE])
             .current_dir(&folder),
     );
-    directory.remove();
 }
 
 #[test]
@@ -152,7 +150,6 @@ fn a_release_needs_notes_and_an_image_without_a_tag() {
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(error.contains(expected), "{error}");
     }
-    directory.remove();
 }
 
 #[test]
@@ -197,7 +194,6 @@ fn preflight_rejects_a_wrong_tag_missing_notes_and_an_unusable_key() {
         );
         assert!(!problem.is_empty() || output.stdout == format!("{version}\n").as_bytes());
     }
-    directory.remove();
 }
 
 /// Runs a test with a Debian that has these releases in `/packages`, and with a folder of its own.
@@ -217,7 +213,6 @@ fn with_machine(versions: &[&str], run: impl FnOnce(&Container, &Path)) {
     run(&machine, directory.path());
     machine.stop();
     machine.wait_for_end(BOOT_LIMIT);
-    directory.remove();
 }
 
 /// The same with the Debian package installed, and its service running at the given address.

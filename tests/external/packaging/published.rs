@@ -55,7 +55,6 @@ fn published_packages_and_archive_serve() {
         "tar -xf /packages/*-linux-{ARCH}.tar.gz && ln -s /namesrv-{VERSION}/namesrv-loadgen /usr/bin"
     );
     check_loadgen(&[&volume, base], &unpack);
-    directory.remove();
 }
 
 #[test]

@@ -92,5 +92,4 @@ fn live(release: &str, module: &str, class: &str) {
     expect(CLIENT, "orders hello", "received hello");
     broker.kill();
     wait_until("the broker leaves", LIMIT, || !has_route("orders"));
-    directory.remove();
 }

@@ -54,8 +54,6 @@ fn manifests_survive_ordinary_mistakes() {
             .then_some(name)
     });
     assert_eq!(Vec::from_iter(failed), [""; 0]);
-    drop(scene);
-    directory.remove();
 }
 
 fn has_route(server: &str, topic: &str) -> bool {

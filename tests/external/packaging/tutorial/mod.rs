@@ -87,8 +87,6 @@ fn commands_print_what_the_page_shows() {
     }
     let left = sandbox.run_successfully("podman ps --all --quiet && podman volume ls --quiet");
     assert_eq!(left, "", "containers or volumes are left");
-    drop(sandbox);
-    directory.remove();
 }
 
 fn check_published_ports(sandbox: &Sandbox) {
