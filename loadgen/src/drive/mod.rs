@@ -16,6 +16,7 @@ pub mod inbound;
 mod lag;
 mod lists;
 pub(crate) mod outbound;
+mod ports;
 pub mod probe;
 mod react;
 pub(crate) mod real_brokers;

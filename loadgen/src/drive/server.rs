@@ -7,7 +7,7 @@
 use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use crate::access::Access;
 use crate::console;
+use crate::drive::ports::Ports;
 use crate::drive::probe::list_brokers_with;
 use crate::host;
 use crate::options::Restart;
@@ -54,6 +55,7 @@ struct Process {
     command: Command,
     /// The shell that runs the cleanup script [`GUARD`].
     guard: Child,
+    _ports: Ports,
 }
 
 impl Server {
@@ -95,13 +97,9 @@ impl Server {
         if !words.iter().any(|word| has_port(word)) {
             return Err("--server: write {port} or {addr} where the command needs it".into());
         }
+        let ports = Ports::reserve()?;
+        let (addr, controller) = (ports.name_server, ports.controller);
         let folder = TempDir::with_prefix("loadgen-")?.keep();
-        let free = [
-            TcpListener::bind("127.0.0.1:0")?,
-            TcpListener::bind("127.0.0.1:0")?,
-        ];
-        let (addr, controller) = (free[0].local_addr()?, free[1].local_addr()?);
-        drop(free);
         let fill = |word: &String| {
             let word = word.replace("{controller}", &controller.to_string());
             let word = word.replace("{port}", &addr.port().to_string());
@@ -127,6 +125,7 @@ impl Server {
             child: start(&mut command, &mut guard)?,
             command,
             guard,
+            _ports: ports,
         };
         let mut server = Self {
             addr,
@@ -314,6 +313,16 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
     use super::*;
+
+    #[test]
+    fn a_started_server_has_no_ephemeral_port() {
+        for placeholder in ["{addr}", "{controller}"] {
+            let command = format!("sh -c 'echo {placeholder}' {{port}}");
+            let output = Server::find(&command, &[0]).unwrap_err().to_string();
+            let addr: SocketAddr = output.lines().last().unwrap().parse().unwrap();
+            assert!(addr.port() < 32_768, "{addr}");
+        }
+    }
 
     #[test]
     fn a_server_that_does_not_start_says_why() {

@@ -1,7 +1,6 @@
 //! `compare` as its users run it. The tests do not expect a certain verdict, which depends on what else
 //! the machine does.
 
-use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -53,10 +52,10 @@ fn read(path: &Path) -> Comparison {
     serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// A comparison of the server with itself. Each server writes its port to a file in the folder.
+/// A comparison of the server with itself. Each server writes its process id to a file in the folder.
 fn with_itself(folder: &Path) -> Command {
     let server = format!(
-        "sh -c 'echo {{port}} >> {folder}/ports; echo {{dir}} > {folder}/dir; exec {binary} \
+        "sh -c 'echo $$ >> {folder}/pids; echo {{dir}} > {folder}/dir; exec {binary} \
          -DbindAddress=127.0.0.1 -DlistenPort={{port}} -Duser.home={{dir}} -DkvConfigPath={{dir}}/kvConfig.json'",
         folder = folder.display(),
         binary = binary()
@@ -69,11 +68,11 @@ fn with_itself(folder: &Path) -> Command {
     tool
 }
 
-/// Where the servers of a comparison listened.
-fn addrs(folder: &Path) -> Vec<SocketAddr> {
-    let ports = std::fs::read_to_string(folder.join("ports")).unwrap_or_default();
-    let addr = |port: &str| ([127, 0, 0, 1], port.parse().unwrap()).into();
-    ports.lines().map(addr).collect()
+/// For each server that a comparison has started, whether it still runs. A zombie has no program.
+fn running(folder: &Path) -> Vec<bool> {
+    let pids = std::fs::read_to_string(folder.join("pids")).unwrap_or_default();
+    let is_running = |pid| Path::new(&format!("/proc/{pid}/exe")).exists();
+    pids.lines().map(is_running).collect()
 }
 
 #[test]
@@ -111,9 +110,9 @@ fn a_server_is_compared_with_itself_and_its_results_once_more() {
             "{row:?}"
         );
     }
-    let servers = addrs(&folder);
+    let servers = running(&folder);
     assert!(servers.len() >= 8, "one for each run");
-    assert!(servers.iter().all(|addr| TcpStream::connect(addr).is_err()));
+    assert!(!servers.contains(&true));
     stored_results_are_compared(&folder);
 }
 
@@ -328,10 +327,8 @@ fn a_comparison_that_is_told_to_end_leaves_no_server() {
     assert!(told.unwrap().success());
     assert_eq!(child.wait().unwrap().signal(), Some(15));
     let dir = std::fs::read_to_string(folder.join("dir")).unwrap();
-    let is_running = |addr: &SocketAddr| TcpStream::connect(addr).is_ok();
-    // The kernel needs a moment to close the sockets.
     wait_until("the end of the server and its folder", TEST_TIMEOUT, || {
-        !addrs(&folder).iter().any(is_running) && !Path::new(dir.trim()).exists()
+        !running(&folder).contains(&true) && !Path::new(dir.trim()).exists()
     });
 }
 
