@@ -104,15 +104,21 @@ fn a_server_that_ran_before_is_never_throttled() {
 fn the_real_server_harms_nobody_when_it_is_throttled() {
     let words = "--scenario=overload --overload=1.3 --brokers=2000 --topics=13 --clients=100 \
         --poll=20s --cluster-poll=3s --heartbeat=10s --heartbeat-timeout=30s --register=60s \
-        --lose=0.2% --watch=2s --warmup=6s --lose-after=3s --lose-spread=8s --duration=23s --quiet \
+        --lose=0.2% --watch=2s --warmup=6s --lose-after=3s --lose-spread=8s --quiet \
         --slow=2s --json=run.json";
     let home = Home::new();
-    let mut command = loadgen();
-    command.current_dir(home.path("")).args([
-        "--server",
-        &format!("{} -Dnamesrv.brokerLists=full", binary()),
-    ]);
-    let (code, text) = output(command.args(words.split(' ')));
+    let server = format!("--server={} -Dnamesrv.brokerLists=full", binary());
+    let run = |duration| {
+        let mut command = loadgen();
+        command.current_dir(home.path("")).args(words.split(' '));
+        output(command.args([server.as_str(), duration]))
+    };
+    let (mut code, mut text) = run("--duration=23s");
+    // After a stall, a closed master may stay until its limit. Only the full run can then give a verdict.
+    let full = "--duration=104s";
+    if code == Verdict::Unclear.exit_code() && text.contains(full) {
+        (code, text) = run(full);
+    }
     assert_eq!(code, 0, "{text}");
     let result: Value = serde_json::from_str(&home.read("run.json")).unwrap();
     assert!(
