@@ -55,6 +55,14 @@ impl Sockets {
         }
     }
 
+    /// Whether [`Sockets::poll_events`] could find new events. Only io_uring shows that without a system call.
+    pub(super) fn may_have_events(&mut self) -> bool {
+        match self {
+            Self::IoUring(ring) => ring.has_events(),
+            Self::Epoll(_) => true,
+        }
+    }
+
     /// The timeout with which the next [`Sockets::poll_events`] returns at `due` at the latest. It is
     /// `None` if the ring's alarm ends the sleep in time.
     pub(super) fn timeout_until(&mut self, due: Instant) -> Option<Duration> {

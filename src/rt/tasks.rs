@@ -91,6 +91,8 @@ pub(super) struct Core {
     last_poll: Cell<Instant>,
     /// Absent until the first task becomes a reader.
     overtaking: OnceCell<Overtaking>,
+    /// Whether a reader has run since the last overtaking began. Its response may still be queued.
+    has_reader_run: Cell<bool>,
     waiting_for_poll: RefCell<Vec<Waker>>,
     steps: Cell<u32>,
     /// The task that runs now, or ran last.
@@ -131,6 +133,7 @@ impl Core {
             polls: Cell::new(0),
             last_poll: Cell::new(Instant::now()),
             overtaking: OnceCell::new(),
+            has_reader_run: Cell::new(false),
             waiting_for_poll: RefCell::default(),
             steps: Cell::new(0),
             running: Cell::new(0),
@@ -225,9 +228,10 @@ impl Core {
     /// all other tasks keep their order.
     fn let_readers_overtake(&self, overtaking: &Overtaking) {
         let began = Instant::now();
-        if !overtaking.begin_bulk_step(began) {
+        if !overtaking.begin_bulk_step(began) || !self.may_have_reads() {
             return;
         }
+        self.has_reader_run.set(false);
         if began - self.last_poll.get() >= BULK_PERIOD {
             self.sockets.borrow_mut().poll_events(Some(Duration::ZERO));
         }
@@ -243,6 +247,13 @@ impl Core {
         self.sockets.borrow_mut().submit_sends();
         self.steps.set(steps);
         overtaking.charge(began, Instant::now());
+    }
+
+    /// Overtaking without a read would cost system calls, and split the batch of other tasks' sends.
+    fn may_have_reads(&self) -> bool {
+        self.has_reader_run.get()
+            || self.schedule.has_readers()
+            || self.sockets.borrow_mut().may_have_events()
     }
 
     fn step(&self, id: usize) {
@@ -320,6 +331,7 @@ impl Core {
     pub(super) fn set_reader(&self, is_reader: bool) {
         self.tasks.borrow_mut()[self.running.get()].is_reader = is_reader;
         if is_reader {
+            self.has_reader_run.set(true);
             self.overtaking
                 .get_or_init(|| Overtaking::new(self.last_poll.get()));
         }

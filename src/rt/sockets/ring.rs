@@ -198,6 +198,10 @@ impl Ring {
         self.uring.set_alarm(due)
     }
 
+    pub(super) fn has_events(&mut self) -> bool {
+        self.uring.has_events()
+    }
+
     /// Handles the completions. If there are none, waits for one, but no longer than `timeout`.
     pub(super) fn poll_events(&mut self, timeout: Option<Duration>) {
         let mut events = self.enter(timeout);

@@ -322,6 +322,11 @@ impl Uring {
         }
     }
 
+    /// Whether the kernel has completions, or announces some. Needs no system call.
+    pub(super) fn has_events(&mut self) -> bool {
+        self.uring.submission().taskrun() || !self.uring.completion().is_empty()
+    }
+
     /// Submits what fits into one call, and lets the kernel add the completions that it has deferred.
     pub(super) fn run_deferred(&mut self) {
         self.fill();

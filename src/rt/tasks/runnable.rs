@@ -50,8 +50,11 @@ impl Runnable {
         self.readers.pop_front().map(|entry| entry.id)
     }
 
+    pub(super) fn has_readers(&self) -> bool {
+        !self.readers.is_empty()
+    }
+
     pub(super) fn has_work(&self, queue: Queue) -> bool {
-        !self.queues[queue as usize].is_empty()
-            || queue == Queue::Default && !self.readers.is_empty()
+        !self.queues[queue as usize].is_empty() || queue == Queue::Default && self.has_readers()
     }
 }

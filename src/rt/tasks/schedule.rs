@@ -70,6 +70,10 @@ impl Schedule {
         self.runnable.borrow_mut().pop_reader()
     }
 
+    pub(super) fn has_readers(&self) -> bool {
+        self.runnable.borrow().has_readers()
+    }
+
     /// Lets the other queues run.
     pub(super) fn change_queue(&self) {
         self.should_change_queue.set(true);

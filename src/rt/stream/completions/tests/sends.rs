@@ -1,6 +1,7 @@
 //! Queued sends: when they leave, and what happens if they cannot.
 
 use super::*;
+use crate::rt::yielding::{set_reader, yield_now};
 
 #[test]
 #[ignore = "tools: needs io_uring, which most containers forbid"]
@@ -51,6 +52,37 @@ fn sends_do_not_wait_for_background_work() {
             }
         };
         assert_eq!(read, Some(8));
+    });
+}
+
+#[test]
+#[ignore = "tools: needs io_uring, which most containers forbid"]
+fn between_steps_of_bulk_work_only_a_readers_send_is_submitted() {
+    let (own, _peer) = connection();
+    on_core(move || async move {
+        let stream = Stream::with_reading(own.into(), Reading::Receive);
+        let polls = || Core::with(|core| core.polls.get());
+        let start = Instant::now();
+        for is_reader in [true, false] {
+            // A regular poll submits everything, so only an attempt without one counts.
+            let was_submitted = loop {
+                assert!(start.elapsed() < TEST_TIMEOUT);
+                thread::sleep(Duration::from_millis(1));
+                yield_to_io().await;
+                let (before, report) = (polls(), queue(&stream, &[b"response"]));
+                set_reader(is_reader);
+                set_reader(false);
+                for _ in 0..2 {
+                    let step = Instant::now();
+                    while step.elapsed() < Duration::from_micros(50) {}
+                    yield_now().await;
+                }
+                if polls() == before {
+                    break report.borrow().is_some();
+                }
+            };
+            assert_eq!(was_submitted, is_reader);
+        }
     });
 }
 
