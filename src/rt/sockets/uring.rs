@@ -307,11 +307,7 @@ impl Uring {
             let _ = submitter.submit_with_args_and_flags(1, &args, EnterFlags::NO_IOWAIT);
             return;
         }
-        let submissions = self.uring.submission();
-        let has_work =
-            !submissions.is_empty() || submissions.taskrun() || submissions.cq_overflow();
-        drop(submissions);
-        if has_work {
+        if !self.uring.submission().is_empty() || self.announces_completions() {
             let _ = self.uring.submit();
         }
         if may_sleep && self.uring.completion().is_empty() && self.unsubmitted() == 0 {
@@ -324,7 +320,13 @@ impl Uring {
 
     /// Whether the kernel has completions, or announces some. Needs no system call.
     pub(super) fn has_events(&mut self) -> bool {
-        self.uring.submission().taskrun() || !self.uring.completion().is_empty()
+        self.announces_completions() || !self.uring.completion().is_empty()
+    }
+
+    /// Whether the ring's flags show completions that only a system call adds to the queue.
+    fn announces_completions(&mut self) -> bool {
+        let flags = self.uring.submission();
+        flags.taskrun() || flags.cq_overflow()
     }
 
     /// Submits what fits into one call, and lets the kernel add the completions that it has deferred.
