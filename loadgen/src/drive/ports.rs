@@ -15,8 +15,8 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 const PORTS: Range<u16> = 12_000..19_000;
 /// Offsets in a block: the NameServer, its controller, and namesrv's status page.
 const OFFSETS: [u16; 3] = [0, 2, 10];
-/// Outgoing connections prefer ports of one parity. With an odd size, they leave every other block free even if
-/// the ephemeral range was widened.
+/// Outgoing connections prefer ports of one parity. A block has an odd number of ports, so every other block stays
+/// free even if the ephemeral range was widened.
 const BLOCK: usize = 11;
 
 /// A block of free loopback ports. No other loadgen takes it until this value is dropped.
@@ -24,7 +24,8 @@ const BLOCK: usize = 11;
 pub(super) struct Ports {
     pub(super) name_server: SocketAddr,
     pub(super) controller: SocketAddr,
-    _lock: UnixDatagram,
+    /// Absent where Unix sockets are refused.
+    _lock: Option<UnixDatagram>,
 }
 
 impl Ports {
@@ -42,7 +43,10 @@ impl Ports {
         let addrs = OFFSETS.map(|offset| SocketAddr::from((Ipv4Addr::LOCALHOST, first + offset)));
         // Like a port, this name belongs to the network namespace.
         let name = LocalAddr::from_abstract_name(format!("loadgen {first}"))?;
-        let lock = UnixDatagram::bind_addr(&name)?;
+        let lock = match UnixDatagram::bind_addr(&name) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            lock => lock.ok(),
+        };
         for addr in &addrs {
             // Without SO_REUSEADDR, because the server may not set it either.
             let probe = socket_with(
@@ -77,6 +81,15 @@ mod tests {
     fn a_reserved_block_is_taken_while_nothing_listens() {
         let ports = Ports::reserve().unwrap();
         assert!(is_taken(ports.name_server.port()));
+    }
+
+    #[test]
+    fn ports_are_found_without_unix_sockets() {
+        let restricted = std::thread::spawn(|| {
+            testkit::no_io_uring::refuse_unix_sockets();
+            Ports::reserve().unwrap().name_server.port()
+        });
+        assert!(PORTS.contains(&restricted.join().unwrap()));
     }
 
     #[test]

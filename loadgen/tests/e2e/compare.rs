@@ -68,7 +68,7 @@ fn with_itself(folder: &Path) -> Command {
     tool
 }
 
-/// For each server that a comparison has started, whether it still runs. A zombie has no program.
+/// For each server that a comparison has started, whether it still runs. A zombie has no `/proc/PID/exe`.
 fn running(folder: &Path) -> Vec<bool> {
     let pids = std::fs::read_to_string(folder.join("pids")).unwrap_or_default();
     let is_running = |pid| Path::new(&format!("/proc/{pid}/exe")).exists();
