@@ -23,6 +23,9 @@ pub(super) const CONNECT_MS: u64 = 10_000;
 /// Time to process the heartbeats that queued up during a [`Blackout`].
 const BACKLOG_MS: u64 = 1000;
 
+/// Time for each broker's first heartbeat after a cut: 3 seconds to find this node, and one interval.
+const RECONNECT_MS: u64 = 4000;
+
 /// A reading of the clock that only heartbeats advance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment {
@@ -55,6 +58,8 @@ pub(super) struct Clock {
     counted_until: Option<u64>,
     /// The end of the last blackout, on both clocks.
     blackout_end: Option<(u64, Moment)>,
+    /// The value of `now` at the end of the last blackout in which this node ran.
+    cut_end: Option<u64>,
     /// The value of `now` at the start of this node's leadership. `None` on a follower.
     pub(super) leading_since: Option<u64>,
 }
@@ -67,6 +72,7 @@ impl Clock {
             heard: Moment::default(),
             counted_until: None,
             blackout_end: None,
+            cut_end: None,
             leading_since: None,
         }
     }
@@ -87,6 +93,7 @@ impl Clock {
             return None;
         }
         self.heard.ms += COUNTED_GAP_MS;
+        self.cut_end = Some(self.now);
         Some(self.end_blackout(gap_ms))
     }
 
@@ -107,6 +114,11 @@ impl Clock {
     pub(super) fn is_hearing(&self) -> bool {
         self.is_within(BLACKOUT_MS, self.counted_until)
             && !self.is_within(BACKLOG_MS, self.blackout_end.map(|(now, _)| now))
+    }
+
+    /// Whether this node would have heard a dead broker that has returned. That one may get no grace period.
+    pub(super) fn hears_returns(&self) -> bool {
+        self.is_hearing() && !self.is_within(RECONNECT_MS, self.cut_end)
     }
 
     /// Whether brokers may still be connecting, after the start or a blackout.

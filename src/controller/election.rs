@@ -67,7 +67,7 @@ impl<'a> Ballot<'a> {
         let death = death.filter(|_| self.group.members.contains_key(&master))?;
         if self.is_vetoed(master) {
             return Some("other controllers hear the master");
-        } else if !self.clock.is_hearing() {
+        } else if !self.clock.hears_returns() {
             return Some("this node may have missed heartbeats");
         } else if self.has_slave_in_sync(Health::Uncertain)
             && !self.has_slave_in_sync(Health::Alive)

@@ -250,6 +250,26 @@ fn leader_that_is_cut_off_deposes_nobody_then_or_afterwards() {
 }
 
 #[test]
+fn dead_master_that_returns_during_a_cut_has_time_to_connect() {
+    for (has_record, living, master) in [(false, [1, 2], 1), (true, [1, 2], 1), (true, [2, 2], 2)] {
+        let mut node = Node::with_group(2);
+        if !has_record {
+            node = Node::with(Options::default(), node.groups);
+        }
+        // The master dies, and uses up its grace period.
+        node.rules.pause_elections(true);
+        for _ in 0..2 {
+            node.run(2 * TIMEOUT_MS, &[2]);
+            node.run(3000, &[]);
+        }
+        node.rules.pause_elections(false);
+        node.run(4000, &[2]);
+        node.run(SCAN_MS + TICK_MS, &living);
+        assert_eq!(node.master().0, Some(master), "{has_record}");
+    }
+}
+
+#[test]
 fn slave_that_dies_with_its_master_does_not_win() {
     for (has_closed, limit_ms) in [(false, TIMEOUT_MS), (true, 3500)] {
         let mut node = Node::with_group(3);
