@@ -252,7 +252,8 @@ impl Rules {
     /// The groups whose silent master this leader does not replace yet, each with the reason.
     #[cfg(feature = "controller")]
     pub(crate) fn waits(&self, groups: &Groups) -> BTreeSet<(String, &'static str)> {
-        let waits = groups.iter().filter_map(|(name, group)| {
+        let led = groups.iter().take_while(|_| self.is_leader());
+        let waits = led.filter_map(|(name, group)| {
             let (ballot, master) = (self.ballot(groups, name, group), group.master?);
             let reason = match ballot.watch.health(group, master, &self.clock) {
                 Health::Alive => None,
@@ -263,7 +264,7 @@ impl Rules {
             };
             Some((name.to_owned(), reason?))
         });
-        waits.take_while(|_| self.is_leader()).collect_tree()
+        waits.collect_tree()
     }
 
     /// Whether [`Self::decide`] would elect a master, or store or end a hold, even without a request.
