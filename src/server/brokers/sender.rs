@@ -191,4 +191,30 @@ mod tests {
         let losses: Vec<_> = losses.try_iter().collect();
         assert!(matches!(losses[..], [Loss::Replaced, Loss::Failed(_)]));
     }
+
+    #[cfg(feature = "controller")]
+    #[tokio::test]
+    async fn urgent_frames_take_half_of_the_connections_until_their_time_is_up() {
+        const LIMIT: std::time::Duration = std::time::Duration::from_millis(50);
+        let broker = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = broker.local_addr().expect("an address").to_string();
+        let limits = SenderLimits {
+            connections: 4,
+            frames_per_broker: 1,
+            waiting_bytes: 0,
+        };
+        let dialer = Dialer::new(&Settings::default(), None, 1);
+        let sender = Sender::new(dialer, limits, |_, _| {});
+        let stall = async {
+            // The broker reads nothing, and no socket buffers this much.
+            while sender.has_spare_connection() {
+                sender.send_now(address.clone(), vec![0; 1 << 26], LIMIT);
+            }
+            assert_eq!(sender.connections.available_permits(), 2);
+            tokio::task::yield_now().await;
+            tokio::time::sleep(4 * LIMIT).await;
+            assert_eq!(sender.connections.available_permits(), 4);
+        };
+        LocalSet::new().run_until(stall).await;
+    }
 }
