@@ -5,11 +5,9 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::context::{Checked, Context};
-use super::output::{DONE, NO_RESPONSE, PROBLEM, print_line};
+use super::output::{DONE, NO_RESPONSE, PROBLEM, print_error, print_line};
 use crate::collect::CollectTree as _;
-use crate::server::complain;
 use crate::server::log::phrases::{count, few};
-use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, read_info};
 use crate::server::remote::{kv, report};
@@ -47,7 +45,7 @@ pub(super) fn run(first: &str, more: &[String], context: &Context<'_>) -> Checke
         io::Result::Ok((refusal(brokers, server, &read_info(&mut client)?), client))
     });
     if let Some(reason) = connections.iter().flatten().find_map(|it| it.0.as_ref()) {
-        complain(&printable(&format!("nothing was changed: {reason}")));
+        print_error(&format!("nothing was changed: {reason}"));
         return Ok(PROBLEM);
     }
     let results = on_each(connections, |connection| {
@@ -64,9 +62,9 @@ pub(super) fn run(first: &str, more: &[String], context: &Context<'_>) -> Checke
                     _ if left == brokers.len() => "is unchanged".to_owned(),
                     _ => format!("may still have {left} of the brokers"),
                 };
-                complain(&printable(&format!(
+                print_error(&format!(
                     "{server}: {error}. Its record {state}, so run this command again when it can take it."
-                )));
+                ));
                 exit_code = NO_RESPONSE;
             }
         }

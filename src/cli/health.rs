@@ -5,14 +5,12 @@ use serde_json::json;
 use super::args::Cli;
 use super::context::{Checked, Context};
 use super::named::{TIMEOUT, controller_at, is_own, report_of};
-use super::output::{DONE, Format, PROBLEM, print_json, print_line};
+use super::output::{DONE, Format, PROBLEM, print_error, print_json, print_line};
 use super::suggest::SettingsArgs;
-use crate::server::complain;
 use crate::server::health::checks::table::NOT_READY;
 use crate::server::health::controller::Summary;
 use crate::server::health::readiness;
 use crate::server::outgoing::Outgoing;
-use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::summary_of;
@@ -112,7 +110,7 @@ fn print(verdict: &Verdict, json_field: &str, prefix: &str, format: Format) -> i
         (Format::Text, Ok(word)) => print_line(word.trim_end()),
         (Format::Text, Err(reasons)) => {
             for reason in reasons.lines() {
-                complain(&printable(&format!("{prefix}{reason}")));
+                print_error(&format!("{prefix}{reason}"));
             }
         }
     }

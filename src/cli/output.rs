@@ -52,7 +52,7 @@ pub(super) fn try_print(report: &impl Report, format: Format) -> io::Result<()> 
                         result =
                             result.and_then(|()| writeln!(io::stdout(), "{}", printable(&line)))
                     }
-                    Line::Stderr(line) => complain(&printable(&line)),
+                    Line::Stderr(line) => print_error(&line),
                 }
             }
         }
@@ -66,6 +66,11 @@ pub(super) fn try_print(report: &impl Report, format: Format) -> io::Result<()> 
 /// Prints a line with its control characters escaped, because it may contain names received from the network.
 pub(super) fn print_line(line: &str) {
     say(&printable(line));
+}
+
+/// Like [`print_line`], for standard error.
+pub(super) fn print_error(line: &str) {
+    complain(&printable(line));
 }
 
 pub(super) fn print_json(value: &Value) {

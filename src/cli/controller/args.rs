@@ -9,11 +9,9 @@ use crate::cli::args::{Cli, Command};
 use crate::cli::context::{Checked, Context};
 use crate::cli::controller::{self, status};
 use crate::cli::help::examples;
-use crate::cli::output::{self, PROBLEM};
+use crate::cli::output::{self, PROBLEM, print_error};
 use crate::cli::switch::args::SwitchOptions;
 use crate::cli::{health, named};
-use crate::server::complain;
-use crate::server::process::escape::printable;
 
 #[derive(Debug, Args)]
 #[command(subcommand_precedence_over_arg = true)]
@@ -125,7 +123,7 @@ impl ControllerOptions {
                 output::print(&report, options.format)
             }
             _ if let Some(reason) = named::other_cluster(context, &members)? => {
-                complain(&printable(&format!("nothing was changed: {reason}")));
+                print_error(&format!("nothing was changed: {reason}"));
                 PROBLEM
             }
             Some(ControllerCommand::Export) => {

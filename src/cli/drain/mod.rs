@@ -23,14 +23,12 @@ use self::change::Change;
 use self::survey::{Survey, TopicSet, Topics, read_stored_drains};
 use self::wait::{Wait, Waiter};
 use crate::cli::context::{Checked, Context};
-use crate::cli::output::print_line;
+use crate::cli::output::{print_error, print_line};
 use crate::cli::suggest::SettingsArgs;
 use crate::collect::CollectTree as _;
 use crate::route::kv::drain::Drain;
-use crate::server::complain;
 use crate::server::health::writable::{erlang_warning, fallback_warning};
 use crate::server::log::phrases;
-use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 
@@ -71,10 +69,10 @@ pub(super) fn run(
     if let Some(reason) = refusal(spec, &surveys_of(&changes)) {
         for (server, change) in servers.iter().zip(&changes) {
             if let Err(error) = change {
-                complain(&printable(&format!("{server} cannot be read: {error}")));
+                print_error(&format!("{server} cannot be read: {error}"));
             }
         }
-        complain(&printable(&format!("nothing was changed: {reason}")));
+        print_error(&format!("nothing was changed: {reason}"));
         return Ok(REFUSED);
     }
     let results = on_each(&mut changes, |change| {
@@ -123,7 +121,7 @@ pub(super) fn run(
             waiter.run()
         }));
     }
-    complain(&format!(
+    print_error(&format!(
         "{failed} of {} servers failed, and their clients may still get the old routes; run this \
          command again when you have repaired or replaced them",
         servers.len()
@@ -147,19 +145,19 @@ fn roll_back(
     });
     for (server, result) in servers.iter().zip(&results) {
         if let Err(error) = result {
-            complain(&printable(&format!(
+            print_error(&format!(
                 "{server} may still have the drain: {error}. End it with: {undrain}"
-            )));
+            ));
         }
     }
     let (outcome, exit_code) = match results.iter().all(Result::is_ok) {
         true => ("was undone", REFUSED),
         false => ("must be undone", INCOMPLETE),
     };
-    complain(&printable(&format!(
+    print_error(&format!(
         "this drain {outcome}, because another one ran at the same time. That one may have been \
          refused too, so try again. With both, {reason}"
-    )));
+    ));
     exit_code
 }
 

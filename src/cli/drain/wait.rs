@@ -17,13 +17,11 @@ use super::metadata::{self, BrokerSettings, ordered_topics, purpose_of};
 use super::proxies::{self, CACHE_LIFETIME, DIRECT_POLL};
 use super::survey::{TopicSet, read_stored_drains};
 use super::{MAX_LISTED_NAMES, RESPONSE_TIMEOUT, abbreviate, dropped, order_warning};
-use crate::cli::output::print_line;
+use crate::cli::output::{print_error, print_line};
 use crate::cli::suggest::SettingsArgs;
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
-use crate::server::complain;
 use crate::server::log::phrases::{self, count};
-use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity};
 use crate::wire::answers::ClusterInfo;
@@ -137,12 +135,12 @@ impl Waiter<'_> {
         let Err(reason) = self.wait() else {
             return 0;
         };
-        complain(&printable(&format!(
+        print_error(&format!(
             "{reason}. Do not stop {} yet: run this command again, or end the drain with: {}",
             self.broker,
             self.settings
                 .command(&["undrain", self.broker], self.servers)
-        )));
+        ));
         UNFINISHED
     }
 

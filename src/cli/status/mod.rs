@@ -17,11 +17,9 @@ use clap::{Arg, Args};
 use super::context::{Checked, Context};
 use super::drain::MAX_LISTED_NAMES;
 use super::drain::wait::parse_time;
-use super::output::{self, DONE, Format, Report as _};
+use super::output::{self, DONE, Format, Report as _, print_error};
 use super::suggest::SettingsArgs;
-use crate::server::complain;
 use crate::server::health::checks::table;
-use crate::server::process::escape::printable;
 use cluster::Cluster;
 use report::Verdict;
 
@@ -131,9 +129,9 @@ impl StatusOptions {
 
 fn print_changes(label: &str, lines: &BTreeSet<String>) {
     for line in lines.iter().take(MAX_LISTED_NAMES) {
-        complain(&printable(&format!("{label}: {line}")));
+        print_error(&format!("{label}: {line}"));
     }
     if lines.len() > MAX_LISTED_NAMES {
-        complain(&format!("{label}: {} more", lines.len() - MAX_LISTED_NAMES));
+        print_error(&format!("{label}: {} more", lines.len() - MAX_LISTED_NAMES));
     }
 }

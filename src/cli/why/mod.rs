@@ -14,15 +14,13 @@ use serde_json::{Map, Value, json};
 use super::addresses;
 use super::context::{Checked, Context};
 use super::drain::MAX_LISTED_NAMES;
-use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report};
+use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_error};
 use super::probe::{self, Probe, Targets};
 use super::status::report::{add_section, line};
 use super::suggest::SettingsArgs;
-use crate::server::complain;
 use crate::server::health::checks::finding::{Finding, Findings, remedies};
 use crate::server::health::checks::table::Severity;
 use crate::server::health::report::ReportQuery;
-use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Client;
 use crate::server::remote::{kv, report};
@@ -88,7 +86,7 @@ pub(super) fn run(
 ) -> Checked<i32> {
     let (options, sources) = (context.options, sources::choose(addresses, context)?);
     if sources.is_empty() {
-        complain(
+        print_error(
             "these settings have no status page (namesrv.adminAddress), so name the NameServers with -n",
         );
         return Ok(NO_RESPONSE);
@@ -263,9 +261,9 @@ impl Query<'_> {
         };
         from_port().or_else(|error| {
             let warn = |_: &_| {
-                complain(&printable(&format!(
+                print_error(&format!(
                     "warning: {address}: {error}; using its status page instead"
-                )))
+                ))
             };
             from_page().inspect(warn).ok_or(error)
         })
@@ -322,7 +320,7 @@ fn page_error(error: ureq::Error) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::server::process::escape::printable;
 
     #[test]
     fn names_cannot_control_the_terminal() {

@@ -20,9 +20,7 @@ use super::machine::request::{Action, Event, Request, Response};
 use crate::cli::drain::owner::Drains;
 use crate::cli::drain::survey::{Survey, check_drained};
 use crate::cli::drain::{RESPONSE_TIMEOUT, metadata, proxies};
-use crate::cli::output::print_line;
-use crate::server::complain;
-use crate::server::process::escape::printable;
+use crate::cli::output::{print_error, print_line};
 use crate::server::process::threads;
 use crate::server::remote::client::{Client, Identity, read_info, resolve};
 
@@ -66,7 +64,7 @@ pub(super) fn run(options: Options, identity: Identity) -> Result<i32, String> {
                     }
                 }
                 Action::Print(line) => print_line(&line),
-                Action::PrintError(line) => complain(&printable(&line)),
+                Action::PrintError(line) => print_error(&line),
                 Action::Exit(status) => return Ok(status.exit_code()),
             }
         }
