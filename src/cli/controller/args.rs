@@ -12,6 +12,8 @@ use crate::cli::help::examples;
 use crate::cli::output::{self, PROBLEM, print_error};
 use crate::cli::switch::args::SwitchOptions;
 use crate::cli::{health, named};
+use crate::server::remote::client::Request;
+use crate::session::controller::{DROP_PEER, EXPORT, PEER_ID};
 
 #[derive(Debug, Args)]
 #[command(subcommand_precedence_over_arg = true)]
@@ -97,22 +99,23 @@ impl ControllerOptions {
         options.log = self.log.clone().or_else(|| options.log.take());
         options.extra_args.extend_from_slice(&self.extra_args);
         options.is_controller = true;
-        if matches!(
-            self.command,
-            Some(ControllerCommand::Health { voting: false })
-        ) {
-            options.command = Some(Command::Health);
+        match self.command {
+            None => {}
+            Some(ControllerCommand::Health { voting: false }) => {
+                options.command = Some(Command::Health)
+            }
+            Some(_) => return false,
         }
-        matches!(
-            self.command,
-            None | Some(ControllerCommand::Health { voting: false })
-        )
+        true
     }
 
     pub(crate) fn run(&self, context: &Context<'_>) -> Checked<i32> {
         let controller = context.settings.parse_options().controller;
         let members = controller.members.map_err(|problem| vec![problem])?;
         let (identity, options) = (context.admin()?, context.options);
+        let change = |code, ext: &[(&str, &str)]| {
+            controller::change(&members.own, Request { code, ext }, identity, options)
+        };
         Ok(match &self.command {
             Some(ControllerCommand::Health { .. }) => health::voting(context, &members.own)?,
             Some(ControllerCommand::Switch(switch)) => switch.run(context, &members.all)?,
@@ -127,15 +130,13 @@ impl ControllerOptions {
                 PROBLEM
             }
             Some(ControllerCommand::Export) => {
-                let status = controller::export(&members, identity, options);
+                let status = change(EXPORT, &[]);
                 if status == 0 && controller.has_jraft_keys {
                     controller::print_dledger_keys(&members, &controller.store_path);
                 }
                 status
             }
-            Some(ControllerCommand::DropPeer { id }) => {
-                controller::drop_peer(id, &members, identity, options)
-            }
+            Some(ControllerCommand::DropPeer { id }) => change(DROP_PEER, &[(PEER_ID, id)]),
         })
     }
 }

@@ -11,24 +11,11 @@ use crate::server::process::escape::printable;
 use crate::server::remote::client::{Identity, Request};
 use crate::server::remote::controller::ask;
 use crate::server::{complain, say};
-use crate::session::controller::{DROP_PEER, EXPORT, PEER_ID};
 use crate::settings::controller::{Members, Peer};
 
 /// Client timeout for `export` and `drop-peer`. The controller waits for its peers before it responds, so
 /// this must exceed the controller's own timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
-
-pub(crate) fn export(members: &Members, identity: &Identity, options: &Cli) -> i32 {
-    change(
-        &members.own,
-        Request {
-            code: EXPORT,
-            ext: &[],
-        },
-        identity,
-        options,
-    )
-}
 
 /// Prints the settings that Java's controller needs to read the exported data. Java has two Raft backends,
 /// DLedger and jRaft. An export always has DLedger's format, even if jRaft was configured.
@@ -45,14 +32,6 @@ pub(crate) fn print_dledger_keys(members: &Members, store_path: &str) {
         peers.collect::<Vec<_>>().join(";"),
         members.own.id,
     ));
-}
-
-pub(crate) fn drop_peer(id: &str, members: &Members, identity: &Identity, options: &Cli) -> i32 {
-    let request = Request {
-        code: DROP_PEER,
-        ext: &[(PEER_ID, id)],
-    };
-    change(&members.own, request, identity, options)
 }
 
 fn change(peer: &Peer, request: Request<'_>, identity: &Identity, options: &Cli) -> i32 {
