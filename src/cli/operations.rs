@@ -18,7 +18,8 @@ use super::status::StatusOptions;
 use crate::cli::drain::list::DrainList;
 use crate::cli::drain::wait::{Wait, parse_time};
 use crate::cli::drain::{self, DrainSpec};
-use crate::cli::{forget, shared_options, why};
+use crate::cli::why::{self, WhyOptions};
+use crate::cli::{forget, shared_options};
 use crate::route::kv::drain::Drain;
 use crate::server::say;
 
@@ -45,8 +46,12 @@ pub(super) enum Operation {
     /// Exits with 1 if no NameServer knows the broker, and with 2 if one could not be updated.
     #[command(after_help = examples(&["undrain broker-a ns1:9876 ns2:9876"]))]
     Undrain {
-        #[command(flatten)]
-        target: Target,
+        /// The brokerName of a master and its slaves
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        broker: String,
+        /// Addresses of all NameServers. Defaults to -n, then NAMESRV_ADDR
+        #[arg(value_name = "HOST:PORT")]
+        servers: Vec<String>,
     },
 
     /// Stop reporting retired brokers and their topics as missing
@@ -66,20 +71,7 @@ pub(super) enum Operation {
     ///
     /// Exits with 0 if the route is usable, with 1 if not, and with 2 if a NameServer does not respond.
     #[command(after_help = examples(&["why orders --probe ns1:9876"]))]
-    Why {
-        /// The name of the topic
-        topic: String,
-        /// Explain the route that clients of this zone get
-        #[arg(long)]
-        zone: Option<String>,
-        /// Also connect to the topic's brokers, and check their addresses, disks and slaves
-        #[arg(long)]
-        probe: bool,
-        /// Addresses of status pages or NameServers. Defaults to -n, then the status page in the settings,
-        /// then NAMESRV_ADDR
-        #[arg(value_name = "HOST:PORT")]
-        addresses: Vec<String>,
-    },
+    Why(WhyOptions),
 
     /// Run the controller alone, or send a command to controllers
     ///
@@ -95,16 +87,6 @@ pub(super) enum Operation {
         /// The shell
         shell: Shell,
     },
-}
-
-#[derive(Debug, Args)]
-pub(super) struct Target {
-    /// The brokerName of a master and its slaves
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
-    broker: String,
-    /// Addresses of all NameServers. Defaults to -n, then NAMESRV_ADDR
-    #[arg(value_name = "HOST:PORT")]
-    servers: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -205,7 +187,7 @@ pub(super) fn parse(
 impl Operation {
     /// Runs the subcommand, and returns its exit code.
     pub(super) fn run(&self, options: &Cli) -> Checked<i32> {
-        let ignores_trial = matches!(self, Self::Why { .. } | Self::Completion { .. });
+        let ignores_trial = matches!(self, Self::Why(_) | Self::Completion { .. });
         if (options.check || options.print) && !ignores_trial {
             let problem = "nothing was changed: --check and -p cannot try this command out";
             return Err(vec![problem.to_owned()]);
@@ -215,22 +197,17 @@ impl Operation {
             Self::Status(status) => status.run(&context()?),
             Self::Drain(drain) => drain.run(&context()?),
             Self::Controller(controller) => controller.run(&context()?),
-            Self::Undrain { target } => {
+            Self::Undrain { broker, servers } => {
                 let spec = DrainSpec {
                     drained_together: &[],
-                    broker: &target.broker,
+                    broker,
                     drain: None,
                     force: false,
                     wait: None,
                 };
-                drain::run(spec, &target.servers, &context()?)
+                drain::run(spec, servers, &context()?)
             }
-            Self::Why {
-                topic,
-                zone,
-                probe,
-                addresses,
-            } => why::run(topic, zone.as_deref(), *probe, addresses, &context()?),
+            Self::Why(why) => why::run(why, &context()?),
             Self::Forget { broker, more } => forget::run(broker, more, &context()?),
             Self::Completion { shell } => {
                 // Generate the script into a buffer, because `clap_complete` panics if it writes to a closed

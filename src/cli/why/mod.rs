@@ -30,6 +30,22 @@ use sources::{Source, is_web_address, page_of};
 /// Timeout for the response of one server.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+#[derive(Debug, clap::Args)]
+pub(super) struct WhyOptions {
+    /// The name of the topic
+    topic: String,
+    /// Explain the route that clients of this zone get
+    #[arg(long)]
+    zone: Option<String>,
+    /// Also connect to the topic's brokers, and check their addresses, disks and slaves
+    #[arg(long)]
+    probe: bool,
+    /// Addresses of status pages or NameServers. Defaults to -n, then the status page in the settings,
+    /// then NAMESRV_ADDR
+    #[arg(value_name = "HOST:PORT")]
+    addresses: Vec<String>,
+}
+
 #[derive(Serialize, Deserialize)]
 struct Explanation {
     verdict: String,
@@ -77,24 +93,18 @@ struct Query<'a> {
 }
 
 /// Runs `namesrv why`, prints each server's explanation, and returns the exit code.
-pub(super) fn run(
-    topic: &str,
-    zone: Option<&str>,
-    should_probe: bool,
-    addresses: &[String],
-    context: &Context<'_>,
-) -> Checked<i32> {
-    let (options, sources) = (context.options, sources::choose(addresses, context)?);
+pub(super) fn run(why: &WhyOptions, context: &Context<'_>) -> Checked<i32> {
+    let (options, sources) = (context.options, sources::choose(&why.addresses, context)?);
     if sources.is_empty() {
         print_error(
             "these settings have no status page (namesrv.adminAddress), so name the NameServers with -n",
         );
         return Ok(NO_RESPONSE);
     }
-    let needs_all_rows = should_probe || options.format == Format::Json;
+    let needs_all_rows = why.probe || options.format == Format::Json;
     let query = Query {
-        topic,
-        zone,
+        topic: &why.topic,
+        zone: why.zone.as_deref(),
         max_rows: if needs_all_rows {
             usize::MAX
         } else {
@@ -112,7 +122,7 @@ pub(super) fn run(
         });
     let servers = Vec::from_iter(servers.map(|(source, _)| source.address().to_owned()));
     let mut probe = None;
-    if should_probe {
+    if why.probe {
         let identity = context.admin()?;
         let (mut targets, local) = (Targets::default(), addresses::local(&context.settings));
         for (source, (address, response)) in sources.iter().zip(&responses) {
