@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use crate::collect::CollectTree as _;
 use crate::server::remote::client::{Client, Request};
-use crate::wire::answers;
-use crate::wire::codes::response;
+use crate::wire::answers::{self, ClusterInfo};
+use crate::wire::codes::{request, response};
 use crate::wire::json::{self, Member, Value};
 
 pub(crate) const GET_BROKER_RUNTIME_INFO: i32 = 28;
@@ -184,6 +184,12 @@ pub(crate) fn ask(broker: &mut Client, code: i32) -> io::Result<String> {
         Ok(())
     })?;
     Ok(body)
+}
+
+/// Reads a NameServer's broker list with the addresses that a client on this host gets, which a view may have
+/// changed.
+pub(crate) fn read_client_view(server: &mut Client) -> io::Result<ClusterInfo> {
+    ClusterInfo::parse(&ask(server, request::GET_BROKER_CLUSTER_INFO)?).map_err(io::Error::other)
 }
 
 fn queues<'a>(

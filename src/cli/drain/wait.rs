@@ -11,7 +11,7 @@ use std::io;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::broker::{self, Backlog, Status, sum};
+use super::broker::{self, Backlog, Status, read_client_view, sum};
 use super::coverage::unnamed_warning;
 use super::metadata::{self, BrokerSettings, ordered_topics, purpose_of};
 use super::proxies::{self, CACHE_LIFETIME, DIRECT_POLL};
@@ -25,7 +25,6 @@ use crate::server::log::phrases::{self, count};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity};
 use crate::wire::answers::ClusterInfo;
-use crate::wire::codes::request;
 use crate::wire::model::MASTER_ID;
 
 /// Exit code for an unfinished `--wait`. The broker may still receive messages, or have unconsumed ones.
@@ -190,7 +189,7 @@ impl Waiter<'_> {
         let own = [self.broker.to_owned()];
         let results = on_each(self.servers, |server| {
             self.ask_server(server, |client| {
-                proxies::detect(client, broker_list, &own, self.identity)
+                proxies::detect(client, read_client_view, &own, self.identity)
             })
         });
         if !results
@@ -388,7 +387,7 @@ impl Waiter<'_> {
         let mut problem = io::Error::other("no server is named");
         for server in self.servers {
             let no_master = || format!("{} has no master at {server}", self.broker);
-            let found = self.ask_server(server, broker_list).and_then(|list| {
+            let found = self.ask_server(server, read_client_view).and_then(|list| {
                 let group = list.brokers.get(self.broker);
                 let addr = group.and_then(|group| group.addrs.get(&MASTER_ID).cloned());
                 Ok((addr.ok_or_else(|| io::Error::other(no_master()))?, list))
@@ -484,12 +483,6 @@ enum Outcome {
     Pending(Vec<String>, String),
     /// Someone has put the broker back into service on the NameServer with this address.
     Undrained(String),
-}
-
-/// Reads the broker list with the addresses of the caller's view.
-fn broker_list(server: &mut Client) -> io::Result<ClusterInfo> {
-    let body = broker::ask(server, request::GET_BROKER_CLUSTER_INFO)?;
-    ClusterInfo::parse(&body).map_err(io::Error::other)
 }
 
 /// Formats one line per consumer group with unconsumed messages, largest backlog first.

@@ -7,17 +7,14 @@ pub(super) mod replicas;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
 use std::time::Duration;
-use std::{io, thread};
 
 use self::reading::{Failure, Reading, Settings, State, read_all};
-use super::drain::broker::ask;
 use crate::server::health::checks::finding::{Finding, Findings};
 use crate::server::health::checks::table as check;
 use crate::server::log::phrases::count;
-use crate::server::remote::client::{Client, Identity};
-use crate::wire::answers::ClusterInfo;
-use crate::wire::codes::request;
+use crate::server::remote::client::Identity;
 use crate::wire::model::MASTER_ID;
 
 struct Timing {
@@ -49,11 +46,6 @@ impl Targets {
             self.0.entry((name.to_owned(), addr.clone())).or_insert(*id);
         }
     }
-}
-
-/// The broker list with the addresses that a client on this host gets, which a view may have changed.
-pub(super) fn read_client_view(server: &mut Client) -> io::Result<ClusterInfo> {
-    ClusterInfo::parse(&ask(server, request::GET_BROKER_CLUSTER_INFO)?).map_err(io::Error::other)
 }
 
 /// The line that says whether brokers were asked.

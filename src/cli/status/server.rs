@@ -5,9 +5,9 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use crate::cli::diff::read_unconfirmed;
+use crate::cli::drain::broker::read_client_view;
 use crate::cli::drain::list::{ListedDrain, entries};
 use crate::cli::drain::owner::Drains;
-use crate::cli::probe;
 use crate::route::kv::copy::Tables;
 use crate::route::kv::{drain, lease};
 use crate::server::health::checks::table as check;
@@ -109,7 +109,7 @@ impl Server {
 
     pub(super) fn read_client_view(&mut self) -> io::Result<ClusterInfo> {
         self.client.until = Instant::now() + TIMEOUT;
-        probe::read_client_view(&mut self.client)
+        read_client_view(&mut self.client)
     }
 
     fn is_java(&self) -> bool {

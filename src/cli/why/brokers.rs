@@ -7,7 +7,8 @@ use serde::Deserialize;
 
 use super::{Explanation, TIMEOUT};
 use crate::cli::drain::MAX_LISTED_NAMES;
-use crate::cli::probe::{Targets, read_client_view};
+use crate::cli::drain::broker::read_client_view;
+use crate::cli::probe::Targets;
 use crate::server::log::phrases::list;
 use crate::server::remote::client::{Client, Identity};
 use crate::wire::model::MASTER_ID;
