@@ -233,6 +233,17 @@ pub(crate) fn members<'v, 'a>(value: &'v Value<'a>) -> Option<&'v [Member<'a>]> 
     }
 }
 
+/// Parses `body` as JSON, and turns the object in its field `name` into a collection by calling `convert` on
+/// each member. Returns `None` if the field is missing, or if parsing or any conversion fails.
+pub(crate) fn table<T, C: FromIterator<T>>(
+    body: &str,
+    name: &str,
+    convert: impl Fn(&Member<'_>) -> Option<T>,
+) -> Option<C> {
+    let body = json::parse(body).ok()?;
+    members(body.field(name)?)?.iter().map(convert).collect()
+}
+
 /// Parses a broker's consumer offsets. In `{"offsetTable":{"TOPIC@GROUP":{0:17}}}`, queue 0 is at offset 17.
 pub(crate) fn consumer_offsets(body: &str) -> Option<Vec<Progress>> {
     let offset =
@@ -248,11 +259,7 @@ pub(crate) fn consumer_offsets(body: &str) -> Option<Vec<Progress>> {
                 .collect::<Option<_>>()?,
         })
     };
-    let body = json::parse(body).ok()?;
-    members(body.field("offsetTable")?)?
-        .iter()
-        .map(progress)
-        .collect()
+    table(body, "offsetTable", progress)
 }
 
 /// Parses the offset range of each queue from a topic's statistics:

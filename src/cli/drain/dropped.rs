@@ -28,7 +28,7 @@ pub(super) fn find(master: &mut Client, unread: Backlog) -> io::Result<Backlog> 
     let connected = consumer_groups(master, unread.keys().map(|key| group_of(key)))?;
     let mut existing = BTreeSet::new();
     if unread.keys().any(|key| is_broadcast(key)) {
-        existing.extend(group_names(master)?);
+        existing = group_names(master)?;
     }
     let mut dropped = Backlog::new();
     for (key, mut topics) in unread {

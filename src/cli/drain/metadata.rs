@@ -6,7 +6,7 @@ use std::io;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::broker::{ask, members, unreadable};
+use super::broker::{ask, members, table, unreadable};
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
 use crate::server::remote::client::{Client, Request};
@@ -59,25 +59,21 @@ pub(crate) type Topics = BTreeMap<String, Topic>;
 
 pub(crate) fn topics(broker: &mut Client) -> io::Result<Topics> {
     let body = ask(broker, GET_ALL_TOPIC_CONFIG)?;
-    let topics = table(
-        &body,
-        "topicConfigTable",
-        |Member { key, value, .. }| {
-            let attributes = value.field("attributes");
-            let kind = attributes.and_then(|all| all.entry(MESSAGE_TYPE));
-            let has_ordered_type =
-                matches!(kind, Some(Value::String(kind)) if ORDERED_TYPES.contains(&&**kind));
-            let has_order = value.field("order").map_or(Ok(None), json::boolean).ok()?;
-            let topic = Topic {
-                is_ordered: has_ordered_type || has_order == Some(true),
-                has_attributes: attributes
-                    .and_then(members)
-                    .is_some_and(|all| !all.is_empty()),
-            };
-            Some((key.to_string(), topic))
-        },
-    );
-    topics.ok_or_else(|| unreadable("its topics"))
+    let topic = |Member { key, value, .. }: &Member<'_>| {
+        let attributes = value.field("attributes");
+        let kind = attributes.and_then(|all| all.entry(MESSAGE_TYPE));
+        let has_ordered_type =
+            matches!(kind, Some(Value::String(kind)) if ORDERED_TYPES.contains(&&**kind));
+        let has_order = value.field("order").map_or(Ok(None), json::boolean).ok()?;
+        let topic = Topic {
+            is_ordered: has_ordered_type || has_order == Some(true),
+            has_attributes: attributes
+                .and_then(members)
+                .is_some_and(|all| !all.is_empty()),
+        };
+        Some((key.to_string(), topic))
+    };
+    table(&body, "topicConfigTable", topic).ok_or_else(|| unreadable("its topics"))
 }
 
 /// For a topic that is ordered or has messages. The copied topic of a retired broker is neither, so this
@@ -129,13 +125,10 @@ pub(crate) struct ClientKind {
 }
 
 /// Returns the consumer groups that exist on the broker, connected or not.
-pub(crate) fn group_names(broker: &mut Client) -> io::Result<Vec<String>> {
+pub(crate) fn group_names(broker: &mut Client) -> io::Result<BTreeSet<String>> {
     let body = ask(broker, GET_ALL_SUBSCRIPTIONGROUP_CONFIG)?;
-    let names = table(&body, "subscriptionGroupTable", |group| {
-        Some((group.key.to_string(), ()))
-    });
-    let names = names.ok_or_else(|| unreadable("its consumer groups"))?;
-    Ok(names.into_keys().collect())
+    let name = |group: &Member<'_>| Some(group.key.to_string());
+    table(&body, "subscriptionGroupTable", name).ok_or_else(|| unreadable("its consumer groups"))
 }
 
 /// Returns those of the named groups that have a connected member.
@@ -177,15 +170,4 @@ pub(crate) fn consumer_groups<'a>(
         Ok(())
     })?;
     Ok(consumers)
-}
-
-/// Parses `body` as JSON, and turns the object in its field `name` into a map by calling `convert` on each
-/// member. Returns `None` if the field is missing, or if parsing or any conversion fails.
-pub(crate) fn table<K: Ord, V>(
-    body: &str,
-    name: &str,
-    convert: impl Fn(&Member<'_>) -> Option<(K, V)>,
-) -> Option<BTreeMap<K, V>> {
-    let body = json::parse(body).ok()?;
-    members(body.field(name)?)?.iter().map(convert).collect()
 }

@@ -67,6 +67,6 @@ fn sees_proxies(master: &mut Client) -> Option<bool> {
     }
     let settings = BrokerSettings::read(master).ok()?;
     let would_see = settings.value("autoCreateSubscriptionGroup") != "false"
-        || group_names(master).ok()?.iter().any(|name| name == GROUP);
+        || group_names(master).ok()?.contains(GROUP);
     would_see.then_some(false)
 }

@@ -1,11 +1,13 @@
 //! Reads the settings, offsets and consumers of a master or a slave.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use crate::cli::drain::broker::{GET_ALL_CONSUMER_OFFSET, ask, consumer_offsets, unreadable};
-use crate::cli::drain::metadata::{BrokerSettings, consumer_groups, group_names, table};
+use crate::cli::drain::broker::{
+    GET_ALL_CONSUMER_OFFSET, ask, consumer_offsets, table, unreadable,
+};
+use crate::cli::drain::metadata::{BrokerSettings, consumer_groups, group_names};
 use crate::cli::probe::replicas::needed_after_election;
 use crate::cli::switch::machine::model::{Config, Consumers, Offsets, Reader, Subscription};
 use crate::server::remote::client::{Client, Request};
@@ -79,15 +81,12 @@ pub(super) fn retrying_groups(
 }
 
 pub(super) fn offsets(broker: &mut Client) -> io::Result<Offsets> {
-    let levels = table(
-        &ask(broker, GET_ALL_DELAY_OFFSET)?,
-        "offsetTable",
-        |level| {
-            let offset = json::int64(&level.value).ok()??;
-            Some((Reader::DelayLevel(level.key.to_string()), offset))
-        },
-    );
-    let mut offsets = levels.ok_or_else(|| unreadable("its delay offsets"))?;
+    let delays = ask(broker, GET_ALL_DELAY_OFFSET)?;
+    let levels = table(&delays, "offsetTable", |level| {
+        let offset = json::int64(&level.value).ok()??;
+        Some((Reader::DelayLevel(level.key.to_string()), offset))
+    });
+    let mut offsets: BTreeMap<_, _> = levels.ok_or_else(|| unreadable("its delay offsets"))?;
     let (code, mut body, mut broker_version) = (GET_ALL_CONSUMER_OFFSET, String::new(), 0);
     broker.ask_all(&[Request { code, ext: &[] }], |_, response| {
         (body, broker_version) = (response.success()?.to_owned(), response.version);
@@ -106,9 +105,7 @@ pub(super) fn offsets(broker: &mut Client) -> io::Result<Offsets> {
             );
         }
     }
-    let pulls = table(&body, "pullOffsetTable", |pull| {
-        Some((pull.key.to_string(), ()))
-    });
+    let pulls: Option<Vec<()>> = table(&body, "pullOffsetTable", |_| Some(()));
     Ok(Offsets {
         next: offsets,
         has_pull_offsets: pulls.is_some_and(|pulls| !pulls.is_empty()),
