@@ -15,12 +15,9 @@ const FAILS_ON_PULL_OFFSETS: Range<i32> = 493..515;
 
 /// Reads the list of drained groups from each NameServer, in the order of `Options::servers`. Fails if a
 /// NameServer is unreachable. Clients of that NameServer would keep sending to the old master.
-pub(super) fn all_drains(round: &Round) -> Step<Vec<&Drains>> {
-    let drains = all(round
-        .options()
-        .servers
-        .iter()
-        .map(|server| round.drains(server)));
+pub(super) fn all_drains(round: &Round) -> Step<Vec<(&String, &Drains)>> {
+    let servers = round.options().servers.iter();
+    let drains = all(servers.map(|server| Ok((server, round.drains(server)?))));
     drains.map_err(|blocked| blocked.context(Error::ServerNeeded))
 }
 

@@ -95,12 +95,7 @@ impl Command {
     fn check_other_switches(&mut self, round: &Round) -> Step {
         hosts::check_other_switches(round)?;
         self.foreign_drains.clear();
-        for (server, drains) in round
-            .options()
-            .servers
-            .iter()
-            .zip(checks::all_drains(round)?)
-        {
+        for (server, drains) in checks::all_drains(round)? {
             for group in self
                 .groups
                 .iter()

@@ -46,12 +46,7 @@ fn partition(round: &Round, host: &Host, group: &Group) -> Step<(Vec<Replica>, V
 /// Returns the controller-managed groups with a member on the host, even if that member is down.
 pub(super) fn find_groups(round: &Round, host: &Host) -> Step<Vec<String>> {
     let [mut names, mut on_host, mut undrained, mut hosts] = [const { BTreeSet::new() }; 4];
-    for (server, drains) in round
-        .options()
-        .servers
-        .iter()
-        .zip(checks::all_drains(round)?)
-    {
+    for (server, drains) in checks::all_drains(round)? {
         for (name, group) in &round.broker_list(server)?.brokers {
             if all(group.addrs.values().map(|addr| is_on(round, host, addr)))?.contains(&true) {
                 on_host.insert(name.clone());
@@ -104,7 +99,7 @@ pub(super) fn find_groups(round: &Round, host: &Host) -> Step<Vec<String>> {
 pub(super) fn check_other_switches(round: &Round) -> Step {
     let owners = checks::all_drains(round)?
         .into_iter()
-        .flat_map(|drains| drains.owners.values());
+        .flat_map(|(_, drains)| drains.owners.values());
     for other in owners.filter_map(|owner| owner.away_from.as_ref()) {
         let conflicts = match (round.options().away_from(), round.options().target_host()) {
             (Some(host), _) => !is_named(round, host, other)?,

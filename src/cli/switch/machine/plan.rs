@@ -67,7 +67,7 @@ impl Plan {
         // current master. Skip groups that we take over from an earlier command. For those, `Takeover` waits
         // until the master has registered.
         if !taken_over.iter().any(|other| other == name) {
-            for ((server, survey), drains) in options.servers.iter().zip(&surveys).zip(&drains) {
+            for (&(server, drains), survey) in drains.iter().zip(&surveys) {
                 require(!drains.owners.contains_key(name), || {
                     Error::DrainChanged(server.clone())
                 })?;
@@ -175,37 +175,26 @@ fn is_target(round: &Round, member: &Replica) -> Step<bool> {
 fn survey<'a>(
     round: &'a Round,
     name: &str,
-    drains: &[&Drains],
+    drains: &[(&String, &Drains)],
     drained_together: &[String],
     taken_over: &[String],
 ) -> Step<Vec<&'a Survey>> {
-    let surveys = round
-        .options()
-        .servers
-        .iter()
-        .zip(drains)
-        .map(|(server, drains)| {
-            let mut stored_drains = drains.stored_drains.clone();
-            for (group, owner) in drains
-                .owners
-                .iter()
-                .filter(|(group, _)| taken_over.contains(group))
-            {
-                stored_drains.remove(group);
-                stored_drains.extend(
-                    owner
-                        .earlier_mark
-                        .clone()
-                        .map(|stored| (group.clone(), stored)),
-                );
-            }
-            round.get(Request::Survey {
-                server: server.clone(),
-                group: name.to_owned(),
-                drained_together: drained_together.to_vec(),
-                stored_drains,
-            })
-        });
+    let surveys = drains.iter().map(|&(server, drains)| {
+        let mut stored_drains = drains.stored_drains.clone();
+        let owners = drains.owners.iter();
+        for (group, owner) in owners.filter(|(group, _)| taken_over.contains(group)) {
+            match &owner.earlier_mark {
+                Some(stored) => stored_drains.insert(group.clone(), stored.clone()),
+                None => stored_drains.remove(group),
+            };
+        }
+        round.get(Request::Survey {
+            server: server.clone(),
+            group: name.to_owned(),
+            drained_together: drained_together.to_vec(),
+            stored_drains,
+        })
+    });
     all(surveys).map_err(|blocked| blocked.context(Error::ServerNeeded))
 }
 
@@ -267,7 +256,7 @@ fn inspect<'a>(round: &'a Round, replica: &'a Replica) -> Step<Inspection<'a>> {
         .map_err(|blocked| blocked.context(|error| Error::BrokerNeeded(replica.id, error)))
 }
 
-fn side_effects(options: &Options, master: &Config, drains: &[&Drains]) -> Vec<String> {
+fn side_effects(options: &Options, master: &Config, drains: &[(&String, &Drains)]) -> Vec<String> {
     let mut effects = vec![
         "keys move to other queues and back, so messages with one key can overtake each other"
             .to_owned(),
@@ -275,11 +264,7 @@ fn side_effects(options: &Options, master: &Config, drains: &[&Drains]) -> Vec<S
     ];
     if options.pauses_consumers {
         effects.push("the group's messages are not consumed during the switch".to_owned());
-        let old = options
-            .servers
-            .iter()
-            .zip(drains)
-            .filter(|(_, drains)| !drains.has_leases());
+        let old = drains.iter().filter(|(_, drains)| !drains.has_leases());
         effects.extend(old.map(|(server, _)| {
             format!(
                 "{server} is too old for leases. If this process is killed, the group stays hidden there, and \
