@@ -474,19 +474,11 @@ impl Phases for Switch {
 
 fn announce_drain(round: &Round, plan: &Plan) {
     let (options, group) = (round.options(), &plan.group);
-    let stored_drains = plan
-        .surveys
-        .iter()
-        .map(|survey| survey.stored_drains.get(group));
-    let servers = options
-        .servers
-        .iter()
-        .map(String::as_str)
-        .zip(stored_drains);
-    let servers: Vec<_> = servers
-        .filter(|(_, stored)| !suffices(*stored, options.drain()))
-        .map(|(server, stored)| (server, stored.is_some()))
-        .collect();
+    let surveys = options.servers.iter().zip(&plan.surveys);
+    let servers = Vec::from_iter(surveys.filter_map(|(server, survey)| {
+        let stored = survey.stored_drains.get(group);
+        (!suffices(stored, options.drain())).then_some((&**server, stored.is_some()))
+    }));
     if servers.is_empty() {
         return;
     }

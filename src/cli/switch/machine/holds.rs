@@ -74,12 +74,9 @@ impl Holds {
     /// learn the new master's address first. Otherwise they could see writable queues
     /// (`fetchPublishMessageQueues`) and send to the old master.
     pub(super) fn begin_last_poll(&mut self, round: &Round) {
-        let (prefix, time) = (
-            round.prefix_of(&self.group),
-            seconds(round.options().one_poll()),
-        );
-        round.print(format!(
-            "{prefix}waiting {time} for clients to learn the new master"
+        let time = seconds(round.options().one_poll());
+        round.progress(&format!(
+            "waiting {time} for clients to learn the new master"
         ));
         self.restart_last_poll();
     }

@@ -58,12 +58,10 @@ pub(super) fn find_groups(round: &Round, host: &Host) -> Step<Vec<String>> {
     }
     let (groups, mut found) = (&round.leader(&Vec::from_iter(names))?.groups, Vec::new());
     for (name, group) in groups {
-        found.extend(
-            partition(round, host, group)?
-                .0
-                .first()
-                .map(|_| name.clone()),
-        );
+        let (here, _) = partition(round, host, group)?;
+        if !here.is_empty() {
+            found.push(name.clone());
+        }
     }
     let host = host.to_string();
     if found.is_empty() && on_host.is_empty() {

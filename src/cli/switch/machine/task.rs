@@ -293,7 +293,7 @@ impl Round {
 
     /// Returns `"<group>: "` as a prefix for output lines. The prefix is empty if the user named only one
     /// group.
-    pub(super) fn prefix_of(&self, group: &str) -> String {
+    fn prefix_of(&self, group: &str) -> String {
         match self.options().is_for_one_group() {
             true => String::new(),
             false => format!("{group}: "),
