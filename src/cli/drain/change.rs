@@ -96,12 +96,7 @@ impl<'a> Change<'a> {
             drains.insert(broker.to_owned(), mode.clone());
         }
         self.update_survey(drains)?;
-        match self
-            .survey
-            .topics
-            .as_ref()
-            .and_then(|it| it.probe_topic.as_ref())
-        {
+        match self.survey.probe_topic() {
             Some(topic) => check_drained(&mut self.client, topic, broker),
             None => Ok(()),
         }

@@ -213,8 +213,7 @@ pub(super) fn stranded(spec: DrainSpec<'_>, surveys: &[&Survey], state: &str) ->
         format!("for producers in zone {zone}, these topics {state}: {topics}")
     });
     let cause = |start: &str, of: fn(&Topics) -> &BTreeSet<String>| {
-        let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
-        let names: BTreeSet<_> = topics.flat_map(of).cloned().collect_tree();
+        let names = union(surveys, of);
         (!names.is_empty()).then(|| format!("{start}: {}", abbreviate(&names)))
     };
     let silent = cause("silent masters cannot take over", |it| {
@@ -311,15 +310,18 @@ pub(super) fn erlang_clients(surveys: &[&Survey]) -> usize {
         .unwrap_or(0)
 }
 
-/// Merges one topic set across all NameServers. `of` selects the set, such as `Topics::stranded`.
-pub(super) fn union(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> TopicSet {
+/// Merges one set across all NameServers. `of` selects the set, such as `Topics::stranded`.
+pub(super) fn union<T: Clone + Ord>(
+    surveys: &[&Survey],
+    of: fn(&Topics) -> &BTreeSet<T>,
+) -> BTreeSet<T> {
     let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
     topics.flat_map(of).cloned().collect_tree()
 }
 
 /// Formats a list of topic names for a warning or error. `of` selects the topics from each NameServer's
 /// results. Returns `None` if there are no topics.
-fn list(surveys: &[&Survey], of: impl Fn(&Topics) -> &TopicSet) -> Option<String> {
+fn list(surveys: &[&Survey], of: fn(&Topics) -> &TopicSet) -> Option<String> {
     let topics = union(surveys, of);
     let names = topics.iter().map(|(_, name)| name);
     (!topics.is_empty()).then(|| phrases::list(names.take(MAX_LISTED_NAMES), topics.len()))

@@ -137,6 +137,10 @@ impl Survey {
         self.cluster.brokers.get(broker)?.zone_name.as_deref()
     }
 
+    pub(crate) fn probe_topic(&self) -> Option<&String> {
+        self.topics.as_ref()?.probe_topic.as_ref()
+    }
+
     fn read_topics(
         &self,
         client: &mut Client,

@@ -95,10 +95,7 @@ impl Switch {
         };
         let claims = plan.surveys.iter().map(|survey| Claim::New {
             earlier_mark: survey.stored_drains.get(&plan.group).cloned(),
-            probe_topic: survey
-                .topics
-                .as_ref()
-                .and_then(|topics| topics.probe_topic.clone()),
+            probe_topic: survey.probe_topic().cloned(),
             master_epoch: plan.master_epoch,
             hide_limit,
         });

@@ -72,11 +72,7 @@ pub(super) fn topic_risk(
         ));
     }
     if !risks.is_empty() && !options.force {
-        let topics = surveys.iter().filter_map(|survey| survey.topics.as_ref());
-        let drained = topics
-            .clone()
-            .flat_map(|it| it.drained_alternatives.clone());
-        let drained: BTreeSet<_> = drained.collect_tree();
+        let drained = union(&surveys, |topics| &topics.drained_alternatives);
         if !drained.is_empty() {
             risks.push(format!(
                 "other groups could take over, but are drained: {} (see {})",
@@ -85,15 +81,11 @@ pub(super) fn topic_risk(
             ));
         }
         risks.push("--accept TOPIC,... allows the risk for single topics".to_owned());
-        let is_held = |name: &String| {
-            let mut held = topics.clone().flat_map(|topics| &topics.held);
-            master_topics.contains_key(name) || held.any(|(_, topic)| topic == name)
-        };
-        let unknown: BTreeSet<_> = accepted
-            .iter()
-            .filter(|it| !is_held(it))
-            .cloned()
-            .collect_tree();
+        let mut unknown: BTreeSet<_> = accepted.iter().cloned().collect_tree();
+        unknown.retain(|name| !master_topics.contains_key(name));
+        for (_, held) in union(&surveys, |topics| &topics.held) {
+            unknown.remove(&held);
+        }
         if !unknown.is_empty() {
             risks.push(format!(
                 "the group lacks these accepted topics: {}",
