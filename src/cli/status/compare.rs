@@ -49,7 +49,8 @@ pub(super) fn disagreements(servers: &[(&str, &Server)]) -> Disagreements {
     let has_older_digests = servers
         .iter()
         .any(|(_, it)| it.topic_digests.is_some() && it.application_digests.is_none());
-    for name in union(servers, |server| server.info.brokers.keys()) {
+    let brokers = union(servers, |server| server.info.brokers.keys());
+    for &name in &brokers {
         compare(Kind::Broker, name, &|server| {
             let group = server.info.brokers.get(name);
             Some(group.map(|group| format!("{} in {}", broker_text(group), group.cluster)))
@@ -91,17 +92,10 @@ pub(super) fn disagreements(servers: &[(&str, &Server)]) -> Disagreements {
         }
     }
     let topics = union(servers, |server| server.topic_names.iter().flatten());
+    let clusters = union(servers, |server| server.info.clusters.keys());
     let is_application = |topic: &&&str| {
-        let is_broker_name = |name: &str| {
-            servers
-                .iter()
-                .any(|(_, it)| it.info.brokers.contains_key(name))
-        };
-        let is_cluster = |name: &str| {
-            servers
-                .iter()
-                .any(|(_, it)| it.info.clusters.contains_key(name))
-        };
+        let is_broker_name = |name: &str| brokers.contains(name);
+        let is_cluster = |name: &str| clusters.contains(name);
         Purpose::of(topic, is_broker_name, is_cluster, |name| {
             topics.contains(name)
         }) == Purpose::Application
