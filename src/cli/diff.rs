@@ -48,9 +48,6 @@ struct ServerState {
     /// The value of each broker and KV entry, and of routes that differ, as normalized text, so that
     /// equivalent responses are equal.
     texts: BTreeMap<Item, String>,
-    /// Items that are reported even if all NameServers agree: groups with a restored broker that has not
-    /// registered again.
-    faults: BTreeSet<Item>,
     /// The kinds of items that this server cannot list.
     not_compared: Vec<NotCompared>,
 }
@@ -151,7 +148,7 @@ impl Report for Comparison<'_> {
         } else {
             report(servers, reading, max_printed)
         };
-        text.extend(order_warning(servers, &reading.reordered, max_printed));
+        text.extend(order_warning(servers, reading, max_printed));
         text += &report_not_compared(servers, &reading.states);
         text.lines().map(str::to_owned).map(Line::Stdout).collect()
     }
@@ -203,9 +200,10 @@ fn find_differences(states: &[ServerState]) -> BTreeSet<Item> {
     let items = states.iter().flat_map(|state| state.texts.keys());
     let differs = |item: &&Item| {
         let first = states[0].texts.get(*item);
-        let differs =
-            |state: &ServerState| state.faults.contains(*item) || state.texts.get(*item) != first;
-        states.iter().any(differs)
+        // A group with a restored broker that has not registered again is reported even if all
+        // NameServers agree.
+        matches!(item, Item::Unconfirmed(_))
+            || states.iter().any(|state| state.texts.get(*item) != first)
     };
     items.filter(differs).cloned().collect_tree()
 }
@@ -223,8 +221,8 @@ fn read_all(
         client.stall_timeout = Some(STALL_TIMEOUT);
         Ok(client)
     };
-    let mut clients = in_parallel(servers, servers.iter().collect(), connect)?;
-    let lists = in_parallel(servers, clients.iter_mut().collect(), read_lists)?;
+    let mut clients = in_parallel(servers, servers, connect)?;
+    let lists = in_parallel(servers, &mut clients, read_lists)?;
     if lists.iter().all(|lists| lists.topics.is_none()) {
         return Err("no server lists its topics; set enableAllTopicList=true on one".to_owned());
     }
@@ -236,7 +234,7 @@ fn read_all(
         topics.append(&mut lists.topics.unwrap_or_default());
         namespaces.extend(lists.namespaces);
     }
-    let inputs = clients.iter_mut().zip(&mut states).collect();
+    let inputs = clients.iter_mut().zip(&mut states);
     in_parallel(servers, inputs, |(client, state)| {
         read_keys(client, &namespaces, state)
     })?;
@@ -268,7 +266,7 @@ fn cannot_compare(server: &str, error: &dyn Display) -> String {
 /// Runs `work` on a thread for each server.
 fn in_parallel<T: Send, R: Send>(
     servers: &[String],
-    inputs: Vec<T>,
+    inputs: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> io::Result<R> + Sync,
 ) -> Result<Vec<R>, String> {
     let results = on_each(inputs, work).into_iter().zip(servers);
@@ -302,7 +300,6 @@ fn read_lists(client: &mut Client) -> io::Result<Lists> {
         for (name, addrs) in read_unconfirmed(client, &info)? {
             let addrs = addrs.join(" and ");
             let text = format!("{addrs} has not registered there yet, or not all its topics");
-            state.faults.insert(Item::Unconfirmed(name.clone()));
             state.texts.insert(Item::Unconfirmed(name), text);
         }
     } else {
@@ -446,12 +443,8 @@ fn report(servers: &[String], reading: &Reading, max_printed: usize) -> String {
     text
 }
 
-fn order_warning(
-    servers: &[String],
-    reordered: &BTreeSet<(String, usize)>,
-    max_printed: usize,
-) -> Option<String> {
-    let (topics, others): (BTreeSet<_>, BTreeSet<_>) = reordered.iter().cloned().unzip();
+fn order_warning(servers: &[String], reading: &Reading, max_printed: usize) -> Option<String> {
+    let (topics, others): (BTreeSet<_>, BTreeSet<_>) = reading.reordered.iter().cloned().unzip();
     let names = topics.iter().take(max_printed).map(|topic| escape(topic));
     (!topics.is_empty()).then(|| {
         format!(

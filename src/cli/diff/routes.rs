@@ -62,8 +62,7 @@ impl Routes<'_> {
         while done < topics.len() {
             progress.show_routes(done, topics.len());
             let step = &topics[done..topics.len().min(done + step_topics)];
-            let clients = clients.iter_mut().collect();
-            let replies = in_parallel(self.servers, clients, |client| read(client, step))?;
+            let replies = in_parallel(self.servers, &mut *clients, |client| read(client, step))?;
             for (index, topic) in step.iter().enumerate() {
                 let replies = Vec::from_iter(replies.iter().map(|all| &all[index].1));
                 self.compare_topic(topic, &replies, reading)?;
