@@ -45,16 +45,13 @@ pub(super) fn collect(matches: &ArgMatches, options: &mut Cli) -> Result<(), Str
         lists.extend(inner.get_one::<String>("namesrv_addr"));
     }
     let mut lists = lists.into_iter();
-    options.namesrv_addr = lists.next().cloned().map(|first| {
-        let items = lists.flat_map(|list| list_items(list));
-        items.fold(first, |all, item| {
-            let is_known = list_items(&all).any(|known| known == item);
-            if is_known {
-                all
-            } else {
-                format!("{all};{item}")
+    options.namesrv_addr = lists.next().cloned().map(|mut all| {
+        for item in lists.flat_map(|list| list_items(list)) {
+            if !list_items(&all).any(|known| known == item) {
+                all = format!("{all};{item}");
             }
-        })
+        }
+        all
     });
     Ok(())
 }
