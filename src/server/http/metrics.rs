@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus::core::Collector;
 use prometheus::process_collector::ProcessCollector;
-use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily};
+use prometheus::proto::{
+    Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType,
+};
 use prometheus::{Encoder, TextEncoder};
 
 use crate::load::budgets::BudgetUse;
@@ -60,8 +62,6 @@ pub(super) async fn text(shared: SharedRef, present: Present, load: RecentLoad) 
     text
 }
 
-type Labels<'a> = &'a [(&'a str, &'a str)];
-
 #[derive(Default)]
 struct Page(Vec<MetricFamily>);
 
@@ -71,10 +71,8 @@ impl Page {
         let all_counts = request_counts(&cores);
         let in_unit = |first_bound_us, unit_us| {
             let metric = move |counts: &RequestCounts| {
-                let values = request_label_values(counts);
-                let names = families::REQUEST_LABELS.iter().copied();
-                let labels: Vec<_> = names.zip(values.iter().map(String::as_str)).collect();
-                histogram(&labels, &counts.latencies, first_bound_us, unit_us)
+                let labels = label_pairs(families::REQUEST_LABELS, &request_label_values(counts));
+                histogram(labels, &counts.latencies, first_bound_us, unit_us)
             };
             all_counts.iter().map(metric).collect::<Vec<_>>()
         };
@@ -83,16 +81,12 @@ impl Page {
             in_unit(JAVA_FIRST_BOUND_US, 1_000.0),
         );
         self.add(&families::RPC_LATENCY_MICROSECONDS, in_unit(0, 1.0));
-        let lag = histogram(&[], &shared.lag(), 0, 1e6);
+        let lag = histogram(Vec::new(), &shared.lag(), 0, 1e6);
         self.add(&families::EVENT_LOOP_LAG_SECONDS, [lag]);
-        self.counter(
-            &families::RECEIVED_BYTES_TOTAL,
-            single(cores.iter().map(|core| core.received_bytes.get()).sum()),
-        );
-        self.counter(
-            &families::SENT_BYTES_TOTAL,
-            single(cores.iter().map(|core| core.sent_bytes.get()).sum()),
-        );
+        let received: u64 = cores.iter().map(|core| core.received_bytes.get()).sum();
+        self.single(&families::RECEIVED_BYTES_TOTAL, received as f64);
+        let sent: u64 = cores.iter().map(|core| core.sent_bytes.get()).sum();
+        self.single(&families::SENT_BYTES_TOTAL, sent as f64);
         let registrations = RegistrationResult::ALL.iter().map(|(result, name)| {
             let of_core = |core: &&CoreNumbers| core.registrations[*result as usize].get();
             (*name, cores.iter().map(of_core).sum())
@@ -102,109 +96,91 @@ impl Page {
 
     fn broker_lists(&mut self, shared: &Shared) {
         let cores = shared.numbers();
-        let by_kind = |count: fn(&CoreNumbers, usize) -> u64| {
+        let mut by_kind = |family, count: fn(&CoreNumbers, usize) -> u64| {
             let sum = |kind| cores.iter().map(|core| count(core, kind)).sum::<u64>();
             let kinds = ListKind::NAMES.into_iter().enumerate();
-            kinds
-                .map(|(kind, name)| (name, sum(kind)))
-                .collect::<Vec<_>>()
+            self.counter_by(family, kinds.map(|(kind, name)| (name, sum(kind))));
         };
-        let lists = by_kind(|core, kind| core.lists[kind].get());
-        self.counter_by(&families::BROKER_LISTS_TOTAL, lists);
-        let bytes = by_kind(|core, kind| core.list_bytes[kind].get());
-        self.counter_by(&families::BROKER_LIST_BYTES_TOTAL, bytes);
+        by_kind(&families::BROKER_LISTS_TOTAL, |core, kind| {
+            core.lists[kind].get()
+        });
+        by_kind(&families::BROKER_LIST_BYTES_TOTAL, |core, kind| {
+            core.list_bytes[kind].get()
+        });
     }
 
     fn connections(&mut self, shared: &Shared) {
         let counters = &shared.counters;
-        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        self.gauge(
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
+        self.single(
             &families::CONNECTIONS,
-            single(shared.load.connections.load(Ordering::Relaxed) as f64),
+            shared.load.connections.load(Ordering::Relaxed) as f64,
         );
-        self.gauge(
+        self.single(
             &families::CONNECTIONS_LIMIT,
-            single(shared.connection_limit() as f64),
+            shared.connection_limit() as f64,
         );
-        self.counter(
+        self.single(
             &families::CONNECTIONS_ACCEPTED_TOTAL,
-            single(load(&counters.accepted)),
+            load(&counters.accepted),
         );
-        self.counter(
+        self.single(
             &families::CONNECTIONS_MOVED_TOTAL,
-            single(load(&counters.handed_over)),
+            load(&counters.handed_over),
         );
         self.counter_by(&families::CONNECTIONS_CLOSED_TOTAL, counters.closed.all());
     }
 
     fn checks(&mut self, findings: &Findings) {
         let samples = OF_SERVERS.iter().map(|check| {
-            let labels = [("code", check.code), ("severity", check.severity.into())];
-            (labels, findings.0.iter().any(|it| it.code == check.code))
+            let has_failed = findings.0.iter().any(|it| it.code == check.code);
+            ([check.code, check.severity.into()], f64::from(has_failed))
         });
-        let samples = Vec::from_iter(samples);
-        let samples = samples
-            .iter()
-            .map(|(labels, has_failed)| (&labels[..], f64::from(*has_failed)));
-        self.gauge(&families::HEALTH_CHECK, samples);
+        self.numbers(&families::HEALTH_CHECK, samples);
     }
 
     fn tables(&mut self, shared: &Shared, present: &Present, assessment: &Assessment<'_>) {
         let (snapshot, sizes) = (&present.snapshot, &assessment.sizes);
-        let number_of = |number: fn(&ClusterSize) -> usize| {
-            let numbers = sizes
-                .iter()
-                .map(|(name, size)| (*name, number(size) as f64));
-            numbers.collect::<Vec<_>>()
+        let mut by_cluster = |family, number: fn(&ClusterSize) -> usize| {
+            let sizes = sizes.iter();
+            self.gauge_by(
+                family,
+                sizes.map(|(name, size)| (*name, number(size) as f64)),
+            );
         };
-        for (family, numbers) in [
-            (&families::BROKERS, number_of(|size| size.brokers)),
-            (&families::BROKER_GROUPS, number_of(|size| size.groups)),
-            (
-                &families::BROKER_GROUPS_WITHOUT_MASTER,
-                number_of(|size| size.without_master),
-            ),
-            (&families::TOPICS, number_of(|size| size.topics)),
-        ] {
-            self.gauge_by(family, numbers);
-        }
+        by_cluster(&families::BROKERS, |size| size.brokers);
+        by_cluster(&families::BROKER_GROUPS, |size| size.groups);
+        by_cluster(&families::BROKER_GROUPS_WITHOUT_MASTER, |size| {
+            size.without_master
+        });
+        by_cluster(&families::TOPICS, |size| size.topics);
         let now_ms = shared.clock.mono_ms();
-        let oldest = snapshot.oldest_heartbeat_ms();
-        self.gauge(
-            &families::OLDEST_HEARTBEAT_AGE_SECONDS,
-            oldest.map(|seen| (&[][..], now_ms.saturating_sub(seen) as f64 / 1000.0)),
-        );
+        if let Some(seen_ms) = snapshot.oldest_heartbeat_ms() {
+            let age_seconds = now_ms.saturating_sub(seen_ms) as f64 / 1000.0;
+            self.single(&families::OLDEST_HEARTBEAT_AGE_SECONDS, age_seconds);
+        }
         let drained = snapshot.kv.drained_brokers().count();
-        self.gauge(&families::DRAINED_BROKER_GROUPS, single(drained as f64));
-        let peers = conflicts::name_peers(&assessment.outage.conflicts);
-        let mut labels: Vec<_> = peers
-            .iter()
-            .map(|[a, b]| [("first", &**a), ("second", &**b)])
-            .collect();
+        self.single(&families::DRAINED_BROKER_GROUPS, drained as f64);
+        let mut peers = conflicts::name_peers(&assessment.outage.conflicts);
         // Brokers on one host may differ only in their connections.
-        labels.sort_unstable();
-        labels.dedup();
-        self.gauge(
-            &families::BROKER_CONFLICT,
-            labels.iter().map(|pair| (&pair[..], 1.0)),
-        );
+        peers.sort_unstable();
+        peers.dedup();
+        let samples = peers.into_iter().map(|pair| (pair, 1.0));
+        self.numbers(&families::BROKER_CONFLICT, samples);
         let expired = snapshot.kv.expired_leases().len();
-        self.gauge(&families::EXPIRED_SWITCH_LEASES, single(expired as f64));
+        self.single(&families::EXPIRED_SWITCH_LEASES, expired as f64);
         let silent = snapshot.silent_masters().len();
-        self.gauge(&families::SILENT_MASTERS, single(silent as f64));
+        self.single(&families::SILENT_MASTERS, silent as f64);
         let unwatched = shared.probes.findings.load().unwatched.len();
-        self.gauge(&families::UNWATCHED_MASTERS, single(unwatched as f64));
+        self.single(&families::UNWATCHED_MASTERS, unwatched as f64);
         let unconfirmed = Source::ALL.iter().zip(snapshot.unconfirmed_by_source());
         let unconfirmed = unconfirmed.map(|(source, count)| (source.name(), count as f64));
-        self.gauge_by(
-            &families::UNCONFIRMED_BROKERS,
-            unconfirmed.collect::<Vec<_>>(),
-        );
+        self.gauge_by(&families::UNCONFIRMED_BROKERS, unconfirmed);
         let is_saved = shared.saving.problem(now_ms).is_none();
-        self.gauge(&families::TABLES_SAVED, single(f64::from(is_saved)));
+        self.single(&families::TABLES_SAVED, f64::from(is_saved));
         let age_seconds = shared.saving.age_ms(now_ms) as f64 / 1000.0;
-        self.gauge(&families::SAVED_TABLES_AGE_SECONDS, single(age_seconds));
-        self.gauge(&families::KV_ENTRIES, single(snapshot.kv.len() as f64));
+        self.single(&families::SAVED_TABLES_AGE_SECONDS, age_seconds);
+        self.single(&families::KV_ENTRIES, snapshot.kv.len() as f64);
     }
 
     fn outage(&mut self, assessment: &Assessment<'_>) {
@@ -222,39 +198,28 @@ impl Page {
             (&families::LOST_TOPICS, outage.count(TOPIC_LOST)),
             (&families::UNWRITABLE_TOPICS, outage.count(TOPIC_UNWRITABLE)),
         ] {
-            self.gauge(family, single(count as f64));
+            self.single(family, count as f64);
         }
     }
 
     fn protection(&mut self, shared: &Shared, present: &Present) {
-        self.gauge(
-            &families::REJECTED_BROKERS,
-            single(present.rejected.count() as f64),
-        );
+        self.single(&families::REJECTED_BROKERS, present.rejected.count() as f64);
         let status = shared.certificates.load();
-        self.gauge(
+        self.single(
             &families::CERTIFICATE_RELOAD_PROBLEMS,
-            single(status.problems.len() as f64),
+            status.problems.len() as f64,
         );
         let (mut samples, mut due) = (Vec::new(), Vec::new());
         for file in &status.files {
             for (position, certificate) in (1_usize..).zip(&file.certificates) {
-                let mut metric = labelled(&[
-                    ("setting", file.setting),
-                    ("position", &position.to_string()),
-                    ("subject", &certificate.subject),
-                ]);
-                let mut gauge = Gauge::default();
-                gauge.set_value(is_renewal_due(file, certificate).into());
-                metric.set_gauge(gauge.clone());
-                due.push(metric.clone());
-                gauge.set_value((certificate.not_after_ms / 1000) as f64);
-                metric.set_gauge(gauge);
-                samples.push(metric);
+                let labels =
+                    [file.setting, &position.to_string(), &certificate.subject].map(str::to_owned);
+                due.push((labels.clone(), is_renewal_due(file, certificate).into()));
+                samples.push((labels, (certificate.not_after_ms / 1000) as f64));
             }
         }
-        self.add(&families::CERTIFICATE_EXPIRY, samples);
-        self.add(&families::CERTIFICATE_RENEWAL_DUE, due);
+        self.numbers(&families::CERTIFICATE_EXPIRY, samples);
+        self.numbers(&families::CERTIFICATE_RENEWAL_DUE, due);
     }
 
     fn changes(&mut self, shared: &Shared) {
@@ -273,12 +238,12 @@ impl Page {
         let latencies = counters::Histogram::sum([&*counters.publications].into_iter());
         self.add(
             &families::PUBLICATION_SECONDS,
-            [histogram(&[], &latencies, 0, 1e6)],
+            [histogram(Vec::new(), &latencies, 0, 1e6)],
         );
         self.counter_by(&families::FILE_WRITES_TOTAL, counters.file_writes.all());
-        self.counter(
+        self.single(
             &families::UPSTREAM_QUERIES_TOTAL,
-            single(counters.upstream_queries.load(Ordering::Relaxed)),
+            counters.upstream_queries.load(Ordering::Relaxed) as f64,
         );
         self.counter_by(&families::REFUSED_TOTAL, counters.refused.all());
         let is_short = |resource| {
@@ -320,79 +285,76 @@ impl Page {
             &families::MEMORY_LIMIT_BYTES,
             budgets().map(|(name, (_, total))| (name, total)),
         );
-        self.gauge(
+        self.single(
             &families::SHARED_ROUTES_BYTES,
-            single(shared.published.load().shared_routes.bytes() as f64),
+            shared.published.load().shared_routes.bytes() as f64,
         );
-        self.gauge(
+        self.single(
             &families::WRITER_QUEUE_LENGTH,
-            single(shared.writer_inbox.waiting_commands() as f64),
+            shared.writer_inbox.waiting_commands() as f64,
         );
-        self.gauge(
+        self.single(
             &families::WRITER_QUEUE_LIMIT,
-            single(shared.writer_inbox.command_capacity() as f64),
+            shared.writer_inbox.command_capacity() as f64,
         );
     }
 
     fn readiness(&mut self, shared: &Shared) {
         let is_ready = readiness::not_ready(shared).is_none();
-        self.gauge(&families::UP, single(f64::from(u8::from(is_ready))));
+        self.single(&families::UP, f64::from(u8::from(is_ready)));
     }
 
     fn process(&mut self) {
-        self.counter(
+        self.single(
             &families::LOG_LINES_DROPPED_TOTAL,
-            single(LOG_QUEUE.dropped_lines()),
+            LOG_QUEUE.dropped_lines() as f64,
         );
-        let names = families::BUILD_INFO.labels.iter().copied();
-        let labels: Vec<_> = names.zip([env!("CARGO_PKG_VERSION"), "5.3.3"]).collect();
-        self.gauge(&families::BUILD_INFO, [(&labels[..], 1.0)]);
+        let versions = [env!("CARGO_PKG_VERSION"), "5.3.3"];
+        self.numbers(&families::BUILD_INFO, [(versions, 1.0)]);
         self.0.extend(ProcessCollector::for_self().collect());
     }
 
+    /// Adds a counter or gauge without labels.
+    fn single(&mut self, family: &Family, value: f64) {
+        self.numbers(family, [([""; 0], value)]);
+    }
+
     /// Adds a counter with one sample for each value of its only label.
-    fn counter_by<'a>(
+    fn counter_by(
         &mut self,
         family: &Family,
-        samples: impl IntoIterator<Item = (&'a str, u64)>,
+        samples: impl IntoIterator<Item = (impl AsRef<str>, u64)>,
     ) {
-        for_each_label(family.labels[0], samples, |samples| {
-            self.counter(family, samples)
-        });
+        let sample = |(label, count)| ([label], count as f64);
+        self.numbers(family, samples.into_iter().map(sample));
     }
 
     /// Adds a gauge with one sample for each value of its only label.
     fn gauge_by<'a>(&mut self, family: &Family, samples: impl IntoIterator<Item = (&'a str, f64)>) {
-        for_each_label(family.labels[0], samples, |samples| {
-            self.gauge(family, samples)
-        });
+        let sample = |(label, value)| ([label], value);
+        self.numbers(family, samples.into_iter().map(sample));
     }
 
-    fn counter<'a>(
+    /// Adds a counter or gauge. Each sample has a value for each of the family's labels.
+    fn numbers<const N: usize>(
         &mut self,
         family: &Family,
-        samples: impl IntoIterator<Item = (Labels<'a>, u64)>,
+        samples: impl IntoIterator<Item = ([impl AsRef<str>; N], f64)>,
     ) {
-        let sample = |(labels, value): (Labels<'_>, u64)| {
-            let mut counter = Counter::default();
-            counter.set_value(value as f64);
-            let mut metric = labelled(labels);
-            metric.set_counter(counter);
+        let metrics = samples.into_iter().map(|(labels, value)| {
+            let mut metric = Metric::from_label(label_pairs(family.labels, &labels));
+            if family.kind == MetricType::COUNTER {
+                let mut counter = Counter::default();
+                counter.set_value(value);
+                metric.set_counter(counter);
+            } else {
+                let mut gauge = Gauge::default();
+                gauge.set_value(value);
+                metric.set_gauge(gauge);
+            }
             metric
-        };
-        let samples = samples.into_iter().map(sample);
-        self.add(family, samples);
-    }
-
-    fn gauge<'a>(&mut self, family: &Family, samples: impl IntoIterator<Item = (Labels<'a>, f64)>) {
-        let sample = |(labels, value): (Labels<'_>, f64)| {
-            let mut gauge = Gauge::default();
-            gauge.set_value(value);
-            let mut metric = labelled(labels);
-            metric.set_gauge(gauge);
-            metric
-        };
-        self.add(family, samples.into_iter().map(sample));
+        });
+        self.add(family, metrics);
     }
 
     fn add(&mut self, family: &Family, samples: impl IntoIterator<Item = Metric>) {
@@ -409,34 +371,14 @@ impl Page {
     }
 }
 
-/// A sample without labels.
-fn single<T>(value: T) -> [(Labels<'static>, T); 1] {
-    [(&[], value)]
-}
-
-fn for_each_label<'a, T: Copy>(
-    label: &str,
-    samples: impl IntoIterator<Item = (&'a str, T)>,
-    add: impl FnOnce(Vec<(Labels<'_>, T)>),
-) {
-    let samples = samples.into_iter();
-    let samples: Vec<_> = samples
-        .map(|(value, number)| ([(label, value)], number))
-        .collect();
-    add(samples
-        .iter()
-        .map(|(labels, number)| (&labels[..], *number))
-        .collect());
-}
-
-fn labelled(labels: Labels<'_>) -> Metric {
-    let pair = |(name, value): &(&str, &str)| {
+fn label_pairs(names: &[&str], values: &[impl AsRef<str>]) -> Vec<LabelPair> {
+    let pairs = names.iter().zip(values).map(|(name, value)| {
         let mut pair = LabelPair::default();
         pair.set_name((*name).to_owned());
-        pair.set_value(escape_label(value));
+        pair.set_value(escape_label(value.as_ref()));
         pair
-    };
-    Metric::from_label(labels.iter().map(pair).collect())
+    });
+    pairs.collect()
 }
 
 /// The values of [`families::REQUEST_LABELS`].
@@ -459,7 +401,7 @@ fn request_label_values(counts: &RequestCounts) -> [String; 6] {
 /// A histogram with the buckets from `first_bound_us` on. `unit_us` is the unit of its values in
 /// microseconds.
 fn histogram(
-    labels: Labels<'_>,
+    labels: Vec<LabelPair>,
     latencies: &counters::Histogram,
     first_bound_us: u64,
     unit_us: f64,
@@ -479,7 +421,7 @@ fn histogram(
     histogram.set_bucket(buckets);
     histogram.set_sample_count(latencies.count());
     histogram.set_sample_sum(latencies.sum_us as f64 / unit_us);
-    let mut metric = labelled(labels);
+    let mut metric = Metric::from_label(labels);
     metric.set_histogram(histogram);
     metric
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Page, families, single};
+use super::{Page, families};
 use crate::controller::GroupReport;
 use crate::server::health::controller::Summary;
 use crate::server::shared::Shared;
@@ -54,7 +54,7 @@ impl Page {
                 controller.descriptors.connections as f64,
             ),
         ] {
-            self.gauge(family, single(value));
+            self.single(family, value);
         }
         let groups = summary.groups.iter();
         self.gauge_by(
@@ -73,8 +73,6 @@ impl Page {
             .requests
             .all()
             .map(|(name, count)| (name.to_lowercase(), count));
-        let requests: Vec<_> = requests.collect();
-        let requests = requests.iter().map(|(name, count)| (&**name, *count));
         self.counter_by(&families::CONTROLLER_REQUESTS_TOTAL, requests);
         self.counter_by(
             &families::CONTROLLER_REFUSED_TOTAL,
@@ -84,16 +82,11 @@ impl Page {
     }
 
     fn controller_groups(&mut self, groups: &[GroupReport]) {
-        let labels = groups
-            .iter()
-            .map(|group| [("cluster", &*group.cluster), ("broker_name", &*group.name)]);
-        let labels: Vec<_> = labels.collect();
         let mut add = |family, value: fn(&GroupReport) -> f64| {
-            let samples = labels.iter().zip(groups);
-            self.gauge(
-                family,
-                samples.map(|(labels, group)| (&labels[..], value(group))),
-            );
+            let samples = groups
+                .iter()
+                .map(|group| ([&group.cluster, &group.name], value(group)));
+            self.numbers(family, samples);
         };
         add(&families::CONTROLLER_MASTER_ID, |group| {
             group.master.unwrap_or(0) as f64
