@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use serde::Serialize;
+
 use super::absent::brokers::AbsentBroker;
 use super::checks::finding::Findings;
 use super::checks::table as check;
@@ -35,12 +37,14 @@ pub(crate) const LATE_US: u64 = 10_000;
 /// Above this share of late probes, the page says that routes are slow.
 const SLOW_SHARE: f64 = 0.01;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize)]
 pub(crate) struct RecentLoad {
     /// Requests that were refused for overload.
     pub(crate) busy: u64,
+    #[serde(skip)]
     pub(crate) full_list_mbit_per_second: u64,
     /// The share of late probes in the last two minutes. `None` unless the lag has lasted or recurred.
+    #[serde(skip)]
     pub(crate) lasting_late_share: Option<f64>,
 }
 

@@ -52,25 +52,11 @@ struct Sample {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Report {
-    /// Requests that were refused for overload.
-    pub(super) busy: u64,
-    #[serde(skip)]
-    pub(super) full_list_mbit_per_second: u64,
-    #[serde(skip)]
-    lasting_late_share: Option<f64>,
+    #[serde(flatten)]
+    pub(super) recent_load: RecentLoad,
     events: Vec<LogEvent>,
     /// From the oldest sample to the newest.
     load: Vec<Load>,
-}
-
-impl Report {
-    pub(super) fn recent_load(&self) -> RecentLoad {
-        RecentLoad {
-            busy: self.busy,
-            full_list_mbit_per_second: self.full_list_mbit_per_second,
-            lasting_late_share: self.lasting_late_share,
-        }
-    }
 }
 
 /// How busy the server was between two samples.
@@ -153,9 +139,11 @@ impl History {
         let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
         let busy = |sample: Option<&Sample>| sample.map_or(0, |sample| sample.busy);
         Report {
-            busy: busy(self.samples.back()) - busy(self.samples.front()),
-            full_list_mbit_per_second: self.full_list_mbit_per_second().unwrap_or(0),
-            lasting_late_share: self.lasting_late_share(),
+            recent_load: RecentLoad {
+                busy: busy(self.samples.back()) - busy(self.samples.front()),
+                full_list_mbit_per_second: self.full_list_mbit_per_second().unwrap_or(0),
+                lasting_late_share: self.lasting_late_share(),
+            },
             events,
             load: pairs.map(|(from, to)| load(from, to)).collect(),
         }

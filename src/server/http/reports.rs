@@ -105,7 +105,7 @@ impl Reporter {
     async fn status(&self, has_lists: bool) -> serde_json::Result<StatusReport> {
         let (shared, present, pace) = (&*self.shared, self.recorder.present(), Pace::default());
         let history = lock(&self.history).report();
-        let mut assessment = Assessment::of(shared, &present, history.recent_load()).await;
+        let mut assessment = Assessment::of(shared, &present, history.recent_load).await;
         let (findings, snapshot) = (&mut assessment.findings, &present.snapshot);
         if let Some(controller) = &assessment.controller {
             // The command derives these from the summaries of all controllers.

@@ -140,7 +140,7 @@ async fn show_metrics(
     Extension(history): SharedHistory,
     Extension(recorder): Recorded,
 ) -> Response {
-    let load = lock(&history).report().recent_load();
+    let load = lock(&history).report().recent_load;
     local(async move {
         let text = metrics::text(shared, recorder.present(), load).await;
         ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response()
@@ -175,7 +175,7 @@ async fn show_status(
     let present = recorder.present();
     let report = lock(&history).report();
     local(async move {
-        let assessment = Assessment::of(&shared, &present, report.recent_load()).await;
+        let assessment = Assessment::of(&shared, &present, report.recent_load).await;
         json::json(&status::status(&shared, &present, &assessment, report))
     })
     .await
