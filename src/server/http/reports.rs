@@ -35,6 +35,7 @@ use crate::wire::pace::Pace;
 /// Space in a response for its header, and for the names and counts of the lists.
 const RESERVED_BYTES: usize = 2048;
 
+/// The sources of reports, and of the HTTP pages.
 #[derive(Clone)]
 pub(super) struct Reporter {
     pub(super) shared: SharedRef,

@@ -1,43 +1,43 @@
 //! The paths of the HTTP server.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use axum::extract::{Query, Request, State};
+use axum::Router;
+use axum::extract::{FromRef, Query, Request, State};
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use axum::{Extension, Router};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 
 use super::evict::evictable;
-use super::history::{History, lock};
+use super::history::lock;
 use super::json::{self, Window};
+use super::reports::Reporter;
 use super::slots::Slot;
 use super::{brokers, clients, controller, metrics, status, topics, why};
 use crate::route::snapshot::Snapshot;
 use crate::server::health::assessment::Assessment;
 use crate::server::health::readiness;
-use crate::server::health::recorder::Recorder;
 use crate::server::shared::SharedRef;
 
 type Server = State<SharedRef>;
-type SharedHistory = Extension<Arc<Mutex<History>>>;
-type Recorded = Extension<Arc<Recorder>>;
+
+impl FromRef<Reporter> for SharedRef {
+    fn from_ref(reporter: &Reporter) -> Self {
+        Self::clone(&reporter.shared)
+    }
+}
 
 /// Names on the page come from peers. Even if one became markup, it could run and load nothing.
 const PAGE_POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'";
 
 /// The paths for Kubernetes and Prometheus.
-pub(super) fn health_and_metrics(
-    shared: SharedRef,
-    history: Arc<Mutex<History>>,
-    recorder: &Arc<Recorder>,
-) -> Router {
+pub(super) fn health_and_metrics(reporter: &Reporter) -> Router {
     Router::new()
         // The watchdog ends the process if a core or the writer is stuck, so a process that
         // responds is alive.
@@ -45,18 +45,12 @@ pub(super) fn health_and_metrics(
         .route("/readyz", get(readyz))
         .route("/votingz", get(controller::voting))
         .route("/metrics", get(show_metrics))
-        .with_state(shared)
-        .layer(Extension(history))
-        .layer(Extension(Arc::clone(recorder)))
+        .with_state(reporter.clone())
 }
 
 /// All paths.
-pub(super) fn all(
-    shared: SharedRef,
-    history: Arc<Mutex<History>>,
-    recorder: &Arc<Recorder>,
-) -> Router {
-    let of_tables = match shared.options().controller.is_alone {
+pub(super) fn all(reporter: &Reporter) -> Router {
+    let of_tables = match reporter.shared.options().controller.is_alone {
         true => Router::new(),
         false => tables(),
     };
@@ -75,13 +69,11 @@ pub(super) fn all(
         .route("/controller-groups", get(controller::groups))
         .merge(of_tables)
         .route("/settings", get(settings))
-        .with_state(Arc::clone(&shared))
-        .layer(Extension(Arc::clone(&history)))
-        .layer(Extension(Arc::clone(recorder)))
-        .merge(health_and_metrics(shared, history, recorder))
+        .with_state(reporter.clone())
+        .merge(health_and_metrics(reporter))
 }
 
-fn tables() -> Router<SharedRef> {
+fn tables() -> Router<Reporter> {
     Router::new()
         .route("/clusters", get(clusters))
         .route("/brokers", get(list_brokers))
@@ -95,7 +87,7 @@ fn tables() -> Router<SharedRef> {
         .route("/kv", get(kv))
 }
 
-fn file(media_type: &str, text: &'static str) -> MethodRouter<SharedRef> {
+fn file(media_type: &str, text: &'static str) -> MethodRouter<Reporter> {
     let headers = [
         (CONTENT_TYPE, format!("{media_type}; charset=utf-8")),
         (CONTENT_SECURITY_POLICY, PAGE_POLICY.to_owned()),
@@ -103,7 +95,7 @@ fn file(media_type: &str, text: &'static str) -> MethodRouter<SharedRef> {
     get(async move || (headers, text))
 }
 
-fn script(text: &'static str) -> MethodRouter<SharedRef> {
+fn script(text: &'static str) -> MethodRouter<Reporter> {
     file("text/javascript", text)
 }
 
@@ -135,14 +127,10 @@ async fn readyz(State(shared): Server) -> Response {
     }
 }
 
-async fn show_metrics(
-    State(shared): Server,
-    Extension(history): SharedHistory,
-    Extension(recorder): Recorded,
-) -> Response {
-    let load = lock(&history).report().recent_load;
+async fn show_metrics(State(reporter): State<Reporter>) -> Response {
+    let load = lock(&reporter.history).report().recent_load;
     local(async move {
-        let text = metrics::text(shared, recorder.present(), load).await;
+        let text = metrics::text(reporter.shared, reporter.recorder.present(), load).await;
         ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response()
     })
     .await
@@ -167,13 +155,9 @@ fn local(
     }
 }
 
-async fn show_status(
-    State(shared): Server,
-    Extension(history): SharedHistory,
-    Extension(recorder): Recorded,
-) -> Response {
-    let present = recorder.present();
-    let report = lock(&history).report();
+async fn show_status(State(reporter): State<Reporter>) -> Response {
+    let (shared, present) = (reporter.shared, reporter.recorder.present());
+    let report = lock(&reporter.history).report();
     local(async move {
         let assessment = Assessment::of(&shared, &present, report.recent_load).await;
         json::json(&status::status(&shared, &present, &assessment, report))
@@ -186,33 +170,31 @@ async fn clusters(State(shared): Server) -> Response {
 }
 
 async fn list_brokers(
-    State(shared): Server,
-    Extension(recorder): Recorded,
+    State(reporter): State<Reporter>,
     Query(query): Query<brokers::Query>,
 ) -> Response {
-    brokers::list(shared, recorder.present(), query)
+    brokers::list(reporter.shared, reporter.recorder.present(), query)
 }
 
 async fn list_topics(
-    State(shared): Server,
-    Extension(recorder): Recorded,
+    State(reporter): State<Reporter>,
     Query(query): Query<topics::Query>,
 ) -> Response {
-    topics::list(Slot::of(&shared), recorder.present(), query)
+    topics::list(
+        Slot::of(&reporter.shared),
+        reporter.recorder.present(),
+        query,
+    )
 }
 
-async fn explain(
-    State(shared): Server,
-    Extension(history): SharedHistory,
-    Extension(recorder): Recorded,
-    Query(query): Query<why::Query>,
-) -> Response {
-    if let Err(reason) = query.validate(&shared) {
+async fn explain(State(reporter): State<Reporter>, Query(query): Query<why::Query>) -> Response {
+    if let Err(reason) = query.validate(&reporter.shared) {
         return (StatusCode::BAD_REQUEST, reason + "\n").into_response();
     }
-    json::in_pieces(Slot::of(&shared), async move |pieces| {
-        let (present, events) = (recorder.present(), lock(&history).events());
-        pieces.object(&why::explain(&shared, &present, &query, &events).await)
+    json::in_pieces(Slot::of(&reporter.shared), async move |pieces| {
+        let present = reporter.recorder.present();
+        let events = lock(&reporter.history).events();
+        pieces.object(&why::explain(&reporter.shared, &present, &query, &events).await)
     })
 }
 

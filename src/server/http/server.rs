@@ -67,10 +67,13 @@ pub(crate) fn start(
 ) -> io::Result<Option<SocketAddr>> {
     let settings = &shared.published.load().settings;
     let tables_path = tables_path.filter(|_| settings.has_http());
-    let history = Arc::new(Mutex::new(History::default()));
-    let recorder = Recorder::start(shared, tables_path)?;
+    let reporter = Reporter {
+        shared: Arc::clone(shared),
+        history: Arc::default(),
+        recorder: Recorder::start(shared, tables_path)?,
+    };
     let admin = settings.admin_host_port().map(|address| {
-        let mut router = router::all(Arc::clone(shared), Arc::clone(&history), &recorder);
+        let mut router = router::all(&reporter);
         let is_loopback = |address: SocketAddr| address.ip().is_loopback();
         if address.starts_with("localhost:") || address.parse().is_ok_and(is_loopback) {
             router = router.layer(middleware::from_fn(router::refuse_other_names));
@@ -78,8 +81,7 @@ pub(crate) fn start(
         Site::new("status page", address, router, settings)
     });
     let metrics = settings.metrics_host_port().map(|address| {
-        let router =
-            router::health_and_metrics(Arc::clone(shared), Arc::clone(&history), &recorder);
+        let router = router::health_and_metrics(&reporter);
         Site::new("health and metrics", address, router, settings)
     });
     let listener = admin.as_ref().and_then(|site| site.listener.as_ref());
@@ -90,12 +92,7 @@ pub(crate) fn start(
         let evictions = evict::on_request(Arc::clone(&shared));
         let connections = shared.fit_to_memory(MAX_CONNECTIONS, MEMORY_FOR_ONE_MORE_CONNECTION);
         run(sites, connections.max(MIN_CONNECTIONS), async move {
-            let sampler = sample_history(Arc::clone(&shared), Arc::clone(&history));
-            let reporter = Reporter {
-                shared,
-                history,
-                recorder,
-            };
+            let sampler = sample_history(shared, Arc::clone(&reporter.history));
             join3(sampler, evictions, reporter.run()).await;
         });
     })?;
