@@ -2,11 +2,11 @@
 //! page is in memory as a whole.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,7 @@ use crate::route::JsonFormat;
 use crate::route::read::overview::Broker;
 use crate::route::read::route::{RouteQuery, write_entries};
 use crate::route::snapshot::Snapshot;
+use crate::server::shared::SharedRef;
 use crate::session::client_stats::Listed;
 use crate::settings::Settings;
 use crate::settings::keys::{Effect, in_use};
@@ -118,8 +119,9 @@ struct SettingRow<'a> {
 }
 
 /// Clusters, by name.
-pub(super) fn clusters(slot: Slot, snapshot: Arc<Snapshot>) -> Response {
-    in_pieces(slot, async move |pieces| {
+pub(super) async fn clusters(State(shared): State<SharedRef>) -> Response {
+    let snapshot = shared.published.load_full();
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let sizes = snapshot.cluster_sizes(&Pace::default()).await;
         let rows = sizes.into_iter().map(|(cluster, size)| ClusterRow {
             cluster,
@@ -177,8 +179,9 @@ pub(super) fn route(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -> Opt
 }
 
 /// The key-value tables, by namespace and key.
-pub(super) fn kv(slot: Slot, snapshot: Arc<Snapshot>, window: Window) -> Response {
-    in_pieces(slot, async move |pieces| {
+pub(super) async fn kv(State(shared): State<SharedRef>, Query(window): Query<Window>) -> Response {
+    let snapshot = shared.published.load_full();
+    in_pieces(Slot::of(&shared), async move |pieces| {
         let entries = snapshot.kv.entries();
         let row = |(namespace, key, value)| KvRow {
             namespace,
@@ -193,8 +196,8 @@ pub(super) fn kv(slot: Slot, snapshot: Arc<Snapshot>, window: Window) -> Respons
 }
 
 /// All settings that have a value of their own, in the order of the table of keys.
-pub(super) fn settings(snapshot: &Snapshot) -> Response {
-    let settings = &snapshot.settings;
+pub(super) async fn settings(State(shared): State<SharedRef>) -> Response {
+    let settings = &shared.settings();
     let defaults = Settings::default_with(&settings.surroundings);
     let rows = in_use(settings).map(|key| SettingRow {
         key: key.name,

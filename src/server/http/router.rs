@@ -1,7 +1,6 @@
 //! The paths of the HTTP server.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{FromRef, Query, Request, State};
@@ -16,11 +15,9 @@ use tokio::task::JoinSet;
 
 use super::evict::evictable;
 use super::history::lock;
-use super::json::{self, Window};
 use super::reports::Reporter;
 use super::slots::Slot;
-use super::{brokers, clients, controller, metrics, status, topics, why};
-use crate::route::snapshot::Snapshot;
+use super::{brokers, clients, controller, json, metrics, status, topics, why};
 use crate::server::health::assessment::Assessment;
 use crate::server::health::readiness;
 use crate::server::shared::SharedRef;
@@ -68,14 +65,14 @@ pub(super) fn all(reporter: &Reporter) -> Router {
         .route("/controller", get(controller::summary))
         .route("/controller-groups", get(controller::groups))
         .merge(of_tables)
-        .route("/settings", get(settings))
+        .route("/settings", get(json::settings))
         .with_state(reporter.clone())
         .merge(health_and_metrics(reporter))
 }
 
 fn tables() -> Router<Reporter> {
     Router::new()
-        .route("/clusters", get(clusters))
+        .route("/clusters", get(json::clusters))
         .route("/brokers", get(list_brokers))
         .route("/topics", get(list_topics))
         .route("/route", get(route))
@@ -84,7 +81,7 @@ fn tables() -> Router<Reporter> {
         .route("/readers", get(clients::readers))
         .route("/reads", get(clients::reads))
         .route("/absent-topics", get(clients::absent_topics))
-        .route("/kv", get(kv))
+        .route("/kv", get(json::kv))
 }
 
 fn file(media_type: &str, text: &'static str) -> MethodRouter<Reporter> {
@@ -165,10 +162,6 @@ async fn show_status(State(reporter): State<Reporter>) -> Response {
     .await
 }
 
-async fn clusters(State(shared): Server) -> Response {
-    json::clusters(Slot::of(&shared), snapshot(&shared))
-}
-
 async fn list_brokers(
     State(reporter): State<Reporter>,
     Query(query): Query<brokers::Query>,
@@ -205,7 +198,7 @@ struct RouteQuery {
 }
 
 async fn route(State(shared): Server, Query(query): Query<RouteQuery>) -> Response {
-    match json::route(&snapshot(&shared), &query.topic, None) {
+    match json::route(&shared.published.load_full(), &query.topic, None) {
         Some(body) => ([(CONTENT_TYPE, "application/json")], body).into_response(),
         None => (
             StatusCode::NOT_FOUND,
@@ -213,16 +206,4 @@ async fn route(State(shared): Server, Query(query): Query<RouteQuery>) -> Respon
         )
             .into_response(),
     }
-}
-
-async fn kv(State(shared): Server, Query(window): Query<Window>) -> Response {
-    json::kv(Slot::of(&shared), snapshot(&shared), window)
-}
-
-async fn settings(State(shared): Server) -> Response {
-    json::settings(&snapshot(&shared))
-}
-
-fn snapshot(shared: &SharedRef) -> Arc<Snapshot> {
-    shared.published.load_full()
 }
