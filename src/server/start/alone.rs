@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 
 use super::assemble;
 use super::checks::{self, Plan, Problems, STOP_LIMIT};
-use super::run::{self, FAILED};
+use super::run;
 use crate::route::table::Table;
 use crate::rt::{self, Engine};
 use crate::server::controller::Controller;
 use crate::server::http::server;
 use crate::server::log::events;
 use crate::server::process::clock::Clock;
-use crate::server::process::{systemd, threads};
+use crate::server::process::systemd;
+use crate::server::say;
 use crate::server::shared::SharedRef;
 use crate::server::shared::controller::Descriptors;
 use crate::server::tls::Tls;
-use crate::server::{complain, say};
 use crate::settings::Settings;
 
 pub(super) struct Checked {
@@ -62,32 +62,13 @@ pub(super) fn run(
 ) -> Result<i32, Vec<String>> {
     rt::return_free_memory_soon();
     let is_starting = Arc::new(AtomicBool::new(true));
-    let mut signals = run::handle_signals(&is_starting)
-        .map_err(|error| vec![format!("signals cannot be handled: {error}")])?;
+    let mut signals = run::handle_signals(&is_starting)?;
     let checked = check(plan).map_err(|found| found.others)?;
-    let _log = events::start(&plan.settings.log).map_err(|error| {
-        vec![format!(
-            "cannot start the thread that writes the log: {error}"
-        )]
-    })?;
-    for warning in &plan.warnings {
-        tracing::warn!("{warning}");
-    }
-    Ok(threads::exit_on_panic("main", || {
-        let (shared, controller) = match start(plan, &checked) {
-            Ok(running) => running,
-            Err(problem) => {
-                tracing::error!("{problem}");
-                complain(&problem);
-                return FAILED;
-            }
-        };
+    run::run_with_log(plan, || {
+        let (shared, controller) = start(plan, &checked)?;
         is_starting.store(false, Ordering::Relaxed);
         announce_start(plan, &checked, &shared);
-        run::reload_until_stop(&shared, &mut signals, read_settings);
-        tracing::info!("received a signal, shutting down");
-        systemd::notify(systemd::STOPPING);
-        run::announce_stop(&shared, &mut signals);
+        run::serve_until_stop(&shared, &mut signals, read_settings);
         controller.stop();
         shared.stop();
         let end = Instant::now() + STOP_LIMIT;
@@ -97,8 +78,8 @@ pub(super) fn run(
         {
             thread::sleep(Duration::from_millis(5));
         }
-        0
-    }))
+        Ok(())
+    })
 }
 
 fn start(plan: &Plan, checked: &Checked) -> Result<(SharedRef, Controller), String> {

@@ -140,7 +140,7 @@ pub(crate) fn start(
     let reload = |current: &_| rereader.reload(current);
     match plan.options.controller.is_alone {
         true => alone::run(&plan, reload),
-        false => Ok(run::run(&plan, inherited, reload)),
+        false => run::run(&plan, inherited, reload),
     }
 }
 

@@ -58,76 +58,66 @@ pub(crate) fn run(
     plan: &Plan,
     inherited: Inherited,
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
-) -> i32 {
+) -> Result<i32, Vec<String>> {
     rt::return_free_memory_soon();
     let is_starting = Arc::new(AtomicBool::new(true));
-    let mut signals = match handle_signals(&is_starting) {
-        Ok(signals) => signals,
-        Err(error) => {
-            complain(&format!("signals cannot be handled: {error}"));
-            return FAILED;
-        }
-    };
+    let mut signals = handle_signals(&is_starting)?;
     // The log is opened after the port is reserved, because a server that already uses the port may
     // also use the log file.
-    let checked = match check_with(plan, inherited) {
-        Ok(checked) => checked,
-        Err(found) => {
-            let problems = found.port_in_use.iter().chain(&found.others);
-            problems.for_each(|problem| complain(problem));
-            return FAILED;
-        }
-    };
+    let checked = check_with(plan, inherited)
+        .map_err(|found| Vec::from_iter(found.port_in_use.into_iter().chain(found.others)))?;
     rt::reserve_descriptors(checked.max_connections);
-    let _log = match events::start(&plan.settings.log) {
-        Ok(log) => log,
-        Err(error) => {
-            complain(&format!(
-                "cannot start the thread that writes the log: {error}"
-            ));
-            return FAILED;
-        }
-    };
-    for warning in &plan.warnings {
-        tracing::warn!("{warning}");
-    }
-    threads::exit_on_panic("main", || match start_all(plan, &checked, &is_starting) {
-        Ok(Running {
-            shared,
-            cores,
-            saver,
-            controller,
-            is_port_stored,
-        }) => {
-            reload_until_stop(&shared, &mut signals, read_settings);
-            tracing::info!("received a signal, shutting down");
-            systemd::notify(systemd::STOPPING);
-            announce_stop(&shared, &mut signals);
-            controller.iter().for_each(Controller::stop);
-            let limit = if is_port_stored {
-                hand_over(&shared, &mut signals);
-                HANDOVER_LIMIT
-            } else {
-                STOP_LIMIT - LAST_SAVE_LIMIT
-            };
-            shared.stop();
-            // Cores notice the end only at their next sweep, for which new clients should not wait.
-            let are_cores_over =
-                || is_port_stored && shared.is_over() || cores.iter().all(CoreHandle::is_finished);
-            let is_over = || are_cores_over() && controller.iter().all(Controller::is_finished);
-            finish(is_over, limit, &saver, &mut signals);
-            0
-        }
-        Err(problem) => {
-            tracing::error!("{problem}");
-            complain(&problem);
-            FAILED
-        }
+    run_with_log(plan, || {
+        let (shared, cores, saver) = start(plan, &checked, |shared| {
+            Saver::start(plan.tables_path.clone(), shared)
+                .map_err(|error| format!("cannot start the thread that saves the tables: {error}"))
+        })?;
+        let controller = Controller::start(&shared, checked.addr.ip(), checked.tls.client.clone())?;
+        is_starting.store(false, Ordering::Relaxed);
+        // Whether systemd keeps the port open after this process.
+        let is_port_stored = checked.port.store(plan.socket_buffers());
+        announce_start(plan, &checked, &shared, controller.is_some());
+        serve_until_stop(&shared, &mut signals, read_settings);
+        controller.iter().for_each(Controller::stop);
+        let limit = if is_port_stored {
+            hand_over(&shared, &mut signals);
+            HANDOVER_LIMIT
+        } else {
+            STOP_LIMIT - LAST_SAVE_LIMIT
+        };
+        shared.stop();
+        // Cores notice the end only at their next sweep, for which new clients should not wait.
+        let are_cores_over =
+            || is_port_stored && shared.is_over() || cores.iter().all(CoreHandle::is_finished);
+        let is_over = || are_cores_over() && controller.iter().all(Controller::is_finished);
+        finish(is_over, limit, &saver, &mut signals);
+        Ok(())
     })
 }
 
-/// Handles each SIGHUP, and returns at the first other signal.
-pub(super) fn reload_until_stop(
+/// Opens the log, and calls `serve`, which fails if the server cannot start. Returns the exit status.
+pub(super) fn run_with_log(
+    plan: &Plan,
+    serve: impl FnOnce() -> Result<(), String>,
+) -> Result<i32, Vec<String>> {
+    let _log = events::start(&plan.settings.log).map_err(|error| {
+        vec![format!(
+            "cannot start the thread that writes the log: {error}"
+        )]
+    })?;
+    for warning in &plan.warnings {
+        tracing::warn!("{warning}");
+    }
+    let Err(problem) = threads::exit_on_panic("main", serve) else {
+        return Ok(0);
+    };
+    tracing::error!("{problem}");
+    complain(&problem);
+    Ok(FAILED)
+}
+
+/// Handles each SIGHUP, and announces the stop at the first other signal.
+pub(super) fn serve_until_stop(
     shared: &Shared,
     signals: &mut Signals,
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
@@ -145,9 +135,12 @@ pub(super) fn reload_until_stop(
             .writer_inbox
             .reload(|| read_again(shared, &read_settings), should_stop)
         {
-            return;
+            break;
         }
     }
+    tracing::info!("received a signal, shutting down");
+    systemd::notify(systemd::STOPPING);
+    announce_stop(shared, signals);
 }
 
 fn read_again(
@@ -178,23 +171,7 @@ fn read_again(
     }
 }
 
-struct Running {
-    shared: SharedRef,
-    cores: Vec<CoreHandle>,
-    saver: Saver,
-    controller: Option<Controller>,
-    /// Whether systemd keeps the port open after this process.
-    is_port_stored: bool,
-}
-
-fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result<Running, String> {
-    let (shared, cores, saver) = start(plan, checked, |shared| {
-        Saver::start(plan.tables_path.clone(), shared)
-            .map_err(|error| format!("cannot start the thread that saves the tables: {error}"))
-    })?;
-    let controller = Controller::start(&shared, checked.addr.ip(), checked.tls.client.clone())?;
-    is_starting.store(false, Ordering::Relaxed);
-    let is_port_stored = checked.port.store(plan.socket_buffers());
+fn announce_start(plan: &Plan, checked: &Checked, shared: &SharedRef, has_controller: bool) {
     let serialize = plan.settings.serialize_type;
     let (host, port) = (&plan.settings.bind_address, checked.port.port);
     if cfg!(debug_assertions) {
@@ -204,12 +181,12 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
     let line =
         format!("The Name Server boot success. serializeType={serialize}, address {host}:{port}");
     say(&line);
-    if controller.is_some() {
+    if has_controller {
         say(&format!(
             "The ControllerManager boot success. serializeType={serialize}"
         ));
     }
-    announce_page(server::start(&shared, Some(plan.tables_path.clone())));
+    announce_page(server::start(shared, Some(plan.tables_path.clone())));
     if !checked.addr.ip().is_loopback() {
         events::open_access(&plan.settings);
     }
@@ -228,13 +205,6 @@ fn start_all(plan: &Plan, checked: &Checked, is_starting: &AtomicBool) -> Result
         "{line}"
     );
     systemd::notify(systemd::READY);
-    Ok(Running {
-        shared,
-        cores,
-        saver,
-        controller,
-        is_port_stored,
-    })
 }
 
 pub(super) fn announce_page(started: io::Result<Option<SocketAddr>>) {
@@ -250,18 +220,19 @@ pub(super) fn announce_page(started: io::Result<Option<SocketAddr>>) {
 /// The start may take a while, because it waits for the port or copies the tables of another server.
 /// Until it has ended, a signal to stop ends the process at once. The kernel alone would not do so in a
 /// container.
-pub(super) fn handle_signals(is_starting: &Arc<AtomicBool>) -> io::Result<Signals> {
+pub(super) fn handle_signals(is_starting: &Arc<AtomicBool>) -> Result<Signals, Vec<String>> {
+    let problem = |error| vec![format!("signals cannot be handled: {error}")];
     for signal in [SIGTERM, SIGINT] {
-        flag::register_conditional_shutdown(signal, 0, Arc::clone(is_starting))?;
+        flag::register_conditional_shutdown(signal, 0, Arc::clone(is_starting)).map_err(problem)?;
     }
     // Java prints its threads and goes on.
-    flag::register(SIGQUIT, Arc::default())?;
-    Signals::new([SIGTERM, SIGINT, SIGHUP])
+    flag::register(SIGQUIT, Arc::default()).map_err(problem)?;
+    Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(problem)
 }
 
 /// `enableShutdownGracefully`: fails `/readyz`, and goes on serving for `shutdownWaitTimeSeconds`, so
 /// that load balancers can deregister this server first. A second signal ends this at once.
-pub(super) fn announce_stop(shared: &Shared, signals: &mut Signals) {
+fn announce_stop(shared: &Shared, signals: &mut Signals) {
     let settings = Arc::clone(&shared.published.load().settings);
     if !settings.enable_shutdown_gracefully {
         return;
