@@ -197,6 +197,20 @@ impl Client {
         })
     }
 
+    /// Sends one request, and returns what `read` makes of its response.
+    pub(super) fn ask_one<T>(
+        &mut self,
+        request: Request<'_>,
+        mut read: impl FnMut(Response<'_>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut result = None;
+        self.ask_all(&[request], |_, response| {
+            result = Some(read(response)?);
+            Ok(())
+        })?;
+        Ok(result.expect("each request has got a response"))
+    }
+
     /// Sends all requests, and again those that the server was too busy for. Calls `take` for each
     /// response, with the position of its request.
     pub(crate) fn ask_all(
@@ -418,25 +432,23 @@ fn frame_error(error: FrameError) -> io::Error {
 /// Every broker that the server knows (106), at the address that it has registered.
 pub(crate) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
     let code = request::GET_BROKER_CLUSTER_INFO;
-    let mut info = ClusterInfo::default();
-    client.ask_all(&[Request { code, ext: &[RAW] }], |_, response| {
-        info = ClusterInfo::parse(response.success()?).map_err(io::Error::other)?;
-        Ok(())
-    })?;
-    Ok(info)
+    client.ask_one(Request { code, ext: &[RAW] }, |response| {
+        ClusterInfo::parse(response.success()?).map_err(io::Error::other)
+    })
 }
 
 /// The names of all topics (206); `None` if `enableAllTopicList=false` hides them.
 pub(crate) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<String>>> {
     let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
-    let (ext, mut topics) = (&[(ACCEPT_LARGE_LIST, "true")], None);
-    client.ask_all(&[Request { code, ext }], |_, response| {
-        if response.remark != remark::DISABLED {
-            topics = Some(answers::topic_list(response.success()?).map_err(io::Error::other)?);
+    let ext = &[(ACCEPT_LARGE_LIST, "true")];
+    client.ask_one(Request { code, ext }, |response| {
+        if response.remark == remark::DISABLED {
+            return Ok(None);
         }
-        Ok(())
-    })?;
-    Ok(topics)
+        answers::topic_list(response.success()?)
+            .map(Some)
+            .map_err(io::Error::other)
+    })
 }
 
 /// Whether this machine has the address. Connecting a UDP socket sends nothing; it only chooses the

@@ -48,14 +48,11 @@ pub(crate) fn ask(
     identity: &Identity,
 ) -> io::Result<Result<String, String>> {
     let mut client = Client::connect(address, Instant::now() + limit, identity)?;
-    let mut result = Ok(String::new());
-    client.ask_all(&[request], |_, response| {
-        result = match response.code {
+    client.ask_one(request, |response| {
+        Ok(match response.code {
             response::SUCCESS => Ok(response.body.to_owned()),
             response::REQUEST_CODE_NOT_SUPPORTED => Err(RUNS_JAVA.to_owned()),
             _ => Err(response.remark.to_owned()),
-        };
-        Ok(())
-    })?;
-    Ok(result)
+        })
+    })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::client::{Client, Request};
 use crate::route::kv::copy::{SourceKv, Tables, value_in};
@@ -30,19 +31,10 @@ pub(crate) struct Listing {
 /// Lists the server's namespaces. The order configuration is always included, because every server
 /// knows its name.
 pub(crate) fn list(client: &mut Client) -> io::Result<Listing> {
-    let code = request::GET_KVLIST_BY_NAMESPACE;
-    let ext = &[("namespace", ""), ("listNamespaces", "true")];
-    let mut listing = Listing::default();
-    client.ask_all(&[Request { code, ext }], |_, response| {
-        // Java responds with the table of the empty name, if it has one.
-        if response.code != response::QUERY_NOT_FOUND
-            && let Ok(own) = serde_json::from_str(response.success()?)
-        {
-            listing = own;
-            listing.has_inventory = true;
-        }
-        Ok(())
-    })?;
+    let own: Option<Listing> = read_inventory(client, "listNamespaces")?;
+    let has_inventory = own.is_some();
+    let mut listing = own.unwrap_or_default();
+    listing.has_inventory = has_inventory;
     listing.namespaces.insert(ORDER_TOPIC_CONFIG.to_owned());
     Ok(listing)
 }
@@ -89,7 +81,7 @@ pub(super) fn download(client: &mut Client, own: &Kv, clock: Clock) -> io::Resul
     let mut listing = list(client)?;
     let asked_ms = clock.now().wall_ms;
     let listed = match listing.has_inventory {
-        true => read_times(client)?,
+        true => read_inventory::<ListedTimes>(client, LIST_TIMES)?,
         false => None,
     };
     let received_ms = clock.now().wall_ms;
@@ -119,21 +111,19 @@ pub(super) fn download(client: &mut Client, own: &Kv, clock: Clock) -> io::Resul
 
 /// The times of the server's changes, on its own clock. They are undated if it reports none.
 pub(crate) fn read_own_times(client: &mut Client) -> io::Result<Times> {
-    Ok(read_times(client)?.map_or_else(Times::default, |listed| listed.times.into()))
+    let listed = read_inventory::<ListedTimes>(client, LIST_TIMES)?;
+    Ok(listed.map_or_else(Times::default, |listed| listed.times.into()))
 }
 
 /// `None` if the server does not know the request, or hides its namespaces.
-fn read_times(client: &mut Client) -> io::Result<Option<ListedTimes>> {
+fn read_inventory<T: DeserializeOwned>(client: &mut Client, field: &str) -> io::Result<Option<T>> {
     let code = request::GET_KVLIST_BY_NAMESPACE;
-    let ext = &[("namespace", ""), (LIST_TIMES, "true")];
-    let mut listed = None;
-    client.ask_all(&[Request { code, ext }], |_, response| {
-        if response.code != response::QUERY_NOT_FOUND {
-            listed = serde_json::from_str(response.success()?).ok();
-        }
-        Ok(())
-    })?;
-    Ok(listed)
+    let ext = &[("namespace", ""), (field, "true")];
+    client.ask_one(Request { code, ext }, |response| match response.code {
+        response::QUERY_NOT_FOUND => Ok(None),
+        // Java responds with the table of the empty name, if it has one.
+        _ => Ok(serde_json::from_str(response.success()?).ok()),
+    })
 }
 
 /// How far this server's clock is at least ahead of another one, which showed `sent_ms` between

@@ -39,15 +39,13 @@ pub(crate) fn forget(client: &mut Client, brokers: &mut &[&str]) -> io::Result<O
 
 fn send<T: DeserializeOwned>(client: &mut Client, query: &str) -> io::Result<Option<T>> {
     let (code, ext) = (request::GET_NAMESRV_CONFIG, &[(REPORT, query)]);
-    let mut report = None;
-    client.ask_all(&[Request { code, ext }], |_, response| {
-        if response.success()?.starts_with('{') {
-            match serde_json::from_str(response.body)? {
-                ReportResponse::Report(body) => report = Some(body),
-                ReportResponse::Error(reason) => return Err(io::Error::other(reason)),
-            }
+    client.ask_one(Request { code, ext }, |response| {
+        if !response.success()?.starts_with('{') {
+            return Ok(None);
         }
-        Ok(())
-    })?;
-    Ok(report)
+        match serde_json::from_str(response.body)? {
+            ReportResponse::Report(body) => Ok(Some(body)),
+            ReportResponse::Error(reason) => Err(io::Error::other(reason)),
+        }
+    })
 }
