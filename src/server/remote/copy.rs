@@ -149,11 +149,6 @@ impl Remote {
             }
             Form::Routes(routes) => {
                 routes.finish(&mut self.client, budget_bytes)?;
-                if routes.brokers() > 0 && !routes.has_topics() {
-                    return Err(io::Error::other(
-                        "the server has brokers, but no routes yet",
-                    ));
-                }
                 Ok(ImportedTables::without_ages(routes.saved(), download.asked))
             }
         }

@@ -51,11 +51,7 @@ impl Routes {
         names.map(|broker| broker.addrs.len()).sum()
     }
 
-    pub(super) fn has_topics(&self) -> bool {
-        !self.topics.is_empty()
-    }
-
-    /// Reads the routes. Fails if they need more than `budget_bytes` of memory.
+    /// Reads the routes. Fails if they need more than `budget_bytes` of memory, or if brokers have none.
     pub(super) fn finish(&mut self, client: &mut Client, budget_bytes: usize) -> io::Result<()> {
         let topics = std::mem::take(&mut self.unread);
         let names: Vec<String> = self.info.brokers.keys().cloned().collect();
@@ -107,6 +103,11 @@ impl Routes {
             client.until = end.min(Instant::now() + STEP_LIMIT);
             let step = Vec::from_iter(topics.by_ref().take(STEP_TOPICS));
             client.ask_routes(&step, &mut take)?;
+        }
+        if self.brokers() > 0 && self.topics.is_empty() {
+            return Err(io::Error::other(
+                "the server has brokers, but no routes yet",
+            ));
         }
         Ok(())
     }
