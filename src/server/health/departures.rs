@@ -31,14 +31,7 @@ pub(crate) fn check<'a>(
             BROKER_STOPPED,
             format!("{subject} stopped: {}.", few(&labels)),
         );
-        // `forget` takes a name only if all its brokers are gone.
-        let subjects = stopped.iter().map(|it| {
-            if is_gone(&it.name) {
-                &*it.name
-            } else {
-                &*it.addr
-            }
-        });
+        let subjects = stopped.iter().map(|it| present.forget_argument(it));
         findings.0.push(finding.about("BROKER", subjects));
     }
     // Another pod may have inherited the address, so the broker still counts as absent.

@@ -208,29 +208,22 @@ impl<'a> Outage<'a> {
         let start = self.at_least(check::BROKER_MISSING);
         let labels = Vec::from_iter(self.missing_brokers.iter().map(|it| present.label(it)));
         let text = match &self.missing_brokers[..] {
-            [] => None,
-            [broker] => Some(format!(
+            [] => return,
+            [broker] => format!(
                 "Broker {} is missing: {}.",
                 labels[0],
                 present.departure_phrase(broker)
-            )),
-            _ => Some(format!(
+            ),
+            _ => format!(
                 "{start}{} brokers are missing: {}.",
                 labels.len(),
                 few(&labels)
-            )),
+            ),
         };
-        // `forget` takes a name only if all its brokers are gone.
-        let subjects =
-            self.missing_brokers
-                .iter()
-                .map(|it| match present.snapshot.group_named(&it.name) {
-                    Some(_) => &*it.addr,
-                    None => &*it.name,
-                });
-        let finding =
-            text.map(|text| Finding::new(check::BROKER_MISSING, text).about("BROKER", subjects));
-        findings.0.extend(finding);
+        let brokers = self.missing_brokers.iter();
+        let subjects = brokers.map(|it| present.forget_argument(it));
+        let finding = Finding::new(check::BROKER_MISSING, text);
+        findings.0.push(finding.about("BROKER", subjects));
     }
 
     fn check_shortfalls(&self, findings: &mut Findings) {

@@ -103,6 +103,14 @@ impl Present {
         }
     }
 
+    /// The argument of `namesrv forget` for this broker. It takes a name only if all its brokers are gone.
+    pub(super) fn forget_argument<'a>(&self, broker: &'a AbsentBroker) -> &'a str {
+        match self.snapshot.group_named(&broker.name) {
+            Some(_) => &broker.addr,
+            None => &broker.name,
+        }
+    }
+
     /// Why the broker was removed.
     pub(crate) fn departure_phrase(&self, broker: &AbsentBroker) -> &'static str {
         self.rejected
