@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::node::Node;
-use super::replica::{ELECTING, Role, State, Status, Voting};
+use super::replica::{ELECTING, State, Status, Voting};
 use crate::controller::{GroupReport, Trouble};
 use crate::server::health::controller::{store_problem, unheard_problem};
 use crate::server::log::phrases::few;
-use crate::server::shared::controller::{NodeReport, NodeState, PeerReport, PeerRole, Report};
+use crate::server::shared::controller::{NodeReport, PeerReport, Report};
 use crate::server::tls::controller_isolation;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -109,11 +109,7 @@ pub(super) fn describe(node: &Node, status: Status, groups: &[GroupReport]) -> N
     if !status.peers.is_empty() {
         let peers = status.peers.into_iter().map(|peer| PeerReport {
             address: node.members.find(&peer.id).map(|peer| peer.address.clone()),
-            role: match peer.role {
-                Role::Voter => PeerRole::Voter,
-                Role::Learner => PeerRole::Learner,
-                Role::Outside => PeerRole::Outside,
-            },
+            role: peer.role,
             is_reachable: peer.is_reachable,
             id: peer.id,
         });
@@ -148,12 +144,7 @@ pub(super) fn describe(node: &Node, status: Status, groups: &[GroupReport]) -> N
         _ => status.advice,
     };
     NodeReport {
-        state: match status.state {
-            State::Waiting => NodeState::Waiting,
-            State::Running => NodeState::Running,
-            State::Exported => NodeState::Exported,
-            State::Failed => NodeState::Failed,
-        },
+        state: status.state,
         advice: stopping.or(advice),
         leader: status.leader,
         is_leader: status.is_leader,

@@ -191,13 +191,21 @@ pub(crate) struct NodeReport {
     pub(crate) peers: Vec<PeerReport>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum NodeState {
+    /// This node is not in a group yet, or must not use its state.
+    #[default]
     Waiting,
+    /// This node takes part in Raft. The group may still lack a leader.
     Running,
+    /// An export has stopped this controller, and Java's store is written.
     Exported,
+    /// The store cannot be read or written. The replica keeps trying. A failure of the port or the
+    /// thread is reported so too.
     Failed,
 }
 
@@ -215,7 +223,9 @@ pub(crate) struct PeerReport {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PeerRole {
     Voter,
+    /// The peer is catching up, and votes afterwards.
     Learner,
+    /// The peer is not in the group, or there is no group yet.
     Outside,
 }
 

@@ -34,7 +34,7 @@ use network::Peers;
 pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
 pub(crate) use plan::ELECTING;
 use shared::Shared;
-pub(crate) use status::{CommitError, NotLeader, Role, State, Status, Voting};
+pub(crate) use status::{CommitError, NotLeader, State, Status, Voting};
 use types::Command;
 
 /// The replica stops when its last handle is dropped.

@@ -1,5 +1,7 @@
 //! What a replica reports: its status, and why a read or a change failed.
 
+pub(crate) use crate::server::shared::controller::{NodeState as State, PeerRole as Role};
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Status {
     pub(crate) state: State,
@@ -29,34 +31,12 @@ pub(crate) enum Voting {
     Yes,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum State {
-    /// This node is not in a group yet, or must not use its state.
-    #[default]
-    Waiting,
-    /// This node takes part in Raft. The group may still lack a leader.
-    Running,
-    /// An export has stopped this controller, and Java's store is written.
-    Exported,
-    /// The store cannot be read or written. The replica keeps trying.
-    Failed,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerStatus {
     pub(crate) id: String,
     pub(crate) role: Role,
     /// The peer responded to this node's last poll.
     pub(crate) is_reachable: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    Voter,
-    /// The peer is catching up, and votes afterwards.
-    Learner,
-    /// The peer is not in the group, or there is no group yet.
-    Outside,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

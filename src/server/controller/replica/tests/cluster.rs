@@ -14,7 +14,8 @@ use crate::controller::{Batch, Event, Groups};
 use crate::server::controller::java_store::{self, JavaStore};
 use crate::server::controller::replica::format::decode;
 use crate::server::controller::replica::messages::{Envelope, Request};
-use crate::server::controller::replica::{PeerLink, Replica, ReplicaOptions, Role, State, Status};
+use crate::server::controller::replica::status::Role;
+use crate::server::controller::replica::{PeerLink, Replica, ReplicaOptions, State, Status};
 
 pub(super) const UNIT: Duration = Duration::from_millis(40);
 pub(super) const THREE: [&str; 3] = ["n0", "n1", "n2"];
