@@ -2,7 +2,6 @@
 //! only then responds and notifies. One batch is in flight, and whatever arrives meanwhile forms the next.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -75,7 +74,7 @@ pub(super) async fn follow_leadership(node: &Node, replica: &Replica) {
     }
 }
 
-pub(super) async fn run(node: &Node, replica: &Replica, notifier: &Rc<Notifier>) {
+pub(super) async fn run(node: &Node, replica: &Replica, notifier: &Notifier) {
     loop {
         if node.queue.borrow().is_empty() && !has_due_elections(node) {
             node.has_work.notified().await;

@@ -166,7 +166,7 @@ fn heartbeat(node: &Node, outbox: &Outbox, header: &Header<'_>) -> Response {
 
 /// GET_METADATA_INFO (1005)
 fn leader(node: &Node) -> Response {
-    let (status, members) = (node.status(), &node.members);
+    let (status, members) = (node.status(), &node.state.members);
     let peers = members.all.iter();
     let peers: String = peers
         .map(|peer| format!("{}:{};", peer.id, peer.address))

@@ -2,7 +2,6 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::sync::{Mutex, Notify, Semaphore};
@@ -22,7 +21,6 @@ use crate::server::shared::SharedRef;
 use crate::server::shared::controller::ControllerRef;
 use crate::session::CloseReason;
 use crate::session::controller::request_name;
-use crate::settings::controller::Members;
 use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::wire::codes::{remark, response};
 use crate::wire::frame::FrameError;
@@ -31,13 +29,12 @@ use crate::wire::reply::Output;
 pub(super) struct Node {
     pub(super) shared: SharedRef,
     pub(super) state: ControllerRef,
-    pub(super) members: Members,
     pub(super) peers: Arc<PeerAddresses>,
     pub(super) rejected_peer: RejectedPeer,
     /// Set once the controller listens on its port.
     pub(super) replica: OnceCell<Replica>,
     /// Set together with `replica`.
-    pub(super) notifier: OnceCell<Rc<Notifier>>,
+    pub(super) notifier: OnceCell<Notifier>,
     /// Why the last attempt to open the port has failed.
     pub(super) start_problem: RefCell<Option<String>>,
     pub(super) rules: RefCell<Rules>,
@@ -56,10 +53,10 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(shared: SharedRef, state: ControllerRef, members: Members) -> Self {
+    pub(super) fn new(shared: SharedRef, state: ControllerRef) -> Self {
         let budgets = Budgets::within(shared.first_limit_bytes);
         Self {
-            peers: PeerAddresses::start(&members),
+            peers: PeerAddresses::start(&state.members),
             rejected_peer: RejectedPeer::default(),
             replica: OnceCell::new(),
             notifier: OnceCell::new(),
@@ -79,7 +76,6 @@ impl Node {
             close_lines: LineLimit::default(),
             shared,
             state,
-            members,
         }
     }
 

@@ -9,8 +9,8 @@ use crate::controller::Notice;
 use crate::server::brokers::dial::Dialer;
 use crate::server::brokers::sender::{Loss, Sender, SenderLimits};
 use crate::server::outgoing::ClientTls;
-use crate::server::shared::SharedRef;
 use crate::server::shared::controller::ControllerRef;
+use crate::settings::Settings;
 
 /// Enough for a notice to each member of all groups.
 const WAITING_NOTICE_BYTES: usize = 64 << 20;
@@ -18,15 +18,9 @@ const WAITING_NOTICE_BYTES: usize = 64 << 20;
 pub(super) struct Notifier(Rc<Sender>);
 
 impl Notifier {
-    #[expect(clippy::needless_pass_by_value, reason = "only the settings are read")]
-    pub(super) fn new(
-        shared: SharedRef,
-        state: ControllerRef,
-        tls: Option<ClientTls>,
-        max_connections: usize,
-    ) -> Rc<Self> {
+    pub(super) fn new(settings: &Settings, state: ControllerRef, tls: Option<ClientTls>) -> Self {
         let limits = SenderLimits {
-            connections: max_connections,
+            connections: state.descriptors.notices,
             frames_per_broker: NOTICES_TO_BROKER,
             waiting_bytes: WAITING_NOTICE_BYTES,
         };
@@ -41,8 +35,8 @@ impl Notifier {
                 );
             }
         };
-        let dialer = Dialer::new(&shared.settings(), tls, NAME_LOOKUPS);
-        Rc::new(Self(Sender::new(dialer, limits, on_loss)))
+        let dialer = Dialer::new(settings, tls, NAME_LOOKUPS);
+        Self(Sender::new(dialer, limits, on_loss))
     }
 
     pub(super) fn can_remind(&self) -> bool {

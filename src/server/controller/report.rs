@@ -100,7 +100,8 @@ fn is_held(group: &GroupReport) -> bool {
 }
 
 pub(super) fn describe(node: &Node, status: Status, groups: &[GroupReport]) -> NodeReport {
-    let mut report = NodeReport::starting(&node.members);
+    let members = &node.state.members;
+    let mut report = NodeReport::starting(members);
     let unheard = groups.iter().filter(|group| {
         matches!(group.trouble, Some(Trouble::MasterSilent { .. }))
             && node.rules.borrow().is_outvoted(&group.name)
@@ -108,7 +109,7 @@ pub(super) fn describe(node: &Node, status: Status, groups: &[GroupReport]) -> N
     report.unheard_masters = unheard.map(|group| group.name.clone()).collect();
     if !status.peers.is_empty() {
         let peers = status.peers.into_iter().map(|peer| PeerReport {
-            address: node.members.find(&peer.id).map(|peer| peer.address.clone()),
+            address: members.find(&peer.id).map(|peer| peer.address.clone()),
             role: peer.role,
             is_reachable: peer.is_reachable,
             id: peer.id,

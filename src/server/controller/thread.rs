@@ -24,11 +24,8 @@ use crate::rt::{self, Panicked};
 use crate::server::outgoing::ClientTls;
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
-use crate::server::shared::controller::{
-    ControllerRef, Descriptors, NodeReport, NodeState, Report,
-};
+use crate::server::shared::controller::{ControllerRef, NodeReport, NodeState, Report};
 use crate::server::warn_on_console;
-use crate::settings::controller::Members;
 use crate::settings::limits::memory::CONTROLLER_SOCKET_BYTES;
 
 /// All brokers connect at once after a restart.
@@ -51,10 +48,8 @@ pub(crate) struct Controller {
 struct Launch {
     shared: SharedRef,
     state: ControllerRef,
-    members: Members,
     addr: SocketAddr,
     tls: Option<ClientTls>,
-    descriptors: Descriptors,
     stop: Arc<Notify>,
 }
 
@@ -69,14 +64,11 @@ impl Controller {
         let Some(state) = shared.controller.clone() else {
             return Ok(None);
         };
-        let members = state.members.clone();
         let stop = Arc::default();
         let launch = Launch {
             shared: Arc::clone(shared),
-            addr: SocketAddr::new(ip, members.own.port),
-            descriptors: state.descriptors,
+            addr: SocketAddr::new(ip, state.members.own.port),
             state,
-            members,
             tls,
             stop: Arc::clone(&stop),
         };
@@ -156,7 +148,7 @@ impl Launch {
         let node = NodeReport {
             state: NodeState::Failed,
             advice: Some(advice),
-            ..NodeReport::starting(&self.members)
+            ..NodeReport::starting(&self.state.members)
         };
         self.state.report.store(Arc::new(Report {
             made_ms: u64::MAX,
@@ -167,7 +159,7 @@ impl Launch {
 
     async fn serve_until_stop(&self, listener: Result<TcpListener, String>) {
         let (shared, state) = (Arc::clone(&self.shared), Arc::clone(&self.state));
-        let node = Rc::new(Node::new(shared, state, self.members.clone()));
+        let node = Rc::new(Node::new(shared, state));
         let stop = async {
             self.stop.notified().await;
             if let Some(replica) = node.replica.get() {
@@ -200,14 +192,14 @@ impl Launch {
         };
         node.start_problem.take();
         tracing::info!(
-            id = self.members.own.id,
+            id = self.state.members.own.id,
             "the controller listens on {}",
             self.addr
         );
         let decide = async {
             let replica = node.replica.get_or_init(|| self.start_replica(node));
-            let (shared, state) = (Arc::clone(&self.shared), Arc::clone(&self.state));
-            let notifier = Notifier::new(shared, state, self.tls.clone(), self.descriptors.notices);
+            let state = Arc::clone(&self.state);
+            let notifier = Notifier::new(&self.shared.settings(), state, self.tls.clone());
             let notifier = node.notifier.get_or_init(|| notifier);
             // In this order, the rules know of a new leadership before they decide.
             tokio::join!(
@@ -218,12 +210,12 @@ impl Launch {
         };
         tokio::join!(
             decide,
-            port::serve(node, listener, self.descriptors.connections)
+            port::serve(node, listener, self.state.descriptors.connections)
         );
     }
 
     fn start_replica(&self, node: &Node) -> Replica {
-        let (controller, members) = (&self.shared.options().controller, &self.members);
+        let (controller, members) = (&self.shared.options().controller, &self.state.members);
         let options = ReplicaOptions {
             group: members.group.clone().unwrap_or_default(),
             self_id: members.own.id.clone(),
