@@ -56,23 +56,19 @@ pub(super) fn dispatch(
     if role == Role::Admin && !session::is_read(header.code) {
         caller.audit = Some(Box::new(session::describe(header, frame.body, is_verified)));
     }
-    let response = match header.code {
-        BROKER_HEARTBEAT => Some(heartbeat(node, outbox, header)),
-        request::GET_METADATA_INFO => Some(leader(node)),
-        request::GET_CONTROLLER_CONFIG => Some(text(controller_listing(&node.shared.settings()))),
-        STATUS => Some(status(node)),
-        _ => None,
-    };
-    match response {
-        Some(response) => node.respond(caller, response),
-        None if outbox.in_flight() > IN_FLIGHT_REQUESTS => node.respond_busy(caller, "in_flight"),
-        None => match header.code {
-            PEER_MESSAGE => pass_to_replica(node, caller, header, frame.body, memory),
-            request::UPDATE_CONTROLLER_CONFIG | EXPORT | DROP_PEER | TRANSFER_LEADERSHIP => {
-                start_command(node, caller, header, frame.body);
-            }
-            _ => enqueue(node, caller, header, frame),
-        },
+    match header.code {
+        BROKER_HEARTBEAT => node.respond(caller, heartbeat(node, outbox, header)),
+        request::GET_METADATA_INFO => node.respond(caller, leader(node)),
+        request::GET_CONTROLLER_CONFIG => {
+            node.respond(caller, text(controller_listing(&node.shared.settings())));
+        }
+        STATUS => node.respond(caller, status(node)),
+        _ if outbox.in_flight() > IN_FLIGHT_REQUESTS => node.respond_busy(caller, "in_flight"),
+        PEER_MESSAGE => pass_to_replica(node, caller, header, frame.body, memory),
+        request::UPDATE_CONTROLLER_CONFIG | EXPORT | DROP_PEER | TRANSFER_LEADERSHIP => {
+            start_command(node, caller, header, frame.body);
+        }
+        _ => enqueue(node, caller, header, frame),
     }
     role > Role::Client || header.code == PEER_MESSAGE
 }
@@ -88,7 +84,7 @@ fn deny(node: &Node, mut caller: Caller, header: &Header<'_>, denial: Denial) {
             .add(sender, reason.clone(), node.now_ms());
     }
     caller.audit = Some(Box::new(session::describe(header, &[], denial.is_verified)));
-    node.respond(caller, Response::refusal(NO_PERMISSION, reason));
+    node.refuse(caller, NO_PERMISSION, reason);
 }
 
 /// Returns whether the signature of an account was verified.
@@ -198,10 +194,7 @@ fn status(node: &Node) -> Response {
 
 fn enqueue(node: &Node, caller: Caller, header: &Header<'_>, frame: &Frame<'_>) {
     if frame.body.len() > limits::parsed_body_bytes(&node.shared) {
-        return node.respond(
-            caller,
-            Response::refusal(SYSTEM_ERROR, remark::BODY_TOO_LARGE),
-        );
+        return node.refuse(caller, SYSTEM_ERROR, remark::BODY_TOO_LARGE);
     }
     let mut request = match Request::decode(header.code, &header.ext, frame.body) {
         Ok(Some(_)) if !node.is_leader() => return node.respond(caller, Response::not_leader()),
@@ -209,10 +202,7 @@ fn enqueue(node: &Node, caller: Caller, header: &Header<'_>, frame: &Frame<'_>) 
         Ok(None) => {
             let (prefix, suffix) = (remark::UNSUPPORTED_PREFIX, remark::UNSUPPORTED_SUFFIX);
             let remark = format!("{prefix}{}{suffix}", header.code);
-            return node.respond(
-                caller,
-                Response::refusal(REQUEST_CODE_NOT_SUPPORTED, remark),
-            );
+            return node.refuse(caller, REQUEST_CODE_NOT_SUPPORTED, remark);
         }
         Err(refusal) => return node.respond(caller, refusal),
     };
@@ -276,7 +266,7 @@ fn pass_to_replica(
         };
         match frames::encode(&fields, &body) {
             Ok(frame) => node.send(&caller, frame),
-            Err(error) => node.respond(caller, Response::refusal(SYSTEM_ERROR, error.to_string())),
+            Err(error) => node.refuse(caller, SYSTEM_ERROR, error.to_string()),
         }
     });
 }
@@ -284,10 +274,7 @@ fn pass_to_replica(
 /// Runs a request of an administrator that waits for a disk. It goes on if its connection closes.
 fn start_command(node: &Rc<Node>, caller: Caller, header: &Header<'_>, body: &[u8]) {
     if body.len() > node.shared.limits.small_body_bytes {
-        return node.respond(
-            caller,
-            Response::refusal(SYSTEM_ERROR, remark::BODY_TOO_LARGE),
-        );
+        return node.refuse(caller, SYSTEM_ERROR, remark::BODY_TOO_LARGE);
     }
     let Ok(permit) = Arc::clone(&node.commands).try_acquire_owned() else {
         return node.respond_busy(caller, "command");

@@ -142,13 +142,14 @@ impl Node {
         outbox.push(frame, || self.budget_of(outbox.client.ip()));
     }
 
+    pub(super) fn refuse(&self, caller: Caller, code: i32, remark: impl Into<String>) {
+        self.respond(caller, Response::refusal(code, remark));
+    }
+
     /// Responds with `SYSTEM_BUSY`, because the limit with this name is reached.
     pub(super) fn respond_busy(&self, caller: Caller, limit: &'static str) {
         self.state.refused.add(limit);
-        self.respond(
-            caller,
-            Response::refusal(response::SYSTEM_BUSY, remark::OVERLOAD),
-        );
+        self.refuse(caller, response::SYSTEM_BUSY, remark::OVERLOAD);
     }
 
     fn audit(&self, caller: &mut Caller, response: &Response) {
