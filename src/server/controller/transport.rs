@@ -91,7 +91,7 @@ pub(super) async fn accept(
             let handshake = timeout(handshake_time(shared), handshake).await;
             let (reader, writer) = handshake
                 .map_err(|_| Failure::TooSlow)?
-                .map_err(tls_failed)?;
+                .map_err(|error| tls_failed(&error))?;
             (reader, writer, Some(slot))
         }
     };
@@ -150,11 +150,7 @@ async fn shake_hands(
     Ok(split(start.into_stream(Arc::clone(config)).await?))
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is an argument of `map_err`"
-)]
-fn tls_failed(error: io::Error) -> Refused {
+fn tls_failed(error: &io::Error) -> Refused {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(cause) => Refused {
             reason: EndReason::Transport(Failure::Tls),
