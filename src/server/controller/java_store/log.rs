@@ -8,6 +8,7 @@
 //! | end of a full file | -1 (4), remaining bytes (4) |
 //! | unit | magic (4), position (8), size (4), index (8), term (8) |
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileExt as _;
@@ -17,6 +18,7 @@ use bytes::{Buf as _, BufMut as _};
 
 use super::error::{StoreError, at};
 use super::folder::{CHECKPOINT, DATA, Folder, INDEX, INDEX_FILE_BYTES, StoreFile, names_in};
+use crate::collect::CollectTree as _;
 
 const MAGIC: u32 = 1;
 const END_OF_FILE: u32 = u32::MAX;
@@ -50,7 +52,7 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn open(folder: &'a Folder) -> Result<Self, StoreError> {
         let data = Files::list(&folder.path().join(DATA))?;
-        if data.spans.first().is_some_and(|first| first.start > 0) {
+        if data.paths.keys().next().is_some_and(|start| *start > 0) {
             return Err(folder.incomplete("its first files were deleted".to_owned()));
         }
         Ok(Self {
@@ -132,53 +134,42 @@ impl<'a> Reader<'a> {
 
 /// The files of `data` or `index`, as one row of bytes.
 struct Files {
-    /// In ascending order.
-    spans: Vec<Span>,
+    /// By the position of their first byte.
+    paths: BTreeMap<u64, PathBuf>,
     /// The start of the file that was read last, and that file.
     open: Option<(u64, File)>,
 }
 
-struct Span {
-    start: u64,
-    path: PathBuf,
-}
-
 impl Files {
     fn list(folder: &Path) -> Result<Self, StoreError> {
-        let spans = names_in(folder)?.into_iter().filter_map(|name| {
+        let paths = names_in(folder)?.into_iter().filter_map(|name| {
             let start = name.to_str()?.parse().ok()?;
-            let path = folder.join(name);
-            Some(Span { start, path })
+            Some((start, folder.join(name)))
         });
-        let mut spans: Vec<_> = spans.collect();
-        spans.sort_by_key(|span| span.start);
-        Ok(Self { spans, open: None })
-    }
-
-    fn count_up_to(&self, position: u64) -> usize {
-        self.spans.partition_point(|span| span.start <= position)
+        let paths = paths.collect_tree();
+        Ok(Self { paths, open: None })
     }
 
     fn start_after(&self, position: u64) -> Option<u64> {
-        Some(self.spans.get(self.count_up_to(position))?.start)
+        self.paths.keys().copied().find(|start| *start > position)
     }
 
     /// Returns false if no file has all these bytes.
     fn read(&mut self, position: u64, buffer: &mut [u8]) -> Result<bool, StoreError> {
-        let span = self.spans[..self.count_up_to(position)].last();
+        let found = self.paths.range(..=position).next_back();
         // Positions come from the files, and Java's have 63 bits.
-        let Some(span) = span.filter(|_| position < 1 << 62) else {
+        let Some((&start, path)) = found.filter(|_| position < 1 << 62) else {
             return Ok(false);
         };
         let file = match self.open.take() {
-            Some((start, file)) if start == span.start => file,
-            _ => File::open(&span.path).map_err(at(&span.path))?,
+            Some((open_start, file)) if open_start == start => file,
+            _ => File::open(path).map_err(at(path))?,
         };
-        let read = file.read_exact_at(buffer, position - span.start);
-        self.open = Some((span.start, file));
+        let read = file.read_exact_at(buffer, position - start);
+        self.open = Some((start, file));
         match read {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
-            read => read.map(|()| true).map_err(at(&span.path)),
+            read => read.map(|()| true).map_err(at(path)),
         }
     }
 }
