@@ -14,7 +14,6 @@ mod peer_samples;
 pub(super) mod pending_restart;
 pub(super) mod probes;
 pub(super) mod rejections;
-mod reload_gate;
 pub(super) mod reports;
 pub(super) mod save_status;
 pub(super) mod writer_inbox;

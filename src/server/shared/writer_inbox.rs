@@ -6,8 +6,9 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crossbeam::channel::{Receiver, Sender, bounded};
+
 use super::mailbox::Mailbox;
-use super::reload_gate::Reloads;
 use crate::route::Name;
 use crate::route::command::Submission;
 use crate::route::kv::copy::KvCopy;
@@ -23,6 +24,9 @@ const BEHIND_COMMANDS: usize = 128;
 const BEHIND_BACKLOG_MS: u64 = 100;
 /// Pause between two checks whether the writer has caught up.
 const BEHIND_CHECK: Duration = Duration::from_millis(10);
+/// The end of one reload, the next request, and its cancellation.
+const WAITING_RELOAD_STEPS: usize = 3;
+const CANCEL_POLL: Duration = Duration::from_millis(20);
 
 /// A command for the writer, and when it was sent (monotonic clock, microseconds).
 pub(crate) type Submitted = (u64, Submission);
@@ -43,7 +47,11 @@ pub(crate) struct WriterInbox {
     corrections: Mailbox<Corrections>,
     kv_copies: Mailbox<Arc<KvCopy>>,
     silent_masters: Mailbox<Vec<(Name, Name)>>,
-    reloads: Reloads,
+    /// Connects the main thread, which reads the settings after SIGHUP, with the writer, which decides
+    /// when it may do so.
+    reloads: Mailbox<Reload>,
+    permit: Sender<()>,
+    permitted: Receiver<()>,
     /// The longest stall of a core that the writer does not know of yet.
     core_stall_ms: AtomicU64,
     /// By core: see [`Self::report_parser_backlog`].
@@ -52,12 +60,15 @@ pub(crate) struct WriterInbox {
 
 impl WriterInbox {
     pub(crate) fn new(command_capacity: usize, cores: usize) -> Self {
+        let (permit, permitted) = bounded(1);
         Self {
             commands: Mailbox::new(command_capacity.max(1)),
             corrections: Mailbox::new(WAITING_CORRECTIONS),
             kv_copies: Mailbox::new(1),
             silent_masters: Mailbox::new(1),
-            reloads: Reloads::new(),
+            reloads: Mailbox::new(WAITING_RELOAD_STEPS),
+            permit,
+            permitted,
             core_stall_ms: AtomicU64::new(0),
             parser_backlogs_ms: (0..cores).map(|_| AtomicU64::new(0)).collect(),
         }
@@ -84,13 +95,23 @@ impl WriterInbox {
         let _ = self.silent_masters.push(masters);
     }
 
-    /// See [`Reloads::run`].
+    /// Waits for the writer's permission, calls `read`, and passes the result on. A write on a slow
+    /// disk can delay that, so `should_stop` is polled. If it ends the wait, this returns false and
+    /// must not be called again.
     pub(crate) fn reload(
         &self,
         read: impl FnOnce() -> Option<Settings>,
-        should_stop: impl FnMut() -> bool,
+        mut should_stop: impl FnMut() -> bool,
     ) -> bool {
-        self.reloads.run(read, should_stop)
+        let _ = self.reloads.push(Reload::Requested);
+        while self.permitted.recv_timeout(CANCEL_POLL).is_err() {
+            if should_stop() {
+                let _ = self.reloads.push(Reload::Read(None));
+                return false;
+            }
+        }
+        let _ = self.reloads.push(Reload::Read(read().map(Box::new)));
+        true
     }
 
     pub(crate) fn report_core_stall(&self, late_ms: u64) {
@@ -143,7 +164,7 @@ impl WriterInbox {
 impl WriterInbox {
     /// Takes the next message. Commands come last, so a flood of them delays nothing else.
     pub(crate) fn poll_message(&self, cx: &mut Context<'_>) -> Poll<Message> {
-        if let Poll::Ready(step) = self.reloads.poll_step(cx) {
+        if let Poll::Ready(step) = self.reloads.poll_pop(cx) {
             return Poll::Ready(Message::Reload(step));
         }
         if let Poll::Ready(corrections) = self.corrections.poll_pop(cx) {
@@ -170,7 +191,7 @@ impl WriterInbox {
 
     /// Lets the thread that waits in [`Self::reload`] read the settings.
     pub(crate) fn permit_settings_read(&self) {
-        self.reloads.permit_read();
+        let _ = self.permit.try_send(());
     }
 }
 
