@@ -166,11 +166,6 @@ impl Settings {
         }
     }
 
-    /// The value of a key without a field.
-    pub(super) fn stored<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.inert.get(name)?.parse().ok()
-    }
-
     /// The value of a key of the controller, or its default.
     fn controller_value<T: FromStr + Default>(&self, name: &str) -> T {
         let value = keys::find(name).and_then(|key| key.value(self));
@@ -314,8 +309,7 @@ impl Settings {
     }
 
     pub(super) fn controller_secret(&self) -> Option<&str> {
-        let secret = self.inert.get(secrets::KEY);
-        secret.map(String::as_str)
+        self.stored_text(secrets::KEY)
     }
 
     pub(super) fn controller_allow(&self) -> AddressRanges {

@@ -224,13 +224,10 @@ impl Key {
             Kind::Text(place) | Kind::NonEmpty(place) => Some((place.get)(settings)),
             Kind::Optional(place) => (place.get)(settings),
             Kind::Formatted { get, .. } => Some(get(settings)),
-            Kind::Ignored(_, default) => Some(
-                settings
-                    .inert
-                    .get(self.name)
-                    .map_or(*default, String::as_str)
-                    .to_owned(),
-            ),
+            Kind::Ignored(_, default) => {
+                let text = settings.stored_text(self.name);
+                Some(text.unwrap_or(default).to_owned())
+            }
             Kind::DefaultOf(names) => find(names.first()?)?.value(settings),
             Kind::Surrounding(_) => None,
         }

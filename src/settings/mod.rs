@@ -39,6 +39,7 @@ pub(crate) mod views;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use crate::wire::frame::SerializeType;
 use accounts::{Accounts, SignedRequests};
@@ -226,6 +227,29 @@ pub struct ClientTls {
 }
 
 impl Settings {
+    /// The value of a key without a field.
+    fn stored<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.stored_text(name)?.parse().ok()
+    }
+
+    fn stored_text(&self, name: &str) -> Option<&str> {
+        self.inert.get(name).map(String::as_str)
+    }
+
+    /// `None` removes the value.
+    fn store(&mut self, name: &'static str, text: Option<String>) {
+        match text {
+            Some(text) => self.inert.insert(name, text),
+            None => self.inert.remove(name),
+        };
+    }
+
+    /// Stores `text` as a `T` prints it. Returns `None` and changes nothing if it is invalid.
+    fn store_as<T: FromStr + ToString>(&mut self, name: &'static str, text: &str) -> Option<()> {
+        self.inert.insert(name, text.parse::<T>().ok()?.to_string());
+        Some(())
+    }
+
     fn tls_protocols(&self) -> Vec<&str> {
         self.names("tls.protocols")
     }
@@ -243,7 +267,7 @@ impl Settings {
     }
 
     fn names(&self, key: &str) -> Vec<&str> {
-        text::list_items(self.inert.get(key).map_or("", String::as_str)).collect()
+        text::list_items(self.stored_text(key).unwrap_or_default()).collect()
     }
 
     /// Host and port of the status page; `None` if it is off.

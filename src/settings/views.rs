@@ -110,7 +110,7 @@ pub(crate) fn choose(views: &[View], port: Option<u16>, client: Option<IpAddr>) 
 
 impl Settings {
     pub(super) fn views_path(&self) -> Option<&str> {
-        self.inert.get(KEY).map(String::as_str)
+        self.stored_text(KEY)
     }
 
     /// Takes the content of the views file. Returns the warnings, or the problems with their lines.
@@ -147,7 +147,7 @@ impl Settings {
 
     /// Two settings have the same views if they have the same text.
     pub(super) fn views_text(&self) -> &str {
-        self.inert.get(CONTENT).map_or("", String::as_str)
+        self.stored_text(CONTENT).unwrap_or_default()
     }
 
     /// Parses the views, in the order of their file.
@@ -156,9 +156,6 @@ impl Settings {
     }
 
     pub(super) fn copy_views(&mut self, from: &Self) {
-        match from.inert.get(CONTENT) {
-            Some(text) => self.inert.insert(CONTENT, text.clone()),
-            None => self.inert.remove(CONTENT),
-        };
+        self.store(CONTENT, from.stored(CONTENT));
     }
 }

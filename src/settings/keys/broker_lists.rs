@@ -55,14 +55,8 @@ impl Settings {
         self.stored(KEY).unwrap_or_default()
     }
 
-    pub(in crate::settings) fn set_broker_lists(&mut self, text: &str) -> Option<()> {
-        let lists: BrokerLists = text.parse().ok()?;
-        self.inert.insert(KEY, lists.to_string());
-        Some(())
-    }
-
     pub(in crate::settings) fn vouched_releases(&self) -> &str {
-        self.inert.get(RELEASES_KEY).map_or("", String::as_str)
+        self.stored_text(RELEASES_KEY).unwrap_or_default()
     }
 
     pub(in crate::settings) fn set_vouched_releases(&mut self, text: &str) -> Option<()> {

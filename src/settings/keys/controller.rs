@@ -19,10 +19,7 @@ macro_rules! stored {
             $group,
             Kind::Optional(Place {
                 get: |s| s.inert.get($name).cloned(),
-                set: |s, text| match text {
-                    Some(text) => drop(s.inert.insert($name, text)),
-                    None => drop(s.inert.remove($name)),
-                },
+                set: |s, text| s.store($name, text),
             }),
             $effect,
             $note,
@@ -106,11 +103,7 @@ pub(crate) static CONTROLLER_KEYS: &[Key] = &[
         Kind::Formatted {
             form: RANGES,
             get: |s| s.controller_allow().to_string(),
-            set: |s, text| {
-                let ranges: AddressRanges = text.parse().ok()?;
-                s.inert.insert("namesrv.controllerAllow", ranges.to_string());
-                Some(())
-            },
+            set: |s, text| s.store_as::<AddressRanges>("namesrv.controllerAllow", text),
         },
         AtOnce,
         "further addresses from which other controllers may connect, for example behind a NAT",

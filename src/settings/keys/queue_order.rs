@@ -19,10 +19,4 @@ impl Settings {
     pub(in crate::settings) fn queue_order(&self) -> QueueOrder {
         self.stored(KEY).unwrap_or_default()
     }
-
-    pub(in crate::settings) fn set_queue_order(&mut self, text: &str) -> Option<()> {
-        let order: QueueOrder = text.parse().ok()?;
-        self.inert.insert(KEY, order.to_string());
-        Some(())
-    }
 }

@@ -59,10 +59,7 @@ impl Settings {
 
     /// `None` if no controller runs.
     pub(crate) fn secrets_path(&self) -> Option<&str> {
-        self.inert
-            .get(FILE_KEY)
-            .map(String::as_str)
-            .filter(|_| self.has_controller())
+        self.stored_text(FILE_KEY).filter(|_| self.has_controller())
     }
 
     /// Takes the content of the file at [`Self::secrets_path`].
@@ -87,12 +84,7 @@ impl Settings {
     }
 
     pub(in crate::settings) fn copy_secrets(&mut self, from: &Self) {
-        self.inert.remove(CONTENT);
-        self.inert.extend(
-            from.inert
-                .get(CONTENT)
-                .map(|content| (CONTENT, content.clone())),
-        );
+        self.store(CONTENT, from.stored(CONTENT));
     }
 
     /// Describes the secrets that are valid, but protect less than they seem to.

@@ -71,11 +71,7 @@ macro_rules! ranges {
         Kind::Formatted {
             form: RANGES,
             get: |s| s.stored($key).unwrap_or_default(),
-            set: |s, text| {
-                let ranges: AddressRanges = text.parse().ok()?;
-                s.inert.insert($key, ranges.to_string());
-                Some(())
-            },
+            set: |s, text| s.store_as::<AddressRanges>($key, text),
         }
     };
 }
@@ -180,10 +176,7 @@ pub static KEYS: &[Key] = &[
         Namesrv,
         Kind::Bool(Place {
             get: |s| s.stored(ENABLE_CONTROLLER) == Some(true),
-            set: |s, is_on| match is_on {
-                true => drop(s.inert.insert(ENABLE_CONTROLLER, is_on.to_string())),
-                false => drop(s.inert.remove(ENABLE_CONTROLLER)),
-            },
+            set: |s, is_on| s.store(ENABLE_CONTROLLER, is_on.then(|| is_on.to_string())),
         }),
         AtRestart,
         "also run the controller, which elects the master of each broker name",
@@ -401,10 +394,7 @@ pub static KEYS: &[Key] = &[
         Own,
         Kind::Optional(Place {
             get: |s| s.views_path().map(str::to_owned),
-            set: |s, path| match path {
-                Some(path) => drop(s.inert.insert(views::KEY, path)),
-                None => drop(s.inert.remove(views::KEY)),
-            },
+            set: |s, path| s.store(views::KEY, path),
         }),
         AtOnce,
         "file of the views, which give some clients other addresses for the brokers",
@@ -413,7 +403,7 @@ pub static KEYS: &[Key] = &[
         Kind::Formatted {
             form: "auto, changes or full",
             get: |s| s.broker_lists().to_string(),
-            set: Settings::set_broker_lists,
+            set: |s, text| s.store_as::<broker_lists::BrokerLists>(broker_lists::KEY, text),
         },
         AtOnce, "whether brokers get the full broker list (106) or its changes; auto sends changes \
                  only while the server is short of capacity"),
@@ -428,7 +418,7 @@ pub static KEYS: &[Key] = &[
         Kind::Formatted {
             form: "java or name",
             get: |s| s.queue_order().to_string(),
-            set: Settings::set_queue_order,
+            set: |s, text| s.store_as::<queue_order::QueueOrder>(queue_order::KEY, text),
         },
         AtOnce, "the order of the brokers in a route; set all servers alike, because some Go and Erlang \
                  producers hash their keys over it"),
