@@ -395,13 +395,7 @@ pub(super) fn is_control(c: char) -> bool {
 }
 
 fn boolean(text: &str) -> Option<bool> {
-    if text.eq_ignore_ascii_case("true") {
-        Some(true)
-    } else if text.eq_ignore_ascii_case("false") {
-        Some(false)
-    } else {
-        None
-    }
+    text.to_ascii_lowercase().parse().ok()
 }
 
 /// As `Long.parseLong` without the digits of other scripts.
