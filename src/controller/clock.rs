@@ -58,7 +58,7 @@ pub(super) struct Clock {
     counted_until: Option<u64>,
     /// The end of the last blackout, on both clocks.
     blackout_end: Option<(u64, Moment)>,
-    /// The value of `now` at the end of the last blackout in which this node ran.
+    /// The value of `now` at the end of the last cut: a blackout in which this node ran, but heard nobody.
     cut_end: Option<u64>,
     /// The value of `now` at the start of this node's leadership. `None` on a follower.
     pub(super) leading_since: Option<u64>,
@@ -116,7 +116,8 @@ impl Clock {
             && !self.is_within(BACKLOG_MS, self.blackout_end.map(|(now, _)| now))
     }
 
-    /// Whether this node would have heard a dead broker that has returned. That one may get no grace period.
+    /// Whether a dead broker that has returned would have reached this node by now. A grace period does not
+    /// cover that case, because the broker may have used it up.
     pub(super) fn hears_returns(&self) -> bool {
         self.is_hearing() && !self.is_within(RECONNECT_MS, self.cut_end)
     }
