@@ -21,7 +21,7 @@ use crate::console;
 use crate::drive::capacity::drivable_brokers;
 use crate::drive::probe::{REMOVAL_TIMEOUT, remaining_brokers, unregister_all, wait_until_gone};
 use crate::drive::real_brokers;
-use crate::drive::server::{Server, with_controller};
+use crate::drive::server::{SERVER_OPTION, Server};
 use crate::failover::{self, Failover};
 use crate::host;
 use crate::judge::run::Run;
@@ -57,6 +57,8 @@ pub fn run(options: Options, is_quiet: bool) -> Result<RunResult, Box<dyn Error>
 /// The server under test, for one run or several.
 #[derive(Debug)]
 pub struct Target {
+    /// The option with which the user has given the server.
+    option: &'static str,
     pub(crate) server: Server,
     pub(crate) access: Access,
     pub(crate) tool_cpus: Vec<usize>,
@@ -85,19 +87,25 @@ impl Target {
     /// # Errors
     /// No run is possible with these options.
     pub fn new(options: &Options) -> Result<Self, Box<dyn Error>> {
+        Self::named_by(SERVER_OPTION, options)
+    }
+
+    /// Like [`Self::new`], for a server that the user has given with another `option`, such as `--b`.
+    pub(crate) fn named_by(
+        option: &'static str,
+        options: &Options,
+    ) -> Result<Self, Box<dyn Error>> {
         check(options)?;
         let (tool_cpus, server_cpus) = choose_cpus(&usable_cpus()?, options)?;
         check_descriptors(options, tool_cpus.len(), server_cpus.len())?;
         let access = Access::new(options)?;
-        let target = match options.has_controller() {
-            true => with_controller(&options.server)?,
-            false => options.server.clone(),
-        };
-        let server = Server::find_with(&target, &server_cpus, &access)?;
+        let (target, has_controller) = (&options.server, options.has_controller());
+        let server = Server::find_with(option, target, has_controller, &server_cpus, &access)?;
         if !options.restart.is_empty() && !server.is_ours() {
-            return Err("--restart needs a --server that loadgen starts".into());
+            return Err(format!("--restart needs a {option} that loadgen starts").into());
         }
         let target = Self {
+            option,
             server,
             access,
             tool_cpus,
@@ -162,11 +170,12 @@ impl Target {
             return Err("--overload needs --scenario=overload".into());
         }
         if options.has_overload() && extra.should_throttle() && !self.server.is_ours() {
-            return Err(
-                "overload throttles only a --server that loadgen starts. For another one, \
-                        give --overload=0 and limit its CPU time yourself"
-                    .into(),
-            );
+            return Err(format!(
+                "overload throttles only a {} that loadgen starts. For another one, give --overload=0 \
+                 and limit its CPU time yourself",
+                self.option
+            )
+            .into());
         }
         let addr = self.server.addr;
         if let Some(last_run) = self.last_run.as_deref().filter(|_| self.server.is_ours()) {

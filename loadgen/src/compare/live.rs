@@ -11,7 +11,7 @@
 use crate::compare::percentiles::lacks_samples;
 use crate::compare::ratio::{Round, Word, compare};
 use crate::compare::{
-    CompareArgs, Outcome, Runs, Setup, check_verdict, open_loop, primary, write_json,
+    CompareArgs, Outcome, Runs, SIDE_OPTIONS, Setup, check_verdict, open_loop, primary, write_json,
 };
 use crate::console;
 use crate::host;
@@ -36,9 +36,9 @@ struct Servers<'a> {
 
 pub(super) fn runs(setup: &Setup<'_>, adds_open_loop: bool) -> Outcome<Runs> {
     let args = setup.args;
-    let keep = |side| {
+    let keep = |side: usize| {
         args.keep_servers
-            .then(|| Target::new(&args.options_of(side)))
+            .then(|| Target::named_by(SIDE_OPTIONS[side], &args.options_of(side)))
     };
     let kept = [keep(0).transpose()?, keep(1).transpose()?];
     let mut servers = Servers { setup, kept };
@@ -129,7 +129,7 @@ impl Servers<'_> {
         };
         let target = match &mut self.kept[side] {
             Some(target) => target,
-            None => &mut Target::new(&options)?,
+            None => &mut Target::named_by(SIDE_OPTIONS[side], &options)?,
         };
         jvms.inspect(side, target);
         target.record(options, (*extra).clone(), true, None)

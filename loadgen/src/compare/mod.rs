@@ -38,6 +38,8 @@ use crate::report::record::Record;
 use crate::report::result::RunResult;
 use crate::units::{SECOND, Time, parse_share};
 
+/// The options that name the servers A and B.
+const SIDE_OPTIONS: [&str; 2] = ["--a", "--b"];
 /// The exit code when a `--fail-if` condition is true.
 pub const FAILED: i32 = 6;
 /// The exit code for wrong options, as in clap.

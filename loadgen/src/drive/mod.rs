@@ -8,6 +8,7 @@
 pub mod broker;
 mod buffers;
 pub(crate) mod capacity;
+mod command;
 mod conn;
 mod core;
 mod encoding;

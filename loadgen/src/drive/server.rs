@@ -7,9 +7,8 @@
 use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,11 +19,14 @@ use tempfile::TempDir;
 
 use crate::access::Access;
 use crate::console;
+use crate::drive::command::{self, path_folders};
 use crate::drive::ports::Ports;
 use crate::drive::probe::list_brokers_with;
 use crate::host;
 use crate::options::Restart;
 
+/// The option that names the server in every command but `compare`.
+pub(crate) const SERVER_OPTION: &str = "--server";
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 const POLL: Duration = Duration::from_millis(20);
@@ -33,11 +35,6 @@ const SHOWN_LINES: usize = 10;
 /// A shell script that kills the server and deletes its folder, even if loadgen crashes. The script acts when
 /// its stdin closes. On each server start, loadgen writes the new process group id to that stdin.
 const GUARD: &str = r#"while read next; do last=$next; done; kill -9 -$last 2>&-; rm -rf "$0""#;
-/// Arguments that loadgen adds when `--server` names a namesrv binary.
-const NAMESRV: &str = "-DbindAddress=127.0.0.1 -DlistenPort={port} -DkvConfigPath={dir}/kvConfig.json -Duser.home={dir}";
-/// Arguments that are added to [`NAMESRV`] to enable the embedded controller.
-const CONTROLLER: &str = "-DenableControllerInNamesrv=true -DcontrollerDLegerGroup=loadgen \
-    -DcontrollerDLegerPeers=n0-{controller} -DcontrollerDLegerSelfId=n0 -DcontrollerStorePath={dir}/controller";
 
 #[derive(Debug)]
 pub struct Server {
@@ -68,34 +65,25 @@ impl Server {
     /// # Errors
     /// The server does not start or does not respond.
     pub fn find(target: &str, cpus: &[usize]) -> Result<Self, Box<dyn Error>> {
-        Self::find_with(target, cpus, &Access::default())
+        Self::find_with(SERVER_OPTION, target, false, cpus, &Access::default())
     }
 
+    /// `option` is where the user has given `target`, such as `--b`.
     pub(crate) fn find_with(
+        option: &str,
         target: &str,
+        has_controller: bool,
         cpus: &[usize],
         access: &Access,
     ) -> Result<Self, Box<dyn Error>> {
-        if let Ok(Some(addr)) = host::resolve(target) {
+        if let (Ok(Some(addr)), false) = (host::resolve(target), has_controller) {
             return Ok(Self {
                 addr,
                 controller: None,
                 process: None,
             });
         }
-        let mut words = shlex::split(target).ok_or("--server: a quote is missing")?;
-        if let [word] = &words[..]
-            && !word.contains('/')
-            && !path_folders().any(|folder| folder.join(word).is_file())
-        {
-            return Err(unknown_server(word).into());
-        }
-        if is_binary(&words) {
-            words.splice(1..1, NAMESRV.split(' ').map(str::to_owned));
-        }
-        if !words.iter().any(|word| has_port(word)) {
-            return Err("--server: write {port} or {addr} where the command needs it".into());
-        }
+        let words = command::parse(option, target, has_controller)?;
         let ports = Ports::reserve()?;
         let (addr, controller) = (ports.name_server, ports.controller);
         let folder = TempDir::with_prefix("loadgen-")?.keep();
@@ -128,7 +116,7 @@ impl Server {
         };
         let mut server = Self {
             addr,
-            controller: target.contains("{controller}").then_some(controller),
+            controller: command::names_controller(&words).then_some(controller),
             process: Some(process),
         };
         server.wait_until_ready(access).map_err(|why| {
@@ -203,38 +191,6 @@ impl Drop for Server {
     }
 }
 
-/// The error for a single word that is neither a known address nor a program.
-fn unknown_server(word: &str) -> String {
-    let addr = match word.parse() {
-        Ok(ip) => SocketAddr::new(ip, 9876).to_string(),
-        Err(_) if word.contains(':') => {
-            return format!("--server: cannot resolve {word:?} as HOST:PORT");
-        }
-        Err(_) => format!("{word}:9876"),
-    };
-    format!(
-        "--server: {word:?} is no program on the PATH. Write {addr} for a running server, or ./{word} for a file"
-    )
-}
-
-fn path_folders() -> impl Iterator<Item = PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    Vec::from_iter(std::env::split_paths(&path)).into_iter()
-}
-
-fn has_port(word: &str) -> bool {
-    word.contains("{port}") || word.contains("{addr}")
-}
-
-/// Whether a command looks like a plain namesrv call, such as `./namesrv -Dkey=value`. loadgen adds the port
-/// setting to such a command.
-fn is_binary(words: &[String]) -> bool {
-    let is_setting = |word: &String| word.starts_with("-D") && !has_port(word);
-    words
-        .split_first()
-        .is_some_and(|(_, rest)| rest.iter().all(is_setting))
-}
-
 /// Chooses the server to test when `--server` is not given. Returns `addr` if something listens
 /// there, and otherwise the `namesrv` binary in loadgen's folder or on the PATH.
 ///
@@ -261,23 +217,6 @@ pub(crate) fn own_target() -> Result<String, &'static str> {
         "there is no namesrv beside loadgen or on the PATH. Build it (cargo build --release), \
          or name a server with --server",
     )
-}
-
-/// Returns the command that starts `target` with an embedded controller. Rejects the address of a running
-/// NameServer, because its controller would store the simulated broker groups forever.
-pub(crate) fn with_controller(target: &str) -> Result<String, String> {
-    let is_binary = shlex::split(target).is_some_and(|words| is_binary(&words));
-    if target.contains("{controller}") {
-        Ok(target.to_owned())
-    } else if is_binary && target.to_socket_addrs().is_err() {
-        Ok(format!("{target} {NAMESRV} {CONTROLLER}"))
-    } else {
-        Err(
-            "controller-failover needs a --server that loadgen starts: a namesrv binary, or a \
-             command with {controller} for the address of its controller"
-                .to_owned(),
-        )
-    }
 }
 
 /// Starts the server, and sends its process group id to the cleanup script `guard`.

@@ -10,7 +10,7 @@ use crate::compare::QUICK;
 use crate::faulty::{Fault, serve};
 use crate::tool::{loadgen, output};
 
-fn short<'a>(words: &[&'a str]) -> Vec<&'a str> {
+pub(crate) fn short<'a>(words: &[&'a str]) -> Vec<&'a str> {
     [
         &QUICK[..],
         &["--rounds=1", "--warmup=0", "--duration=100ms"],
@@ -19,7 +19,7 @@ fn short<'a>(words: &[&'a str]) -> Vec<&'a str> {
     .concat()
 }
 
-fn expect(a: &str, b: &str, words: &[&str], exit_code: i32) -> String {
+pub(crate) fn expect(a: &str, b: &str, words: &[&str], exit_code: i32) -> String {
     let (code, text) = output(loadgen().args(["compare", "--a", a, "--b", b]).args(words));
     println!("{text}");
     assert_eq!(code, exit_code);

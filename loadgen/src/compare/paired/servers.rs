@@ -9,7 +9,7 @@ use super::driver::{Driver, Endpoint};
 use super::large_broker::{self, LargeBroker};
 use super::load;
 use super::samples::Measurement;
-use crate::compare::{Setup, Stop};
+use crate::compare::{SIDE_OPTIONS, Setup, Stop};
 use crate::console;
 use crate::drive::probe::{list_brokers_with, unregister_all, wait_until_gone};
 use crate::host;
@@ -108,7 +108,7 @@ impl<'a> Servers<'a> {
                 }
                 kept
             }
-            None => Target::new(options)?,
+            None => Target::named_by(SIDE_OPTIONS[side], options)?,
         };
         wait(&target)?;
         self.setup.jvms.inspect(side, &target);
