@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `units`, `console` | times and shares, and printing |
+//! | `units`, `console`, `stop` | times and shares, printing, and errors with an exit code |
 //! | `host`, `options` | the machine, and the options of a run |
 //! | `access` | TLS and signatures |
 //! | `plan` | the requests and their schedule, derived from the options alone |
@@ -48,4 +48,5 @@ pub mod report;
 pub mod run;
 #[doc(hidden)]
 pub mod self_test;
+mod stop;
 pub mod units;

@@ -223,7 +223,7 @@ fn run_once(cli: Cli, is_given: impl Fn(&str) -> bool) -> Result<i32, Box<dyn Er
     match &cli.like {
         Some(target) => {
             let server = server_to_start(is_given("server").then_some(&options.server))?;
-            let like = Like::read(target, &options)?;
+            let mut like = Like::read(target, &options)?;
             let mut words = like.words();
             // --like may add --same-topics, which overrides --route-width. Drop --same-topics if the
             // user gave --route-width explicitly.
@@ -234,6 +234,9 @@ fn run_once(cli: Cli, is_given: impl Fn(&str) -> bool) -> Result<i32, Box<dyn Er
                 server,
                 ..derived.options
             };
+            if !is_given("split") {
+                like.derive_split(&mut options, &extra);
+            }
             like.report(&options).lines().for_each(console::print);
         }
         None => choose_server(&mut options, is_given("server"))?,

@@ -20,8 +20,8 @@ use crate::access::Access;
 use crate::console;
 use crate::drive::capacity::drivable_brokers;
 use crate::drive::probe::{REMOVAL_TIMEOUT, remaining_brokers, unregister_all, wait_until_gone};
-use crate::drive::real_brokers;
 use crate::drive::server::{SERVER_OPTION, Server};
+use crate::drive::{frame_limit, real_brokers};
 use crate::failover::{self, Failover};
 use crate::host;
 use crate::judge::run::Run;
@@ -33,6 +33,7 @@ use crate::report::extended::ExtendedResult;
 use crate::report::hlog::HistogramLog;
 use crate::report::record::Record;
 use crate::report::result::RunResult;
+use crate::stop::Stop;
 use crate::units::{Nanos, Time};
 
 /// Replaces [`REMOVAL_TIMEOUT`] after the brokers were unregistered. Java removes them in the background, and
@@ -120,6 +121,12 @@ impl Target {
         given.or_else(|| host::listener(self.server.addr))
     }
 
+    /// Refuses a plan whose registrations are too large for this server.
+    pub(crate) fn check_frames(&self, plan: &Plan) -> Result<(), Stop> {
+        frame_limit::check(self.server.addr, &self.access, plan)
+            .map_err(|why| Stop::usage(format!("{}: {why}", self.option)))
+    }
+
     /// Returns a reduced broker count if this machine cannot simulate `options.brokers`. Applies only to the
     /// `overload` scenario, and returns `None` for all others.
     pub fn fewer_brokers(&self, options: &Options) -> Option<u32> {
@@ -190,7 +197,9 @@ impl Target {
             server_cpus: server_pid.map(host::cpus_of).unwrap_or_default(),
             ..Machine::default()
         };
-        let mut run = Run::new(Plan::with_route_width(options, extra.route_width), addr);
+        let plan = Plan::with_route_width(options, extra.route_width);
+        self.check_frames(&plan)?;
+        let mut run = Run::new(plan, addr);
         run.access = self.access.clone();
         run.extra = extra;
         let run = &Arc::new(run);

@@ -15,12 +15,10 @@ pub mod single;
 pub mod stored;
 
 use std::error::Error;
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 use crate::compare::jvm::ColdJvms;
 use crate::compare::markdown::{Caveats, VOID};
@@ -36,14 +34,13 @@ use crate::report::metric::{check_path, metrics, value};
 use crate::report::page;
 use crate::report::record::Record;
 use crate::report::result::RunResult;
+pub use crate::stop::Stop;
 use crate::units::{SECOND, Time, parse_share};
 
 /// The options that name the servers A and B.
 const SIDE_OPTIONS: [&str; 2] = ["--a", "--b"];
 /// The exit code when a `--fail-if` condition is true.
 pub const FAILED: i32 = 6;
-/// The exit code for wrong options, as in clap.
-const USAGE_ERROR: i32 = 2;
 const SEPARATE_TIME_LIMIT: Time = Time(300 * SECOND);
 /// Default metrics for the verdict when the servers are measured in separate runs. CPU time is the least
 /// noisy metric. Latency is needed too, because a server can be slow without using the CPU.
@@ -223,24 +220,6 @@ pub struct Comparison {
     pub notes: Vec<String>,
 }
 
-/// An error that makes loadgen exit with a specific code.
-#[derive(Debug, Error)]
-#[error("{why}")]
-pub struct Stop {
-    pub exit_code: i32,
-    why: String,
-}
-
-impl Stop {
-    /// Creates an error with the general exit code 1, which means that the comparison could not take place.
-    fn other(why: impl Display) -> Self {
-        Self {
-            exit_code: 1,
-            why: why.to_string(),
-        }
-    }
-}
-
 /// Compares two servers, prints the outcome, and returns the exit code. Either measures each server in
 /// separate runs, or reads existing result files.
 ///
@@ -308,10 +287,7 @@ pub fn run_compare_with(
         .iter()
         .filter(|name| Metric::find(name).is_none())
     {
-        check_path(name).map_err(|why| Stop {
-            exit_code: USAGE_ERROR,
-            why,
-        })?;
+        check_path(name).map_err(Stop::usage)?;
     }
     let (a, b) = match (&args.results[..], &args.a, &args.b) {
         ([a, b], ..) => (a, b),
@@ -486,7 +462,9 @@ pub fn read_result(path: &Path) -> Result<RunResult, String> {
 pub(crate) fn check_verdict(result: &RunResult, why: String) -> Result<(), Stop> {
     let exit_code = result.exit_code;
     let is_valid = matches!(result.verdict, Verdict::Ok | Verdict::Slow);
-    is_valid.then_some(()).ok_or(Stop { exit_code, why })
+    is_valid
+        .then_some(())
+        .ok_or_else(|| Stop::new(exit_code, why))
 }
 
 /// Checks that the `stored` result can be compared with a run that uses `options`. Both must have the same

@@ -12,6 +12,7 @@ mod command;
 mod conn;
 mod core;
 mod encoding;
+pub(crate) mod frame_limit;
 pub mod gap;
 pub mod inbound;
 mod lag;

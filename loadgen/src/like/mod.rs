@@ -5,17 +5,20 @@ mod survey;
 use std::error::Error;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-use namesrv::settings::limits::min_memory_limit;
+use namesrv::settings::limits::{Limits, min_memory_limit};
 
 use self::survey::Survey;
 use crate::access::Access;
 use crate::console;
+use crate::drive::frame_limit;
 use crate::drive::server::own_target;
 use crate::host;
-use crate::options::Options;
+use crate::options::{ExtraOptions, Options};
+use crate::plan::Plan;
 use crate::plan::topology::SYSTEM_TOPICS;
 use crate::report::result::RunResult;
 use crate::report::text::{LABEL_COLUMNS, wrap};
+use crate::run::Target;
 use crate::units::Time;
 
 const MIB: u64 = 1 << 20;
@@ -26,7 +29,11 @@ const MAX_REPLICAS: usize = 64;
 
 /// The shape of a real cluster, read from its NameServer: the numbers of brokers, groups, topics and so on.
 #[derive(Debug)]
-pub struct Like(Survey);
+pub struct Like {
+    survey: Survey,
+    /// The value of `--split`, if whole registrations are too large for the server.
+    split: Option<u32>,
+}
 
 impl Like {
     /// Reads the cluster's shape from the NameServer at `target`, with the credentials in
@@ -44,7 +51,10 @@ impl Like {
                     errors
                         .iter()
                         .for_each(|error| console::log(format!("skipped: {error}")));
-                    return Ok(Self(survey));
+                    return Ok(Self {
+                        survey,
+                        split: None,
+                    });
                 }
                 Err(error) => errors.push(error.to_string()),
             }
@@ -57,7 +67,7 @@ impl Like {
 
     /// Returns the command-line arguments that simulate a cluster of the same shape as the real one.
     pub fn words(&self) -> Vec<String> {
-        let survey = &self.0;
+        let survey = &self.survey;
         let (groups, clusters) = (survey.groups.max(1), survey.clusters.max(1));
         let replicas = ((survey.brokers + groups / 2) / groups).clamp(1, MAX_REPLICAS);
         let width = survey.widths.iter().sum::<usize>() as f64 / survey.widths.len().max(1) as f64;
@@ -78,7 +88,25 @@ impl Like {
         if 2 * survey.groups_with_acting_master > groups {
             words.extend(["--acting-master", "--heartbeat-timeout=10s"].map(str::to_owned));
         }
+        words.extend(self.split.map(|topics| format!("--split={topics}")));
         words
+    }
+
+    /// Adds `--split` to the derived options and to `options`, if whole registrations would not fit into a
+    /// frame. A NameServer does not show whether its brokers split their registrations.
+    pub fn derive_split(&mut self, options: &mut Options, extra: &ExtraOptions) {
+        let plan = Plan::with_route_width(options.clone(), extra.route_width);
+        let access = Access::new(options).unwrap_or_default();
+        let bytes = frame_limit::registration_bytes(&plan, &access);
+        // The server may have a higher limit than the default. If it cannot start, the run says why.
+        let is_accepted =
+            |target: Target| !frame_limit::is_refused(target.server.addr, &access, bytes);
+        if bytes > Limits::default().frame.frame_bytes
+            && !Target::new(options).is_ok_and(is_accepted)
+        {
+            options.split = frame_limit::USUAL_SPLIT;
+            self.split = Some(options.split);
+        }
     }
 
     /// Returns the `--like` report for the user. It describes the real cluster, and shows which options were
@@ -91,7 +119,7 @@ impl Like {
             user_topics,
             widths,
             ..
-        } = &self.0;
+        } = &self.survey;
         let Options {
             clients,
             client_topics,
@@ -122,7 +150,7 @@ impl Like {
             ),
             false => String::new(),
         };
-        let mut topics = match self.0.has_topics() {
+        let mut topics = match self.survey.has_topics() {
             true => format!(
                 ", and {user_topics} besides the system's; read the routes of {} of them",
                 widths.len()
@@ -140,7 +168,7 @@ impl Like {
             )
         }));
         topics.extend(
-            self.0
+            self.survey
                 .error
                 .iter()
                 .map(|error| format!("\nIncomplete   {error}")),
@@ -245,7 +273,11 @@ mod tests {
                 widths,
                 ..Survey::default()
             };
-            Like(survey).report(&options)
+            Like {
+                survey,
+                split: None,
+            }
+            .report(&options)
         };
         assert!(report(vec![1, 0, 0]).contains("without a route (2 in the sample)"));
         assert!(!report(vec![1, 1, 1]).contains("without a route"));
@@ -263,7 +295,12 @@ mod tests {
                 widths: widths.to_vec(),
                 error: None,
             };
-            Like(survey).words().join(" ")
+            Like {
+                survey,
+                split: None,
+            }
+            .words()
+            .join(" ")
         };
         let size = "--brokers=199 --replicas=2 --clusters=10";
         for (found, expected) in [

@@ -9,6 +9,7 @@ mod failover;
 mod faults;
 mod faulty;
 mod first_run;
+mod frames;
 mod gate;
 mod lag;
 mod like;

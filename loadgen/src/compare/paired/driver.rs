@@ -362,15 +362,15 @@ pub(super) fn failure(side: usize, fault: Fault, detail: impl Into<String>) -> S
     } else {
         Verdict::Saturated
     };
-    Stop {
-        exit_code: verdict.exit_code(),
-        why: format!(
+    Stop::new(
+        verdict.exit_code(),
+        format!(
             "server {}: {}: {}",
             ["A", "B"][side],
             verdict.text(),
             Finding::new(fault, detail).to_string().escape_debug()
         ),
-    }
+    )
 }
 
 fn broken(side: usize, error: &io::Error) -> Stop {

@@ -111,6 +111,7 @@ impl<'a> Servers<'a> {
             None => Target::named_by(SIDE_OPTIONS[side], options)?,
         };
         wait(&target)?;
+        target.check_frames(&self.plan)?;
         self.setup.jvms.inspect(side, &target);
         let addr = target.server.addr;
         let pid = target.server_pid(options.pid).ok_or(HiddenProcess)?;
