@@ -167,11 +167,7 @@ fn next_rate(args: &FindMaxArgs, tries: &[Try]) -> Option<f64> {
     }
 }
 
-fn search(args: &FindMaxArgs) -> Outcome<Vec<Try>> {
-    if let Some(folder) = &args.out {
-        std::fs::create_dir_all(folder)?;
-    }
-    let mut target = Target::new(&args.options)?;
+fn search(args: &FindMaxArgs, mut target: Target) -> Outcome<Vec<Try>> {
     let (mut tries, mut retries) = (Vec::new(), 0);
     while let Some(rate) = next_rate(args, &tries) {
         let options = Options {
@@ -209,11 +205,17 @@ pub fn find_max(args: &FindMaxArgs) -> Outcome<i32> {
     if args.options.rate.is_some() {
         return Err("find-max chooses --rate itself: use --start-rate and --max-rate".into());
     }
-    let tries = search(args)?;
+    args.out.iter().try_for_each(std::fs::create_dir_all)?;
+    let target = Target::new(&args.options)?;
+    let engine = target.server.engine.clone();
+    let tries = search(args, target)?;
     let (knee, failed) = bounds(&tries);
     let is_tool_the_limit = failed.is_some_and(|failed| failed.verdict == Word::ToolLate);
     let slo: Vec<&str> = args.slo.iter().map(|(text, _)| text.as_str()).collect();
     console::print(format!("Server {}", args.options.server));
+    if let Some(engine) = &engine {
+        console::print(format!("Engine {engine}"));
+    }
     for tried in &tries {
         console::print(tried.line(args));
     }
@@ -240,7 +242,7 @@ pub fn find_max(args: &FindMaxArgs) -> Outcome<i32> {
         let found = serde_json::json!({
             "format": "loadgen-find-max", "version": 1, "tool": TOOL, "slo": slo, "knee": knee,
             "failed": failed.map(|failed| failed.rate), "is_tool_the_limit": is_tool_the_limit,
-            "tries": tries, "flags": args.options.words(), "exit_code": exit_code,
+            "tries": tries, "flags": args.options.words(), "exit_code": exit_code, "engine": engine,
         });
         write_json(path, &found)?;
     }

@@ -224,6 +224,7 @@ impl Target {
             self.last_run = None;
         }
         let mut record = run.abort_reason().map_or(result, |why| Err(why.into()))?;
+        record.engine.clone_from(&self.server.engine);
         if let Some(failover) = failover {
             failover.finish(&mut record)?;
         }

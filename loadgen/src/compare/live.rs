@@ -122,7 +122,7 @@ fn round(servers: &mut Servers<'_>, number: usize, load: Loop) -> Outcome<Round>
 impl Servers<'_> {
     /// Runs the load on server A (`side` 0) or B.
     fn run(&mut self, side: usize, load: Loop) -> Outcome<Record> {
-        let Setup { args, extra, jvms } = self.setup;
+        let Setup { args, extra, .. } = self.setup;
         let options = match load {
             Loop::Given => args.options_of(side),
             Loop::AddedOpen => open_loop::options(&args.options_of(side)),
@@ -131,7 +131,7 @@ impl Servers<'_> {
             Some(target) => target,
             None => &mut Target::named_by(SIDE_OPTIONS[side], &options)?,
         };
-        jvms.inspect(side, target);
+        self.setup.inspect(side, target);
         target.record(options, (*extra).clone(), true, None)
     }
 

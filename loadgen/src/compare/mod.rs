@@ -1,5 +1,6 @@
 //! `loadgen compare`: compares two servers, A and B, by measuring them or by reading their result files.
 
+mod engines;
 mod jvm;
 pub(crate) mod limit;
 mod live;
@@ -20,6 +21,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
+use crate::compare::engines::Engines;
 use crate::compare::jvm::ColdJvms;
 use crate::compare::markdown::{Caveats, VOID};
 use crate::compare::paired_metrics::Metric;
@@ -34,6 +36,7 @@ use crate::report::metric::{check_path, metrics, value};
 use crate::report::page;
 use crate::report::record::Record;
 use crate::report::result::RunResult;
+use crate::run::Target;
 pub use crate::stop::Stop;
 use crate::units::{SECOND, Time, parse_share};
 
@@ -244,6 +247,23 @@ struct Setup<'a> {
     args: &'a CompareArgs,
     extra: &'a ExtraOptions,
     jvms: ColdJvms<'a>,
+    engines: Engines,
+}
+
+impl Setup<'_> {
+    /// Notes what kind of process is about to serve as A (`side` 0) or B.
+    fn inspect(&self, side: usize, target: &Target) {
+        self.jvms.inspect(side, target);
+        self.engines.add(side, target.server.engine.as_ref());
+    }
+}
+
+/// The JSON of a comparison. [`Comparison`] is released and cannot grow, so new fields go here.
+#[derive(Serialize)]
+struct ComparisonRecord<'a> {
+    #[serde(flatten)]
+    comparison: &'a Comparison,
+    engines: &'a Engines,
 }
 
 struct Runs {
@@ -298,8 +318,12 @@ pub fn run_compare_with(
         }
         _ => return Err("give two result files, or --a and --b".into()),
     };
-    let jvms = ColdJvms::new(args);
-    let setup = &Setup { args, extra, jvms };
+    let setup = &Setup {
+        args,
+        extra,
+        jvms: ColdJvms::new(args),
+        engines: Engines::default(),
+    };
     let separately = |why: &str| compare_separate_runs(setup, has_scenario, why);
     let found = match paired::method::check(args, has_scenario) {
         Ok(()) => match paired::compare(setup) {
@@ -317,6 +341,7 @@ pub fn run_compare_with(
     let old = [("A", first_a), ("B", first_b)].into_iter();
     let old = old.filter_map(|(name, run)| Some(format!("{name} is {}", run.result.caveat()?)));
     let mut notes: Vec<String> = old.chain(found.notes).collect();
+    notes.extend(setup.engines.notes());
     notes.extend(caveats.undersampled.iter().map(|it| percentiles::note(it)));
     let bounds = inconclusive(&found.rows).filter(|_| caveats.void.is_none());
     notes.extend(bounds.map(|bounds| format!("Inconclusive: {bounds}.")));
@@ -347,7 +372,11 @@ pub fn run_compare_with(
     let void = caveats.void.map(|why| format!("{VOID}{why}"));
     comparison.notes.splice(..0, void);
     let runs = [("A, first run", first_a), ("B, first run", first_b)];
-    (args.output).write_both(&comparison, || page::render(&lead, &runs))?;
+    let record = ComparisonRecord {
+        comparison: &comparison,
+        engines: &setup.engines,
+    };
+    (args.output).write_both(&record, || page::render(&lead, &runs))?;
     let has_failed = comparison.checked.iter().any(|checked| checked.failed);
     Ok(if has_failed { FAILED } else { 0 })
 }
@@ -378,6 +407,9 @@ fn compare_separate_runs(
     let mut notes = Vec::new();
     let (rounds, runs): (Vec<_>, _) = if let [a, b] = &args.results[..] {
         let stored = stored::read_rounds(a, b)?;
+        for (side, run) in stored.iter().flat_map(|round| round.iter().enumerate()) {
+            setup.engines.add(side, run.engine.as_ref());
+        }
         let runs = Runs::new(stored.iter().map(stored::round).collect());
         (stored, runs)
     } else {

@@ -41,6 +41,9 @@ impl Baseline {
         stored::check_comparable(&baseline, &coming)?;
         let command = coming.command();
         console::print(format!("With the options of the baseline: {command}"));
+        if let Some(engine) = &baseline.engine {
+            console::print(format!("The server of the baseline ran on {engine}."));
+        }
         if let Some(caveat) = self.result.caveat() {
             console::print(format!("The baseline is {caveat}."));
         }

@@ -24,6 +24,7 @@ mod react;
 pub(crate) mod real_brokers;
 pub mod server;
 mod setup;
+pub(crate) mod start_log;
 mod timeouts;
 
 use std::cell::RefCell;

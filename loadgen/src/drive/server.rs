@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -22,6 +22,7 @@ use crate::console;
 use crate::drive::command::{self, path_folders};
 use crate::drive::ports::Ports;
 use crate::drive::probe::list_brokers_with;
+use crate::drive::start_log::{Engine, StartLog};
 use crate::host;
 use crate::options::Restart;
 
@@ -41,6 +42,8 @@ pub struct Server {
     pub addr: SocketAddr,
     /// The controller's address. `None` unless the server's command has the placeholder `{controller}`.
     pub(crate) controller: Option<SocketAddr>,
+    /// `None` unless the server is a namesrv that loadgen has started.
+    pub(crate) engine: Option<Engine>,
     /// `None` if loadgen did not start the server.
     process: Option<Process>,
 }
@@ -80,6 +83,7 @@ impl Server {
             return Ok(Self {
                 addr,
                 controller: None,
+                engine: None,
                 process: None,
             });
         }
@@ -108,6 +112,7 @@ impl Server {
         let mut guard = Command::new("sh");
         guard.args(["-c", GUARD]).arg(&folder).stdin(Stdio::piped());
         let mut guard = guard.process_group(0).spawn()?;
+        let began = SystemTime::now();
         let process = Process {
             child: start(&mut command, &mut guard)?,
             command,
@@ -117,6 +122,7 @@ impl Server {
         let mut server = Self {
             addr,
             controller: command::names_controller(&words).then_some(controller),
+            engine: None,
             process: Some(process),
         };
         server.wait_until_ready(access).map_err(|why| {
@@ -125,6 +131,13 @@ impl Server {
             let last = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
             format!("{} {why}:\n{last}", words[0])
         })?;
+        let start_log = StartLog::read(&log, host::listener(addr), began);
+        start_log.print_warnings(option, |text| {
+            let text = text.replace(&folder.display().to_string(), "{dir}");
+            let text = text.replace(&controller.to_string(), "{controller}");
+            text.replace(&addr.port().to_string(), "{port}")
+        });
+        server.engine = start_log.engine();
         if host::listening_socket(addr)
             .is_some_and(|socket| socket.local_address.ip().is_unspecified())
         {

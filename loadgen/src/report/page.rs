@@ -300,6 +300,7 @@ fn overview(run: &Run<'_>) -> String {
     let (brokers, clients, tool) = (options.brokers, options.clients, &result.tool);
     let mut why = reasons(result);
     why += &format!("\n{brokers} brokers and {clients} clients, simulated by {tool} {time}");
+    why.extend((run.record.engine.iter()).map(|engine| format!("\nThe server ran on {engine}.")));
     why.extend(result.caveat().map(|caveat| format!("\nThis is {caveat}.")));
     let why = escape(why.trim_start_matches([':', '\n', ' '])).replace('\n', "<br>");
     let conditions = conditions(&run.record.checked);

@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
 
+use crate::drive::start_log::Engine;
 use crate::judge::lag::LagReport;
 use crate::judge::limits::Limits;
 use crate::judge::samples::{Phase, RECOVERY_TIME, Samples};
@@ -28,6 +29,8 @@ pub(crate) struct Record {
     /// `None` before 0.4.0, and in a paired measurement.
     pub(crate) limits: Option<Limits>,
     pub(crate) checked: Vec<Checked>,
+    /// `None` before 0.11.0, and unless the server is a namesrv that loadgen has started.
+    pub(crate) engine: Option<Engine>,
     // Only the run itself prints the next four fields, so they are not read back.
     pub(crate) thresholds: Vec<Threshold>,
     pub(crate) lag: Option<LagReport>,
@@ -210,7 +213,8 @@ impl Record {
 
     pub(super) fn summary(&self) -> String {
         let lag = |lag: &LagReport| format!("Lag          {}", lag.text());
-        let mut lines = Vec::from_iter(self.traffic.as_ref().map(Traffic::line));
+        let mut lines = Vec::from_iter(self.engine.iter().map(|it| format!("Engine       {it}")));
+        lines.extend(self.traffic.as_ref().map(Traffic::line));
         lines.extend(self.lag.as_ref().map(lag));
         lines.extend(self.overload.iter().flat_map(Overload::lines));
         let line = |name: &str, [value, limit, excluded, result]: [String; 4]| {

@@ -63,6 +63,7 @@ fn parse(text: &str) -> Parsed<Record> {
     Ok(Record {
         limits: field(file, "/limits")?,
         checked: field::<Option<_>>(file, "/checked")?.unwrap_or_default(),
+        engine: field(file, "/engine")?,
         lacks_timestamps: !file["lag"]["unstamped_share"].is_number(),
         may_lack_options: extra.is_none(),
         ..Record::new(result(file)?, &extra.unwrap_or(of_older_file))

@@ -22,4 +22,5 @@ mod released;
 mod scenarios;
 mod scripts;
 mod stalls;
+mod starts;
 mod tool;

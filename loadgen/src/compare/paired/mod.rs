@@ -21,7 +21,7 @@ use std::error::Error;
 use self::estimate::{Analysis, Estimate, Pair, Reading};
 use self::results::run_result;
 pub(super) use self::servers::HiddenProcess;
-use self::servers::Servers;
+use self::servers::{Measured, Servers};
 use crate::compare::paired_metrics::{METRICS, Metric, Phase};
 use crate::compare::ratio::{Checked, FailIf, Row, overall};
 use crate::compare::{Evaluation, Setup, Stop, write_json};
@@ -118,9 +118,16 @@ fn measure_pair(
     let first = (number + index + 1) % 2;
     let sides = servers.measure(first)?;
     let record = |side: usize, reads| {
-        let (measurement, machine) = &sides[side];
+        let Measured {
+            measurement,
+            machine,
+            engine,
+        } = &sides[side];
         let result = run_result(measurement, reads, args.options_of(side), machine.clone());
-        Record::new(result, extra)
+        Record {
+            engine: engine.clone(),
+            ..Record::new(result, extra)
+        }
     };
     if let Some(folder) = &args.out {
         for (side, letter) in ["a", "b"].into_iter().enumerate() {
@@ -132,7 +139,7 @@ fn measure_pair(
         }
     }
     let reading = |metric: Metric| {
-        let [(a, _), (b, _)] = &sides;
+        let [a, b] = sides.each_ref().map(|side| &side.measurement);
         let [a, b] = [a.get(&metric.phase)?, b.get(&metric.phase)?];
         let reading = Reading {
             values: [a, b].map(|result| result.value(metric.statistic)),

@@ -12,6 +12,7 @@ use super::samples::Measurement;
 use crate::compare::{SIDE_OPTIONS, Setup, Stop};
 use crate::console;
 use crate::drive::probe::{list_brokers_with, unregister_all, wait_until_gone};
+use crate::drive::start_log::Engine;
 use crate::host;
 use crate::judge::run::Run;
 use crate::judge::verdict::Machine;
@@ -25,6 +26,13 @@ use crate::run::Target;
 #[derive(Debug, thiserror::Error)]
 #[error("the process of a server is not visible")]
 pub(in crate::compare) struct HiddenProcess;
+
+/// One server of a pair.
+pub(super) struct Measured {
+    pub(super) measurement: Measurement,
+    pub(super) machine: Machine,
+    pub(super) engine: Option<Engine>,
+}
 
 pub(super) struct Servers<'a> {
     pub(super) setup: &'a Setup<'a>,
@@ -50,10 +58,7 @@ impl<'a> Servers<'a> {
 
     /// Measures both servers together once, and returns the results of A and B. `first` says which server
     /// starts first: 0 for A, 1 for B.
-    pub(super) fn measure(
-        &mut self,
-        first: usize,
-    ) -> Result<[(Measurement, Machine); 2], Box<dyn Error>> {
+    pub(super) fn measure(&mut self, first: usize) -> Result<[Measured; 2], Box<dyn Error>> {
         let mut found = [self.find(first)?, self.find(1 - first)?];
         found.rotate_left(first);
         let [(target_a, a), (target_b, b)] = found;
@@ -70,6 +75,7 @@ impl<'a> Servers<'a> {
         // Generate the load on a new thread, because `drive` pins its thread. The calling thread must stay
         // unpinned: its affinity mask determines the CPUs of the next server processes.
         let measured = thread::scope(|scope| scope.spawn(drive).join());
+        let [engine_a, engine_b] = [&target_a, &target_b].map(|it| it.server.engine.clone());
         let should_keep = self.setup.args.keep_servers;
         self.targets = [target_a, target_b]
             .map(|target| (should_keep || !target.server.is_ours()).then_some(target));
@@ -81,7 +87,12 @@ impl<'a> Servers<'a> {
             server_cpus: server.cpus,
             ..Machine::default()
         });
-        Ok([(of_a, a), (of_b, b)])
+        let sides = [(of_a, a, engine_a), (of_b, b, engine_b)];
+        Ok(sides.map(|(measurement, machine, engine)| Measured {
+            measurement,
+            machine,
+            engine,
+        }))
     }
 
     /// Returns an error if a real, non-simulated broker has registered with either server. Such a broker
@@ -112,7 +123,7 @@ impl<'a> Servers<'a> {
         };
         wait(&target)?;
         target.check_frames(&self.plan)?;
-        self.setup.jvms.inspect(side, &target);
+        self.setup.inspect(side, &target);
         let addr = target.server.addr;
         let pid = target.server_pid(options.pid).ok_or(HiddenProcess)?;
         Ok((
