@@ -8,6 +8,8 @@ use std::fmt::Display;
 pub struct Stop {
     pub exit_code: i32,
     why: String,
+    /// Whether a pause of the whole machine can cause this error, even with a correct server.
+    pub(crate) can_follow_pause: bool,
 }
 
 impl Stop {
@@ -15,6 +17,14 @@ impl Stop {
         Self {
             exit_code,
             why: why.to_string(),
+            can_follow_pause: false,
+        }
+    }
+
+    pub(crate) fn possibly_from_pause(self) -> Self {
+        Self {
+            can_follow_pause: true,
+            ..self
         }
     }
 

@@ -264,6 +264,7 @@ struct ComparisonRecord<'a> {
     #[serde(flatten)]
     comparison: &'a Comparison,
     engines: &'a Engines,
+    repeated_pairs: usize,
 }
 
 struct Runs {
@@ -375,6 +376,7 @@ pub fn run_compare_with(
     let record = ComparisonRecord {
         comparison: &comparison,
         engines: &setup.engines,
+        repeated_pairs: found.repeated_pairs,
     };
     (args.output).write_both(&record, || page::render(&lead, &runs))?;
     let has_failed = comparison.checked.iter().any(|checked| checked.failed);
@@ -389,6 +391,8 @@ struct Evaluation {
     checked: Vec<Checked>,
     notes: Vec<String>,
     undersampled: Vec<String>,
+    /// Pairs that a pause of the machine has spoiled.
+    repeated_pairs: usize,
 }
 
 fn compare_separate_runs(
@@ -433,6 +437,7 @@ fn compare_separate_runs(
         checked,
         notes,
         undersampled: undersampled.collect(),
+        repeated_pairs: 0,
         rounds,
         rows,
     })

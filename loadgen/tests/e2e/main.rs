@@ -18,6 +18,7 @@ mod lists;
 mod overload;
 mod pages;
 mod paired;
+mod pauses;
 mod released;
 mod scenarios;
 mod scripts;

@@ -18,6 +18,7 @@ use rustix::io::retry_on_intr;
 
 use super::cluster::{Call, Cluster};
 use super::connection::Connection;
+use super::pauses::Pauses;
 use super::samples::Sample;
 use crate::access::Access;
 use crate::compare::Stop;
@@ -94,6 +95,7 @@ pub(super) struct Driver<'a> {
     /// One latency sample per response, for servers A and B, in the order of arrival.
     pub(super) samples: [Vec<Sample>; 2],
     pub(super) access: &'a Access,
+    pub(super) pauses: &'a Pauses,
     sides: [Side; 2],
     epoll: OwnedFd,
     buffer: Vec<u8>,
@@ -109,6 +111,7 @@ impl<'a> Driver<'a> {
         cluster: &'a Cluster<'a>,
         servers: &'a [Endpoint; 2],
         access: &'a Access,
+        pauses: &'a Pauses,
         cpu: usize,
     ) -> Result<Self, Stop> {
         let options = &cluster.plan.options;
@@ -146,6 +149,7 @@ impl<'a> Driver<'a> {
             servers,
             samples: Default::default(),
             access,
+            pauses,
             sides,
             epoll,
             buffer: vec![0; RECEIVE_BYTES],
@@ -268,19 +272,19 @@ impl<'a> Driver<'a> {
         let (events, _) = epoll::wait(&self.epoll, &mut events, Some(&Timespec::default()))
             .map_err(Stop::other)?;
         if events.is_empty() {
-            return self.check_timeouts(now);
+            return self.check_timeouts();
         }
         let mut keys = events.iter().map(|event| { event.data }.u64());
         keys.try_for_each(|key| self.receive(key as usize % 2, (key / 2) as u32))
     }
 
-    fn check_timeouts(&self, now: Nanos) -> Result<(), Stop> {
+    fn check_timeouts(&self) -> Result<(), Stop> {
         for (side, own) in self.sides.iter().enumerate() {
             let Some(InFlight { call, sent, .. }) = own.in_flight.values().next() else {
                 continue;
             };
             let limit = call.op.time_limit(&self.cluster.plan.options);
-            if now > sent + limit {
+            if self.pauses.has_timed_out(*sent, limit) {
                 let detail = format!(
                     "no response to a {} within {}",
                     call.op.title(),
@@ -362,7 +366,7 @@ pub(super) fn failure(side: usize, fault: Fault, detail: impl Into<String>) -> S
     } else {
         Verdict::Saturated
     };
-    Stop::new(
+    let stop = Stop::new(
         verdict.exit_code(),
         format!(
             "server {}: {}: {}",
@@ -370,7 +374,11 @@ pub(super) fn failure(side: usize, fault: Fault, detail: impl Into<String>) -> S
             verdict.text(),
             Finding::new(fault, detail).to_string().escape_debug()
         ),
-    )
+    );
+    match fault {
+        Fault::Late | Fault::Overloaded | Fault::Closed => stop.possibly_from_pause(),
+        _ => stop,
+    }
 }
 
 fn broken(side: usize, error: &io::Error) -> Stop {

@@ -171,7 +171,7 @@ impl Link {
             let written = self.write(unsent).map_err(refused)?;
             unsent = &unsent[written..];
             let now = host::now();
-            if now > began + limit {
+            if driver.pauses.has_timed_out(began, limit) {
                 let why = format!("no response within {}", Time(limit));
                 return Err(refused(io::Error::other(why)));
             }

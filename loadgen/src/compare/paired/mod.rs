@@ -12,6 +12,7 @@ mod estimate;
 mod large_broker;
 mod load;
 pub(super) mod method;
+mod pauses;
 mod results;
 mod samples;
 mod servers;
@@ -40,7 +41,7 @@ pub(super) fn compare(setup: &Setup<'_>) -> Result<Evaluation, Box<dyn Error>> {
     for pair in 0..2 * args.warm_rounds as usize {
         // Ignore saturation during the warm-up, because the servers are still cold. Any other error, such as
         // a wrong response, ends the comparison.
-        match servers.measure(pair % 2) {
+        match servers.measure_once(pair % 2) {
             Err(error) if !is_saturated(&*error) => return Err(error),
             _ => {}
         }
@@ -83,6 +84,10 @@ pub(super) fn compare(setup: &Setup<'_>) -> Result<Evaluation, Box<dyn Error>> {
         format!("Paired measurement of {pairs} pairs in {seconds} s. {processes}."),
         min_effects(args.min_effect),
     ];
+    let repeated_pairs = servers.repeated_pairs;
+    notes.extend((repeated_pairs > 0).then(|| {
+        format!("Pairs that were repeated because the machine paused: {repeated_pairs}.")
+    }));
     notes.extend(servers.large_broker.refusal.take());
     let undersampled = estimates.iter().filter(|it| it.lacks_samples);
     Ok(Evaluation {
@@ -90,6 +95,7 @@ pub(super) fn compare(setup: &Setup<'_>) -> Result<Evaluation, Box<dyn Error>> {
         notes,
         rounds,
         rows,
+        repeated_pairs,
         undersampled: undersampled.map(|it| it.row.metric.clone()).collect(),
     })
 }

@@ -8,6 +8,7 @@ use super::cluster::Cluster;
 use super::driver::{Driver, Endpoint};
 use super::large_broker::{self, LargeBroker};
 use super::load;
+use super::pauses::Pauses;
 use super::samples::Measurement;
 use crate::compare::{SIDE_OPTIONS, Setup, Stop};
 use crate::console;
@@ -15,11 +16,15 @@ use crate::drive::probe::{list_brokers_with, unregister_all, wait_until_gone};
 use crate::drive::start_log::Engine;
 use crate::host;
 use crate::judge::run::Run;
-use crate::judge::verdict::Machine;
+use crate::judge::verdict::{Machine, Verdict};
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::plan::topology::parse_group;
 use crate::run::Target;
+use crate::units::Nanos;
+
+/// In one comparison.
+const MAX_REPEATED_PAIRS: usize = 3;
 
 /// The server's process cannot be found, for example because it runs in a container or as another
 /// user.
@@ -37,6 +42,7 @@ pub(super) struct Measured {
 pub(super) struct Servers<'a> {
     pub(super) setup: &'a Setup<'a>,
     pub(super) large_broker: LargeBroker,
+    pub(super) repeated_pairs: usize,
     plan: Plan,
     targets: [Option<Target>; 2],
 }
@@ -46,6 +52,7 @@ impl<'a> Servers<'a> {
         Self {
             setup,
             large_broker: LargeBroker::default(),
+            repeated_pairs: 0,
             plan: Plan::with_route_width(setup.args.options.clone(), setup.extra.route_width),
             targets: [None, None],
         }
@@ -56,9 +63,35 @@ impl<'a> Servers<'a> {
         self.targets.iter().any(Option::is_some)
     }
 
-    /// Measures both servers together once, and returns the results of A and B. `first` says which server
+    /// Measures a pair, and repeats it if a pause of the machine has spoiled it. `first` says which server
     /// starts first: 0 for A, 1 for B.
     pub(super) fn measure(&mut self, first: usize) -> Result<[Measured; 2], Box<dyn Error>> {
+        loop {
+            if let Some(measured) = self.measure_once(first)? {
+                return Ok(measured);
+            }
+            if self.repeated_pairs == MAX_REPEATED_PAIRS {
+                let (verdict, pairs) = (Verdict::Unclear, MAX_REPEATED_PAIRS + 1);
+                let why = format!(
+                    "{}: the machine paused during {pairs} pairs, so loadgen could not measure the servers. \
+                     Repeat the comparison on a quieter machine",
+                    verdict.text()
+                );
+                return Err(Stop::new(verdict.exit_code(), why).into());
+            }
+            self.repeated_pairs += 1;
+            if !self.setup.args.output.quiet {
+                console::log("the machine paused, so loadgen repeats this pair");
+            }
+        }
+    }
+
+    /// Returns the results of A and B, or `None` if a pause of the machine has spoiled them.
+    pub(super) fn measure_once(
+        &mut self,
+        first: usize,
+    ) -> Result<Option<[Measured; 2]>, Box<dyn Error>> {
+        let (pauses, refusal) = (Pauses::watch(), self.large_broker.refusal.clone());
         let mut found = [self.find(first)?, self.find(1 - first)?];
         found.rotate_left(first);
         let [(target_a, a), (target_b, b)] = found;
@@ -66,7 +99,7 @@ impl<'a> Servers<'a> {
         let drive = || {
             host::pin(&[cpu]).map_err(Stop::other)?;
             let cluster = Cluster::new(&self.plan);
-            let mut driver = Driver::connect(&cluster, &endpoints, access, cpu)?;
+            let mut driver = Driver::connect(&cluster, &endpoints, access, &pauses, cpu)?;
             load::register(&mut driver)?;
             let mut measurements = load::measure(&mut driver)?;
             self.large_broker.measure(&mut driver, &mut measurements)?;
@@ -75,11 +108,22 @@ impl<'a> Servers<'a> {
         // Generate the load on a new thread, because `drive` pins its thread. The calling thread must stay
         // unpinned: its affinity mask determines the CPUs of the next server processes.
         let measured = thread::scope(|scope| scope.spawn(drive).join());
+        let measured = measured.unwrap_or_else(|panic| resume_unwind(panic));
+        let timeout = self.plan.options.timeout.0;
+        let is_spoiled = is_spoiled(
+            measured.as_ref().err(),
+            &pauses,
+            timeout,
+            [&target_a, &target_b],
+        );
         let [engine_a, engine_b] = [&target_a, &target_b].map(|it| it.server.engine.clone());
         let should_keep = self.setup.args.keep_servers;
         self.targets = [target_a, target_b]
             .map(|target| (should_keep || !target.server.is_ours()).then_some(target));
-        let measured = measured.unwrap_or_else(|panic| resume_unwind(panic));
+        if is_spoiled {
+            self.large_broker.refusal = refusal;
+            return Ok(None);
+        }
         let [of_a, of_b] = measured.map_err(|error| self.real_broker().unwrap_or(error))?;
         let [a, b] = endpoints.map(|server| Machine {
             tool_cpus: vec![cpu],
@@ -88,11 +132,11 @@ impl<'a> Servers<'a> {
             ..Machine::default()
         });
         let sides = [(of_a, a, engine_a), (of_b, b, engine_b)];
-        Ok(sides.map(|(measurement, machine, engine)| Measured {
+        Ok(Some(sides.map(|(measurement, machine, engine)| Measured {
             measurement,
             machine,
             engine,
-        }))
+        })))
     }
 
     /// Returns an error if a real, non-simulated broker has registered with either server. Such a broker
@@ -146,6 +190,25 @@ impl Drop for Servers<'_> {
             .filter(|target| !target.server.is_ours())
         {
             unregister(target, &self.plan.options);
+        }
+    }
+}
+
+/// Whether a pause has spoiled a pair. A pair that has ended with an `error` counts as spoiled only if the error
+/// has directly followed a pause, and both servers still respond. A server that hangs times out later than that.
+fn is_spoiled(
+    error: Option<&Stop>,
+    pauses: &Pauses,
+    timeout: Nanos,
+    targets: [&Target; 2],
+) -> bool {
+    let responds = |target: &&Target| list_brokers_with(target.server.addr, &target.access).is_ok();
+    match error {
+        None => pauses.longest() >= timeout,
+        Some(error) => {
+            error.can_follow_pause
+                && pauses.has_ended_within(timeout / 2)
+                && targets.iter().all(responds)
         }
     }
 }
