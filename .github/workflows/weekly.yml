@@ -21,6 +21,14 @@ jobs:
       - run: rustup toolchain install # that of rust-toolchain.toml
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo test --workspace --locked
+
   cores:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
