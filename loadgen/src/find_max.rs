@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::compare::limit::Limit;
 use crate::compare::{FAILED, Outcome, check_verdict, write_json};
 use crate::console;
+use crate::judge::pauses::Pauses;
 use crate::judge::verdict::{BUSY_LIMIT, Verdict};
 use crate::options::{ExtraOptions, Options};
 use crate::report::metric::{check_path, text, value};
@@ -175,6 +176,7 @@ fn search(args: &FindMaxArgs, mut target: Target) -> Outcome<Vec<Try>> {
             closed: false,
             ..args.options.clone()
         };
+        let pauses = Pauses::watch();
         let record = target.record(options, args.extra.clone(), true, None)?;
         if let Some(folder) = &args.out {
             let name = format!("try{}.json", tries.len() + 1);
@@ -184,7 +186,10 @@ fn search(args: &FindMaxArgs, mut target: Target) -> Outcome<Vec<Try>> {
         if result.verdict == Verdict::WrongAnswers {
             check_verdict(&result, verdict(&result))?;
         }
-        let tried = Try::new(args, rate, bounds(&tries).0 == Some(rate), &result);
+        let mut tried = Try::new(args, rate, bounds(&tries).0 == Some(rate), &result);
+        if pauses.have_spoiled(result.verdict, &result.options) {
+            (tried.verdict, tried.passed) = (Word::ToolLate, false);
+        }
         if !args.quiet {
             console::log(tried.line(args));
         }

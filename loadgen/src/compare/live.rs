@@ -15,6 +15,7 @@ use crate::compare::{
 };
 use crate::console;
 use crate::host;
+use crate::judge::pauses::Pauses;
 use crate::judge::verdict::Verdict;
 use crate::report::metric::value;
 use crate::report::record::Record;
@@ -141,8 +142,13 @@ impl Servers<'_> {
         let mut needed = args.named_metrics().filter(|_| load == Loop::Given);
         let mut retries = 0..args.retries;
         loop {
+            let pauses = Pauses::watch();
             let record = self.run(side, load)?;
             let result = &record.result;
+            if pauses.have_spoiled(result.verdict, &result.options) {
+                self.setup.count_repeat()?;
+                continue;
+            }
             let why = format!("{name}: {}", verdict(result));
             if !args.output.quiet {
                 console::log(&why);

@@ -15,6 +15,7 @@ pub mod single;
 #[doc(hidden)]
 pub mod stored;
 
+use std::cell::Cell;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
@@ -44,6 +45,8 @@ use crate::units::{SECOND, Time, parse_share};
 const SIDE_OPTIONS: [&str; 2] = ["--a", "--b"];
 /// The exit code when a `--fail-if` condition is true.
 pub const FAILED: i32 = 6;
+/// How many pairs or runs a comparison repeats because the machine paused.
+const MAX_REPEATS: usize = 3;
 const SEPARATE_TIME_LIMIT: Time = Time(300 * SECOND);
 /// Default metrics for the verdict when the servers are measured in separate runs. CPU time is the least
 /// noisy metric. Latency is needed too, because a server can be slow without using the CPU.
@@ -248,6 +251,8 @@ struct Setup<'a> {
     extra: &'a ExtraOptions,
     jvms: ColdJvms<'a>,
     engines: Engines,
+    /// The number of pairs or runs that were repeated because the machine paused.
+    repeats: Cell<usize>,
 }
 
 impl Setup<'_> {
@@ -255,6 +260,23 @@ impl Setup<'_> {
     fn inspect(&self, side: usize, target: &Target) {
         self.jvms.inspect(side, target);
         self.engines.add(side, target.server.engine.as_ref());
+    }
+
+    /// Counts a pair or a run that a pause of the machine has spoiled. Fails if there were too many.
+    fn count_repeat(&self) -> Result<(), Stop> {
+        let (spoiled, verdict) = (self.repeats.get() + 1, Verdict::Unclear);
+        if spoiled > MAX_REPEATS {
+            let why = format!(
+                "{}: the machine paused during {spoiled} measurements. Repeat the comparison on a quieter machine",
+                verdict.text()
+            );
+            return Err(Stop::new(verdict.exit_code(), why));
+        }
+        self.repeats.set(spoiled);
+        if !self.args.output.quiet {
+            console::log("the machine paused, so loadgen repeats this measurement");
+        }
+        Ok(())
     }
 }
 
@@ -264,7 +286,7 @@ struct ComparisonRecord<'a> {
     #[serde(flatten)]
     comparison: &'a Comparison,
     engines: &'a Engines,
-    repeated_pairs: usize,
+    repeats: usize,
 }
 
 struct Runs {
@@ -324,6 +346,7 @@ pub fn run_compare_with(
         extra,
         jvms: ColdJvms::new(args),
         engines: Engines::default(),
+        repeats: Cell::new(0),
     };
     let separately = |why: &str| compare_separate_runs(setup, has_scenario, why);
     let found = match paired::method::check(args, has_scenario) {
@@ -343,6 +366,10 @@ pub fn run_compare_with(
     let old = old.filter_map(|(name, run)| Some(format!("{name} is {}", run.result.caveat()?)));
     let mut notes: Vec<String> = old.chain(found.notes).collect();
     notes.extend(setup.engines.notes());
+    let repeats = setup.repeats.get();
+    notes.extend((repeats > 0).then(|| {
+        format!("Measurements that were repeated because the machine paused: {repeats}.")
+    }));
     notes.extend(caveats.undersampled.iter().map(|it| percentiles::note(it)));
     let bounds = inconclusive(&found.rows).filter(|_| caveats.void.is_none());
     notes.extend(bounds.map(|bounds| format!("Inconclusive: {bounds}.")));
@@ -376,7 +403,7 @@ pub fn run_compare_with(
     let record = ComparisonRecord {
         comparison: &comparison,
         engines: &setup.engines,
-        repeated_pairs: found.repeated_pairs,
+        repeats,
     };
     (args.output).write_both(&record, || page::render(&lead, &runs))?;
     let has_failed = comparison.checked.iter().any(|checked| checked.failed);
@@ -391,8 +418,6 @@ struct Evaluation {
     checked: Vec<Checked>,
     notes: Vec<String>,
     undersampled: Vec<String>,
-    /// Pairs that a pause of the machine has spoiled.
-    repeated_pairs: usize,
 }
 
 fn compare_separate_runs(
@@ -437,7 +462,6 @@ fn compare_separate_runs(
         checked,
         notes,
         undersampled: undersampled.collect(),
-        repeated_pairs: 0,
         rounds,
         rows,
     })

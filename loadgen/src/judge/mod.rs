@@ -13,6 +13,7 @@ pub(crate) mod limits;
 pub(crate) mod lists;
 pub mod measure;
 pub(crate) mod merged;
+pub(crate) mod pauses;
 pub mod run;
 pub(crate) mod samples;
 mod sentinel;

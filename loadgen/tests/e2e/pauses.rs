@@ -8,37 +8,41 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
+use testkit::harness::{Home, TEST_TIMEOUT, binary, wait_until};
+use testkit::process::poll;
 
+use crate::compare::QUICK;
 use crate::faulty::{Fault, serve};
-use crate::paired::short;
 use crate::tool::{loadgen, server_behind};
 
 /// A second longer than `--timeout`.
 const PAUSE: Duration = Duration::from_secs(4);
 
-struct Comparing {
+/// A command whose processes append their ids to `file`.
+fn real_server(file: &str) -> String {
+    server_behind(&format!("sh -c 'echo $$ >> {file}; exec \"$@\"' -"))
+}
+
+struct Measuring {
     tool: Child,
     home: Home,
 }
 
-impl Comparing {
-    /// Compares two real servers, each of which writes its process id to a file.
+impl Measuring {
     fn real_servers() -> Self {
-        let [a, b] = ["a", "b"]
-            .map(|file| server_behind(&format!("sh -c 'echo $$ >> {file}; exec \"$@\"' -")));
-        Self::start(&a, &b)
+        Self::compare(&real_server("a"), &real_server("b"), &[])
     }
 
-    fn start(a: &str, b: &str) -> Self {
+    fn compare(a: &str, b: &str, more: &[&str]) -> Self {
+        Self::start(&[&["compare", "--rounds=1", "--a", a, "--b", b], more].concat())
+    }
+
+    fn start(words: &[&str]) -> Self {
         let (home, mut tool) = (Home::new(), loadgen());
         tool.current_dir(home.path(""))
-            .args(["compare", "--a", a, "--b", b])
-            .args(short(&[
-                "--timeout=3s",
-                "--duration=3s",
-                "--json=found.json",
-            ]));
+            .args(words)
+            .args(QUICK)
+            .args(["--timeout=3s", "--duration=3s", "--json=found.json"]);
         let tool = tool
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -47,26 +51,20 @@ impl Comparing {
         Self { tool, home }
     }
 
-    /// Waits until the load of this pair has begun, and returns the processes of A and B.
-    fn await_pair(&self, index: usize) -> [Pid; 2] {
-        let pid = |file| self.home.read(file).lines().nth(index)?.parse().ok();
-        let has_clients = |pid: i32| {
-            let links = fs::read_dir(format!("/proc/{pid}/fd"))
-                .into_iter()
-                .flatten()
-                .flatten();
+    /// Waits until the process with this `index` in `file` has its clients.
+    fn await_load(&self, file: &str, index: usize) -> Pid {
+        let loaded = poll(TEST_TIMEOUT, || {
+            let pid: i32 = self.home.read(file).lines().nth(index)?.parse().ok()?;
+            let links = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
             let targets = links.filter_map(|link| fs::read_link(link.path()).ok());
-            targets
-                .filter(|it| it.to_string_lossy().starts_with("socket:"))
-                .count()
-                > 30
-        };
-        wait_until("both servers have their clients", TEST_TIMEOUT, || {
-            ["a", "b"]
-                .into_iter()
-                .all(|file| pid(file).is_some_and(has_clients))
+            let sockets = targets.filter(|it| it.to_string_lossy().starts_with("socket:"));
+            (sockets.count() > 30).then_some(pid)
         });
-        ["a", "b"].map(|file| Pid::from_raw(pid(file).unwrap()))
+        Pid::from_raw(loaded.expect("the server gets no clients"))
+    }
+
+    fn await_pair(&self, index: usize) -> [Pid; 2] {
+        ["a", "b"].map(|file| self.await_load(file, index))
     }
 
     /// Stops `servers` while requests arrive, and then loadgen. They resume in the opposite order.
@@ -100,18 +98,18 @@ impl Comparing {
 #[test]
 #[ignore = "waits: the machine pauses for seconds"]
 fn a_paused_pair_is_repeated_and_counted() {
-    let comparing = Comparing::real_servers();
-    comparing.pause(&comparing.await_pair(0));
-    let found = comparing.expect(0, "repeated because the machine paused: 1.");
-    assert_eq!(found.unwrap()["repeated_pairs"], 1);
+    let measuring = Measuring::real_servers();
+    measuring.pause(&measuring.await_pair(0));
+    let found = measuring.expect(0, "repeated because the machine paused: 1.");
+    assert_eq!(found.unwrap()["repeats"], 1);
 }
 
 #[test]
 #[ignore = "waits: the machine pauses four times"]
 fn the_fourth_paused_pair_ends_a_comparison_without_a_verdict() {
-    let comparing = Comparing::real_servers();
-    (0..4).for_each(|index| comparing.pause(&comparing.await_pair(index)));
-    comparing.expect(3, "NO VERDICT: the machine paused during 4 pairs");
+    let measuring = Measuring::real_servers();
+    (0..4).for_each(|index| measuring.pause(&measuring.await_pair(index)));
+    measuring.expect(3, "NO VERDICT: the machine paused during 4 measurements");
 }
 
 #[test]
@@ -121,12 +119,12 @@ fn a_crash_or_a_hang_counts_despite_a_pause() {
         (Signal::SIGKILL, 4, "server B: WRONG ANSWERS"),
         (Signal::SIGSTOP, 5, "server B: SATURATED SERVER"),
     ] {
-        let comparing = Comparing::real_servers();
-        let [a, b] = comparing.await_pair(0);
-        kill(Pid::from_raw(comparing.tool.id() as i32), Signal::SIGSTOP).unwrap();
+        let measuring = Measuring::real_servers();
+        let [a, b] = measuring.await_pair(0);
+        kill(Pid::from_raw(measuring.tool.id() as i32), Signal::SIGSTOP).unwrap();
         kill(b, signal).unwrap();
-        comparing.pause(&[a]);
-        comparing.expect(exit_code, verdict);
+        measuring.pause(&[a]);
+        measuring.expect(exit_code, verdict);
     }
 }
 
@@ -135,10 +133,30 @@ fn a_crash_or_a_hang_counts_despite_a_pause() {
 fn a_wrong_response_counts_despite_a_pause() {
     // A stale route shows only at the end of a pair, and so after the pause.
     let [a, b] = [Fault::None, Fault::Stale].map(|fault| serve(fault).to_string());
-    let comparing = Comparing::start(&a, &b);
+    let measuring = Measuring::compare(&a, &b, &[]);
     wait_until("the brokers have registered", TEST_TIMEOUT, || {
         loadgen::drive::probe::list_brokers(a.parse().unwrap()).is_ok_and(|names| !names.is_empty())
     });
-    comparing.pause(&[]);
-    comparing.expect(4, "server B: WRONG ANSWERS");
+    measuring.pause(&[]);
+    measuring.expect(4, "server B: WRONG ANSWERS");
+}
+
+#[test]
+#[ignore = "waits: the machine pauses for seconds"]
+fn a_paused_separate_run_is_repeated() {
+    let measuring = Measuring::compare(&real_server("a"), binary(), &["--rate=200"]);
+    measuring.pause(&[measuring.await_load("a", 0)]);
+    measuring.expect(0, "repeated because the machine paused: 1.");
+}
+
+#[test]
+#[ignore = "waits: the machine pauses for seconds"]
+fn a_search_does_not_blame_a_pause_on_the_rate() {
+    let server = real_server("a");
+    let search = "find-max --slo=route.p99<2s --start-rate=200 --max-rate=200 --confirm=0 --server";
+    let measuring = Measuring::start(&Vec::from_iter(search.split(' ').chain([&*server])));
+    let pid = measuring.await_load("a", 0);
+    sleep(Duration::from_secs(1));
+    measuring.pause(&[pid]);
+    measuring.expect(0, "knee: 200 route reads/s");
 }

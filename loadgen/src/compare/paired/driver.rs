@@ -18,13 +18,13 @@ use rustix::io::retry_on_intr;
 
 use super::cluster::{Call, Cluster};
 use super::connection::Connection;
-use super::pauses::Pauses;
 use super::samples::Sample;
 use crate::access::Access;
 use crate::compare::Stop;
 use crate::drive::inbound::{Denied, Inbound, TooLarge};
 use crate::host;
 use crate::judge::merged::ListKind;
+use crate::judge::pauses::Pauses;
 use crate::judge::verdict::Verdict;
 use crate::judge::{Fault, Finding};
 use crate::plan::encode::encode_signed;

@@ -12,7 +12,6 @@ mod estimate;
 mod large_broker;
 mod load;
 pub(super) mod method;
-mod pauses;
 mod results;
 mod samples;
 mod servers;
@@ -84,10 +83,6 @@ pub(super) fn compare(setup: &Setup<'_>) -> Result<Evaluation, Box<dyn Error>> {
         format!("Paired measurement of {pairs} pairs in {seconds} s. {processes}."),
         min_effects(args.min_effect),
     ];
-    let repeated_pairs = servers.repeated_pairs;
-    notes.extend((repeated_pairs > 0).then(|| {
-        format!("Pairs that were repeated because the machine paused: {repeated_pairs}.")
-    }));
     notes.extend(servers.large_broker.refusal.take());
     let undersampled = estimates.iter().filter(|it| it.lacks_samples);
     Ok(Evaluation {
@@ -95,7 +90,6 @@ pub(super) fn compare(setup: &Setup<'_>) -> Result<Evaluation, Box<dyn Error>> {
         notes,
         rounds,
         rows,
-        repeated_pairs,
         undersampled: undersampled.map(|it| it.row.metric.clone()).collect(),
     })
 }

@@ -8,23 +8,20 @@ use super::cluster::Cluster;
 use super::driver::{Driver, Endpoint};
 use super::large_broker::{self, LargeBroker};
 use super::load;
-use super::pauses::Pauses;
 use super::samples::Measurement;
 use crate::compare::{SIDE_OPTIONS, Setup, Stop};
 use crate::console;
 use crate::drive::probe::{list_brokers_with, unregister_all, wait_until_gone};
 use crate::drive::start_log::Engine;
 use crate::host;
+use crate::judge::pauses::Pauses;
 use crate::judge::run::Run;
-use crate::judge::verdict::{Machine, Verdict};
+use crate::judge::verdict::Machine;
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::plan::topology::parse_group;
 use crate::run::Target;
 use crate::units::Nanos;
-
-/// In one comparison.
-const MAX_REPEATED_PAIRS: usize = 3;
 
 /// The server's process cannot be found, for example because it runs in a container or as another
 /// user.
@@ -42,7 +39,6 @@ pub(super) struct Measured {
 pub(super) struct Servers<'a> {
     pub(super) setup: &'a Setup<'a>,
     pub(super) large_broker: LargeBroker,
-    pub(super) repeated_pairs: usize,
     plan: Plan,
     targets: [Option<Target>; 2],
 }
@@ -52,7 +48,6 @@ impl<'a> Servers<'a> {
         Self {
             setup,
             large_broker: LargeBroker::default(),
-            repeated_pairs: 0,
             plan: Plan::with_route_width(setup.args.options.clone(), setup.extra.route_width),
             targets: [None, None],
         }
@@ -70,19 +65,7 @@ impl<'a> Servers<'a> {
             if let Some(measured) = self.measure_once(first)? {
                 return Ok(measured);
             }
-            if self.repeated_pairs == MAX_REPEATED_PAIRS {
-                let (verdict, pairs) = (Verdict::Unclear, MAX_REPEATED_PAIRS + 1);
-                let why = format!(
-                    "{}: the machine paused during {pairs} pairs, so loadgen could not measure the servers. \
-                     Repeat the comparison on a quieter machine",
-                    verdict.text()
-                );
-                return Err(Stop::new(verdict.exit_code(), why).into());
-            }
-            self.repeated_pairs += 1;
-            if !self.setup.args.output.quiet {
-                console::log("the machine paused, so loadgen repeats this pair");
-            }
+            self.setup.count_repeat()?;
         }
     }
 

@@ -7,6 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::host;
+use crate::judge::verdict::Verdict;
+use crate::options::Options;
 use crate::units::{MILLISECOND, Nanos};
 
 const TICK: Nanos = 100 * MILLISECOND;
@@ -14,7 +16,7 @@ const TICK: Nanos = 100 * MILLISECOND;
 const MIN_PAUSE: Nanos = 500 * MILLISECOND;
 
 /// The pauses since [`Pauses::watch`]. Its thread ends when this is dropped.
-pub(super) struct Pauses(Arc<Mutex<Ticks>>);
+pub(crate) struct Pauses(Arc<Mutex<Ticks>>);
 
 #[derive(Clone, Copy, Default)]
 struct Ticks {
@@ -25,7 +27,7 @@ struct Ticks {
 }
 
 impl Pauses {
-    pub(super) fn watch() -> Self {
+    pub(crate) fn watch() -> Self {
         let ticks = Arc::new(Mutex::new(Ticks {
             last_at: host::now(),
             ..Ticks::default()
@@ -52,19 +54,26 @@ impl Pauses {
         ticks
     }
 
-    pub(super) fn longest(&self) -> Nanos {
+    pub(crate) fn longest(&self) -> Nanos {
         self.tick().longest_pause
     }
 
+    /// Whether a pause has spoiled the figures of a run. A wrong response and a saturated server count anyway,
+    /// because the verdict already leaves out what a pause explains.
+    pub(crate) fn have_spoiled(&self, verdict: Verdict, options: &Options) -> bool {
+        let is_fault = matches!(verdict, Verdict::WrongAnswers | Verdict::Saturated);
+        !is_fault && self.longest() >= options.timeout.0
+    }
+
     /// Whether a pause has ended within the last `period`.
-    pub(super) fn has_ended_within(&self, period: Nanos) -> bool {
+    pub(crate) fn has_ended_within(&self, period: Nanos) -> bool {
         let ticks = self.tick();
         ticks.longest_pause > 0 && ticks.last_at <= ticks.last_pause_end + period
     }
 
     /// Whether loadgen has waited for `limit` since `began`. A pause begins that time anew, so that a server
     /// is blamed only for a wait during which loadgen ran.
-    pub(super) fn has_timed_out(&self, began: Nanos, limit: Nanos) -> bool {
+    pub(crate) fn has_timed_out(&self, began: Nanos, limit: Nanos) -> bool {
         host::now() > began + limit && !self.has_ended_within(limit)
     }
 }
