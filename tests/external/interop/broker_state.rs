@@ -221,7 +221,7 @@ impl Producer {
 pub(super) struct Operator(pub(super) Home);
 
 impl Operator {
-    /// The exit code, and the codes of the checks.
+    /// The exit code, and the codes of the checks. A busy machine can add `EVENT_LOOP_LAG`, so that is left out.
     pub(super) fn run(&self, line: &str) -> (i32, Vec<String>) {
         let ended = self
             .0
@@ -229,7 +229,10 @@ impl Operator {
         let report: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
         let checks = report["checks"].as_array().unwrap().iter();
         let codes = checks.map(|it| it["code"].as_str().unwrap().to_owned());
-        (ended.code.unwrap(), codes.collect())
+        (
+            ended.code.unwrap(),
+            codes.filter(|code| code != "EVENT_LOOP_LAG").collect(),
+        )
     }
 
     pub(super) fn has_problem(&self, command: &str, code: &str) -> bool {

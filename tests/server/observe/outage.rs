@@ -6,7 +6,7 @@ use super::cluster::{
     deletion, master, problems, registration, registration_with, send, unregistration,
     wait_for_missing,
 };
-use super::site::{Site, column};
+use super::site::{Site, column, without_lag};
 use crate::recovery::ready_site;
 use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
 use testkit::request::Request;
@@ -297,7 +297,7 @@ fn drained_and_unmapped_brokers_are_notices() {
         "View outside does not map 1 broker, so its clients get the registered address: \
          forgotten-0.example:10911.",
     ]);
-    assert_eq!(site.json("/status")["notices"], notices);
+    assert_eq!(without_lag(&site.json("/status")["notices"]), notices);
     assert_eq!(problems(&site), [""; 0]);
     let drained = site.json("/brokers?health=drained")["brokers"].take();
     assert_eq!(column(&drained, "drain"), ["hide"]);

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::observe::site::{Site, escaped, get};
+use crate::observe::site::{Site, escaped, get, try_get};
 use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
 use testkit::requests::{BROKER, route};
 
@@ -220,7 +220,7 @@ impl Prometheus {
         let url = format!("http://{free}");
         let ready = format!("{url}/-/ready");
         wait_until("Prometheus is ready", TEST_TIMEOUT, || {
-            std::net::TcpStream::connect(free).is_ok() && get(&ready).0 == 200
+            try_get(&ready).is_ok_and(|(status, _)| status == 200)
         });
         Self { process, url }
     }

@@ -10,6 +10,8 @@ use testkit::harness::{Server, TEST_TIMEOUT, wait_until};
 use testkit::peer::Peer;
 use testkit::process::poll;
 
+pub(crate) const LAG_CHECK: &str = "EVENT_LOOP_LAG";
+
 pub(crate) struct Site {
     pub(crate) server: Server,
     /// `http://127.0.0.1:PORT`
@@ -79,14 +81,19 @@ pub(crate) fn url_in_log(server: &Server, before: &str) -> String {
 }
 
 pub(crate) fn get(url: &str) -> (u16, String) {
+    try_get(url).unwrap()
+}
+
+/// Like [`get`], for a server that may not be ready for connections.
+pub(crate) fn try_get(url: &str) -> Result<(u16, String), ureq::Error> {
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(Duration::from_secs(60)))
         .http_status_as_error(false)
         .proxy(None)
         .build();
-    let mut response = ureq::Agent::from(config).get(url).call().unwrap();
-    let text = response.body_mut().read_to_string().unwrap();
-    (response.status().as_u16(), text)
+    let mut response = ureq::Agent::from(config).get(url).call()?;
+    let text = response.body_mut().read_to_string()?;
+    Ok((response.status().as_u16(), text))
 }
 
 /// `text` as a value in a URL.
@@ -98,4 +105,16 @@ pub(crate) fn escaped(text: &str) -> String {
 pub(crate) fn column<'a>(rows: &'a Value, field: &str) -> Vec<&'a str> {
     let rows = rows.as_array().unwrap().iter();
     rows.map(|row| row[field].as_str().unwrap()).collect()
+}
+
+/// A list of checks or notices without the one that a busy machine can add at any time.
+pub(crate) fn without_lag(findings: &Value) -> Value {
+    let is_lag = |it: &&Value| {
+        it["code"] == LAG_CHECK
+            || it
+                .as_str()
+                .is_some_and(|text| text.starts_with("Routes are slow"))
+    };
+    let findings = findings.as_array().unwrap().iter();
+    findings.filter(|it| !is_lag(it)).cloned().collect()
 }

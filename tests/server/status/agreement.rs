@@ -6,14 +6,14 @@ use std::time::Duration;
 use super::checks::Scene;
 use super::{assert_output, confirm};
 use crate::observe::cluster::{registration, registration_with, unregistration};
-use crate::observe::site::column;
+use crate::observe::site::{column, without_lag};
 use crate::recovery::ready_site;
 use testkit::requests::put_kv;
 
 #[track_caller]
 fn assert_why_has(scene: &Scene, topic: &str, codes: &[&str]) {
     let why = scene.site.json(&format!("/why?topic={topic}"));
-    assert_eq!(column(&why["checks"], "code"), codes);
+    assert_eq!(column(&without_lag(&why["checks"]), "code"), codes);
 }
 
 #[test]

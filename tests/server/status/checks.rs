@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{assert_output, confirm, list, ready_server, run, run_json, send};
 use crate::observe::cluster::{registration, registration_with, unregistration};
-use crate::observe::site::{Site, column};
+use crate::observe::site::{LAG_CHECK, Site, column, without_lag};
 use crate::recovery::ready_site;
 use testkit::harness::{Ended, TEST_TIMEOUT};
 use testkit::peer::Peer;
@@ -43,20 +43,18 @@ impl Scene {
     /// Waits until exactly these checks fail, on the page, in the command and in the metrics.
     #[track_caller]
     pub(super) fn expect(&self, exit_code: i32, codes: &[&str]) {
+        let of_page = || without_lag(&self.site.json("/status")["checks"]);
         poll(TEST_TIMEOUT, || {
-            (column(&self.site.json("/status")["checks"], "code") == codes).then_some(())
+            (column(&of_page(), "code") == codes).then_some(())
         });
         let status = run_json("status", &self.site.server.address.to_string(), exit_code);
-        assert_eq!(column(&status["checks"], "code"), codes);
-        assert_eq!(
-            status["servers"][0]["checks"],
-            self.site.json("/status")["checks"]
-        );
+        assert_eq!(column(&without_lag(&status["checks"]), "code"), codes);
+        assert_eq!(without_lag(&status["servers"][0]["checks"]), of_page());
         let metrics = self.site.get("/metrics").1;
         let series = Vec::from_iter(
             metrics
                 .lines()
-                .filter(|line| line.contains("_health_check{")),
+                .filter(|line| line.contains("_health_check{") && !line.contains(LAG_CHECK)),
         );
         assert!(series.len() > codes.len());
         for line in series {

@@ -12,7 +12,7 @@ use super::{assert_output, run, run_json, send};
 use crate::net::link::Namespace;
 use crate::notices::with_zone;
 use crate::observe::cluster::registration;
-use crate::observe::site::{Site, column};
+use crate::observe::site::{Site, column, without_lag};
 use crate::others::switch::like_java;
 use crate::recovery::ready_site;
 use testkit::harness::{Ended, Home, Server, measured, need_descriptors};
@@ -101,7 +101,7 @@ impl Scene {
     #[track_caller]
     fn expect(&self, exit_code: i32, codes: &[&str]) -> String {
         let servers = &self.servers;
-        let checks = |line| run_json(line, servers, exit_code)["checks"].take();
+        let checks = |line| without_lag(&run_json(line, servers, exit_code)["checks"]);
         let (status, why) = thread::scope(|scope| {
             let why = scope.spawn(|| checks("why t --probe"));
             (checks("status --probe"), why.join().unwrap())
@@ -358,8 +358,9 @@ fn dledger_follower_without_a_topic_is_a_problem() {
             scene.peers[1].ask(&registration_at("ba", 1, slave, &["u"]));
             assert_output(&scene.run("status"), 0, &["REPLICA_LACKS_TOPICS"]);
             let status = run_json("status --probe", &scene.servers, exit_code);
-            assert_eq!(column(&status["checks"], "code"), [code]);
-            assert_eq!(status["checks"][0]["brokerNames"], json!(["ba"]));
+            let checks = without_lag(&status["checks"]);
+            assert_eq!(column(&checks, "code"), [code]);
+            assert_eq!(checks[0]["brokerNames"], json!(["ba"]));
             assert_output(&scene.run("why t --probe"), exit_code, &["lacks 1 topic"]);
             assert_output(&scene.run("why u --probe"), 0, &[]);
         }
