@@ -26,6 +26,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(6);
 /// Limit for the median time of the large registrations, which is about 0.7 seconds on a busy machine. If the
 /// server held their receive buffers at 128 KiB, the round trips alone would take more than 2.5 seconds.
 const REGISTRATION_LIMIT: Duration = Duration::from_secs(2);
+/// A broker of 4.x gives up on a registration after this time (`registerBrokerTimeoutMills`), so none may take longer.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(6);
 
 fn slowness() -> u32 {
     std::env::var("ORDINARY_SLOWNESS").map_or(1, |it| it.parse().unwrap())
@@ -100,6 +102,10 @@ fn pass_a_day(site: &Site, far: &Namespace, client_count: usize, bodies: &[Bytes
         times.sort();
         let median = times[times.len() / 2];
         assert!(median < REGISTRATION_LIMIT * slowness(), "{times:?}");
+        assert!(
+            times.iter().all(|time| *time < BROKER_TIMEOUT * slowness()),
+            "{times:?}"
+        );
         assert_eq!(count_brokers(&mut large[0]), BROKERS);
         let metrics = site.get("/metrics").1;
         let is_harm = |line: &&str| {
