@@ -64,7 +64,7 @@ fn every_option_of_the_load_is_compared() {
         let has_flag = |text: &str| text.split([' ', '[', ']']).any(|word| word == flag);
         for (a, b) in [(&usual, &run), (&run, &usual)] {
             assert!(
-                has_flag(&check_comparable(a, b).expect_err(name).why),
+                has_flag(&check_comparable(a, b).expect_err(name).to_string()),
                 "{name}"
             );
         }
