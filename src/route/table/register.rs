@@ -4,6 +4,7 @@
 //! nothing. A member and its live entry are always removed together; Java can leave one without the
 //! other when a broker changes its address, id, name or cluster.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use super::listing::Listing;
@@ -200,8 +201,11 @@ impl Table {
             false if before.as_ref().is_some_and(is_unknown) => Version::Unknown,
             _ => Version::New,
         };
+        let was_dirty = take(&mut self.dirty);
         self.merge_topics(now, &r, listing, group, version, pace)
             .await;
+        let has_changed_topics = self.dirty;
+        self.dirty |= was_dirty;
 
         let addr = self.member_addr(group, id.broker_id);
         // A registration may have waited on a connection that the broker has already replaced.
@@ -244,7 +248,7 @@ impl Table {
                 .notices
                 .extend(self.lower_id_notice(group, ha_server_addr));
         }
-        let is_change = !is_same || !same_version || epoch(self) != epoch_before;
+        let is_change = !is_same || has_changed_topics || epoch(self) != epoch_before;
         let is_first = before
             .as_ref()
             .is_none_or(|before| before.broker_id != id.broker_id);

@@ -1,11 +1,9 @@
 //! The log: one line for each change of state, none for each request. A thread of its own writes
 //! it, and drops and counts lines that the disk is too slow for.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -16,6 +14,7 @@ use tracing::{info, warn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use super::file::LogFile;
 use super::recent::{self, LOG_ONLY, SentAction};
 use super::{filter, journal_queue, phrases};
 use crate::connection::EndReason;
@@ -32,9 +31,6 @@ use crate::settings::keys::{self, Effect};
 use crate::settings::values::LogTarget;
 use crate::wire::codes::request;
 
-/// Size at which the file is rotated, and number of old files, as in Java.
-const ROTATE_BYTES: u64 = 100 * 1024 * 1024;
-const MAX_ROTATED_FILES: u32 = 5;
 /// Pause after each batch of lines. Waking the thread for each line would cost more than the change
 /// that the line reports.
 const GATHER_TIME: Duration = Duration::from_millis(20);
@@ -62,7 +58,10 @@ pub(crate) fn start(target: &LogTarget) -> io::Result<FlushGuard> {
     threads::spawn("namesrv-log", move || {
         loop {
             match &mut file {
-                Some(file) => LOG_QUEUE.write_batch(file),
+                Some(file) => {
+                    file.check_path_before_next_line();
+                    LOG_QUEUE.write_batch(file);
+                }
                 None => LOG_QUEUE.write_batch(&mut io::stderr()),
             }
             thread::sleep(GATHER_TIME);
@@ -102,72 +101,6 @@ pub(crate) fn check(target: &LogTarget) -> Option<String> {
     Some(format!(
         "the log would go to standard error, because {path} cannot be written: {problem}"
     ))
-}
-
-/// Set after the file was moved away, so that a new one must be created.
-static REOPEN: AtomicBool = AtomicBool::new(false);
-
-/// Opens the log file again before the next line.
-pub(crate) fn reopen() {
-    REOPEN.store(true, Ordering::Relaxed);
-}
-
-struct LogFile {
-    path: PathBuf,
-    file: File,
-    bytes: u64,
-}
-
-impl LogFile {
-    fn open(path: &Path) -> io::Result<Self> {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let file = OpenOptions::new().append(true).create(true).open(path)?;
-        Ok(Self {
-            path: path.into(),
-            bytes: file.metadata()?.len(),
-            file,
-        })
-    }
-
-    /// Begins a new file. If that fails, the log goes on in the old one.
-    fn rotate(&mut self) {
-        // A link, for example to standard output, is not renamed.
-        if fs::symlink_metadata(&self.path).is_ok_and(|found| !found.is_file()) {
-            return;
-        }
-        let old = |number: u32| format!("{}.{number}", self.path.display());
-        for number in (1..MAX_ROTATED_FILES).rev() {
-            let _ = fs::rename(old(number), old(number + 1));
-        }
-        let _ = fs::rename(&self.path, old(1));
-        self.reopen();
-    }
-
-    fn reopen(&mut self) {
-        if let Ok(file) = Self::open(&self.path) {
-            *self = file;
-        }
-    }
-}
-
-impl Write for LogFile {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if REOPEN.swap(false, Ordering::Relaxed) {
-            self.reopen();
-        }
-        if self.bytes >= ROTATE_BYTES {
-            self.rotate();
-            // If the file could not be renamed, the next attempt comes after as many bytes.
-            self.bytes = 0;
-        }
-        let written = self.file.write(line)?;
-        self.bytes += written as u64;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
 }
 
 /// Logs a change of the tables.
@@ -444,45 +377,4 @@ pub(crate) fn refused_in_a_minute(what: &str, count: u64) {
 
 pub(crate) fn write_failed(reason: &str) {
     warn!(reason, "a change was refused");
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::*;
-
-    /// Writes a line to a file that is full.
-    fn write_to_full(log: &mut LogFile, line: &str) {
-        log.bytes = ROTATE_BYTES;
-        log.write_all(line.as_bytes()).unwrap();
-    }
-
-    #[test]
-    fn five_old_files_are_kept_and_lines_are_written_whatever_happens_to_them() {
-        let folder = tempfile::tempdir().unwrap();
-        let directory = folder.path();
-        let path = directory.join("logs/namesrv.log");
-        let old = |number: u32| directory.join(format!("logs/namesrv.log.{number}"));
-        let mut log = LogFile::open(&path).unwrap();
-        for line in '1'..='8' {
-            write_to_full(&mut log, &line.to_string());
-        }
-        assert_eq!(fs::read_to_string(&path).unwrap(), "8");
-        for (number, line) in (1..=5).zip(["7", "6", "5", "4", "3"]) {
-            assert_eq!(fs::read_to_string(old(number)).unwrap(), line);
-        }
-        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 6);
-
-        // Someone has removed the file to free space.
-        fs::remove_file(&path).unwrap();
-        write_to_full(&mut log, "9");
-        assert_eq!(fs::read_to_string(&path).unwrap(), "9");
-
-        // A link belongs to whoever made it.
-        let link = directory.join("link");
-        std::os::unix::fs::symlink(&path, &link).unwrap();
-        let mut log = LogFile::open(&link).unwrap();
-        write_to_full(&mut log, "0");
-        assert_eq!(fs::read_to_string(&path).unwrap(), "90");
-    }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod debug;
 pub(super) mod events;
+pub(super) mod file;
 mod filter;
 pub(super) mod journal_queue;
 pub(super) mod line_limit;

@@ -29,8 +29,9 @@ use crate::server::files::config::load_kv;
 use crate::server::files::tables_save::Saver;
 use crate::server::health::recorder;
 use crate::server::http::server;
-use crate::server::log::{events, journal_queue, phrases};
+use crate::server::log::{self, events, journal_queue, phrases};
 use crate::server::process::clock::Clock;
+use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::process::{systemd, threads};
 use crate::server::remote::client::Identity;
 use crate::server::remote::upstream;
@@ -108,6 +109,10 @@ pub(super) fn run_with_log(
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
     }
+    if !plan.warnings.is_empty() {
+        // A warning may be the only explanation of an OOM kill during the start.
+        LOG_QUEUE.wait_until_written();
+    }
     let Err(problem) = threads::exit_on_panic("main", serve) else {
         return Ok(0);
     };
@@ -123,12 +128,12 @@ pub(super) fn serve_until_stop(
     read_settings: impl Fn(&Settings) -> Result<Settings, Vec<String>>,
 ) {
     while signals.forever().next() == Some(SIGHUP) {
-        events::reopen();
+        log::file::reopen();
         // A further SIGHUP needs no reload of its own, because the files are not read yet.
         let should_stop = || {
             signals
                 .pending()
-                .inspect(|_| events::reopen())
+                .inspect(|_| log::file::reopen())
                 .any(|signal| signal != SIGHUP)
         };
         if !shared

@@ -6,7 +6,8 @@ use std::time::Duration;
 use rustix::net::sockopt::set_socket_linger;
 
 use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
-use testkit::request::{Body, Request};
+use testkit::registration::registration;
+use testkit::request::{Body, RegisterForm, Request, TopicSpec, topic};
 use testkit::requests::{BROKER, put_kv, update_settings};
 
 #[test]
@@ -206,4 +207,51 @@ fn long_fields_hide_no_others() {
         "namespace=n key=k",
         "brokerName=\\\"b topic=c",
     ]);
+}
+
+#[test]
+fn log_that_was_deleted_or_replaced_is_opened_again() {
+    let server = Server::start();
+    let (mut peer, path) = (server.connect(), server.home.path("namesrv.log"));
+    for (key, is_replaced) in [("deleted", false), ("replaced", true)] {
+        server.wait_for_log(&["INFO"]);
+        server.wait_until_idle();
+        fs::remove_file(&path).unwrap();
+        if is_replaced {
+            fs::write(&path, "").unwrap();
+        }
+        peer.ask(&put_kv("n", key, "v"));
+        server.wait_for_log(&["change made", &format!("key={key}")]);
+    }
+}
+
+/// With `enableSplitRegistration`, each part of each round has a new data version.
+#[test]
+fn split_registration_has_a_line_only_if_it_changes_more_than_the_version() {
+    let server = Server::start();
+    let (mut peer, mut admin, mut version) = (server.connect(), server.connect(), 0);
+    let mut lines_of_round = |perm_in_second_part: i32| {
+        let count = || server.log().matches("REGISTER_BROKER").count();
+        let before = count();
+        for (names, perm) in [
+            (["a", "b"], 6),
+            (["c", "d"], perm_in_second_part),
+            (["e", "f"], 6),
+        ] {
+            version += 1;
+            let topics = names.map(|name| TopicSpec {
+                perm,
+                ..topic(name)
+            });
+            let request = registration("ba", "host:1", RegisterForm::V5, topics.into(), version);
+            assert_eq!(peer.ask(&request).code, 0);
+        }
+        peer.ask(&put_kv("n", &format!("after-{version}."), "v"));
+        server.wait_for_log(&[&format!("key=after-{version}.")]);
+        count() - before
+    };
+    assert_eq!([6, 6, 4, 4].map(&mut lines_of_round), [3, 0, 1, 0]);
+    admin.ask(&Request::new(205).with("brokerName", "ba"));
+    // The second part is read-only anyway, so the wipe has changed only the other two.
+    assert_eq!([4, 4].map(lines_of_round), [2, 0]);
 }
