@@ -271,6 +271,18 @@ impl Load {
         self.headroom_in_limit(Watermark::ReadAhead)
     }
 
+    /// Bytes by which the tables may grow before the memory limit causes any backpressure. Requests in flight
+    /// do not count: they are about to free their memory, and backpressure limits them. Otherwise a mass start
+    /// would be refused for the memory of its own registrations.
+    pub(crate) fn headroom_for_tables(&self) -> usize {
+        let used = self.baseline_bytes()
+            + self.buffered_bytes()
+            + self.gauge.untracked_bytes.load(Relaxed);
+        let below = |threshold: usize| threshold.saturating_sub(used);
+        self.threshold(Watermark::ReadAhead)
+            .map_or(usize::MAX, below)
+    }
+
     /// Whether there is enough memory for an HTTP response of `bytes`. Does not reserve the memory. The next
     /// memory measurement will account for it.
     pub(crate) fn has_headroom_for_page(&self, bytes: usize) -> bool {

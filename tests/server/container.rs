@@ -57,9 +57,14 @@ impl Groups {
 
     /// Starts a server in these groups.
     pub(crate) fn serve(&self, home: Home) -> Server {
+        Server::in_shell(home, &self.entry())
+    }
+
+    /// A line of shell that runs `"$0" "$@"` in these groups.
+    pub(crate) fn entry(&self) -> String {
         let enter = self.0.iter();
         let enter = enter.map(|group| format!("echo $$ > {}/cgroup.procs; ", group.display()));
-        Server::in_shell(home, &(enter.collect::<String>() + "exec \"$0\" \"$@\""))
+        enter.collect::<String>() + "exec \"$0\" \"$@\""
     }
 }
 

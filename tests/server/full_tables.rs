@@ -3,9 +3,10 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::thread;
 
 use testkit::answer::Remark;
-use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
+use testkit::harness::{Ended, Home, Server, TEST_TIMEOUT, cores, wait_until};
 use testkit::peer::Peer;
 use testkit::registration::registration;
 use testkit::request::{RegisterForm, Request, topic};
@@ -194,4 +195,68 @@ fn unread_pages_are_dropped_so_that_brokers_can_restart() {
         site.json("/topics?limit=1")["total"],
         BROKERS * TOPICS_OF_BROKER
     );
+}
+
+fn home_with_cores(count: usize) -> Home {
+    let home = Home::new();
+    home.write_settings(&[("namesrv.cores", &cores(count))]);
+    home
+}
+
+/// Their tables outgrow the assured share of the limit, so they depend on the free memory.
+#[test]
+#[ignore = "root: makes control groups"]
+fn brokers_that_fit_one_after_the_other_fit_at_once() {
+    let topics = || {
+        (0..20_000)
+            .map(|number| topic(&format!("topic-{number}")))
+            .collect()
+    };
+    let frames = Vec::from_iter((0..40).map(|number| {
+        let name = format!("broker-{number}");
+        registration(&name, &name, RegisterForm::V5, topics(), 1).json_frame()
+    }));
+    for at_once in [1, frames.len()] {
+        let groups = Groups::new(64 << 20).expect("no control group can be made");
+        let server = groups.serve(home_with_cores(4));
+        let register = |frame: &[u8]| {
+            let mut peer = server.connect();
+            peer.send(frame);
+            (peer.answer().1, peer)
+        };
+        let mut registered = Vec::new();
+        for frames in frames.chunks(at_once) {
+            thread::scope(|scope| {
+                let threads = Vec::from_iter(frames.iter().map(|it| scope.spawn(|| register(it))));
+                registered.extend(threads.into_iter().map(|it| it.join().unwrap()));
+            });
+        }
+        for (response, _peer) in &registered {
+            assert_eq!(response.code, 0, "{at_once} at once: {response:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "root: makes control groups"]
+fn more_cores_than_the_limit_affords_get_a_warning_and_still_start() {
+    let groups = Groups::new(96 << 20).expect("no control group can be made");
+    let warning = "cores, but the memory limit of 96 MiB affords 6";
+    for (count, is_warned) in [(6, false), (7, true)] {
+        let home = home_with_cores(count);
+        let mut check = home.command_in(&groups.entry());
+        let checked = Ended::from(
+            check
+                .args(["--check", "-c", "namesrv.properties"])
+                .output()
+                .unwrap(),
+        );
+        assert_eq!(
+            (checked.code, checked.stdout.contains(warning)),
+            (Some(0), is_warned),
+            "{checked:?}"
+        );
+        let log = groups.serve(home).log();
+        assert_eq!(log.contains(warning), is_warned, "{log}");
+    }
 }

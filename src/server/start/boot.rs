@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::alone;
 use super::checks::{self, Plan};
+use super::cpus;
 use super::inputs::{Inputs, Review, is_empty};
 use super::java_options;
 use super::jraft::jraft_problem;
@@ -166,6 +167,9 @@ fn prepare(inputs: Inputs, arg_warnings: Vec<String>) -> Result<Prepared, Vec<St
     problems.extend(jraft_problem(&settings, &parsed.controller));
     let mut limits = Limits::with_settings(&settings).grow_into(rt::usable_memory_bytes());
     let limit_bytes = memory::limit_bytes();
+    if let Some(bytes) = limit_bytes.filter(|_| !parsed.controller.is_alone) {
+        warnings.extend(cpus::memory_warning(&settings.cores, bytes));
+    }
     // The writer takes these out of the budget for commands before their file is written.
     let for_changes = limit_bytes.unwrap_or(usize::MAX) / 16;
     limits.changes_waiting_bytes = limits.changes_waiting_bytes.min(for_changes);

@@ -70,6 +70,25 @@ pub(super) fn cpu_list(cpus: &[usize]) -> String {
     numbers.join(",")
 }
 
+/// A warning if `cores` asks for more cores than `auto` would start under this memory limit.
+pub(super) fn memory_warning(cores: &Cores, limit_bytes: usize) -> Option<String> {
+    let count = match cores {
+        Cores::Auto => return None,
+        Cores::All => rt::usable_cpus().ok()?.len(),
+        Cores::Count(count) => usize::from(*count),
+        Cores::List(cpus) => cpus.len(),
+    };
+    let affordable = affordable_cores(Some(limit_bytes));
+    (count > affordable).then(|| {
+        format!(
+            "namesrv.cores asks for {count} cores, but the memory limit of {} MiB affords {affordable}. Each core \
+             takes memory from the tables and connections, and too many cause an OOM kill; set namesrv.cores=auto, \
+             or raise the limit",
+            limit_bytes >> 20
+        )
+    })
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cpus {
     /// One CPU for each serving core.

@@ -131,7 +131,7 @@ impl WriterTask {
             self.writer
                 .limit_memory(limit_bytes.map(TableMemory::within));
         }
-        (self.writer).follow_free_memory(self.shared.load.headroom_below_half());
+        (self.writer).follow_free_memory(self.shared.load.headroom_for_tables());
         self.act().await;
     }
 
