@@ -50,6 +50,8 @@ impl Remote {
     pub(super) fn take_woken(&self) -> impl Iterator<Item = usize> {
         std::iter::from_fn(|| {
             let task = self.woken.pop()?;
+            // A thread that finds the flag set queues nothing, and relies on the coming poll. This swap reads
+            // that thread's write, so the poll sees its data. A release store would not, and would lose the wake.
             task.is_queued.swap(false, Ordering::AcqRel);
             Some(task.id)
         })
