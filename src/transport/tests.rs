@@ -58,8 +58,13 @@ impl Pair {
     }
 
     /// The client receives the next bytes of the server.
-    fn send(&mut self, mut piece: &[u8]) {
+    fn send(&mut self, piece: &[u8]) {
         self.server.sent(piece.len());
+        self.deliver(piece);
+    }
+
+    /// The client receives records that the server has not kept.
+    fn deliver(&mut self, mut piece: &[u8]) {
         while !piece.is_empty() {
             self.client.read_tls(&mut piece).unwrap();
             let state = self.client.process_new_packets().unwrap();
@@ -153,6 +158,71 @@ fn responses_that_are_partly_sent_are_encrypted_once() {
         sent += pair.server.take_sent();
     }
     assert!(pair.decrypted == response);
+}
+
+#[test]
+fn a_slow_reader_keeps_only_the_unsent_records_of_a_shared_buffer() {
+    for socket_bytes in [1000, 30_000, usize::MAX] {
+        let (mut pair, mut buffer) = (Pair::new(), vec![0; 64 << 10]);
+        pair.carry(usize::MAX);
+        let response: Vec<u8> = (0..200_000).map(|index| (index % 251) as u8).collect();
+        let mut sent = 0;
+        while sent < response.len() {
+            // Each key update of the client makes the server send one too.
+            pair.client.refresh_traffic_keys().unwrap();
+            let mut update = Vec::new();
+            pair.client.write_tls(&mut update).unwrap();
+            pair.server
+                .receive(&mut update, &mut pair.received, &pair.limits)
+                .unwrap();
+
+            let (earlier, rest) = (
+                pair.server.unsent().len(),
+                [IoSlice::new(&response[sent..])],
+            );
+            let records = pair
+                .server
+                .encrypt_into(&rest, &mut buffer, &pair.limits)
+                .unwrap();
+            assert!(earlier == 0 || records.is_empty());
+            let (taken, unsent) = records.split_at(records.len().min(socket_bytes));
+            pair.deliver(taken);
+            pair.server.keep_unsent(unsent);
+            assert_eq!(pair.server.kept_bytes(), earlier + unsent.len());
+            // Another connection uses the buffer.
+            buffer.fill(0);
+            if earlier > 0 {
+                pair.carry(socket_bytes);
+            }
+            sent += pair.server.take_sent();
+        }
+        assert!(pair.decrypted == response);
+    }
+}
+
+#[test]
+fn a_response_follows_unsent_session_tickets_at_once() {
+    let mut pair = Pair::new();
+    while pair.server.is_shaking_hands() {
+        let (unsent, mut flight) = (pair.server.unsent().to_vec(), Vec::new());
+        pair.send(&unsent);
+        pair.client.write_tls(&mut flight).unwrap();
+        pair.server
+            .receive(&mut flight, &mut pair.received, &pair.limits)
+            .unwrap();
+    }
+    assert!(!pair.server.unsent().is_empty());
+    let (response, mut buffer) = ([IoSlice::new(b"response")], [0; 1000]);
+    assert_eq!(
+        pair.server
+            .encrypt_into(&response, &mut buffer, &pair.limits),
+        Ok(&[][..])
+    );
+    pair.carry(usize::MAX);
+    assert_eq!(
+        (pair.server.take_sent(), &pair.decrypted[..]),
+        (8, &b"response"[..])
+    );
 }
 
 #[test]

@@ -10,8 +10,12 @@ use rustls::{PeerIncompatible, ServerConfig};
 use super::{Failure, rest_after};
 use crate::settings::limits::Limits;
 
-/// Largest content of one record.
-const RECORD_BYTES: usize = 16 * 1024;
+/// Largest content of a record that the server sends. TLS allows 16,384 bytes, but rustls copies the content to
+/// five bytes after the start of a page. On some CPUs, that is several times slower if the source is at the start
+/// of a page too. With this size, four records also fit into `Limits::encrypted_bytes`.
+const RECORD_BYTES: usize = 16_192;
+/// The header of a record ends with the length of the rest, in two bytes.
+const RECORD_HEADER_BYTES: usize = 5;
 /// Largest difference between the size of a record and that of its content.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 /// A client with a larger hello gets no [`Fallback`]. A hello takes several KiB if its session ticket
@@ -142,22 +146,48 @@ impl Tls {
 
     fn decrypt(
         &mut self,
-        received: &mut [u8],
+        mut received: &mut [u8],
         plain: &mut Vec<u8>,
         limits: &Limits,
     ) -> Result<(), Failure> {
+        // rustls needs each record in one piece. So only the end of an incomplete record is copied to its
+        // start, and the records behind it are decrypted in place.
+        if !self.incoming.is_empty() {
+            let end_bytes = self.missing_bytes().unwrap_or(usize::MAX);
+            let (end, rest) = received.split_at_mut(end_bytes.min(received.len()));
+            self.read_behind_incoming(end, plain)?;
+            received = rest;
+        }
         if self.incoming.is_empty() {
             let used = self.read_records(received, plain)?;
             self.incoming.extend_from_slice(&received[used..]);
-        } else {
-            let mut incoming = std::mem::take(&mut self.incoming);
-            incoming.extend_from_slice(received);
-            let used = self.read_records(&mut incoming, plain)?;
-            self.incoming = rest_after(incoming, used);
+        } else if !received.is_empty() {
+            self.read_behind_incoming(received, plain)?;
         }
         if self.incoming.len() > limits.handshake_bytes {
             return Err(Failure::HandshakeTooLarge);
         }
+        Ok(())
+    }
+
+    /// The bytes that the first record of `incoming` lacks. `None` if its header is incomplete, or if the record
+    /// is complete and only the start of a handshake message.
+    fn missing_bytes(&self) -> Option<usize> {
+        let (&[.., high, low], content) =
+            self.incoming.split_first_chunk::<RECORD_HEADER_BYTES>()?;
+        let missing = usize::from(u16::from_be_bytes([high, low])).checked_sub(content.len());
+        missing.filter(|bytes| *bytes > 0)
+    }
+
+    fn read_behind_incoming(
+        &mut self,
+        received: &[u8],
+        plain: &mut Vec<u8>,
+    ) -> Result<(), Failure> {
+        let mut incoming = std::mem::take(&mut self.incoming);
+        incoming.extend_from_slice(received);
+        let used = self.read_records(&mut incoming, plain)?;
+        self.incoming = rest_after(incoming, used);
         Ok(())
     }
 
@@ -201,26 +231,62 @@ impl Tls {
     /// already encrypted.
     pub fn encrypt(&mut self, responses: &[IoSlice<'_>], limits: &Limits) -> Result<(), Failure> {
         let mut encrypted = self.encrypted;
-        let mut before = self.encrypted;
         self.write(|traffic, outgoing| {
-            for response in responses {
-                let skipped = before.min(response.len());
-                before -= skipped;
-                for part in response[skipped..].chunks(RECORD_BYTES) {
-                    let record_bytes = part.len() + RECORD_OVERHEAD_BYTES;
-                    if outgoing.len() + record_bytes > limits.encrypted_bytes {
-                        return Ok(());
-                    }
-                    add(outgoing, record_bytes, |buffer| {
-                        traffic.encrypt(part, buffer)
-                    })?;
-                    encrypted += part.len();
+            for part in record_contents(responses, encrypted) {
+                let record_bytes = part.len() + RECORD_OVERHEAD_BYTES;
+                if outgoing.len() + record_bytes > limits.encrypted_bytes {
+                    break;
                 }
+                add(outgoing, record_bytes, |buffer| {
+                    traffic.encrypt(part, buffer)
+                })?;
+                encrypted += part.len();
             }
             Ok(())
         })?;
         self.encrypted = encrypted;
         Ok(())
+    }
+
+    /// Like [`Tls::encrypt`], but writes the records to a `buffer` that connections share, and returns them. Pass
+    /// those that the socket does not take to [`Tls::keep_unsent`]. Returns none while earlier bytes are unsent.
+    pub fn encrypt_into<'b>(
+        &mut self,
+        responses: &[IoSlice<'_>],
+        buffer: &'b mut [u8],
+        limits: &Limits,
+    ) -> Result<&'b [u8], Failure> {
+        let (mut encrypted, mut filled) = (self.encrypted, 0);
+        let limit = limits.encrypted_bytes.min(buffer.len());
+        self.write(|traffic, outgoing| {
+            if !outgoing.is_empty() {
+                return Ok(());
+            }
+            for part in record_contents(responses, encrypted) {
+                if filled + part.len() + RECORD_OVERHEAD_BYTES > limit {
+                    break;
+                }
+                match traffic.encrypt(part, &mut buffer[filled..limit]) {
+                    // A key update goes before the record, and both fit only into the next buffer.
+                    Err(EncryptError::InsufficientSize(_)) if filled > 0 => break,
+                    written => filled += written?,
+                }
+                encrypted += part.len();
+            }
+            Ok(())
+        })?;
+        self.encrypted = encrypted;
+        if encrypted == 0 {
+            // Only messages of TLS itself are unsent. Records must follow them, or a send of these would
+            // make no progress and look like a full socket.
+            self.encrypt(responses, limits)?;
+        }
+        Ok(&buffer[..filled])
+    }
+
+    /// Keeps the records of [`Tls::encrypt_into`] that the socket has not taken.
+    pub fn keep_unsent(&mut self, records: &[u8]) {
+        self.outgoing.extend_from_slice(records);
     }
 
     /// Encrypts responses and returns their records, which then count as sent. Nothing may be unsent
@@ -324,6 +390,18 @@ impl Tls {
 }
 
 type WriteTraffic<'c> = rustls::unbuffered::WriteTraffic<'c, ServerConnectionData>;
+
+/// Cuts `responses` into the contents of records, without their first `skipped` bytes.
+fn record_contents<'a>(
+    responses: &'a [IoSlice<'_>],
+    mut skipped: usize,
+) -> impl Iterator<Item = &'a [u8]> {
+    responses.iter().flat_map(move |response| {
+        let start = skipped.min(response.len());
+        skipped -= start;
+        response[start..].chunks(RECORD_BYTES)
+    })
+}
 
 /// Adds a message of the handshake to `outgoing`, if that is what the state wants. Returns any
 /// other state.

@@ -375,7 +375,7 @@ impl ConnectionTask {
                 buffer.len()
             } else {
                 let core = Rc::clone(&self.core);
-                let mut buffer = core.receive_buffer.borrow_mut();
+                let mut buffer = core.socket_buffer.borrow_mut();
                 let space = &mut buffer[..self.receivable_bytes()];
                 let received = ready!(self.stream.poll_recv(cx, space))?;
                 self.handle_received(&mut buffer[..received]);

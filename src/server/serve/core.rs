@@ -60,8 +60,8 @@ pub(super) enum Wait {
 pub(crate) struct Core {
     pub(crate) index: usize,
     pub(crate) shared: SharedRef,
-    /// Scratch buffer for `recv` calls. Its content is valid only within one poll.
-    pub(crate) receive_buffer: RefCell<Vec<u8>>,
+    /// Scratch buffer for one `recv` call, or for the TLS records of one `send` call.
+    pub(crate) socket_buffer: RefCell<Vec<u8>>,
     /// Scratch buffer for decrypted requests. Its content is valid only within one poll.
     pub(crate) plain: Cell<Vec<u8>>,
     /// An empty output buffer, lent to the connection that is running.
@@ -127,7 +127,7 @@ impl Core {
             wall_offset_ms: Cell::new(shared.clock.now().wall_offset_ms()),
             handshakes: RefCell::default(),
             line_limits: Default::default(),
-            receive_buffer: RefCell::new(vec![0; RECEIVE_BYTES]),
+            socket_buffer: RefCell::new(vec![0; RECEIVE_BYTES]),
             plain: Cell::default(),
             spare: Cell::default(),
             send_buffers: SendBufferPool::new(Arc::clone(&shared), index, spare_limit_bytes),

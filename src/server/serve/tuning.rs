@@ -15,7 +15,7 @@ pub(super) const RECORD_BYTES: usize = 17 * 1024;
 /// Limits the memory that a core keeps for reuse. Applies separately to its pool of send buffers
 /// and to its spare output buffer.
 pub(super) const SPARE_BYTES: usize = 1024 * 1024;
-/// Size of the receive buffer that a core's connections share. Large frames have their own buffers.
+/// Size of the buffer that a core's connections share to receive, and to encrypt. Large frames have their own buffers.
 pub(super) const RECEIVE_BYTES: usize = 64 * 1024;
 /// The most bytes of a large frame that one step receives and digests. Reads wait for one such step.
 pub(super) const FRAME_STEP_BYTES: usize = 128 * 1024;

@@ -81,8 +81,8 @@ impl ConnectionTask {
             if sent == 0 {
                 break;
             }
-            if self.transport.is_tls() && total >= self.core.shared.limits.turn_bytes {
-                // Yield to other tasks before sending more, because encryption is CPU-intensive.
+            if self.transport.is_tls() && total + sent > self.core.shared.limits.turn_bytes {
+                // Yield to other tasks if one more send would exceed the limit, because encryption is CPU-intensive.
                 cx.waker().wake_by_ref();
                 break;
             }

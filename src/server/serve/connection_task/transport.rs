@@ -155,13 +155,24 @@ impl ConnectionTask {
 
     /// Encrypts and sends responses. Returns the number of plaintext bytes sent.
     pub(super) fn send_by_tls(&mut self, batch: &Batch, cx: &mut Context<'_>) -> io::Result<usize> {
-        if let Transport::Tls(tls) = &mut self.transport
-            && let Err(failure) = tls.encrypt(&batch.slices(), &self.core.shared.limits)
-        {
-            // Close the connection: after an encryption failure, no response can be sent on it.
-            self.connection.close(EndReason::Transport(failure));
+        let Transport::Tls(tls) = &mut self.transport else {
             return Ok(0);
+        };
+        let mut buffer = self.core.socket_buffer.borrow_mut();
+        let records = match tls.encrypt_into(&batch.slices(), &mut buffer, &self.core.shared.limits)
+        {
+            Ok(records) => records,
+            Err(failure) => {
+                // Close the connection: after an encryption failure, no response can be sent on it.
+                self.connection.close(EndReason::Transport(failure));
+                return Ok(0);
+            }
+        };
+        if !records.is_empty() {
+            let sent = send(&self.core, &mut self.stream, &[IoSlice::new(records)], cx)?;
+            tls.keep_unsent(&records[sent..]);
         }
+        drop(buffer);
         self.send_encrypted(cx)?;
         match &mut self.transport {
             Transport::Tls(tls) => Ok(tls.take_sent()),
