@@ -24,13 +24,6 @@ pub(crate) struct Query {
 }
 
 #[cfg(feature = "controller")]
-impl Query {
-    pub(crate) fn group_count(&self) -> usize {
-        self.subjects.len()
-    }
-}
-
-#[cfg(feature = "controller")]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Subject {
     pub(super) name: String,

@@ -10,6 +10,8 @@
 mod clock;
 mod connection;
 mod draft;
+#[cfg(feature = "controller")]
+mod driver;
 mod election;
 mod event;
 mod groups;
@@ -49,10 +51,16 @@ pub use watch::Health;
 pub(crate) use {
     connection::{Connection, RelayId},
     draft::Cleans,
+    driver::{
+        Arrival, Call, CallFailure, CallReply, Context, Driver, FORWARD_MS, Leadership, Outgoing,
+        RELAY_BATCH_BYTES, RelayLimits, Routing,
+    },
     handover::{Comparison, Leader, Reception, Successor},
-    inquiry::{Query, Reply},
     peer_reports::{Reports, UnheardMasters},
-    relay::{Receipt, RelayBatch, RelayEvent},
 };
 #[cfg(all(test, feature = "controller"))]
-pub(crate) use {hold::MISSED_IDS, liveness::REMINDERS};
+pub(crate) use {
+    driver::{FORWARDING_CALLS, PEER_CALL_MS},
+    hold::MISSED_IDS,
+    liveness::REMINDERS,
+};

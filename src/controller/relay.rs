@@ -4,6 +4,8 @@
 //! [`Receipt`] has a [`Digest`] of the brokers that it hears. Where that differs from the follower's own, the
 //! follower passes the heartbeats on, and the next receipt names the connections whose brokers the leader really
 //! misses. The follower then tells these brokers that it is the leader, and forwards their requests.
+//!
+//! This module has the messages, and the [driver](super::driver) exchanges them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +27,27 @@ impl Digest {
         let sum = self.0.entry(bucket).or_default();
         *sum = sum.wrapping_add(hash);
     }
+
+    /// The buckets of this digest that `other` lacks, or has with another sum.
+    pub(super) fn differences(&self, other: &Self) -> BTreeSet<u8> {
+        let different = self
+            .0
+            .iter()
+            .filter(|(bucket, sum)| other.0.get(bucket) != Some(sum));
+        different.map(|(bucket, _)| *bucket).collect_tree()
+    }
+
+    /// Whether this digest may have a broker that `other` lacks. It may if the broker's bucket is not empty, and
+    /// differs from that of `other`.
+    pub(super) fn may_have_more_than(&self, other: &Self, name: &str, id: BrokerId) -> bool {
+        let bucket = bucket_of(name, id);
+        let sum = self.0.get(&bucket);
+        sum.is_some() && sum != other.0.get(&bucket)
+    }
+}
+
+pub(super) fn bucket_of(name: &str, id: BrokerId) -> u8 {
+    bucket_and_hash(name, id).0
 }
 
 fn bucket_and_hash(name: &str, id: BrokerId) -> (u8, u32) {
@@ -62,55 +85,4 @@ pub(crate) struct Receipt {
     pub(super) digest: Digest,
     /// The connections of the batch whose brokers the leader does not hear itself.
     pub(super) missed: BTreeSet<Connection>,
-}
-
-/// A node's state of the relay, in both roles.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Relay {
-    /// The brokers that this node heard itself at the last scan.
-    pub(super) digest: Digest,
-    /// The buckets in which the leader's digest differs.
-    differences: BTreeSet<u8>,
-    pub(super) sent_batches: u64,
-    /// When this node last dropped something that it should have relayed.
-    pub(super) dropped_at: Option<u64>,
-    /// The run and the number of each follower's last batch, by the follower's id.
-    last_batches: BTreeMap<String, (RelayId, u64)>,
-}
-
-impl Relay {
-    /// `leader` is `None` if no leader has responded.
-    pub(super) fn compare(&mut self, leader: Option<&Digest>) {
-        let differs =
-            |(bucket, sum): &(&u8, &u32)| leader.is_some_and(|it| it.0.get(bucket) != Some(sum));
-        let differences = self.digest.0.iter().filter(differs);
-        self.differences = differences.map(|(bucket, _)| *bucket).collect_tree();
-    }
-
-    /// Whether the leader may hear a broker that this node does not hear.
-    pub(super) fn may_leader_hear(&self, leader: &Digest, name: &str, id: BrokerId) -> bool {
-        let (bucket, _) = bucket_and_hash(name, id);
-        let sum = leader.0.get(&bucket);
-        sum.is_some() && sum != self.digest.0.get(&bucket)
-    }
-
-    pub(super) fn may_leader_miss(&self, name: &str, id: BrokerId) -> bool {
-        !self.differences.is_empty() && self.differences.contains(&bucket_and_hash(name, id).0)
-    }
-
-    /// Returns false for a batch that a later one has overtaken, after its call had timed out.
-    pub(super) fn note_batch<T>(&mut self, peer: &str, batch: &RelayBatch<T>) -> bool {
-        let last = self.last_batches.entry(peer.to_owned()).or_default();
-        let is_new = last.0 != batch.relay || last.1 < batch.number;
-        if is_new {
-            *last = (batch.relay, batch.number);
-        }
-        is_new
-    }
-
-    /// The id of the first follower that has one of these runs.
-    pub(super) fn peer_with(&self, has_run: impl Fn(RelayId) -> bool) -> Option<&str> {
-        let found = self.last_batches.iter().find(|(_, (run, _))| has_run(*run));
-        found.map(|(peer, _)| &**peer)
-    }
 }

@@ -2,8 +2,6 @@
 
 #[cfg(feature = "controller")]
 mod peers;
-#[cfg(feature = "controller")]
-mod relaying;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +17,7 @@ use super::report::GroupReport;
 use super::request::{Heartbeat, Request};
 use super::response::Response;
 #[cfg(feature = "controller")]
-use super::{relay::Relay, response::Notice, watch::Health};
+use super::{relay::Digest, response::Notice, watch::Health};
 #[cfg(feature = "controller")]
 use crate::collect::CollectTree as _;
 use crate::wire::codes::response::SYSTEM_ERROR;
@@ -31,10 +29,11 @@ pub const SCAN_MS: u64 = 500;
 #[derive(Clone, Debug)]
 pub struct Rules {
     options: Options,
-    clock: Clock,
-    liveness: Liveness,
+    pub(super) clock: Clock,
+    pub(super) liveness: Liveness,
+    /// The brokers that this node heard itself at the last scan.
     #[cfg(feature = "controller")]
-    relay: Relay,
+    pub(super) digest: Digest,
     /// Groups in which an election or a change of the hold may be due. A name stays until the state
     /// shows that nothing is due, so a failed commit loses nothing. Followers keep the list too, and can
     /// act as soon as they lead.
@@ -50,7 +49,7 @@ impl Rules {
             clock: Clock::new(now_ms),
             liveness: Liveness::default(),
             #[cfg(feature = "controller")]
-            relay: Relay::default(),
+            digest: Digest::default(),
             suspects: BTreeSet::new(),
             scanned_at: 0,
             are_elections_paused: false,
@@ -70,7 +69,7 @@ impl Rules {
         self.are_elections_paused = are_paused;
     }
 
-    fn advance(&mut self, now_ms: u64) {
+    pub(super) fn advance(&mut self, now_ms: u64) {
         if let Some(pause) = self.clock.advance(now_ms) {
             self.liveness.grant_grace_period(pause, &self.clock);
         }
@@ -88,7 +87,7 @@ impl Rules {
     }
 
     /// Like [`Self::heartbeat`], with the heartbeat's source and the follower that has relayed it.
-    pub(crate) fn heartbeat_on(
+    pub(super) fn heartbeat_on(
         &mut self,
         groups: &Groups,
         beat: &Heartbeat<'_>,
@@ -114,13 +113,13 @@ impl Rules {
         }
     }
 
-    /// Call this after a heartbeat that was not relayed, and send the notice at once, because addresses change hands.
-    /// A broker that still reports an earlier epoch may be a replaced master that cannot reach the leader.
+    /// The notice for a recorded heartbeat that still reports an earlier epoch. Its broker may be a replaced master
+    /// that cannot reach the leader. The notice must leave at once, because addresses change hands.
     ///
     /// A notice names no group, and a broker never returns to a lower epoch. So `may_send` must be false
     /// unless the node has all committed changes: the group may have been removed and created again.
     #[cfg(feature = "controller")]
-    pub(crate) fn reminder(
+    pub(super) fn reminder(
         &mut self,
         groups: &Groups,
         beat: &Heartbeat<'_>,
@@ -153,9 +152,12 @@ impl Rules {
     /// are heard again. Do not report a connection that this node has closed: its brokers then have
     /// their timeout to return.
     pub fn connection_closed(&mut self, connection: ConnectionId, now_ms: u64) {
+        self.closed(Connection::from_id(connection), now_ms);
+    }
+
+    pub(super) fn closed(&mut self, connection: Connection, now_ms: u64) {
         self.advance(now_ms);
-        self.liveness
-            .close(Connection::from_id(connection), &self.clock);
+        self.liveness.close(connection, &self.clock);
     }
 
     /// Call this every [`TICK_MS`](super::TICK_MS), also while a commit is in flight.
@@ -354,7 +356,12 @@ impl Rules {
             || !self.are_elections_paused && ballot.is_due()
     }
 
-    fn ballot<'a>(&'a self, groups: &'a Groups, name: &'a str, group: &'a Group) -> Ballot<'a> {
+    pub(super) fn ballot<'a>(
+        &'a self,
+        groups: &'a Groups,
+        name: &'a str,
+        group: &'a Group,
+    ) -> Ballot<'a> {
         Ballot::new(
             name,
             group,

@@ -1,13 +1,22 @@
 //! A leader and two followers with the same state, whose calls take no time.
 
-use super::node::{Node, beat};
+use std::sync::Arc;
+
+use super::frames::{Frame, RELAY_LIMITS};
+use super::node::{Node, beat, get_group};
+use crate::controller::driver::Due;
 use crate::controller::{
-    BrokerId, Connection, Heartbeat, RelayEvent, Reply, Request, Rules, TICK_MS,
+    BrokerId, Call, CallFailure, CallReply, Connection, Context, Driver, Heartbeat, Leadership,
+    Outgoing, Request, Routing, Rules, TICK_MS, UnheardMasters,
 };
 
 /// The indexes of the nodes.
 pub(super) const LEADER: usize = 0;
 pub(super) const ALL: &[usize] = &[0, 1, 2];
+const IDS: [&str; 3] = ["n0", "n1", "n2"];
+
+/// A request's caller is a number.
+pub(super) type TestDriver = Driver<Frame<()>, u32>;
 
 /// The connection of broker `id` of the group `a` to any node. Each broker has its own host.
 pub(super) fn connection(id: BrokerId) -> Connection {
@@ -18,21 +27,31 @@ pub(super) fn connection(id: BrokerId) -> Connection {
     }
 }
 
+/// The run of each node is its index.
+pub(super) fn driver_of(node: usize, rules: &mut Rules) -> TestDriver {
+    let peers = IDS.into_iter().filter(|id| *id != IDS[node]);
+    Driver::new(rules, node as u64, peers, RELAY_LIMITS)
+}
+
 pub(super) struct Follower {
     pub(super) rules: Rules,
+    pub(super) driver: TestDriver,
     pub(super) is_frozen: bool,
-    /// It only replies to queries, like a node whose relay has yet to begin.
+    /// The leader refuses its batches, so it only replies to queries.
     pub(super) relays_nothing: bool,
-    events: Vec<RelayEvent<Heartbeat<'static>>>,
-    /// A query that this follower has got while it was frozen, and its time.
-    unanswered: Option<(u64, crate::controller::Query)>,
+    pub(super) knows_leader: bool,
+    /// Like a node of 0.9.0, it refuses queries, and this report stands in for its reply.
+    pub(super) old_report: Option<Arc<UnheardMasters>>,
 }
 
 pub(super) struct Cluster {
     pub(super) leader: Node,
+    pub(super) leaders_driver: TestDriver,
     pub(super) followers: [Follower; 2],
-    /// The heartbeats that followers have passed on.
+    /// The heartbeats and closes that followers have passed on.
     pub(super) relayed: usize,
+    pub(super) queries: usize,
+    pub(super) last_receipt_bytes: usize,
 }
 
 impl Cluster {
@@ -42,24 +61,24 @@ impl Cluster {
         // This drops the connections with which the group was formed.
         leader.rules = Rules::new(leader.rules.options().clone(), 0);
         leader.rules.became_leader(0);
-        leader.rules.add_peer("n1");
-        leader.rules.add_peer("n2");
-        let followers = [(); 2].map(|()| {
+        let followers = [1, 2].map(|node| {
             let mut rules = Rules::new(leader.rules.options().clone(), 0);
-            rules.add_peer("n0");
-            let (events, unanswered) = (Vec::new(), None);
             Follower {
+                driver: driver_of(node, &mut rules),
                 rules,
                 is_frozen: false,
                 relays_nothing: false,
-                events,
-                unanswered,
+                knows_leader: true,
+                old_report: None,
             }
         });
         let mut cluster = Self {
+            leaders_driver: driver_of(LEADER, &mut leader.rules),
             leader,
             followers,
             relayed: 0,
+            queries: 0,
+            last_receipt_bytes: 0,
         };
         let everyone: Vec<_> = (1..=members).map(|id| (id, ALL)).collect();
         cluster.run(12_000, &everyone);
@@ -70,46 +89,64 @@ impl Cluster {
         self.leader.master().0
     }
 
-    pub(super) fn beat(&mut self, node: usize, beat: Heartbeat<'static>, connection: Connection) {
+    /// Gives the driver of a node an input.
+    pub(super) fn drive<T>(
+        &mut self,
+        node: usize,
+        input: impl FnOnce(&mut TestDriver, &mut Context<'_>) -> T,
+    ) -> T {
+        let (driver, rules) = match node.checked_sub(1).map(|index| &mut self.followers[index]) {
+            Some(follower) => (&mut follower.driver, &mut follower.rules),
+            None => (&mut self.leaders_driver, &mut self.leader.rules),
+        };
         let (groups, now_ms) = (&self.leader.groups, self.leader.now_ms);
-        if node == LEADER {
-            self.leader
-                .rules
-                .heartbeat_on(groups, &beat, connection, now_ms);
-            return;
-        }
-        let follower = &mut self.followers[node - 1];
-        follower
-            .rules
-            .heartbeat_on(groups, &beat, connection, now_ms);
-        if follower.rules.should_relay(&beat) {
-            follower
-                .events
-                .push(RelayEvent::Heartbeat(connection, beat));
-            self.relayed += 1;
-        }
+        input(
+            driver,
+            &mut Context {
+                rules,
+                groups,
+                now_ms,
+            },
+        )
+    }
+
+    pub(super) fn beat(&mut self, node: usize, beat: Heartbeat<'static>, connection: Connection) {
+        let arrival = Frame::Heartbeat(beat).arriving_on(connection);
+        self.drive(node, |driver, cx| {
+            driver.heartbeat(cx, &beat, arrival, || false)
+        });
     }
 
     pub(super) fn close(&mut self, id: BrokerId, nodes: &[usize]) {
-        let now_ms = self.leader.now_ms;
         for node in nodes {
-            if *node == LEADER {
-                self.leader.rules.closed(connection(id), now_ms);
-            } else if self.followers[node - 1]
-                .rules
-                .closed(connection(id), now_ms)
-            {
-                self.followers[node - 1]
-                    .events
-                    .push(RelayEvent::Closed(connection(id)));
-            }
+            self.drive(*node, |driver, cx| driver.closed(cx, connection(id)));
         }
     }
 
     /// A poll of the group `a` that reaches the leader on this connection.
     pub(super) fn poll(&mut self, connection: Connection) {
-        let request = Request::GetGroup { group: "a".into() };
-        self.leader.rules.note_request(&request, connection);
+        self.drive(LEADER, |driver, cx| {
+            driver.request_as_leader(cx, &get_group("a"), connection)
+        });
+    }
+
+    /// Sends a request to the first follower, on the connection of broker 1.
+    pub(super) fn request(&mut self, request: &Request, caller: u32) -> Routing<u32> {
+        let arrival = Frame::Request((), request.clone()).arriving_on(connection(1));
+        self.drive(1, |driver, cx| {
+            driver.request_as_follower(cx, request, arrival, caller)
+        })
+    }
+
+    pub(super) fn is_forwarded(&mut self, request: &Request) -> bool {
+        self.request(request, 0) == Routing::Forwarded
+    }
+
+    /// Whether the first follower gives this broker its own address.
+    pub(super) fn stands_in(&mut self, id: BrokerId) -> bool {
+        self.drive(1, |driver, cx| {
+            driver.stands_in_for_leader(cx.rules, connection(id))
+        })
     }
 
     /// Lets time pass, while each of these brokers sends heartbeats to its nodes.
@@ -121,52 +158,71 @@ impl Cluster {
                     .iter()
                     .for_each(|node| self.beat(*node, beat("a", *id), connection(*id)));
             }
-            let (groups, now_ms) = (self.leader.groups.clone(), self.leader.now_ms);
-            self.leader.rules.tick(&groups, now_ms);
-            for index in 0..2 {
-                self.inquire(index);
-                self.relay(index);
-            }
-            if self.leader.rules.has_due_elections(&groups, now_ms) {
-                self.leader.commit(&[]);
-            }
-        }
-    }
-
-    fn inquire(&mut self, index: usize) {
-        let (leader, follower) = (&mut self.leader, &mut self.followers[index]);
-        let (id, now_ms) = (format!("n{}", index + 1), leader.now_ms);
-        let ask = || Some((now_ms, leader.rules.query(&leader.groups, &id, now_ms)?));
-        let Some((asked_at, query)) = follower.unanswered.take().or_else(ask) else {
-            return;
-        };
-        let reply = match follower.is_frozen {
-            false => follower.rules.reply(&query, now_ms),
-            true if now_ms >= asked_at + 2000 => Reply::default(),
-            true => return follower.unanswered = Some((asked_at, query)),
-        };
-        leader.rules.record_reply(&leader.groups, &id, query, reply);
-    }
-
-    /// The run of each follower is its node's index.
-    pub(super) fn relay(&mut self, index: usize) {
-        let (leader, follower) = (&mut self.leader, &mut self.followers[index]);
-        if follower.is_frozen {
-            return;
-        }
-        follower.rules.tick(&leader.groups, leader.now_ms);
-        let batch =
-            (follower.rules).next_batch(index as u64 + 1, std::mem::take(&mut follower.events));
-        if follower.relays_nothing
-            || !leader
+            ALL.iter().for_each(|node| self.exchange_calls(*node));
+            let leader = &mut self.leader;
+            if leader
                 .rules
-                .accept_batch(&format!("n{}", index + 1), &batch)
-        {
-            return follower.rules.record_receipt(&leader.groups, None);
+                .has_due_elections(&leader.groups, leader.now_ms)
+            {
+                leader.commit(&[]);
+            }
         }
-        leader.apply_relayed(&batch);
-        follower
-            .rules
-            .record_receipt(&leader.groups, Some(&leader.rules.receipt(&batch)));
+    }
+
+    /// Gives a node the time, and delivers its calls and their replies.
+    pub(super) fn exchange_calls(&mut self, node: usize) {
+        if node == LEADER || !self.followers[node - 1].is_frozen {
+            for outgoing in self.poll_driver(node).calls {
+                self.deliver(node, &outgoing);
+            }
+        }
+    }
+
+    pub(super) fn poll_driver(&mut self, node: usize) -> Due<Frame<()>, u32> {
+        let leadership = match node {
+            LEADER => Leadership::Own,
+            _ if self.followers[node - 1].knows_leader => Leadership::Peer(IDS[LEADER]),
+            _ => Leadership::Unknown,
+        };
+        self.drive(node, |driver, cx| {
+            cx.rules.tick(cx.groups, cx.now_ms);
+            driver.poll(cx, leadership)
+        })
+    }
+
+    /// Returns whether the peer has served the call. Forwarded requests get no reply.
+    pub(super) fn deliver(&mut self, from: usize, outgoing: &Outgoing<Frame<()>>) -> bool {
+        let to = IDS.iter().position(|id| *id == outgoing.peer).unwrap();
+        let outcome = match &outgoing.call {
+            Call::Query(_) if to == LEADER || self.followers[to - 1].is_frozen => return false,
+            Call::Query(query) => {
+                self.queries += 1;
+                match self.followers[to - 1].old_report.clone() {
+                    None => Ok(CallReply::Reply(
+                        self.drive(to, |driver, cx| driver.handle_query(cx, query)),
+                    )),
+                    report => Err(CallFailure::Refused(report)),
+                }
+            }
+            Call::Batch(_) if self.followers[from - 1].relays_nothing => {
+                Err(CallFailure::Refused(None))
+            }
+            Call::Batch(batch) => {
+                self.relayed += batch.events.len();
+                let receipt = self.drive(to, |driver, cx| {
+                    driver.handle_batch(cx, IDS[from], batch, Frame::open)
+                });
+                self.last_receipt_bytes = postcard::to_allocvec(&receipt).unwrap().len();
+                receipt
+                    .map(CallReply::Receipt)
+                    .ok_or(CallFailure::Refused(None))
+            }
+            Call::Requests(..) => return false,
+        };
+        let is_served = outcome.is_ok();
+        self.drive(from, |driver, cx| {
+            driver.handle_reply::<()>(cx, outgoing.id, outcome)
+        });
+        is_served
     }
 }

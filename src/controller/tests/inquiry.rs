@@ -1,8 +1,11 @@
 //! The leader asks the other controllers before it replaces a master.
 
-use super::cluster::{ALL, Cluster, LEADER, connection};
+use std::sync::Arc;
+
+use super::cluster::{ALL, Cluster, LEADER, connection, driver_of};
 use super::node::{TIMEOUT_MS, beat, register};
-use crate::controller::{Options, Reply, UnheardMasters};
+use crate::controller::rules::SCAN_MS;
+use crate::controller::{CallFailure, Options, UnheardMasters};
 
 /// No follower relays, so only their replies protect the master.
 fn without_relay(members: i64) -> Cluster {
@@ -75,8 +78,9 @@ fn unclean_election_waits_for_a_slave_in_sync_that_only_a_follower_hears() {
     cluster.close(1, ALL);
     cluster.run(5000, &[(2, &[1]), (3, ALL)]);
     assert_eq!(cluster.master(), Some(1));
+    // The follower begins to relay after its next exchange of digests.
     cluster.followers[0].relays_nothing = false;
-    cluster.run(300, &[(2, &[1]), (3, ALL)]);
+    cluster.run(SCAN_MS + 300, &[(2, &[1]), (3, ALL)]);
     assert_eq!(cluster.master(), Some(2));
 }
 
@@ -117,18 +121,10 @@ fn report_of_an_old_node_stands_in_for_its_reply() {
         let mut cluster = Cluster::new(2);
         cluster.close(1, ALL);
         cluster.beat(LEADER, beat("a", 2), connection(2));
-        let leader = &mut cluster.leader;
-        for peer in ["n1", "n2"] {
-            let query = leader
-                .rules
-                .query(&leader.groups, peer, leader.now_ms)
-                .unwrap();
-            let reply = report.reply_to(&query);
-            leader
-                .rules
-                .record_reply(&leader.groups, peer, query, reply);
+        for follower in &mut cluster.followers {
+            follower.old_report = Some(Arc::new(report.clone()));
         }
-        leader.commit(&[]);
+        cluster.run(100, &[(2, ALL)]);
         assert_eq!(cluster.master(), Some(master));
     }
 }
@@ -147,15 +143,14 @@ fn close_at_one_follower_is_no_sign_of_a_kill_although_the_leader_has_it_too() {
 fn replace_leader(cluster: &mut Cluster) {
     let mut rules = cluster.followers[0].rules.clone();
     rules.became_leader(cluster.leader.now_ms);
-    // Its only peer is the stopped leader, which never replies.
-    let query = rules.query(&cluster.leader.groups, "n0", cluster.leader.now_ms);
-    rules.record_reply(
-        &cluster.leader.groups,
-        "n0",
-        query.unwrap(),
-        Reply::default(),
-    );
+    cluster.leaders_driver = driver_of(1, &mut rules);
     cluster.leader.rules = rules;
+    // The stopped leader refuses each connection, and so does the other node.
+    for outgoing in cluster.poll_driver(LEADER).calls {
+        cluster.drive(LEADER, |driver, cx| {
+            driver.handle_reply::<()>(cx, outgoing.id, Err(CallFailure::Silent))
+        });
+    }
 }
 
 /// Returns how long the slave sends heartbeats to the new leader before it is elected.
@@ -172,7 +167,9 @@ fn master_that_reached_only_the_stopped_leader_keeps_its_timeout() {
     let mut cluster = Cluster::new(2);
     cluster.run(60_000, &[(1, &[LEADER]), (2, ALL)]);
     replace_leader(&mut cluster);
-    assert_eq!(time_to_failover_ms(&mut cluster), TIMEOUT_MS + 100);
+    // The timeout runs from the last digest, which a follower fetches about once in each scan.
+    let waited_ms = time_to_failover_ms(&mut cluster);
+    assert!((TIMEOUT_MS - SCAN_MS..=TIMEOUT_MS + 100).contains(&waited_ms), "{waited_ms}");
 }
 
 #[test]

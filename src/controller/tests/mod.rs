@@ -4,7 +4,9 @@
 
 mod cluster;
 mod dead_ids;
+mod driver;
 mod elections;
+mod frames;
 mod held;
 mod inquiry;
 mod limits;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::controller::{
-    BrokerId, Decision, Group, Groups, Heartbeat, Limits, Options, RelayBatch, RelayEvent, Request,
-    Response, Rules, TICK_MS, Trouble,
+    BrokerId, Decision, Group, Groups, Heartbeat, Limits, Options, Request, Response, Rules,
+    TICK_MS, Trouble,
 };
 
 pub(super) const TIMEOUT_MS: u64 = 10_000;
@@ -110,10 +110,6 @@ impl Node {
         self.last_beats.retain(|_, (used, _)| *used != connection);
     }
 
-    pub(super) fn apply_relayed(&mut self, batch: &RelayBatch<Heartbeat<'_>>) {
-        apply_relayed(&mut self.rules, &self.groups, batch, self.now_ms);
-    }
-
     pub(super) fn repeat_beats(&mut self) {
         for ((group, _), (connection, beat)) in &self.last_beats.clone() {
             self.beat_on(&Heartbeat { group, ..*beat }, *connection);
@@ -140,25 +136,6 @@ impl Node {
             master_epoch: group.master_epoch,
             sync_state_set: ids.iter().copied().collect(),
             sync_state_set_epoch: group.sync_state_set_epoch,
-        }
-    }
-}
-
-/// Applies the events of a batch that the leader has accepted.
-pub(super) fn apply_relayed(
-    rules: &mut Rules,
-    groups: &Groups,
-    batch: &RelayBatch<Heartbeat<'_>>,
-    now_ms: u64,
-) {
-    for event in &batch.events {
-        match event {
-            RelayEvent::Heartbeat(connection, beat) => {
-                rules.heartbeat_on(groups, beat, connection.through(batch.relay), now_ms);
-            }
-            RelayEvent::Closed(connection) => {
-                rules.closed(connection.through(batch.relay), now_ms);
-            }
         }
     }
 }

@@ -1,61 +1,52 @@
 //! Followers relay for the brokers that the leader misses.
 
 use super::cluster::{ALL, Cluster, LEADER, connection};
+use super::frames::Frame;
 use super::node::{beat, claim, designate, get_group};
-use crate::controller::{Connection, Heartbeat, Options, RelayEvent};
+use crate::controller::{Arrival, Connection, Heartbeat, Options, TICK_MS};
 
 /// The master reaches only the first follower.
-const MASTER_AT_FOLLOWER: &[(i64, &[usize])] = &[(1, &[1]), (2, ALL)];
+pub(super) const MASTER_AT_FOLLOWER: &[(i64, &[usize])] = &[(1, &[1]), (2, ALL)];
 
 #[test]
 fn healthy_cluster_with_dead_ids_relays_nothing_in_messages_of_the_same_size() {
     let mut cluster = Cluster::new(2);
-    let receipt_bytes = |cluster: &mut Cluster| {
-        let batch = cluster.followers[0].rules.next_batch::<()>(1, Vec::new());
-        postcard::to_allocvec(&cluster.leader.rules.receipt(&batch))
-            .unwrap()
-            .len()
-    };
-    let before = receipt_bytes(&mut cluster);
+    let before = cluster.last_receipt_bytes;
     for id in 3..50 {
         assert_eq!(cluster.leader.send(&claim("a", id)).code, 0);
         cluster.beat(LEADER, beat("a", id), connection(id));
         cluster.close(id, &[LEADER]);
     }
     cluster.run(60_000, &[(1, ALL), (2, ALL)]);
-    assert_eq!((cluster.relayed, receipt_bytes(&mut cluster)), (0, before));
-    let leader = &mut cluster.leader;
-    assert!(
-        leader
-            .rules
-            .query(&leader.groups, "n1", leader.now_ms)
-            .is_none()
+    assert_eq!(
+        (cluster.relayed, cluster.queries, cluster.last_receipt_bytes),
+        (0, 0, before)
     );
-    assert!(!cluster.followers[0].rules.should_forward(&get_group("a")));
+    assert!(!cluster.is_forwarded(&get_group("a")));
 }
 
 #[test]
 fn follower_stands_in_only_for_a_missed_broker_and_only_for_a_while() {
     let mut cluster = Cluster::new(2);
     cluster.run(4500, MASTER_AT_FOLLOWER);
-    let rules = &cluster.followers[0].rules;
-    assert!(
-        rules.stands_in_for_leader(connection(1)) && !rules.stands_in_for_leader(connection(2))
+    let served = |cluster: &mut Cluster| {
+        cluster.drive(LEADER, |driver, cx| {
+            driver.relayed_masters(cx.rules, cx.groups)
+        })
+    };
+    assert!(cluster.stands_in(1) && !cluster.stands_in(2));
+    assert!(cluster.is_forwarded(&get_group("a")));
+    assert!(!cluster.is_forwarded(&get_group("b")) && !cluster.is_forwarded(&designate("a", 2)));
+    assert_eq!(
+        served(&mut cluster),
+        [("a".to_owned(), "n1".to_owned())].into()
     );
-    assert!(rules.should_forward(&get_group("a")));
-    assert!(!rules.should_forward(&get_group("b")) && !rules.should_forward(&designate("a", 2)));
-    let served = cluster.leader.rules.relayed_masters(&cluster.leader.groups);
-    assert_eq!(served, [("a".to_owned(), "n1".to_owned())].into());
 
     cluster.run(11_000, &[(1, ALL), (2, ALL)]);
-    let rules = &cluster.followers[0].rules;
-    assert!(!rules.stands_in_for_leader(connection(1)) && rules.should_forward(&get_group("a")));
-    assert_eq!(
-        cluster.leader.rules.relayed_masters(&cluster.leader.groups),
-        [].into()
-    );
+    assert!(!cluster.stands_in(1) && cluster.is_forwarded(&get_group("a")));
+    assert_eq!(served(&mut cluster), [].into());
     cluster.run(20_000, &[(1, ALL), (2, ALL)]);
-    assert!(!cluster.followers[0].rules.should_forward(&get_group("a")));
+    assert!(!cluster.is_forwarded(&get_group("a")));
 }
 
 #[test]
@@ -94,21 +85,6 @@ fn slave_that_reaches_only_a_follower_replaces_a_killed_master_at_once() {
 }
 
 #[test]
-fn relayed_close_is_a_death_unless_the_follower_has_kept_the_broker_waiting() {
-    for (waited_ms, master) in [(0, 2), (2500, 1)] {
-        let mut cluster = Cluster::new(2);
-        cluster.run(12_000, MASTER_AT_FOLLOWER);
-        let now_ms = cluster.leader.now_ms;
-        cluster.followers[0]
-            .rules
-            .waited_on(connection(1), waited_ms, now_ms);
-        cluster.close(1, &[1]);
-        cluster.run(300, &[(2, ALL)]);
-        assert_eq!(cluster.master(), Some(master));
-    }
-}
-
-#[test]
 fn late_heartbeats_of_an_earlier_run_do_not_raise_the_offset_of_a_restarted_slave() {
     let mut cluster = Cluster::new(2);
     cluster.run(12_000, &[(1, ALL), (2, &[1, 2])]);
@@ -130,21 +106,10 @@ fn late_heartbeats_of_an_earlier_run_do_not_raise_the_offset_of_a_restarted_slav
         (1, at(6), restarted),
     ] {
         cluster.beat(node, beat, connection);
-        cluster.relay(node - 1);
+        cluster.leader.now_ms += TICK_MS;
+        cluster.exchange_calls(node);
     }
     assert_eq!(offset(&cluster), Some(6));
-
-    let events = vec![RelayEvent::Heartbeat(connection(2), at(900))];
-    let overtaken = cluster.followers[0].rules.next_batch(1, events.clone());
-    cluster.relay(0);
-    assert!(!cluster.leader.rules.accept_batch("n1", &overtaken));
-    let mut restarted_follower = crate::controller::Rules::new(Options::default(), 0);
-    assert!(
-        cluster
-            .leader
-            .rules
-            .accept_batch("n1", &restarted_follower.next_batch(9, events))
-    );
 }
 
 #[test]
@@ -208,7 +173,13 @@ fn master_yields_only_to_a_slave_in_sync_that_the_leader_can_serve() {
 fn follower_at_its_limit_deposes_nobody() {
     let mut cluster = Cluster::new(2);
     for _ in 0..20 {
-        cluster.followers[0].rules.note_relay_limit();
+        let too_large = Arrival {
+            frame_bytes: usize::MAX / 2,
+            ..Frame::Request((), get_group("a")).arriving_on(connection(1))
+        };
+        cluster.drive(1, |driver, cx| {
+            driver.request_as_follower(cx, &get_group("a"), too_large, 0)
+        });
         cluster.run(5000, MASTER_AT_FOLLOWER);
     }
     assert_eq!(cluster.master(), Some(1));

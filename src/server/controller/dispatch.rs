@@ -16,8 +16,8 @@ use super::outbox::{Caller, Outbox};
 use super::peers::{self, Direction, NONCE};
 use super::queue::Waiting;
 use super::replica::Replica;
-use super::{frames, relay, report};
-use crate::controller::{Heartbeat, Request, Response};
+use super::{calls, frames, report};
+use crate::controller::{Heartbeat, Request, Response, Routing};
 use crate::route::command::{Change, Command, Envelope, Origin, Outcome};
 use crate::server::health::controller::Summary;
 use crate::server::shared::controller::{CONTROLLER_CORE, SettingsUpdate};
@@ -45,19 +45,9 @@ pub(super) fn dispatch(
     (frame, header): &(Frame<'_>, Header<'_>),
     memory: Option<OwnedSemaphorePermit>,
 ) -> bool {
-    node.state.requests.add(session::request_kind(header.code));
-    let mut caller = Caller::new(outbox, header);
-    let role = session::needed_role(header);
-    let is_verified = match check_sender(node, outbox, role, header, frame.body) {
-        Ok(is_verified) => is_verified,
-        Err(denial) => {
-            deny(node, caller, header, denial);
-            return false;
-        }
+    let Some((caller, role)) = admit(node, outbox, frame, header) else {
+        return false;
     };
-    if role == Role::Admin && !session::is_read(header.code) {
-        caller.audit = Some(Box::new(session::describe(header, frame.body, is_verified)));
-    }
     match header.code {
         BROKER_HEARTBEAT => node.respond(caller, heartbeat(node, outbox, header, frame)),
         request::GET_METADATA_INFO => node.respond(caller, leader(node, outbox)),
@@ -73,6 +63,29 @@ pub(super) fn dispatch(
         _ => enqueue(node, caller, header, frame),
     }
     role > Role::Client || header.code == PEER_MESSAGE
+}
+
+/// Counts a request, and checks its sender. Returns the role that it needs, or `None` if it was denied.
+fn admit(
+    node: &Node,
+    outbox: &Rc<Outbox>,
+    frame: &Frame<'_>,
+    header: &Header<'_>,
+) -> Option<(Caller, Role)> {
+    node.state.requests.add(session::request_kind(header.code));
+    let mut caller = Caller::new(outbox, header);
+    let role = session::needed_role(header);
+    let is_verified = match check_sender(node, outbox, role, header, frame.body) {
+        Ok(is_verified) => is_verified,
+        Err(denial) => {
+            deny(node, caller, header, denial);
+            return None;
+        }
+    };
+    if role == Role::Admin && !session::is_read(header.code) {
+        caller.audit = Some(Box::new(session::describe(header, frame.body, is_verified)));
+    }
+    Some((caller, role))
 }
 
 fn deny(node: &Node, mut caller: Caller, header: &Header<'_>, denial: Denial) {
@@ -146,24 +159,14 @@ fn heartbeat(node: &Node, outbox: &Outbox, header: &Header<'_>, frame: &Frame<'_
         Ok(beat) => beat,
         Err(refusal) => return refusal,
     };
-    let mut rules = node.rules.borrow_mut();
-    let (groups, now_ms) = (node.groups(), node.now_ms());
-    let response = rules.heartbeat_on(&groups, &beat, outbox.connection, now_ms);
-    if rules.has_due_elections(&groups, now_ms) {
-        node.has_work.notify_one();
-    }
-    if outbox.connection.is_relayed() {
-        return response;
-    }
-    if let (Some(replica), Some(notifier)) = (node.replica.get(), node.notifier.get()) {
-        let may_send = || replica.keeps_up() && notifier.can_remind();
-        if let Some(notice) = rules.reminder(&groups, &beat, may_send) {
-            notifier.remind(notice);
-        }
-    }
-    if rules.should_relay(&beat) {
-        drop(rules);
-        relay::pass_on_heartbeat(node, outbox, frame);
+    let started = node.replica.get().zip(node.notifier.get());
+    let may_remind =
+        || started.is_some_and(|(replica, notifier)| replica.keeps_up() && notifier.can_remind());
+    let arrival = calls::arrival(outbox, frame);
+    let (response, reminder) =
+        node.drive(|driver, cx| driver.heartbeat(cx, &beat, arrival, may_remind));
+    if let Some((notice, notifier)) = reminder.zip(node.notifier.get()) {
+        notifier.remind(notice);
     }
     response
 }
@@ -171,7 +174,8 @@ fn heartbeat(node: &Node, outbox: &Outbox, header: &Header<'_>, frame: &Frame<'_
 /// GET_METADATA_INFO (1005). A broker that the leader misses gets this node's address, and sends its requests here.
 fn leader(node: &Node, outbox: &Outbox) -> Response {
     let (status, members) = (node.status(), &node.state.members);
-    let stands_in = node.rules.borrow().stands_in_for_leader(outbox.connection);
+    let stands_in =
+        (node.driver.borrow()).stands_in_for_leader(&node.rules.borrow(), outbox.connection);
     let peers = members.all.iter();
     let peers: String = peers
         .map(|peer| format!("{}:{};", peer.id, peer.address))
@@ -220,7 +224,7 @@ fn enqueue(node: &Rc<Node>, caller: Caller, header: &Header<'_>, frame: &Frame<'
         }
         Err(refusal) => return node.respond(caller, refusal),
     };
-    (node.rules.borrow_mut()).note_request(&request, caller.outbox.connection);
+    node.drive(|driver, cx| driver.request_as_leader(cx, &request, caller.outbox.connection));
     // A decoded name takes many times its bytes in the frame, and the queue counts only those.
     if let Request::GetDetails { groups: names } = &mut request
         && frame.body.len() > SMALL_FRAME_BYTES
@@ -241,13 +245,16 @@ fn enqueue(node: &Rc<Node>, caller: Caller, header: &Header<'_>, frame: &Frame<'
     }
 }
 
-/// Nothing is forwarded twice, so two nodes that take each other for the leader cannot form a loop.
-fn forward_or_refuse(node: &Rc<Node>, caller: Caller, request: &Request, frame: &Frame<'_>) {
-    let is_original = !caller.outbox.connection.is_relayed();
-    if is_original && !caller.is_oneway && node.rules.borrow().should_forward(request) {
-        relay::forward(node, caller, frame);
-    } else {
-        node.respond(caller, Response::not_leader());
+fn forward_or_refuse(node: &Node, caller: Caller, request: &Request, frame: &Frame<'_>) {
+    if caller.is_oneway {
+        return node.respond(caller, Response::not_leader());
+    }
+    let outbox = Rc::clone(&caller.outbox);
+    let arrival = calls::arrival(&outbox, frame);
+    match node.drive(|driver, cx| driver.request_as_follower(cx, request, arrival, caller)) {
+        Routing::Forwarded => {}
+        Routing::NotLeader(caller) => node.respond(caller, Response::not_leader()),
+        Routing::Busy(caller) => node.respond_busy(caller, "relay"),
     }
 }
 

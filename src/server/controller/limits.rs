@@ -34,16 +34,8 @@ pub(super) const COMMANDS: usize = 8;
 pub(super) const CALLS_TO_PEER: usize = 32;
 /// The names of the groups whose masters a controller reports as unheard.
 pub(super) const REPORT_BYTES: usize = 64 * KIB;
-/// Time for a query about masters, or a batch of relayed heartbeats. No heartbeat waits longer for its batch.
-pub(super) const PEER_CALL_TIME: Duration = Duration::from_secs(2);
 /// Heartbeats that wait to be relayed. Requests have a queue of the same size.
 const RELAY_QUEUE_BYTES: usize = 8 * MIB;
-/// Heartbeats or requests in one message to the leader. Raft's messages wait while the leader handles it.
-pub(super) const RELAY_BATCH_BYTES: usize = MIB;
-/// Messages with forwarded requests that are in flight. They leave most of [`CALLS_TO_PEER`] to Raft.
-pub(super) const FORWARDING_CALLS: usize = 4;
-/// Time for the response to a forwarded request. After 3 seconds, a broker closes its connection.
-pub(super) const FORWARD_TIME: Duration = Duration::from_millis(2500);
 /// Notices that wait for one broker. A further one replaces the oldest, which it outdates.
 pub(super) const NOTICES_TO_BROKER: usize = 16;
 /// Time from a broker's heartbeat to the reminder of its master. Later, another broker may have the address.
@@ -99,7 +91,7 @@ impl Budgets {
             peer_buffered_bytes: scale(PEER_BUFFERED_BYTES)
                 .max(MAX_PEER_MESSAGE_BYTES + SMALL_FRAME_BYTES),
             queued_bytes: scale(QUEUED_BYTES).max(REQUEST_BYTES),
-            relay_queue_bytes: scale(RELAY_QUEUE_BYTES).max(RELAY_BATCH_BYTES / 4),
+            relay_queue_bytes: scale(RELAY_QUEUE_BYTES).max(controller::RELAY_BATCH_BYTES / 4),
             cache_bytes: scale(CACHE_BYTES).max(CACHE_BYTES / 8),
         }
     }
@@ -110,6 +102,7 @@ mod tests {
     use super::super::link::PEER_FRAMES;
     use super::super::peers::MIN_LOOKUP_INTERVAL;
     use super::*;
+    use crate::controller::{FORWARD_MS, FORWARDING_CALLS, PEER_CALL_MS, RELAY_BATCH_BYTES};
     use crate::manual::{assert_page_has_table, table, with_unit};
     use crate::server::shared::controller::{MAX_CONNECTIONS, MAX_NOTICE_CONNECTIONS};
     use crate::settings::Settings;
@@ -146,7 +139,8 @@ mod tests {
             ("MAX_PEER_MESSAGE_BYTES", MAX_PEER_MESSAGE_BYTES, "from another controller", CLOSED),
             ("header_bytes", PEER_FRAMES.header_bytes, "for a header", CLOSED),
             ("SMALL_FRAME_BYTES", SMALL_FRAME_BYTES, "of frames or unsent responses of a connection",
-                "They count towards one of the next two limits, and are not relayed. Requests of brokers are smaller."),
+                "A larger frame or backlog of responses counts towards `BUFFERED_BYTES` or `PEER_BUFFERED_BYTES`. A follower \
+                 relays no larger frame, but the heartbeats and requests of brokers are smaller."),
             ("BUFFERED_BYTES", BUFFERED_BYTES, "for all brokers and tools", CLOSED),
             ("PEER_BUFFERED_BYTES", PEER_BUFFERED_BYTES, "for other controllers", CLOSED),
             ("TRANSFER_TIME", TRANSFER_TIME.as_secs() as usize, "s to send a frame, or to read responses",
@@ -161,14 +155,14 @@ mod tests {
             ("CALLS_TO_PEER", CALLS_TO_PEER, "connections to each other controller", "Messages wait."),
             ("REPORT_BYTES", REPORT_BYTES, "of names of groups whose master a controller misses",
                 "It sends no report. Only a leader of 0.9.0 or older needs one for a failover."),
-            ("PEER_CALL_TIME", PEER_CALL_TIME.as_secs() as usize, "s for a query about masters, or for a relayed heartbeat",
+            ("PEER_CALL_MS", PEER_CALL_MS as usize, "ms for a query about masters, or for a relayed heartbeat",
                 "The silent controller counts as not hearing these masters, and the heartbeat is dropped."),
             ("RELAY_QUEUE_BYTES", RELAY_QUEUE_BYTES, "of heartbeats that wait to be relayed, and as much of requests",
                 "Heartbeats are dropped, and requests get `SYSTEM_BUSY`. No master is replaced for that."),
             ("RELAY_BATCH_BYTES", RELAY_BATCH_BYTES, "of heartbeats or requests in one message to the leader",
                 "The others wait for the next."),
             ("FORWARDING_CALLS", FORWARDING_CALLS, "messages with forwarded requests in flight", "Requests wait."),
-            ("FORWARD_TIME", FORWARD_TIME.as_millis() as usize, "ms for the response to a forwarded request",
+            ("FORWARD_MS", FORWARD_MS as usize, "ms for the response to a forwarded request",
                 "The request gets `CONTROLLER_NOT_LEADER` (2007), although it may take effect."),
             ("MAX_NOTICE_CONNECTIONS", MAX_NOTICE_CONNECTIONS,
                 "connections; each step of one may take `connectTimeoutMillis`",

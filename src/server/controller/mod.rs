@@ -1,10 +1,10 @@
 //! The controller, which elects the master of each broker group: its port, its thread, and its
 //! replicated log. The rules are in [`crate::controller`].
 
+mod calls;
 mod decide;
 mod dispatch;
 mod frames;
-mod inquiry;
 mod java_store;
 mod limits;
 mod link;
@@ -14,8 +14,6 @@ mod outbox;
 mod peers;
 mod port;
 mod queue;
-mod relay;
-mod relay_queue;
 mod replica;
 mod report;
 mod socket;

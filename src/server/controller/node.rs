@@ -5,18 +5,17 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use tokio::sync::{Mutex, Notify, Semaphore, oneshot};
+use tokio::sync::{Mutex, Notify, Semaphore};
 
-use super::limits::{self, Budgets, COMMANDS};
+use super::limits::{self, Budgets, COMMANDS, SMALL_FRAME_BYTES};
 use super::notices::Notifier;
 use super::outbox::Caller;
 use super::peers::PeerAddresses;
 use super::queue::Queue;
-use super::relay_queue::RelayQueue;
 use super::replica::{RelayedFrame, Replica, State, Status};
 use super::tls_mismatch::RejectedPeer;
 use crate::connection::EndReason;
-use crate::controller::{Connection, Groups, Options, RelayEvent, RelayId, Response, Rules};
+use crate::controller::{Context, Driver, Groups, Options, RelayLimits, Response, Rules};
 use crate::server::log::events;
 use crate::server::log::line_limit::LineLimit;
 use crate::server::shared::SharedRef;
@@ -27,13 +26,6 @@ use crate::settings::limits::MAX_FRAME_BYTES;
 use crate::wire::codes::{remark, response};
 use crate::wire::frame::FrameError;
 use crate::wire::reply::Output;
-
-/// A broker's request on its way to the leader.
-pub(super) struct Forwarded {
-    pub(super) connection: Connection,
-    pub(super) frame: RelayedFrame,
-    pub(super) response: oneshot::Sender<Vec<u8>>,
-}
 
 pub(super) struct Node {
     pub(super) shared: SharedRef,
@@ -48,9 +40,9 @@ pub(super) struct Node {
     pub(super) start_problem: RefCell<Option<String>>,
     pub(super) rules: RefCell<Rules>,
     pub(super) queue: RefCell<Queue>,
-    pub(super) relay_id: RelayId,
-    pub(super) relayed_events: RelayQueue<RelayEvent<RelayedFrame>>,
-    pub(super) forwarded_requests: RelayQueue<Forwarded>,
+    pub(super) driver: RefCell<Driver<RelayedFrame, Caller>>,
+    /// Wakes the task that polls the driver.
+    pub(super) has_calls: Notify,
     /// Wakes the task that decides.
     pub(super) has_work: Notify,
     pub(super) commands: Arc<Semaphore>,
@@ -67,20 +59,30 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn new(shared: SharedRef, state: ControllerRef) -> Self {
         let budgets = Budgets::within(shared.first_limit_bytes);
-        let node = Self {
+        let mut rules = Rules::new(options(&shared), shared.clock.mono_ms());
+        let ids = state.members.all.iter().map(|peer| &*peer.id);
+        let driver = Driver::new(
+            &mut rules,
+            RandomState::new().hash_one(()),
+            ids.filter(|id| *id != state.members.own.id),
+            RelayLimits {
+                queue_bytes: budgets.relay_queue_bytes,
+                frame_bytes: SMALL_FRAME_BYTES,
+            },
+        );
+        Self {
             peers: PeerAddresses::start(&state.members),
             rejected_peer: RejectedPeer::default(),
             replica: OnceCell::new(),
             notifier: OnceCell::new(),
             start_problem: RefCell::default(),
-            rules: RefCell::new(Rules::new(options(&shared), shared.clock.mono_ms())),
+            rules: RefCell::new(rules),
             queue: RefCell::new(Queue::new(
                 shared.options().controller.queue_capacity,
                 budgets.queued_bytes,
             )),
-            relay_id: RandomState::new().hash_one(()),
-            relayed_events: RelayQueue::new(budgets.relay_queue_bytes),
-            forwarded_requests: RelayQueue::new(budgets.relay_queue_bytes),
+            driver: RefCell::new(driver),
+            has_calls: Notify::new(),
             has_work: Notify::new(),
             commands: Arc::new(Semaphore::new(COMMANDS)),
             settings_lock: Mutex::new(()),
@@ -91,18 +93,31 @@ impl Node {
             close_lines: LineLimit::default(),
             shared,
             state,
-        };
-        for peer in node.peer_ids() {
-            node.rules.borrow_mut().add_peer(peer);
         }
-        node
     }
 
-    /// The ids of the other controllers in `controllerDLegerPeers`.
-    pub(super) fn peer_ids(&self) -> impl Iterator<Item = &str> {
-        let members = &self.state.members;
-        let ids = members.all.iter().map(|peer| &*peer.id);
-        ids.filter(|id| *id != members.own.id)
+    /// Gives the driver an input, and wakes the tasks that get work from it.
+    pub(super) fn drive<T>(
+        &self,
+        input: impl FnOnce(&mut Driver<RelayedFrame, Caller>, &mut Context<'_>) -> T,
+    ) -> T {
+        let (mut driver, mut rules) = (self.driver.borrow_mut(), self.rules.borrow_mut());
+        let (groups, now_ms, planned_ms) = (&self.groups(), self.now_ms(), driver.next_poll_ms());
+        let result = input(
+            &mut driver,
+            &mut Context {
+                rules: &mut rules,
+                groups,
+                now_ms,
+            },
+        );
+        if driver.next_poll_ms() < planned_ms {
+            self.has_calls.notify_one();
+        }
+        if rules.has_due_elections(groups, now_ms) {
+            self.has_work.notify_one();
+        }
+        result
     }
 
     pub(super) fn now_ms(&self) -> u64 {

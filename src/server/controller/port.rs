@@ -17,7 +17,6 @@ use super::limits::{REQUEST_BYTES, RESERVED_CONNECTIONS, SMALL_FRAME_BYTES, TRAN
 use super::link::PEER_FRAMES;
 use super::node::Node;
 use super::outbox::{Outbox, reserve};
-use super::relay;
 use super::socket::Socket;
 use super::transport::{self, Reader, idle_time};
 use crate::connection::EndReason;
@@ -158,11 +157,7 @@ impl Connection {
 
     /// Only a close by the peer says that its brokers are dead.
     fn report_close(&self, connection: controller::Connection) {
-        let node = &self.node;
-        let is_for_leader = node.rules.borrow_mut().closed(connection, node.now_ms());
-        if is_for_leader {
-            relay::pass_on_close(node, connection);
-        }
+        self.node.drive(|driver, cx| driver.closed(cx, connection));
     }
 
     async fn receive(

@@ -123,7 +123,8 @@ fn unheard_masters(node: &Node, groups: &[GroupReport]) -> BTreeMap<String, Deto
             unheard.insert(group.name.clone(), Detour::HeardBy(peer.clone()));
         }
     }
-    for (name, peer) in node.rules.borrow().relayed_masters(&node.groups()) {
+    let (driver, rules) = (node.driver.borrow(), node.rules.borrow());
+    for (name, peer) in driver.relayed_masters(&rules, &node.groups()) {
         unheard.insert(name, Detour::ServedBy(peer));
     }
     unheard

@@ -19,7 +19,7 @@ use super::link::{CurrentOptions, TcpLink};
 use super::node::Node;
 use super::notices::Notifier;
 use super::replica::{Replica, ReplicaOptions, TIME_UNIT};
-use super::{decide, inquiry, port, relay, report};
+use super::{calls, decide, port, report};
 use crate::rt::{self, Panicked};
 use crate::server::outgoing::ClientTls;
 use crate::server::process::threads;
@@ -217,8 +217,7 @@ impl Launch {
                 biased;
                 decide::follow_leadership(node, replica),
                 decide::run(node, replica, notifier),
-                inquiry::run(node, replica),
-                relay::run(node, replica),
+                calls::run(node, replica),
             );
         };
         tokio::join!(

@@ -277,7 +277,6 @@ impl Broker {
                 broker: self.index,
                 number: self.serial,
                 connection,
-                follower: None,
             };
             nodes[node]
                 .inbox
@@ -326,7 +325,6 @@ impl Broker {
                 broker,
                 number,
                 connection,
-                follower: None,
             };
             nodes[node].inbox.push_back(Input::FindLeader(ticket));
         }

@@ -1,214 +1,233 @@
-//! A node's calls to its peers, as the server makes them: the leader's inquiry, and the followers' relay.
+//! Carries the calls of a node's driver, as the server's sockets do.
 
-use std::collections::BTreeMap;
-
-use super::super::node::apply_relayed;
+use super::super::frames::Frame;
 use super::node::{Node, Output, Ticket};
 use super::plants::Plant;
+use crate::controller::driver::CallId;
 use crate::controller::{
-    Groups, Heartbeat, Query, Receipt, RelayBatch, RelayEvent, Reply, Request, Response, SCAN_MS,
+    Call, CallFailure, CallReply, Context, Driver, FORWARD_MS, Groups, Leadership, Outgoing,
+    Request, Response, Routing,
 };
 
-const CALL_TIMEOUT_MS: u64 = 2000;
-const FORWARD_TIMEOUT_MS: u64 = 2500;
+pub(super) type SimDriver = Driver<Frame<Ticket>, Ticket>;
 
-/// A response repeats the time of its call.
+/// Identifies a call by the run of its node, because a restarted node numbers its calls anew.
+type CallKey = (u64, CallId);
+
 pub(super) enum Message {
-    Query(u64, Query),
-    /// `None` is the refusal of an old node.
-    Reply(u64, Option<Reply>),
-    Batch(u64, RelayBatch<Heartbeat<'static>>),
-    Receipt(u64, Option<Receipt>),
-    Request(Ticket, Request),
-    Response(Ticket, Response),
+    Call(CallKey, Call<Frame<Ticket>>),
+    /// `None` is a refusal.
+    Reply(CallKey, Option<CallReply<Option<Response>>>),
 }
 
-impl Message {
-    pub(super) fn is_call(&self) -> bool {
-        matches!(self, Self::Query(..) | Self::Batch(..) | Self::Request(..))
-    }
+/// Forwarded requests, for whose responses the leader waits.
+struct Gathering {
+    from: usize,
+    key: CallKey,
+    deadline: u64,
+    responses: Vec<(Ticket, Option<Response>)>,
 }
 
 #[derive(Default)]
 pub(super) struct Calls {
     /// Messages with the time of their arrival and their sender.
     pub(super) inbox: Vec<(u64, usize, Message)>,
-    queries: BTreeMap<usize, (u64, Query)>,
-    events: Vec<(u64, RelayEvent<Heartbeat<'static>>)>,
-    batch_sent_at: Option<u64>,
-    next_batch_at: u64,
-    /// The forwarded requests without a response, with the times of their arrival.
-    forwarded: Vec<(Ticket, u64)>,
+    gatherings: Vec<Gathering>,
 }
 
 impl Node {
-    pub(super) fn relay(&mut self, event: RelayEvent<Heartbeat<'static>>, now: u64) {
-        if !(self.has(Plant::NeverRelays) || event.is_close() && self.has(Plant::RelaysNoClose)) {
-            self.calls.events.push((now, event));
-        }
+    pub(super) fn drive<T>(
+        &mut self,
+        now: u64,
+        input: impl FnOnce(&mut SimDriver, &mut Context<'_>) -> T,
+    ) -> T {
+        let (rules, groups) = (&mut self.rules, &self.groups);
+        input(
+            &mut self.driver,
+            &mut Context {
+                rules,
+                groups,
+                now_ms: now,
+            },
+        )
     }
 
-    /// Returns the request unless it is on its way to the leader.
     pub(super) fn forward(
         &mut self,
         ticket: Ticket,
-        request: Request,
+        request: &Request,
         now: u64,
         out: &mut Vec<Output>,
-    ) -> Option<Request> {
-        let is_allowed = !ticket.connection.is_relayed() && self.rules.should_forward(&request);
-        let Some(leader) = self
-            .leader(now)
-            .filter(|_| is_allowed && !self.has(Plant::NeverForwards))
-        else {
-            return Some(request);
-        };
-        self.calls.forwarded.push((ticket, now));
-        let connection = ticket.connection.through(self.run);
-        let relayed = Ticket {
-            connection,
-            follower: Some(self.index),
-            ..ticket
-        };
-        out.push(Output::Peer(leader, Message::Request(relayed, request)));
-        None
+    ) {
+        let arrival = Frame::Request(ticket, request.clone()).arriving_on(ticket.connection);
+        let is_forwarded = !self.has(Plant::NeverForwards)
+            && self.drive(now, |driver, cx| {
+                driver.request_as_follower(cx, request, arrival, ticket)
+            }) == Routing::Forwarded;
+        if !is_forwarded {
+            out.push(Output::Response(ticket, Response::not_leader()));
+        }
     }
 
-    pub(super) fn step_calls(&mut self, now: u64, out: &mut Vec<Output>) {
-        let arrived: Vec<_> = self
-            .calls
-            .inbox
-            .extract_if(.., |(at, ..)| *at <= now)
-            .collect();
+    pub(super) fn receive_messages(&mut self, now: u64, out: &mut Vec<Output>) {
+        let arrived = Vec::from_iter(self.calls.inbox.extract_if(.., |(at, ..)| *at <= now));
         for (_, from, message) in arrived {
-            self.receive(from, message, now, out);
-        }
-        self.inquire(now, out);
-        self.send_batch(now, out);
-        for (ticket, arrived_at) in &self.calls.forwarded {
-            self.rules
-                .waited_on(ticket.connection, now - arrived_at, now);
-        }
-        let late = (self.calls.forwarded).extract_if(.., |(_, at)| now >= *at + FORWARD_TIMEOUT_MS);
-        out.extend(late.map(|(ticket, _)| Output::Response(ticket, Response::not_leader())));
-    }
-
-    fn receive(&mut self, from: usize, message: Message, now: u64, out: &mut Vec<Output>) {
-        match message {
-            Message::Query(at, query) => {
-                let reply = (!self.is_old).then(|| self.rules.reply(&query, now));
-                out.push(Output::Peer(from, Message::Reply(at, reply)));
-            }
-            Message::Reply(at, reply) => {
-                if self
-                    .calls
-                    .queries
-                    .get(&from)
-                    .is_some_and(|(asked_at, _)| *asked_at == at)
-                {
-                    let (_, query) = self.calls.queries.remove(&from).unwrap();
-                    let reported = || Some(self.poller.report_of(from, now)?.reply_to(&query));
-                    let reply = reply
-                        .or_else(reported)
-                        .filter(|_| !self.has(Plant::IgnoresReplies));
-                    self.rules.record_reply(
-                        &self.groups,
-                        &from.to_string(),
-                        query,
-                        reply.unwrap_or_default(),
-                    );
+            match message {
+                Message::Call(key, call) => self.serve(from, key, call, now, out),
+                Message::Reply((run, id), reply) if run == self.run => {
+                    self.take_reply(from, id, reply, now, out)
                 }
-            }
-            Message::Batch(at, batch) => {
-                let receipt = self.apply_batch(from, &batch, now);
-                out.push(Output::Peer(from, Message::Receipt(at, receipt)));
-            }
-            Message::Receipt(at, receipt) => {
-                if self
-                    .calls
-                    .batch_sent_at
-                    .take_if(|sent_at| *sent_at == at)
-                    .is_some()
-                {
-                    let no_groups = Groups::default();
-                    let groups = match self.has(Plant::ForgetsLeadersMasters) {
-                        true => &no_groups,
-                        false => &self.groups,
-                    };
-                    self.rules.record_receipt(groups, receipt.as_ref());
-                }
-            }
-            Message::Request(ticket, request) => self.accept(ticket, request, now, out),
-            Message::Response(relayed, response) => {
-                let is_same = |(it, _): &mut (Ticket, u64)| {
-                    (it.broker, it.number) == (relayed.broker, relayed.number)
-                };
-                if let Some((ticket, _)) = self.calls.forwarded.extract_if(.., is_same).next() {
-                    out.push(Output::Response(ticket, response));
-                }
+                Message::Reply(..) => {}
             }
         }
     }
 
-    fn inquire(&mut self, now: u64, out: &mut Vec<Output>) {
-        for (peer, id) in &self.peers {
-            match self.calls.queries.remove(peer) {
-                Some((at, query)) if now >= at + CALL_TIMEOUT_MS => {
-                    self.rules
-                        .record_reply(&self.groups, id, query, Reply::default());
-                }
-                Some(pending) => drop(self.calls.queries.insert(*peer, pending)),
-                None => {
-                    if let Some(query) = self.rules.query(&self.groups, id, now) {
-                        out.push(Output::Peer(*peer, Message::Query(now, query.clone())));
-                        self.calls.queries.insert(*peer, (now, query));
-                    }
-                }
-            }
-        }
-    }
-
-    fn send_batch(&mut self, now: u64, out: &mut Vec<Output>) {
-        if self
-            .calls
-            .batch_sent_at
-            .take_if(|at| now >= *at + CALL_TIMEOUT_MS)
-            .is_some()
-        {
-            self.rules.record_receipt(&self.groups, None);
-        }
-        let is_due = !self.calls.events.is_empty() || now >= self.calls.next_batch_at;
-        if self.is_old || self.calls.batch_sent_at.is_some() || !is_due {
+    pub(super) fn send_messages(&mut self, now: u64, out: &mut Vec<Output>) {
+        self.gather_responses(now, out);
+        let other_leader = self
+            .leader(now)
+            .filter(|leader| *leader != self.index)
+            .map(|leader| leader.to_string());
+        let leadership = match &other_leader {
+            _ if self.leads_in.is_some() => Leadership::Own,
+            Some(id) if !self.is_old => Leadership::Peer(id),
+            _ => Leadership::Unknown,
+        };
+        // The server sleeps until this time too.
+        if now < self.driver.next_poll_ms() {
             return;
         }
-        self.calls.next_batch_at = now + SCAN_MS;
-        let Some(leader) = self.leader(now).filter(|leader| *leader != self.index) else {
-            return self.rules.record_receipt(&self.groups, None);
-        };
-        let fresh = self
-            .calls
-            .events
-            .drain(..)
-            .filter(|(at, event)| now < at + CALL_TIMEOUT_MS || event.is_close());
-        let events = fresh.map(|(_, event)| event).collect();
-        if self.has(Plant::FeignsOverload) {
-            self.rules.note_relay_limit();
+        let due = self.drive(now, |driver, cx| driver.poll(cx, leadership));
+        for ticket in due.refused {
+            out.push(Output::Response(ticket, Response::not_leader()));
         }
-        self.calls.batch_sent_at = Some(now);
-        let batch = self.rules.next_batch(self.run, events);
-        out.push(Output::Peer(leader, Message::Batch(now, batch)));
+        for Outgoing {
+            id, peer, mut call, ..
+        } in due.calls
+        {
+            if let Call::Batch(batch) = &mut call {
+                batch.is_overloaded |= self.has(Plant::FeignsOverload);
+                batch.events.retain(|event| {
+                    !(self.has(Plant::NeverRelays)
+                        || event.is_close() && self.has(Plant::RelaysNoClose))
+                });
+            }
+            out.push(Output::Peer(
+                peer.parse().unwrap(),
+                Message::Call((self.run, id), call),
+            ));
+        }
     }
 
-    fn apply_batch(
+    fn serve(
         &mut self,
         from: usize,
-        batch: &RelayBatch<Heartbeat<'static>>,
+        key: CallKey,
+        call: Call<Frame<Ticket>>,
         now: u64,
-    ) -> Option<Receipt> {
-        self.rules
-            .accept_batch(&from.to_string(), batch)
-            .then_some(())?;
-        apply_relayed(&mut self.rules, &self.groups, batch, now);
-        Some(self.rules.receipt(batch))
+        out: &mut Vec<Output>,
+    ) {
+        let reply = match call {
+            Call::Query(_) if self.is_old => None,
+            Call::Query(query) => Some(CallReply::Reply(
+                self.drive(now, |driver, cx| driver.handle_query(cx, &query)),
+            )),
+            Call::Batch(batch) => {
+                let peer = from.to_string();
+                let receipt = self.drive(now, |driver, cx| {
+                    driver.handle_batch(cx, &peer, &batch, Frame::open)
+                });
+                receipt.map(CallReply::Receipt)
+            }
+            Call::Requests(run, requests) => {
+                let mut responses = Vec::new();
+                for (connection, frame) in requests {
+                    let Frame::Request(ticket, request) = frame else {
+                        panic!("a heartbeat among the requests");
+                    };
+                    let ticket = Ticket {
+                        connection: connection.through(run),
+                        ..ticket
+                    };
+                    responses.push((ticket, None));
+                    self.accept(ticket, request, now, out);
+                }
+                let deadline = now + FORWARD_MS;
+                return self.calls.gatherings.push(Gathering {
+                    from,
+                    key,
+                    deadline,
+                    responses,
+                });
+            }
+        };
+        out.push(Output::Peer(from, Message::Reply(key, reply)));
+    }
+
+    /// Moves the responses to forwarded requests from `out` into the replies to their calls.
+    fn gather_responses(&mut self, now: u64, out: &mut Vec<Output>) {
+        let gatherings = &mut self.calls.gatherings;
+        out.retain(|output| match output {
+            Output::Response(ticket, response) if ticket.connection.is_relayed() => {
+                let mut slots = gatherings.iter_mut().flat_map(|it| &mut it.responses);
+                if let Some((_, slot)) = slots.find(|(waiting, _)| waiting == ticket) {
+                    *slot = Some(response.clone());
+                }
+                false
+            }
+            _ => true,
+        });
+        let is_over = |it: &mut Gathering| {
+            it.deadline <= now || it.responses.iter().all(|(_, slot)| slot.is_some())
+        };
+        for Gathering {
+            from,
+            key,
+            responses,
+            ..
+        } in gatherings.extract_if(.., is_over)
+        {
+            let responses = responses
+                .into_iter()
+                .map(|(_, response)| response)
+                .collect();
+            out.push(Output::Peer(
+                from,
+                Message::Reply(key, Some(CallReply::Responses(responses))),
+            ));
+        }
+    }
+
+    fn take_reply(
+        &mut self,
+        from: usize,
+        id: CallId,
+        reply: Option<CallReply<Option<Response>>>,
+        now: u64,
+        out: &mut Vec<Output>,
+    ) {
+        let outcome = match reply {
+            None | Some(CallReply::Reply(_)) if self.has(Plant::IgnoresReplies) => {
+                Err(CallFailure::Silent)
+            }
+            None => Err(CallFailure::Refused(self.poller.report_of(from, now))),
+            Some(reply) => Ok(reply),
+        };
+        let no_groups = Groups::default();
+        let groups = match outcome {
+            Ok(CallReply::Receipt(_)) if self.has(Plant::ForgetsLeadersMasters) => &no_groups,
+            _ => &self.groups,
+        };
+        let cx = &mut Context {
+            rules: &mut self.rules,
+            groups,
+            now_ms: now,
+        };
+        for (ticket, response) in self.driver.handle_reply(cx, id, outcome) {
+            out.push(Output::Response(
+                ticket,
+                response.flatten().unwrap_or_else(Response::not_leader),
+            ));
+        }
     }
 }

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 
 use crate::controller::{
-    Batch, Connection, Decision, Groups, Heartbeat, Notice, Options, RelayEvent, RelayId, Request,
+    Batch, Connection, Decision, Driver, Groups, Heartbeat, Notice, Options, RelayId, Request,
     Response, Rules,
 };
 use testkit::rng::Rng;
 
+use super::super::frames::{Frame, RELAY_LIMITS};
 use super::super::node::beat;
-use super::calls::{Calls, Message};
+use super::calls::{Calls, Message, SimDriver};
 use super::plants::Plant;
 use super::polls::Poller;
 
@@ -24,8 +25,6 @@ pub(super) struct Ticket {
     pub(super) broker: usize,
     pub(super) number: u64,
     pub(super) connection: Connection,
-    /// The node that has forwarded the request, and gets its response.
-    pub(super) follower: Option<usize>,
 }
 
 pub(super) enum Input {
@@ -98,14 +97,14 @@ struct Round {
 
 pub(super) struct Node {
     pub(super) index: usize,
-    /// The indexes and the ids of the other nodes.
-    pub(super) peers: Vec<(usize, String)>,
+    node_count: usize,
     pub(super) run: RelayId,
     /// Like a follower of 0.9.0, this node relays nothing and refuses queries.
     pub(super) is_old: bool,
     pub(super) calls: Calls,
     plant: Option<Plant>,
     pub(super) rules: Rules,
+    pub(super) driver: SimDriver,
     pub(super) poller: Poller,
     pub(super) groups: Groups,
     applied: usize,
@@ -138,18 +137,24 @@ impl Node {
     pub(super) fn new(
         index: usize,
         nodes: usize,
+        run: RelayId,
         mut options: Options,
         plant: Option<Plant>,
     ) -> Self {
         options.elect_unclean_master |= plant == Some(Plant::ElectsUnclean);
         let others = (0..nodes).filter(|other| *other != index);
-        let peers: Vec<_> = others.map(|other| (other, other.to_string())).collect();
+        let peers: Vec<_> = others.map(|other| other.to_string()).collect();
         let mut rules = Rules::new(options, 0);
-        peers.iter().for_each(|(_, id)| rules.add_peer(id));
         Self {
             index,
-            peers,
-            run: index as RelayId,
+            node_count: nodes,
+            run,
+            driver: Driver::new(
+                &mut rules,
+                run,
+                peers.iter().map(String::as_str),
+                RELAY_LIMITS,
+            ),
             is_old: false,
             calls: Calls::default(),
             plant,
@@ -175,11 +180,11 @@ impl Node {
         *self = Self {
             groups: Groups::from_bytes(&self.groups.to_bytes()).unwrap(),
             applied: self.applied,
-            run: self.run + 100,
             is_old: self.is_old,
             ..Self::new(
                 self.index,
-                self.peers.len() + 1,
+                self.node_count,
+                self.run + 100,
                 self.rules.options().clone(),
                 self.plant,
             )
@@ -235,18 +240,31 @@ impl Node {
             self.read_sockets(now, out);
         }
         self.rules.tick(&self.groups, now);
-        self.step_calls(now, out);
+        self.receive_messages(now, out);
         self.continue_round(now, log, rng, out);
         if !reads_first {
             self.read_sockets(now, out);
         }
+        self.send_messages(now, out);
         let due = self.late_reminders.extract_if(.., |(at, _)| *at <= now);
         out.extend(due.map(|(_, notice)| Output::Reminder(notice)));
     }
 
-    fn remind(&mut self, beat: &Heartbeat<'_>, now: u64, out: &mut Vec<Output>) {
+    fn heartbeat(
+        &mut self,
+        beat: Heartbeat<'static>,
+        connection: Connection,
+        now: u64,
+        out: &mut Vec<Output>,
+    ) {
         let keeps_up = self.keeps_up(now) || self.has(Plant::RemindsWhileCutOff);
-        match self.rules.reminder(&self.groups, beat, || keeps_up) {
+        let arrival = Frame::Heartbeat(beat).arriving_on(connection);
+        match self
+            .drive(now, |driver, cx| {
+                driver.heartbeat(cx, &beat, arrival, || keeps_up)
+            })
+            .1
+        {
             Some(_) if self.has(Plant::NeverReminds) => {}
             Some(notice) if self.has(Plant::RemindsLate) => {
                 self.late_reminders.push((now + 30_000, notice));
@@ -262,23 +280,16 @@ impl Node {
             match input {
                 Input::Heartbeat(..)
                     if self.has(Plant::ForgetsAsFollower) && self.leads_in.is_none() => {}
-                Input::Heartbeat(beat, connection) => {
-                    self.rules
-                        .heartbeat_on(&self.groups, &beat, connection, now);
-                    if self.rules.should_relay(&beat) {
-                        self.relay(RelayEvent::Heartbeat(connection, beat), now);
-                    }
-                    self.remind(&beat, now, out);
-                }
+                Input::Heartbeat(beat, connection) => self.heartbeat(beat, connection, now, out),
                 Input::Closed(_) if self.has(Plant::IgnoresCloses) => {}
                 Input::Closed(connection) => {
-                    if self.rules.closed(connection, now) {
-                        self.relay(RelayEvent::Closed(connection), now);
-                    }
+                    self.drive(now, |driver, cx| driver.closed(cx, connection))
                 }
                 Input::Request(ticket, request) => self.accept(ticket, request, now, out),
                 Input::FindLeader(ticket) => {
-                    let stands_in = self.rules.stands_in_for_leader(ticket.connection);
+                    let stands_in = self
+                        .driver
+                        .stands_in_for_leader(&self.rules, ticket.connection);
                     let leader = self
                         .leader(now)
                         .map(|it| if stands_in { self.index } else { it });
@@ -296,13 +307,12 @@ impl Node {
         out: &mut Vec<Output>,
     ) {
         if self.leads_in.is_none() {
-            if self.forward(ticket, request, now, out).is_some() {
-                out.push(Output::Response(ticket, Response::not_leader()));
-            }
-            return;
+            return self.forward(ticket, &request, now, out);
         }
         if !self.has(Plant::IgnoresPolls) {
-            self.rules.note_request(&request, ticket.connection);
+            self.drive(now, |driver, cx| {
+                driver.request_as_leader(cx, &request, ticket.connection)
+            });
         }
         out.push(Output::Polled(ticket.broker));
         self.waiting.push(Waiting {

@@ -1,12 +1,12 @@
 //! Moves the clock, injects the faults, and carries messages between nodes and brokers.
 
-use crate::controller::{Notice, Options, TICK_MS};
+use crate::controller::{Call, Notice, Options, TICK_MS};
 use testkit::rng::Rng;
 
 use super::broker::{Broker, HEARTBEAT_MS, News};
 use super::calls::Message;
 use super::checks::{Calm, Checks, Totals};
-use super::node::{Log, Node, Output, SLOW_ROUND_TRIP_MS, Ticket};
+use super::node::{Log, Node, Output, SLOW_ROUND_TRIP_MS};
 use super::partitions::Partitions;
 use super::plants::Plant;
 use super::{operator, polls};
@@ -89,7 +89,7 @@ impl World {
         let has_old_node = faults == Faults::Links && seed % 5 == 4;
         checks.partitions = Partitions::new(nodes, brokers.len(), has_old_node);
         let mut nodes: Vec<_> = (0..nodes)
-            .map(|index| Node::new(index, nodes, options.clone(), plant))
+            .map(|index| Node::new(index, nodes, index as u64, options.clone(), plant))
             .collect();
         nodes[0].is_old = has_old_node;
         Self {
@@ -391,7 +391,7 @@ impl World {
         let is_cut_off = [from, to]
             .iter()
             .any(|node| now < self.nodes[*node].cut_off_until);
-        if is_cut_off || message.is_call() && !self.log.reaches(now, from, to) {
+        if is_cut_off || matches!(message, Message::Call(..)) && !self.log.reaches(now, from, to) {
             return;
         }
         let round_trip_ms = match now < self.log.slow_until {
@@ -413,16 +413,9 @@ impl World {
         for (node, output) in outputs {
             match output {
                 Output::Peer(to, message) => {
-                    totals.forwarded_requests += u64::from(matches!(message, Message::Request(..)));
+                    totals.forwarded_requests +=
+                        u64::from(matches!(message, Message::Call(_, Call::Requests(..))));
                     self.send(node, to, message);
-                }
-                Output::Response(
-                    ticket @ Ticket {
-                        follower: Some(to), ..
-                    },
-                    response,
-                ) => {
-                    self.send(node, to, Message::Response(ticket, response));
                 }
                 Output::Response(ticket, response) => {
                     let broker = &mut self.brokers[ticket.broker];

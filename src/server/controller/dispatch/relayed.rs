@@ -2,12 +2,12 @@
 //! of its real sender, so the leader's own access rules apply.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{deny, dispatch};
-use crate::controller::{Connection, RelayBatch, RelayEvent, RelayId};
-use crate::server::controller::limits::FORWARD_TIME;
+use super::{admit, deny, dispatch};
+use crate::controller::{Connection, FORWARD_MS, Heartbeat, RelayId};
 use crate::server::controller::link::PEER_FRAMES;
 use crate::server::controller::node::Node;
 use crate::server::controller::outbox::{Caller, Outbox};
@@ -16,6 +16,7 @@ use crate::server::controller::transport;
 use crate::session::access::authentication::Denial;
 use crate::session::controller::needed_role;
 use crate::settings::accounts::Role;
+use crate::wire::codes::request::BROKER_HEARTBEAT;
 use crate::wire::frame::{Frame, HEAD_BYTES, SerializeType};
 use crate::wire::header::Header;
 
@@ -25,34 +26,36 @@ pub(super) async fn respond(
     call: BrokerCall,
 ) -> Result<BrokerReply, String> {
     match call {
-        BrokerCall::Query(query) => {
-            let reply = node.rules.borrow_mut().reply(&query, node.now_ms());
-            Ok(BrokerReply::Reply(reply))
+        BrokerCall::Query(query) => Ok(BrokerReply::Reply(
+            node.drive(|driver, cx| driver.handle_query(cx, &query)),
+        )),
+        BrokerCall::Batch(batch) => {
+            let open = |connection, frame: &_, record: &mut dyn FnMut(&Heartbeat<'_>)| {
+                open_heartbeat(node, connection, frame, record)
+            };
+            let receipt = node.drive(|driver, cx| driver.handle_batch(cx, &peer, &batch, open));
+            receipt
+                .map(BrokerReply::Receipt)
+                .ok_or_else(|| NotLeader.to_string())
         }
-        BrokerCall::Batch(batch) => apply_batch(node, &peer, &batch),
         BrokerCall::Requests(relay, requests) => Ok(decide(node, relay, requests).await),
     }
 }
 
-fn apply_batch(
-    node: &Rc<Node>,
-    peer: &str,
-    batch: &RelayBatch<RelayedFrame>,
-) -> Result<BrokerReply, String> {
-    if !node.rules.borrow_mut().accept_batch(peer, batch) {
-        return Err(NotLeader.to_string());
+fn open_heartbeat(
+    node: &Node,
+    connection: Connection,
+    relayed: &RelayedFrame,
+    record: &mut dyn FnMut(&Heartbeat<'_>),
+) {
+    let outbox = Outbox::new(connection, relayed.client, relayed.security);
+    if let Some((frame, header)) = parse(node, &outbox, relayed)
+        && header.code == BROKER_HEARTBEAT
+        && admit(node, &outbox, &frame, &header).is_some()
+        && let Ok(beat) = Heartbeat::decode(&header.ext)
+    {
+        record(&beat);
     }
-    for event in &batch.events {
-        match event {
-            RelayEvent::Heartbeat(connection, frame) => {
-                dispatch_relayed(node, connection.through(batch.relay), frame);
-            }
-            RelayEvent::Closed(connection) => {
-                (node.rules.borrow_mut()).closed(connection.through(batch.relay), node.now_ms());
-            }
-        }
-    }
-    Ok(BrokerReply::Receipt(node.rules.borrow().receipt(batch)))
 }
 
 async fn decide(
@@ -60,10 +63,10 @@ async fn decide(
     relay: RelayId,
     requests: Vec<(Connection, RelayedFrame)>,
 ) -> BrokerReply {
-    let deadline = Instant::now() + FORWARD_TIME;
+    let deadline = Instant::now() + Duration::from_millis(FORWARD_MS);
     let outboxes: Vec<_> = requests
         .into_iter()
-        .map(|(connection, frame)| dispatch_relayed(node, connection.through(relay), &frame))
+        .map(|(connection, frame)| dispatch_request(node, connection.through(relay), &frame))
         .collect();
     let mut responses = Vec::new();
     for outbox in outboxes {
@@ -74,8 +77,21 @@ async fn decide(
 }
 
 /// Returns the outbox that gets the response. It stays empty for anything but a broker's request.
-fn dispatch_relayed(node: &Rc<Node>, connection: Connection, relayed: &RelayedFrame) -> Rc<Outbox> {
+fn dispatch_request(node: &Rc<Node>, connection: Connection, relayed: &RelayedFrame) -> Rc<Outbox> {
     let outbox = Outbox::new(connection, relayed.client, relayed.security);
+    let parsed = parse(node, &outbox, relayed);
+    if let Some(request) = parsed.filter(|(_, header)| header.code != BROKER_HEARTBEAT) {
+        dispatch(node, &outbox, &request, None);
+    }
+    outbox
+}
+
+/// Returns `None` unless the frame is a broker's, and its connection is protected well enough for this node.
+fn parse<'a>(
+    node: &Node,
+    outbox: &Rc<Outbox>,
+    relayed: &'a RelayedFrame,
+) -> Option<(Frame<'a>, Header<'a>)> {
     let frame = Frame {
         serialize: match relayed.has_binary_header {
             true => SerializeType::RocketMq,
@@ -86,23 +102,11 @@ fn dispatch_relayed(node: &Rc<Node>, connection: Connection, relayed: &RelayedFr
         total_bytes: HEAD_BYTES + relayed.header.len() + relayed.body.len(),
     };
     let header = Header::parse(&frame, &PEER_FRAMES).ok();
-    let Some(header) = header.filter(|it| !it.is_response() && needed_role(it) == Role::Broker)
-    else {
-        return outbox;
-    };
-    match transport::check_security(relayed.security, &node.shared.settings().tls) {
-        Ok(()) => {
-            dispatch(node, &outbox, &(frame, header), None);
-        }
-        Err(problem) => {
-            let caller = Caller::new(&outbox, &header);
-            deny(
-                node,
-                caller,
-                &header,
-                Denial::unverified(problem.to_owned()),
-            );
-        }
+    let header = header.filter(|it| !it.is_response() && needed_role(it) == Role::Broker)?;
+    if let Err(problem) = transport::check_security(relayed.security, &node.shared.settings().tls) {
+        let denial = Denial::unverified(problem.to_owned());
+        deny(node, Caller::new(outbox, &header), &header, denial);
+        return None;
     }
-    outbox
+    Some((frame, header))
 }

@@ -5,25 +5,12 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::{Connection, Query, Receipt, RelayBatch, RelayId, Reply};
+use crate::controller::{Call, CallReply};
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum BrokerCall {
-    /// The leader asks whether a peer hears the masters that it misses.
-    Query(Query),
-    /// A follower passes heartbeats and closes on to the leader.
-    Batch(RelayBatch<RelayedFrame>),
-    /// A follower forwards requests to the leader.
-    Requests(RelayId, Vec<(Connection, RelayedFrame)>),
-}
+pub(crate) type BrokerCall = Call<RelayedFrame>;
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum BrokerReply {
-    Reply(Reply),
-    Receipt(Receipt),
-    /// One frame for each request. It is empty if the leader has no response in time.
-    Responses(Vec<Vec<u8>>),
-}
+/// A response is a frame, which is empty if the leader has no response in time.
+pub(crate) type BrokerReply = CallReply<Vec<u8>>;
 
 /// A broker's request as it has arrived, so that the leader can apply its own access rules.
 #[derive(Debug, Serialize, Deserialize)]

@@ -30,14 +30,14 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use crate::controller::{Batch, Groups, Reception, UnheardMasters};
+use crate::controller::{Batch, CallFailure, Groups, Reception, UnheardMasters};
 pub(crate) use brokers::{BrokerCall, BrokerReply, RelayedFrame, Security};
 use messages::{NodeState, Request, Response};
 use network::Peers;
 pub(crate) use options::{MAX_PEER_MESSAGE_BYTES, PeerLink, ReplicaOptions, TIME_UNIT};
 pub(crate) use plan::ELECTING;
 use shared::Shared;
-pub(crate) use status::{CallFailure, CommitError, NotLeader, State, Status, Voting};
+pub(crate) use status::{CommitError, NotLeader, State, Status, Voting};
 use types::Command;
 
 /// The replica stops when its last handle is dropped.
@@ -132,7 +132,7 @@ impl Replica {
         {
             Ok(Response::Brokers(reply)) => Ok(reply),
             Err(error) if !error.has_responded => Err(CallFailure::Silent),
-            _ => Err(CallFailure::Refused),
+            _ => Err(CallFailure::Refused(self.peer_reports().remove(peer))),
         }
     }
 

@@ -55,11 +55,3 @@ pub(crate) enum CommitError {
     #[error("no majority of the controllers has stored the change in time")]
     Unknown,
 }
-
-/// Why a call to another controller has no result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CallFailure {
-    /// The peer runs, but is of an older release or cannot serve the call.
-    Refused,
-    Silent,
-}
