@@ -169,7 +169,10 @@ fn master_that_reached_only_the_stopped_leader_keeps_its_timeout() {
     replace_leader(&mut cluster);
     // The timeout runs from the last digest, which a follower fetches about once in each scan.
     let waited_ms = time_to_failover_ms(&mut cluster);
-    assert!((TIMEOUT_MS - SCAN_MS..=TIMEOUT_MS + 100).contains(&waited_ms), "{waited_ms}");
+    assert!(
+        (TIMEOUT_MS - SCAN_MS..=TIMEOUT_MS + 100).contains(&waited_ms),
+        "{waited_ms}"
+    );
 }
 
 #[test]

@@ -120,3 +120,31 @@ fn the_node_that_misses_the_fewest_masters_takes_over() {
     let chosen = choice((0, 3, 1), &[(9, 2, 1), (5, 1, 1)]);
     assert_eq!(chosen, Some((1, Reason::Isolated)));
 }
+
+#[test]
+fn broker_that_the_leader_hears_only_between_two_polls_does_not_move_the_leadership() {
+    let sample = |sampled_at, punctual_members| Reception {
+        sampled_at,
+        punctual_members,
+        overdue_masters: 1,
+        expired_masters: 1,
+    };
+    let other = Successor {
+        punctual_members: 1,
+        unheard_masters: Some(1),
+        ..Successor::default()
+    };
+    for (heard_between_polls, moves) in [(0, true), (1, false)] {
+        let mut comparison = Comparison::default();
+        let choices = [0, 500, 1000].map(|at| {
+            let leader = Leader {
+                reception: sample(at, 0),
+                delay: Some(Duration::ZERO),
+            };
+            let choice = comparison.compare(Some(leader), vec![other.clone()], TIME_UNIT);
+            comparison.note_sample(sample(at + 250, heard_between_polls));
+            choice.is_some()
+        });
+        assert_eq!(choices, [false, false, moves]);
+    }
+}

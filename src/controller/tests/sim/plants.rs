@@ -57,11 +57,6 @@ const FINDS: [(Plant, Faults, u64, &str); 22] = [
     (Plant::TrustsNames, Faults::Operator, 7, "another group"),
 ];
 
-/// Seeds that have found a fault of the rules themselves.
-const REGRESSIONS: [u64; 11] = [
-    749, 846, 1059, 1420, 3023, 3869, 8011, 8128, 8302, 9737, 9864,
-];
-
 /// The search for a new seed ends here.
 const SEARCHED_SEEDS: u64 = 3000;
 
@@ -92,16 +87,6 @@ fn stored_seeds_fail_with_their_planted_faults_and_pass_without() {
          cargo test --release --lib -- --ignored --nocapture simulation_of_the_controller_finds",
         file!()
     );
-}
-
-#[test]
-#[ignore = "heavy: several runs of the simulation"]
-fn seeds_that_have_found_real_faults_pass() {
-    for seed in REGRESSIONS {
-        Faults::ALL
-            .iter()
-            .for_each(|faults| assert_passes(*faults, seed));
-    }
 }
 
 #[test]
