@@ -491,7 +491,9 @@ impl<'a> Draft<'a> {
             ballot.watch.living(group, id, self.clock).is_some()
                 || group.master == Some(id)
                     && ballot.health(id) == Health::Uncertain
-                    && !ballot.watch.has_timed_out(group, id, self.clock)
+                    && !ballot
+                        .watch
+                        .has_timed_out_with_whole_group(group, id, self.clock)
         };
         let blocker = match ids.is_empty() {
             true => group.master.filter(|_| {

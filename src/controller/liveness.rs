@@ -153,7 +153,7 @@ impl Liveness {
         let senders = &self.watch(beat.group).senders;
         let index = senders.iter().position(|sender| sender.has_sent(beat));
         let is_relayed = connection.is_relayed();
-        if is_relayed && index.is_some_and(|index| senders[index].is_on_time(clock)) {
+        if is_relayed && index.is_some_and(|index| senders[index].needs_no_relay(clock)) {
             return Ok(());
         }
         // No limit may make a member look dead.
@@ -269,12 +269,15 @@ impl Liveness {
         self.delayed_connections
             .retain(|_, at| clock.is_within(REQUEST_TIMEOUT_MS, Some(*at)));
         let is_needed = |sender: &Sender, group: Option<&Group>| {
-            sender.is_recent(clock) || group.is_some_and(|group| sender.is_member_of(group))
+            sender.is_within_timeout(clock) || group.is_some_and(|group| sender.is_member_of(group))
         };
         let may_shrink = |watch: &Watch| {
             watch.first_election.is_some()
                 || watch.sightings.is_some()
-                || !watch.senders.iter().all(|sender| sender.is_recent(clock))
+                || !watch
+                    .senders
+                    .iter()
+                    .all(|sender| sender.is_within_timeout(clock))
         };
         let watches = self.watches.iter().filter(|(_, watch)| may_shrink(watch));
         let names: Vec<_> = watches.map(|(name, _)| name.clone()).collect();
@@ -283,7 +286,11 @@ impl Liveness {
             let group = groups.get(&name);
             self.edit(&name, |watch| {
                 watch.senders.retain(|sender| is_needed(sender, group));
-                dead_members += watch.senders.iter().filter(|s| !s.is_recent(clock)).count();
+                dead_members += watch
+                    .senders
+                    .iter()
+                    .filter(|s| !s.is_within_timeout(clock))
+                    .count();
                 let is_over = |at: &mut Moment| {
                     group.is_none() && watch.senders.is_empty() || clock.heard > at.plus(CONNECT_MS)
                 };

@@ -144,7 +144,9 @@ impl Rules {
     pub(crate) fn is_name_stale(&self, address: &str, hosts: &[std::net::IpAddr]) -> bool {
         let senders = hosts.iter().flat_map(|it| self.liveness.senders_at(*it));
         // A dead id can keep a half-open connection from the host that its name used to have.
-        let mut recent = senders.filter(|it| it.is_recent(&self.clock)).peekable();
+        let mut recent = senders
+            .filter(|it| it.is_within_timeout(&self.clock))
+            .peekable();
         recent.peek().is_some() && recent.all(|sender| *sender.address != *address)
     }
 

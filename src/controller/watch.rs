@@ -1,4 +1,19 @@
 //! The failure detector's records of one broker name, and their verdict on each broker.
+//!
+//! A silent broker passes these thresholds. The times are those of the default timeout, which is 10 seconds.
+//!
+//! | Silence | What ends | Which heartbeats count | Consequence |
+//! |---|---|---|---|
+//! | 3.3 s | [`Sender::is_punctual`] | any | Other slaves are preferred in an election. |
+//! | 3.3 s, or 1.5 intervals | [`Sender::has_fresh_direct_heartbeat`], [`Sender::needs_no_relay`] | direct | Followers begin to relay. |
+//! | 6.7 s | [`Watch::can_vouch_for`] | direct | The node tells its peers that it misses the broker. |
+//! | 6.7 s | the opposite of [`Sender::is_missed_or_closed`] | any | The leader asks its peers about a master. |
+//! | 10 s | [`Sender::is_within_timeout`], [`Sender::is_alive`] | any | A master can be replaced. |
+//! | 10 s | the opposite of [`Watch::has_timed_out_directly`] | direct | A leader that hears nobody hands over. |
+//! | 40 s | the opposite of [`Watch::is_unserved`] | direct, and polls | A master yields to a slave. |
+//!
+//! The close of a broker's last connection ends `is_alive`, `is_punctual`, `needs_no_relay` and `can_vouch_for` at
+//! once, and makes `is_missed_or_closed` true.
 
 use std::cmp::Reverse;
 
@@ -77,7 +92,7 @@ impl Sender {
 
     /// Completes the record of a heartbeat on `connection` with the broker's previous record.
     pub(super) fn continue_from(&mut self, before: Self, connection: Connection, clock: &Clock) {
-        if before.is_recent(clock) {
+        if before.is_within_timeout(clock) {
             // A heartbeat on any other connection may be from a restarted broker with a shorter log.
             if before.last_connection() == Some(connection) {
                 let position = (before.epoch, before.max_offset);
@@ -95,12 +110,12 @@ impl Sender {
         (self.contact, self.connections) = (before.contact, before.connections);
     }
 
-    pub(super) fn is_recent(&self, clock: &Clock) -> bool {
+    pub(super) fn is_within_timeout(&self, clock: &Clock) -> bool {
         clock.is_within(self.timeout_ms, Some(self.heard_at))
     }
 
     pub(super) fn is_alive(&self, clock: &Clock) -> bool {
-        self.is_recent(clock) && !self.connections.is_empty()
+        self.is_within_timeout(clock) && !self.connections.is_empty()
     }
 
     /// Whether the broker is alive, and has not missed several heartbeats.
@@ -118,7 +133,7 @@ impl Sender {
         self.timeout_ms / 3 * 2
     }
 
-    pub(super) fn is_missed(&self, clock: &Clock) -> bool {
+    pub(super) fn is_missed_or_closed(&self, clock: &Clock) -> bool {
         self.connections.is_empty() || !clock.is_within(self.missed_ms(), Some(self.heard_at))
     }
 
@@ -131,7 +146,7 @@ impl Sender {
     }
 
     /// Whether the broker has an open connection to this node itself.
-    pub(super) fn is_direct(&self) -> bool {
+    pub(super) fn has_direct_connection(&self) -> bool {
         self.last_connection().is_some_and(|it| !it.is_relayed())
     }
 
@@ -141,12 +156,14 @@ impl Sender {
     }
 
     /// Whether this node hears the broker itself, and needs no relay for it.
-    pub(super) fn is_on_time(&self, clock: &Clock) -> bool {
-        self.is_direct() && self.is_recent(clock) && self.was_just_heard(clock)
+    pub(super) fn needs_no_relay(&self, clock: &Clock) -> bool {
+        self.has_direct_connection()
+            && self.is_within_timeout(clock)
+            && self.has_fresh_direct_heartbeat(clock)
     }
 
     /// Unlike [`Self::is_punctual`], this allows for a long interval between heartbeats.
-    pub(super) fn was_just_heard(&self, clock: &Clock) -> bool {
+    pub(super) fn has_fresh_direct_heartbeat(&self, clock: &Clock) -> bool {
         let usual_ms = (self.interval_ms * 3 / 2).min(self.missed_ms());
         clock.is_within(
             self.overdue_ms().max(usual_ms),
@@ -214,7 +231,7 @@ impl Watch {
     ) -> impl Iterator<Item = BrokerId> {
         let senders = self.senders.iter();
         senders
-            .filter(|s| s.is_direct() && s.is_punctual(clock) && s.is_member_of(group))
+            .filter(|s| s.has_direct_connection() && s.is_punctual(clock) && s.is_member_of(group))
             .map(|s| s.id)
     }
 
@@ -254,16 +271,18 @@ impl Watch {
 
     /// Whether this node can tell the others that it hears the broker itself.
     #[cfg(feature = "controller")]
-    pub(super) fn hears(&self, cluster: &str, id: BrokerId, clock: &Clock) -> bool {
+    pub(super) fn can_vouch_for(&self, cluster: &str, id: BrokerId, clock: &Clock) -> bool {
         let sender = self.sender_in(cluster, id);
-        sender.is_some_and(|sender| sender.is_direct() && !sender.is_missed(clock))
+        sender.is_some_and(|sender| {
+            sender.has_direct_connection() && !sender.is_missed_or_closed(clock)
+        })
     }
 
     /// Whether the leader must ask the others about this master. A group of which it has never heard a member has
     /// probably been stopped for good, unless this node may be the cause.
     pub(super) fn needs_inquiry(&self, group: &Group, master: BrokerId, clock: &Clock) -> bool {
         match self.sender(group, master) {
-            Some(sender) => sender.is_missed(clock),
+            Some(sender) => sender.is_missed_or_closed(clock),
             None => {
                 group.members.contains_key(&master)
                     && (self.death(group, master).is_some() || !clock.has_heard_everyone())
@@ -272,7 +291,12 @@ impl Watch {
     }
 
     /// Whether this node itself has not heard the broker for its whole timeout, with or without a connection.
-    pub(super) fn has_expired(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+    pub(super) fn has_timed_out_directly(
+        &self,
+        group: &Group,
+        id: BrokerId,
+        clock: &Clock,
+    ) -> bool {
         match self.sender(group, id) {
             Some(sender) => !clock.is_within(sender.timeout_ms, sender.contact.heard_directly_at),
             None => self.first_election.is_none() && clock.now > CONNECT_MS,
@@ -317,13 +341,18 @@ impl Watch {
     }
 
     /// Whether the whole group is silent, and this broker has timed out.
-    pub(super) fn has_timed_out(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+    pub(super) fn has_timed_out_with_whole_group(
+        &self,
+        group: &Group,
+        id: BrokerId,
+        clock: &Clock,
+    ) -> bool {
         !clock.awaits_connections()
             && !self.senders.iter().any(|sender| sender.is_alive(clock))
-            && self.has_expired(group, id, clock)
+            && self.has_timed_out_directly(group, id, clock)
             && self
                 .sender(group, id)
-                .is_none_or(|sender| !sender.is_recent(clock))
+                .is_none_or(|sender| !sender.is_within_timeout(clock))
     }
 
     /// Whether a broker that registers has started anew. A running broker registers too after an error,
@@ -343,7 +372,7 @@ impl Watch {
         // These may have been heard before this node had the group.
         let recent = self.senders.iter().filter(|sender| {
             is_unknown_epoch(group, sender.epoch)
-                && sender.is_recent(clock)
+                && sender.is_within_timeout(clock)
                 && may_be_member(group, &sender.cluster, sender.id)
         });
         let remembered = self.sightings.iter().flat_map(|it| it.holders(group));
@@ -356,7 +385,7 @@ impl Watch {
 
     /// The highest epoch that the brokers of a group report, although the state lacks that group.
     pub(super) fn epoch_of_unknown_group(&self, clock: &Clock) -> Option<i32> {
-        let counts = |s: &&Sender| s.epoch > 0 && s.id >= FIRST_ID && s.is_recent(clock);
+        let counts = |s: &&Sender| s.epoch > 0 && s.id >= FIRST_ID && s.is_within_timeout(clock);
         self.senders.iter().filter(counts).map(|s| s.epoch).max()
     }
 

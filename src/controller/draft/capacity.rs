@@ -27,7 +27,8 @@ impl Ballot<'_> {
         }
         let is_dead = |id: &BrokerId| {
             !group.sync_state_set.contains(id)
-                && (self.health(*id) == Health::Dead || watch.has_timed_out(group, *id, self.clock))
+                && (self.health(*id) == Health::Dead
+                    || watch.has_timed_out_with_whole_group(group, *id, self.clock))
         };
         let heard_at = |id| match watch.sender(group, id) {
             Some(sender) => sender.heard_at,

@@ -218,7 +218,7 @@ fn note_masters_of_leader(cx: &mut Context<'_>, of_leader: &Digest) {
         let group = cx.groups.get(name)?;
         let master = group.master?;
         let sender = liveness.watch(name).sender(group, master);
-        let is_missed = sender.is_none_or(|it| !it.was_just_heard(clock));
+        let is_missed = sender.is_none_or(|it| !it.has_fresh_direct_heartbeat(clock));
         (is_missed && of_leader.may_have_more_than(digest, name, master))
             .then(|| (name.clone(), master))
     });
@@ -240,10 +240,10 @@ pub(super) fn reply(cx: &mut Context<'_>, query: &Query) -> Reply {
         let master = watch.sender_in(cluster, subject.master);
         Observation {
             heard: members
-                .filter(|id| watch.hears(cluster, *id, clock))
+                .filter(|id| watch.can_vouch_for(cluster, *id, clock))
                 .collect(),
             has_master_closed: master
-                .is_some_and(|it| it.has_closed_here() && it.was_just_heard(clock)),
+                .is_some_and(|it| it.has_closed_here() && it.has_fresh_direct_heartbeat(clock)),
         }
     });
     Reply(observations.collect())

@@ -139,7 +139,8 @@ impl Leader {
             return BTreeMap::new();
         }
         let senders = rules.liveness.senders();
-        let relayed = senders.filter(|(_, it)| !it.is_direct() && it.is_alive(&rules.clock));
+        let relayed =
+            senders.filter(|(_, it)| !it.has_direct_connection() && it.is_alive(&rules.clock));
         let masters = relayed.filter_map(|(name, sender)| {
             groups
                 .get(name)

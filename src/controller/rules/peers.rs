@@ -15,7 +15,7 @@ impl Rules {
         }
         let mut digest = Digest::default();
         let senders = self.liveness.senders();
-        for (name, sender) in senders.filter(|(_, sender)| sender.is_on_time(&self.clock)) {
+        for (name, sender) in senders.filter(|(_, sender)| sender.needs_no_relay(&self.clock)) {
             digest.add(name, sender.id);
         }
         self.digest = digest;
@@ -35,7 +35,7 @@ impl Rules {
             if let Some(master) = overdue {
                 counts.overdue_masters += 1;
                 counts.expired_masters +=
-                    usize::from(watch.has_expired(group, master, &self.clock));
+                    usize::from(watch.has_timed_out_directly(group, master, &self.clock));
             }
         }
         counts
@@ -52,7 +52,7 @@ impl Rules {
             let watch = self.liveness.watch(name);
             if let Some(master) = group
                 .master
-                .filter(|id| !watch.hears(&group.cluster, *id, &self.clock))
+                .filter(|id| !watch.can_vouch_for(&group.cluster, *id, &self.clock))
             {
                 let names = match watch.sender(group, master) {
                     None if self.clock.now <= CONNECT_MS => &mut report.unconnected,
