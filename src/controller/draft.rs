@@ -305,8 +305,9 @@ impl<'a> Draft<'a> {
         let is_restarted_master =
             group.master == Some(id) && ballot.watch.has_restarted(group, id, self.clock);
         // The request may be one that a running master has long given up, so it needs the same inquiry as a failover.
+        // For a master that is only overdue, that inquiry begins within a third of its timeout.
         if is_restarted_master
-            && ballot.needs_inquiry()
+            && (ballot.needs_inquiry() || ballot.watch.sender(group, id).is_some())
             && let Some(doubt) = ballot.doubt_of_peers(id)
         {
             return refuse(SYSTEM_BUSY, format!("{doubt}; try again"));

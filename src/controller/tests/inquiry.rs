@@ -192,3 +192,15 @@ fn registration_of_a_missed_master_waits_for_the_replies() {
     assert_ne!(cluster.leader.send(&register("a", 1, "h:1")).code, 0);
     assert_eq!(cluster.leader.master(), (Some(1), 1));
 }
+
+#[test]
+fn old_registration_deposes_no_master_that_is_overdue_only_at_the_leader() {
+    let mut cluster = without_relay(2);
+    cluster.run(4000, &[(1, &[1]), (2, ALL)]);
+    assert_ne!(cluster.leader.send(&register("a", 1, "h:1")).code, 0);
+    assert_eq!(cluster.leader.master(), (Some(1), 1));
+    // A master that has really restarted waits only until every node misses it.
+    cluster.run(6800, &[(2, ALL)]);
+    assert_eq!(cluster.leader.send(&register("a", 1, "h:1")).code, 0);
+    assert_eq!(cluster.master(), Some(2));
+}
