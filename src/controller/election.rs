@@ -7,7 +7,7 @@ use super::hold::{Holder, StoredHold, is_unknown_epoch};
 use super::inquiry::Replies;
 use super::liveness::Liveness;
 use super::options::Options;
-use super::watch::{Health, Sender, Watch};
+use super::watch::{Health, Sender, Unserved, Watch};
 
 /// A change of a group's master, for the log and the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,22 +75,33 @@ impl<'a> Ballot<'a> {
         (self.group.master).is_some_and(|master| self.replies(master).is_heard(id))
     }
 
-    /// Whether this leader has long been unable to serve the broker.
+    fn unserved(&self, id: BrokerId) -> Unserved {
+        let since = self.clock.leading_since.unwrap_or(self.clock.now);
+        let since = since.max(self.liveness.relay_overloaded_at);
+        self.watch.unserved(self.group, id, since, self.clock)
+    }
+
     fn is_unserved(&self, id: BrokerId) -> bool {
-        self.clock.leading_since.is_some_and(|since| {
-            let since = since.max(self.liveness.relay_overloaded_at);
-            self.watch.is_unserved(self.group, id, since, self.clock)
-        })
+        let Unserved { for_ms, limit_ms } = self.unserved(id);
+        for_ms > limit_ms
+    }
+
+    /// Whether the leader can serve this slave of the sync-state set. Beside an unserved master, a slave has only half
+    /// of the time, because it may have lost the leader a moment after that master.
+    fn is_served_in_sync(&self, slave: BrokerId) -> bool {
+        let Unserved { for_ms, limit_ms } = self.unserved(slave);
+        let limit_ms = match self.group.master {
+            Some(master) if self.is_unserved(master) => limit_ms / 2,
+            _ => limit_ms,
+        };
+        self.group.sync_state_set.contains(&slave) && for_ms <= limit_ms
     }
 
     /// A master that cannot use the relay cannot change its sync-state set. So it yields to a slave of that set,
     /// unless the slave is no better off.
     fn must_yield(&self, master: BrokerId) -> bool {
-        let can_take_over = |slave: &Sender| {
-            self.group.sync_state_set.contains(&slave.id)
-                && slave.is_punctual(self.clock)
-                && !self.is_unserved(slave.id)
-        };
+        let can_take_over =
+            |slave: &Sender| slave.is_punctual(self.clock) && self.is_served_in_sync(slave.id);
         self.is_unserved(master)
             && self.clock.hears_returns()
             && self.candidates().any(can_take_over)
@@ -170,9 +181,16 @@ impl<'a> Ballot<'a> {
             && (self.allows_unclean || self.group.sync_state_set.contains(&id))
     }
 
-    /// The best broker to take over from the master.
+    /// The best broker to take over from the master. An unserved slave might never learn that it has won, so it loses
+    /// even with a longer log. An unclean election ignores that, because its logs can differ by much more.
     pub(super) fn successor(&self) -> Option<BrokerId> {
-        let merit = |sender: &&Sender| (sender.is_punctual(self.clock), sender.rank());
+        let merit = |slave: &&Sender| {
+            (
+                slave.is_punctual(self.clock),
+                self.is_served_in_sync(slave.id),
+                slave.rank(),
+            )
+        };
         self.candidates().max_by_key(merit).map(|sender| sender.id)
     }
 

@@ -10,7 +10,7 @@
 //! | 6.7 s | the opposite of [`Sender::is_missed_or_closed`] | any | The leader asks its peers about a master. |
 //! | 10 s | [`Sender::is_within_timeout`], [`Sender::is_alive`] | any | A master can be replaced. |
 //! | 10 s | the opposite of [`Watch::has_timed_out_directly`] | direct | A leader that hears nobody hands over. |
-//! | 40 s | the opposite of [`Watch::is_unserved`] | direct, and polls | A master yields to a slave. |
+//! | 40 s | [`Unserved::limit_ms`] | direct, and polls | A master yields, and other slaves are preferred. |
 //!
 //! The close of a broker's last connection ends `is_alive`, `is_punctual`, `needs_no_relay` and `can_vouch_for` at
 //! once, and makes `is_missed_or_closed` true.
@@ -185,10 +185,15 @@ impl Sender {
         *self.cluster == group.cluster && group.members.contains_key(&self.id)
     }
 
-    /// The highest rank wins an election.
+    /// The highest rank wins an election. A slave that this node hears itself learns of that sooner.
     pub(super) fn rank(&self) -> impl Ord + use<> {
         let preference = Reverse((self.priority, self.id));
-        (self.epoch, self.max_offset, preference)
+        (
+            self.epoch,
+            self.max_offset,
+            self.has_direct_connection(),
+            preference,
+        )
     }
 }
 
@@ -197,6 +202,14 @@ impl Sender {
 pub(super) struct Death {
     at: Moment,
     silence_ms: u64,
+}
+
+/// For how long a broker has reached this node neither with a heartbeat of its own nor with a poll.
+#[derive(Clone, Copy)]
+pub(super) struct Unserved {
+    pub(super) for_ms: u64,
+    /// After this time, the broker cannot use the relay. A timeout above the default extends it.
+    pub(super) limit_ms: u64,
 }
 
 /// The records for one broker name.
@@ -303,26 +316,23 @@ impl Watch {
         }
     }
 
-    /// Whether the broker has reached this node neither with a heartbeat of its own nor with a poll, for a
-    /// long time after `since`. A timeout above the default extends that time.
-    pub(super) fn is_unserved(
+    /// The time before `since` does not count.
+    pub(super) fn unserved(
         &self,
         group: &Group,
         id: BrokerId,
         since: u64,
         clock: &Clock,
-    ) -> bool {
+    ) -> Unserved {
         let sender = self.sender(group, id);
         let (contact, timeout_ms) = sender
             .map(|it| (it.contact, it.timeout_ms))
             .unwrap_or_default();
-        let served_at = Some(since)
-            .max(contact.heard_directly_at)
-            .max(contact.polled_at);
-        !clock.is_within(
-            UNSERVED_MS + timeout_ms.saturating_sub(CONNECT_MS),
-            served_at,
-        )
+        let served_at = contact.heard_directly_at.max(contact.polled_at);
+        Unserved {
+            for_ms: clock.now - since.max(served_at.unwrap_or(0)),
+            limit_ms: UNSERVED_MS + timeout_ms.saturating_sub(CONNECT_MS),
+        }
     }
 
     /// A poll names no broker. So a request counts for the brokers of its connection, or else for those of its source.

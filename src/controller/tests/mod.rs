@@ -17,3 +17,4 @@ mod reminders;
 mod requests;
 mod sim;
 mod state;
+mod successors;

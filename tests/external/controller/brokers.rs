@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
@@ -42,6 +42,9 @@ pub(super) struct Brokers {
     pub(super) all: [Broker; 2],
     client: Shell,
     name_servers: String,
+    directory: PathBuf,
+    /// The settings that all brokers of the group have.
+    settings: Vec<String>,
     /// The last state that a controller has reported.
     seen: RefCell<Option<GroupState>>,
 }
@@ -62,15 +65,12 @@ impl Brokers {
         more: &[&str],
     ) -> Self {
         let controllers = format!("controllerAddr={}", nodes.list(|node| node.controller));
-        let mut all = free_ports::<2>().map(|port| {
-            let home = directory.join(format!("broker-{port}"));
-            let mut broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
-            broker.gid = nodes.uses_ports_as_gids.then_some(port.into());
-            broker.configure(&SETTINGS);
-            broker.configure(more);
-            broker.configure(&[&controllers, &format!("namesrvAddr={servers}")]);
-            broker
-        });
+        let settings = SETTINGS.iter().chain(more).map(ToString::to_string);
+        let settings: Vec<_> = settings
+            .chain([controllers, format!("namesrvAddr={servers}")])
+            .collect();
+        let mut all =
+            free_ports::<2>().map(|port| configured(peers, directory, port, nodes, &settings));
         thread::scope(|scope| {
             for broker in &mut all {
                 scope.spawn(|| broker.start(peers));
@@ -82,6 +82,8 @@ impl Brokers {
             all,
             client: Shell::start(peers, "producer", &directory.join("client"), &flags),
             name_servers: servers.to_owned(),
+            directory: directory.to_owned(),
+            settings,
             seen: RefCell::default(),
         };
         brokers.wait_for_sync(nodes);
@@ -91,6 +93,18 @@ impl Brokers {
         });
         brokers.wait_for_messages();
         brokers
+    }
+
+    /// Starts a third broker with these further settings, and waits until it is in sync.
+    pub(super) fn add_slave(&self, nodes: &Nodes, more: &[&str]) -> Broker {
+        let [port] = free_ports();
+        let mut broker = configured(&self.peers, &self.directory, port, nodes, &self.settings);
+        broker.configure(more);
+        broker.start(&self.peers);
+        self.wait_for_state(nodes, "three brokers are in sync", |it| {
+            it.in_sync.len() == 3
+        });
+        broker
     }
 
     pub(super) fn name(&self) -> &str {
@@ -200,6 +214,20 @@ impl Brokers {
         ));
         missing
     }
+}
+
+fn configured(
+    peers: &Peers,
+    directory: &Path,
+    port: u16,
+    nodes: &Nodes,
+    settings: &[String],
+) -> Broker {
+    let home = directory.join(format!("broker-{port}"));
+    let mut broker = Broker::new(peers, &home, port, nodes.all[0].name_server);
+    broker.gid = nodes.uses_ports_as_gids.then_some(port.into());
+    broker.configure(&Vec::from_iter(settings.iter().map(String::as_str)));
+    broker
 }
 
 /// Parses "SENT FAILED".

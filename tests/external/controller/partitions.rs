@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::nodes::{ELECT_MASTER, Nodes, about, exchange};
 use crate::interop::CLUSTER;
 use crate::interop::peers::{Release, V5_3_3, V5_5_0};
-use scene::{FOLLOWERS, LEADER, SECOND, Scene, Setup, cut, join_group, repair};
+use scene::{FOLLOWERS, Host, LEADER, SECOND, Scene, Setup, cut, join_group, repair};
 use testkit::peer::Peer;
 use testkit::process::poll;
 
@@ -26,6 +26,7 @@ const NO_PAUSE: Duration = Duration::from_secs(4);
 const PAUSE_FOR_A_SHRINK: Duration = Duration::from_secs(35);
 
 const STEPS_DOWN: &str = "Begin to change to slave";
+const TAKES_OVER: &str = "Begin to change to master";
 const GETS_NOTICE: &str = "Receive notifyBrokerRoleChanged";
 
 /// The master loses all controllers but the last `reached` followers. Another group's master reaches only the leader.
@@ -109,6 +110,26 @@ fn master_without_the_leader_drops_a_killed_slave() {
         scene.brokers.all[slave].kill();
         assert!(scene.longest_outage(45 * SECOND) <= 30 * SECOND);
         scene.assert_no_loss();
+    });
+}
+
+#[test]
+#[ignore = "partitions: real brokers, for minutes"]
+fn slave_that_reaches_the_leader_beats_an_equal_one_with_a_better_priority() {
+    Scene::run(Setup::of(V5_5_0), |scene| {
+        let preferred = scene
+            .brokers
+            .add_slave(&scene.nodes, &["brokerElectionPriority=1"]);
+        cut(Host::of(&preferred), scene.controllers()[0]);
+        assert!(scene.longest_outage(15 * SECOND) <= NO_PAUSE);
+        let slave = 1 - scene.master;
+        let takeovers = scene.brokers.all[slave].logged(TAKES_OVER);
+        scene.brokers.all[scene.master].kill();
+        assert!(holds_within(4 * SECOND, || scene.brokers.all[slave]
+            .logged(TAKES_OVER)
+            > takeovers));
+        scene.brokers.wait_for_messages();
+        assert_eq!(scene.brokers.lost_messages().len(), 0);
     });
 }
 

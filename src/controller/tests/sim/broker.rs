@@ -89,6 +89,8 @@ pub(super) struct Link {
     pub(super) drops_requests_until: u64,
     /// Until this time, nothing reaches the broker, so it cannot connect either.
     pub(super) drops_responses_until: u64,
+    /// Until this time, a cut concerns only the connections that the broker opens, so notices reach it.
+    pub(super) passes_notices_until: u64,
     /// The start of the present series of heartbeats that arrive.
     pub(super) heard_since: Option<u64>,
     /// The link has lost the last reminder, so it delivers the next one.
@@ -98,6 +100,10 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn cut_until(&self) -> u64 {
         self.drops_requests_until.max(self.drops_responses_until)
+    }
+
+    pub(super) fn passes_notices(&self, now: u64) -> bool {
+        now >= self.cut_until() || now < self.passes_notices_until
     }
 }
 
@@ -117,6 +123,10 @@ pub(super) struct Broker {
     pub(super) group: &'static str,
     pub(super) id: Option<BrokerId>,
     stored_epoch: i32,
+    /// The end of its log. It is the last time at which this broker kept up with a running master.
+    pub(super) offset: i64,
+    /// The epoch and the offset of its last heartbeat, and since when it has reported these.
+    pub(super) reported: ((i32, i64), u64),
     connections_made: u64,
     /// Counts requests.
     serial: u64,
@@ -154,6 +164,8 @@ impl Broker {
             group,
             id: None,
             stored_epoch: -1,
+            offset: 0,
+            reported: Default::default(),
             serial: 0,
             connections_made: 0,
             memory: Memory::default(),
@@ -186,7 +198,7 @@ impl Broker {
     /// The broker returns with an empty disk.
     pub(super) fn replace(&mut self, now: u64, until: u64, nodes: &mut [Node]) {
         self.kill(now, until, nodes);
-        (self.id, self.stored_epoch) = (None, -1);
+        (self.id, self.stored_epoch, self.offset) = (None, -1, 0);
     }
 
     pub(super) fn freeze(&mut self, now: u64, until: u64) {
@@ -375,10 +387,13 @@ impl Broker {
     fn send_heartbeats(&mut self, now: u64, nodes: &mut [Node]) {
         self.memory.next_heartbeat_at = now + self.heartbeat_ms;
         self.beating_since.get_or_insert(now);
+        if self.reported.0 != (self.stored_epoch, self.offset) {
+            self.reported = ((self.stored_epoch, self.offset), now);
+        }
         let beat = Heartbeat {
             address: self.address,
             epoch: self.stored_epoch,
-            max_offset: if now < self.lags_until { 0 } else { now as i64 },
+            max_offset: self.offset,
             ..beat(self.group, self.id.unwrap())
         };
         for (index, node) in nodes.iter_mut().enumerate() {

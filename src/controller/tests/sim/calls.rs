@@ -1,9 +1,11 @@
 //! Carries the calls of a node's driver, as the server's sockets do.
 
 use super::super::frames::Frame;
+use super::super::node::get_group;
 use super::node::{Node, Output, Ticket};
 use super::plants::Plant;
 use crate::controller::driver::CallId;
+use crate::controller::relay::{RelayBatch, RelayEvent};
 use crate::controller::{
     Call, CallFailure, CallReply, Context, Driver, FORWARD_MS, Groups, Leadership, Outgoing,
     Request, Response, Routing,
@@ -111,6 +113,11 @@ impl Node {
                     !(self.has(Plant::NeverRelays)
                         || event.is_close() && self.has(Plant::RelaysNoClose))
                 });
+                for event in &mut batch.events {
+                    if let RelayEvent::Heartbeat(_, Frame::Heartbeat(beat)) = event {
+                        beat.max_offset += i64::from(self.has(Plant::LengthensRelayedLogs));
+                    }
+                }
             }
             out.push(Output::Peer(
                 peer.parse().unwrap(),
@@ -137,6 +144,9 @@ impl Node {
                 let receipt = self.drive(now, |driver, cx| {
                     driver.handle_batch(cx, &peer, &batch, Frame::open)
                 });
+                if self.has(Plant::FeignsPolls) {
+                    self.feign_polls(&batch, now);
+                }
                 receipt.map(CallReply::Receipt)
             }
             Call::Requests(run, requests) => {
@@ -162,6 +172,18 @@ impl Node {
             }
         };
         out.push(Output::Peer(from, Message::Reply(key, reply)));
+    }
+
+    /// Counts each relayed heartbeat as a poll.
+    fn feign_polls(&mut self, batch: &RelayBatch<Frame<Ticket>>, now: u64) {
+        for event in &batch.events {
+            if let RelayEvent::Heartbeat(connection, Frame::Heartbeat(beat)) = event {
+                let (poll, connection) = (get_group(beat.group), connection.through(batch.relay));
+                self.drive(now, |driver, cx| {
+                    driver.request_as_leader(cx, &poll, connection)
+                });
+            }
+        }
     }
 
     /// Moves the responses to forwarded requests from `out` into the replies to their calls.

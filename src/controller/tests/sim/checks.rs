@@ -35,6 +35,8 @@ pub(super) struct Totals {
     pub(super) forwarded_requests: u64,
     /// Masters that were replaced although a node heard them, because they could not use the relay.
     pub(super) unserved_masters: u64,
+    /// Failovers in which the leader heard one slave itself, and another one only through the relay.
+    pub(super) contested_elections: u64,
     /// Replaced masters that a reminder has made step down.
     pub(super) demotions: u64,
     pub(super) cleaned_ids: usize,
@@ -197,6 +199,9 @@ impl Checks {
         let Some(previous) = find(brokers, name, previous) else {
             return;
         };
+        if let Some(winner) = master.and_then(|id| find(brokers, name, id)) {
+            self.check_successor(decided_at, (&group, previous), winner, brokers, totals);
+        }
         // A dead master may return before the leader can notice that it has become deaf.
         let unnoticed_ms = if entry.was_deaf { BLACKOUT_MS } else { 200 };
         let is_living = previous

@@ -14,6 +14,7 @@ mod partitions;
 mod plants;
 mod polls;
 mod reminders;
+mod successors;
 mod world;
 
 use checks::Totals;
@@ -47,7 +48,7 @@ fn seeds_keep_every_promise_of_the_controller() {
 fn seeds_resolve_every_partial_partition() {
     let totals = run_seeds(Faults::Links);
     assert!(
-        totals.forwarded_requests > 0 && totals.demotions > 0,
+        totals.forwarded_requests > 0 && totals.demotions > 0 && totals.contested_elections > 0,
         "{totals:?}"
     );
 }

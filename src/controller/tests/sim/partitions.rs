@@ -10,7 +10,7 @@ use super::node::{Log, Node};
 use crate::controller::BrokerId;
 
 /// A master keeps its role for this long without any sign that the leader can serve it.
-const UNSERVED_MS: u64 = 40_000;
+pub(super) const UNSERVED_MS: u64 = 40_000;
 /// No group waits longer for a master that the leader can serve.
 const RESOLUTION_MS: u64 = UNSERVED_MS + 5000;
 /// A master that reaches a node can change its sync-state set within this time.
@@ -26,6 +26,10 @@ pub(super) struct Partitions {
     has_old_node: bool,
     /// Since when each node has run, and has reached the others.
     steady_since: Vec<u64>,
+    /// The leader, and since when it has led and run.
+    leader: Option<(usize, u64)>,
+    /// When a leader last heard each broker itself, or else began to lead.
+    heard_at: Vec<u64>,
     /// When a leader last heard each broker itself or got its poll, or else began to lead.
     served_at: Vec<u64>,
     /// The last time at which each broker could have lost the master's role, even if it lived.
@@ -41,6 +45,8 @@ impl Partitions {
         Self {
             has_old_node,
             steady_since: vec![0; nodes],
+            leader: None,
+            heard_at: vec![0; brokers],
             served_at: vec![0; brokers],
             replaceable_at: vec![0; brokers],
             known_as_heard_at: vec![0; brokers],
@@ -69,6 +75,25 @@ impl Partitions {
 
     pub(super) fn is_unserved(&self, now: u64, broker: &Broker) -> bool {
         self.served_at[broker.index] + UNSERVED_MS <= now + 1000
+    }
+
+    /// For how long a leader that has worked all the while has had no sign that it can serve the broker.
+    pub(super) fn unserved_ms(&self, now: u64, broker: &Broker) -> u64 {
+        let since = self.served_at[broker.index].max(self.leader.map_or(now, |it| it.1));
+        now.saturating_sub(since)
+    }
+
+    /// Whether the leader has itself heard the broker without a break for its timeout.
+    pub(super) fn is_heard_steadily(&self, now: u64, broker: &Broker) -> bool {
+        self.leader.is_some_and(|(leader, works_since)| {
+            let heard_since = broker.links[leader].heard_since;
+            heard_since.is_some_and(|since| since.max(works_since) + TIMEOUT_MS <= now)
+        })
+    }
+
+    /// Whether the leader has not itself heard the broker for its timeout.
+    pub(super) fn is_relayed(&self, now: u64, broker: &Broker) -> bool {
+        self.leader.is_some() && self.heard_at[broker.index] + TIMEOUT_MS <= now
     }
 
     /// A master stays while it reaches a node that reaches the leader. That holds across changes of the
@@ -115,12 +140,20 @@ impl Partitions {
             ];
             *since = ends.into_iter().fold(*since, u64::max);
         }
+        self.leader = log.leader.map(|index| {
+            let node = &nodes[index];
+            let ends = [node.paused_until, node.cut_off_until, node.deaf_until];
+            (
+                index,
+                ends.into_iter().fold(calm.has_leader_since, u64::max),
+            )
+        });
         for broker in brokers {
             let is_heard = log
                 .leader
                 .is_some_and(|it| broker.links[it].heard_since.is_some());
             if is_heard || now <= calm.has_leader_since {
-                self.served_at[broker.index] = now;
+                (self.heard_at[broker.index], self.served_at[broker.index]) = (now, now);
             }
             if (log.leader).is_some_and(|it| self.is_known_as_heard(now, calm, it, broker)) {
                 self.known_as_heard_at[broker.index] = now;

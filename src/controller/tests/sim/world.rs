@@ -29,15 +29,6 @@ pub(super) enum Faults {
     Operator,
 }
 
-impl Faults {
-    pub(super) const ALL: [Self; 4] = [
-        Self::Controllers,
-        Self::Links,
-        Self::OnlyBrokers,
-        Self::Operator,
-    ];
-}
-
 pub(super) struct World {
     faults: Faults,
     has_deadlines: bool,
@@ -194,7 +185,8 @@ impl World {
             .leader
             .filter(|_| self.rng.percent(50))
             .unwrap_or(any);
-        let broker = self.rng.below(self.brokers.len() as u64) as usize;
+        let count = self.brokers.len();
+        let broker = self.rng.below(count as u64) as usize;
         let mut cut = |broker: usize, node: usize, requests: bool, responses: bool| {
             let broker = &mut self.brokers[broker];
             let link = &mut broker.links[node];
@@ -204,6 +196,7 @@ impl World {
             if responses {
                 link.drops_responses_until = until;
             }
+            link.passes_notices_until = 0;
             broker.links_changed_at = self.now;
         };
         let nodes = 0..self.nodes.len();
@@ -222,7 +215,7 @@ impl World {
                 .for_each(|other| cut(broker, other, true, true)),
             // The brokers of two sites lose the other site. `node` is the only controller of its site.
             12 => {
-                for broker in 0..GROUPS.iter().map(|(_, size)| size).sum() {
+                for broker in 0..count {
                     let other_site = nodes
                         .clone()
                         .filter(|it| (*it == node) == (broker % 2 == 0));
@@ -230,6 +223,17 @@ impl World {
                 }
             }
             13 => self.restart_leader(),
+            // A firewall keeps the zone of `other` from the port of `node`, whose own connections work.
+            14 | 15 if node != other => {
+                (self.log.cuts, self.log.cut_until) = (vec![(other, node)], until);
+                // The zone has one or two brokers of a group of three.
+                let zone = (0..count).filter(|it| it % 3 == broker % 3 || it.abs_diff(broker) == 1);
+                let zone: Vec<_> = zone.collect();
+                zone.iter().for_each(|it| cut(*it, node, true, true));
+                for broker in zone {
+                    self.brokers[broker].links[node].passes_notices_until = until;
+                }
+            }
             _ => cut(broker, node, true, true),
         }
     }
@@ -363,6 +367,10 @@ impl World {
             let name = broker.group;
             let of_group = keeping_up.iter().filter(|(group, _)| *group == name);
             let in_sync = || of_group.filter_map(|(_, id)| *id).collect();
+            let master = self.checks.groups.get(name).and_then(|group| group.master);
+            if master.is_some() && keeping_up.contains(&(name, master)) && broker.keeps_up(now) {
+                broker.offset = now as i64;
+            }
             broker.step(now, in_sync, &mut self.nodes, &mut self.rng);
         }
     }
@@ -488,5 +496,5 @@ fn receiver<'a>(
     // A starting broker sends a heartbeat before it listens.
     let listens = broker.address == notice.address
         || link.heard_since.is_some_and(|since| since + TICK_MS < now);
-    (listens && now >= broker.down_until.max(link.cut_until())).then_some(broker)
+    (listens && now >= broker.down_until && link.passes_notices(now)).then_some(broker)
 }

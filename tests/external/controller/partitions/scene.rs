@@ -10,6 +10,7 @@ use crate::controller::brokers::Brokers;
 use crate::controller::failover::program;
 use crate::controller::nodes::{CLAIM_ID, ELECT_MASTER, Nodes, about, exchange};
 use crate::controller::with_release;
+use crate::interop::broker::Broker;
 use crate::interop::network::{enter_own_network, run_command};
 use crate::interop::peers::Release;
 use testkit::peer::Peer;
@@ -36,6 +37,12 @@ pub(super) const FOLLOWERS: u8 = !LEADER;
 /// by its group id, which equals the first port.
 #[derive(Clone, Copy)]
 pub(super) struct Host(u16, u16);
+
+impl Host {
+    pub(super) fn of(broker: &Broker) -> Self {
+        Self(broker.address.port(), broker.address.port() + 1)
+    }
+}
 
 fn filter(action: &str, Host(gid, _): Host, Host(first, last): Host) {
     run_command(&format!(
@@ -131,8 +138,7 @@ impl Scene {
     }
 
     pub(super) fn broker(&self, index: usize) -> Host {
-        let port = self.brokers.all[index].address.port();
-        Host(port, port + 1)
+        Host::of(&self.brokers.all[index])
     }
 
     /// One site has the leader and the broker with this index. The other has the followers and the other broker.
