@@ -43,6 +43,8 @@ pub(super) struct Follower<F> {
     sent_batches: u64,
     /// The buckets in which the leader's digest differs from this node's.
     differences: BTreeSet<u8>,
+    /// When the leader last confirmed that it needs a heartbeat from this node, on the clock of the rules.
+    needed_at: Option<u64>,
     /// When this node last dropped something that it should have relayed, on the clock of the rules.
     dropped_at: Option<u64>,
     dropped_events: u64,
@@ -59,6 +61,7 @@ impl<F> Follower<F> {
             }),
             sent_batches: 0,
             differences: BTreeSet::new(),
+            needed_at: None,
             dropped_at: None,
             dropped_events: 0,
         }
@@ -168,6 +171,7 @@ impl<F> Follower<F> {
             clock, liveness, ..
         } = cx.rules;
         for connection in &receipt.missed {
+            self.needed_at = Some(clock.now);
             let names: Vec<_> = liveness.names_on(*connection).cloned().collect();
             for name in names {
                 let senders = liveness
@@ -181,18 +185,11 @@ impl<F> Follower<F> {
         }
     }
 
-    /// Whether this follower forwards the request. It goes by the group, because a broker's requests can have a
-    /// connection of their own.
+    /// While this follower relays for anyone, it forwards the requests of all brokers. A request can have a connection
+    /// of its own, and a starting broker in a BrokerContainer gets this node's address before its first heartbeat.
     pub(super) fn should_forward(&self, rules: &Rules, request: &Request) -> bool {
-        let watch = request
-            .group_of_broker()
-            .map(|name| rules.liveness.watch(name));
-        let mut senders = watch.iter().flat_map(|watch| &watch.senders);
-        senders.any(|it| {
-            rules
-                .clock
-                .is_within(FORWARDING_PERIOD_MS, it.contact.missed_by_leader_at)
-        })
+        request.group_of_broker().is_some()
+            && rules.clock.is_within(FORWARDING_PERIOD_MS, self.needed_at)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::cluster::{ALL, Cluster, LEADER, connection};
 use super::frames::Frame;
-use super::node::{beat, claim, designate, get_group};
+use super::node::{beat, claim, clean, designate, elect, get_group, next_id, register};
 use crate::controller::{Arrival, Connection, Heartbeat, Options, TICK_MS};
 
 /// The master reaches only the first follower.
@@ -36,7 +36,7 @@ fn follower_stands_in_only_for_a_missed_broker_and_only_for_a_while() {
     };
     assert!(cluster.stands_in(1) && !cluster.stands_in(2));
     assert!(cluster.is_forwarded(&get_group("a")));
-    assert!(!cluster.is_forwarded(&get_group("b")) && !cluster.is_forwarded(&designate("a", 2)));
+    assert!(!cluster.is_forwarded(&designate("a", 2)));
     assert_eq!(
         served(&mut cluster),
         [("a".to_owned(), "n1".to_owned())].into()
@@ -47,6 +47,23 @@ fn follower_stands_in_only_for_a_missed_broker_and_only_for_a_while() {
     assert_eq!(served(&mut cluster), [].into());
     cluster.run(20_000, &[(1, ALL), (2, ALL)]);
     assert!(!cluster.is_forwarded(&get_group("a")));
+}
+
+/// The brokers of a BrokerContainer share their connections, so a new one gets the follower's address too.
+#[test]
+fn follower_that_relays_forwards_the_start_of_another_groups_broker() {
+    let mut cluster = Cluster::new(2);
+    let start = [
+        next_id("b"),
+        claim("b", 1),
+        register("b", 1, "h:1"),
+        elect("b", 1),
+        get_group("b"),
+    ];
+    assert!(!start.iter().any(|request| cluster.is_forwarded(request)));
+    cluster.run(4500, MASTER_AT_FOLLOWER);
+    assert!(start.iter().all(|request| cluster.is_forwarded(request)));
+    assert!(!cluster.is_forwarded(&clean("b", &[1], false)));
 }
 
 #[test]
