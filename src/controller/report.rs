@@ -147,7 +147,9 @@ impl fmt::Display for Trouble {
             Self::NoMaster { sync_state_set } => write!(
                 f,
                 "The master is gone, and only the brokers of the sync-state set {sync_state_set:?} \
-                 are known to have all messages. Start one of them. enableElectUncleanMaster=true \
+                 are known to have all messages. Start one of them. If one already runs, check that it \
+                 reaches the leader: otherwise it completes its start only after the network is \
+                 repaired, or once another node leads. enableElectUncleanMaster=true \
                  lets another broker take over, which can lose messages."
             ),
             Self::MasterSilent { has_successor } => write!(

@@ -65,6 +65,26 @@ impl Rules {
         Some(report)
     }
 
+    /// The groups whose master this node hears itself, while each of the other nodes has reported that it misses it.
+    /// A node that has just started misses no master yet.
+    pub(crate) fn masters_heard_only_here(
+        &self,
+        groups: &Groups,
+        reports: &[&UnheardMasters],
+    ) -> Vec<String> {
+        let is_heard = |name: &str| {
+            let group = groups.get(name)?;
+            let master = self.liveness.watch(name).sender(group, group.master?)?;
+            Some(master.needs_no_relay(&self.clock))
+        };
+        let names = reports.first().into_iter().flat_map(|it| &it.missed);
+        names
+            .filter(|name| reports.iter().all(|it| it.missed.contains(*name)))
+            .filter(|name| is_heard(name) == Some(true))
+            .cloned()
+            .collect()
+    }
+
     pub(in crate::controller) fn record_reply(
         &mut self,
         groups: &Groups,

@@ -148,3 +148,29 @@ fn broker_that_the_leader_hears_only_between_two_polls_does_not_move_the_leaders
         assert_eq!(choices, [false, false, moves]);
     }
 }
+
+#[test]
+fn master_is_heard_only_here_if_every_other_node_misses_it() {
+    let names = || ["a".to_owned()].into();
+    let hears = UnheardMasters::default();
+    let misses = UnheardMasters {
+        missed: names(),
+        ..hears.clone()
+    };
+    let has_just_started = UnheardMasters {
+        unconnected: names(),
+        ..hears.clone()
+    };
+    let mut node = Node::with_group(2);
+    let count = |node: &Node, reports: &[&UnheardMasters]| {
+        node.rules
+            .masters_heard_only_here(&node.groups, reports)
+            .len()
+    };
+    assert_eq!(count(&node, &[&misses, &misses]), 1);
+    for reports in [&[&misses, &hears][..], &[&misses, &has_just_started], &[]] {
+        assert_eq!(count(&node, reports), 0, "{reports:?}");
+    }
+    node.run(4000, &[2]);
+    assert_eq!(count(&node, &[&misses, &misses]), 0);
+}

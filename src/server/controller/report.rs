@@ -130,10 +130,30 @@ fn unheard_masters(node: &Node, groups: &[GroupReport]) -> BTreeMap<String, Deto
     unheard
 }
 
+/// The groups whose master this leader hears, and every follower that responds misses.
+fn masters_only_here(node: &Node, status: &Status) -> Option<Vec<String>> {
+    let reports = node
+        .replica
+        .get()
+        .filter(|_| status.is_leader)?
+        .peer_reports();
+    let own_id = &node.state.members.own.id;
+    let followers = status
+        .peers
+        .iter()
+        .filter(|peer| peer.is_reachable && peer.id != *own_id);
+    let reports: Option<Vec<_>> = followers
+        .map(|peer| reports.get(&peer.id).map(Arc::as_ref))
+        .collect();
+    let rules = node.rules.borrow();
+    Some(rules.masters_heard_only_here(&node.groups(), &reports?))
+}
+
 pub(super) fn describe(node: &Node, status: Status, groups: &[GroupReport]) -> NodeReport {
     let members = &node.state.members;
     let mut report = NodeReport::starting(members);
     report.unheard_masters = unheard_masters(node, groups);
+    report.masters_only_here = masters_only_here(node, &status).unwrap_or_default();
     if !status.peers.is_empty() {
         let peers = status.peers.into_iter().map(|peer| PeerReport {
             address: members.find(&peer.id).map(|peer| peer.address.clone()),

@@ -122,6 +122,7 @@ impl Summary {
             of_node
                 .chain(own_problems(&node))
                 .chain(unheard_problem(&node))
+                .chain(only_leader_problem(&node))
                 .chain(of_groups)
                 .collect(),
         );
@@ -267,7 +268,19 @@ pub(crate) fn unheard_problem(node: &NodeReport) -> Option<Finding> {
     };
     let text = format!(
         "The {role} {id} cannot hear the master of {subject}, although other controllers do: {names} ({detours}). \
-         Check the network between these brokers and {id}.",
+         Check the network between these brokers and {id}, and that their controllerAddr lists every controller.",
+        id = node.id
+    );
+    Some(Finding::new(check::MASTER_UNHEARD, text))
+}
+
+fn only_leader_problem(node: &NodeReport) -> Option<Finding> {
+    node.masters_only_here.first()?;
+    let (subject, names) = count_and_list(node.masters_only_here.iter());
+    let text = format!(
+        "Only the leader {id} hears the master of {subject}: {names}. Do not stop {id}, because the next leader would \
+         replace such a master. Check the network between these brokers and the other controllers, and that their \
+         controllerAddr lists every controller.",
         id = node.id
     );
     Some(Finding::new(check::MASTER_UNHEARD, text))

@@ -187,6 +187,9 @@ pub(crate) struct NodeReport {
     /// The groups whose master only this controller's peers hear.
     #[serde(skip)]
     pub(crate) unheard_masters: BTreeMap<String, Detour>,
+    /// The groups whose master only this controller hears, if it leads.
+    #[serde(skip)]
+    pub(crate) masters_only_here: Vec<String>,
     /// Includes this controller.
     pub(crate) peers: Vec<PeerReport>,
 }
@@ -257,6 +260,7 @@ impl NodeReport {
             are_elections_paused: false,
             rejected_peers: BTreeMap::new(),
             unheard_masters: BTreeMap::new(),
+            masters_only_here: Vec::new(),
             peers: peers.collect(),
         }
     }

@@ -174,7 +174,6 @@ fn masters_that_reach_one_controller_each_stay_and_change_their_sets() {
         Request::new(1006).with_bytes(r#"["b"]"#),
         Member::new("b", 2).elect().with("designateElect", "true"),
         Request::new(1011).with("brokerName", "b"),
-        get_group("a"),
     ] {
         assert_eq!(
             scene.peer(2, 1).ask(&request).code,
@@ -182,6 +181,9 @@ fn masters_that_reach_one_controller_each_stay_and_change_their_sets() {
             "{request:?}"
         );
     }
+
+    // A broker that starts in the same BrokerContainer shares the connection, and so has the follower's address too.
+    ask_all(scene.peer(2, 1), &[Member::new("new", 1).claim_id()]);
 
     let problem = [
         "cannot hear the master of 2 broker names",
@@ -282,8 +284,33 @@ fn master_that_reaches_only_the_leader_keeps_its_timeout_when_that_stops() {
 fn follower_refuses_a_request_for_which_the_leader_has_no_response() {
     let mut scene = Scene::new(&["a", "b"], LONG_TIMEOUT_MS);
     scene.isolate_at(0, 1);
+    assert_eq!(scene.poll(0, 1), (1, 1));
     let _open_connections = scene.freeze(LEADER);
+    let asked_at = Instant::now();
     assert_eq!(scene.peer(0, 1).ask(&get_group("a")).code, NOT_LEADER);
+    // A follower that does not forward refuses at once, and after 3 seconds a broker has given up.
+    let waited = asked_at.elapsed();
+    assert!((2000..3000).contains(&waited.as_millis()), "{waited:?}");
+}
+
+#[test]
+#[ignore = "waits: for elections"]
+fn status_warns_of_a_master_that_only_the_leader_hears() {
+    const WARNING: &str = "hears the master of 1 broker name: \"a\". Do not stop n";
+    let mut scene = Scene::new(&["a", "b"], LONG_TIMEOUT_MS);
+    let status = |scene: &Scene| scene.nodes[2].command(&["status"]);
+    scene.keep_only(0, &[LEADER, 1]);
+    scene.beat_for(EXCHANGES);
+    scene.beat_until("one follower that misses a master is no problem", |scene| {
+        status(scene).code == Some(0)
+    });
+    scene.keep_only(0, &[LEADER]);
+    scene.beat_until("the warning", |scene| {
+        let status = status(scene);
+        status.code == Some(1) && status.stdout.contains(WARNING)
+    });
+    scene.brokers[0].peers[2] = Some(connect_from(2, scene.nodes[2].address));
+    scene.beat_until("the warning ends", |scene| status(scene).code == Some(0));
 }
 
 #[test]

@@ -111,11 +111,15 @@ checks! {
             "Set electMasterMaxRetryCount to 3.";
         MASTER_UNHEARD: Problem, "#controller",
             "A controller cannot hear a master that another controller hears.",
-            "Repair the network between them, and check the master's controllerAddr. The master keeps its role, \
-             and a follower relays for it. If it cannot use that relay, it is replaced after 40 seconds.";
+            "Repair the network between them, and list every controller in the master's controllerAddr; \
+             rocketmq-operator gives it only one service address. Do not restart the master: a broker that cannot \
+             reach the leader starts only after the repair, or once another node leads. A master that the leader \
+             misses keeps its role, and a follower relays for it. If it cannot use that relay, it is replaced after \
+             40 seconds.";
         NO_ELECTED_MASTER: Problem, "#controller",
             "The controller knows a broker name without a living master.",
-            "Start a broker of its sync-state set. If the name is retired or its disks are lost, stop its brokers, \
+            "Start a broker of its sync-state set. If one already runs, check that it reaches the leader. \
+             If the name is retired or its disks are lost, stop its brokers, \
              run `mqadmin cleanBrokerMetadata` without -b, and delete brokerIdentity in each new store, as \
              docs/brokers.md says.";
         NO_FAILOVER: Problem, "#controller",
