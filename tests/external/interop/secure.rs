@@ -33,20 +33,21 @@ const QUEUES: Queues = Queues {
 };
 
 pub(crate) fn run(_: Kind, peers: &'static [Peers], directory: &Path) {
-    for peers in peers {
+    for (peers, protocol) in peers.iter().zip(["TLSv1.3", "TLSv1.2"].iter().cycle()) {
         let release = peers.release.number;
         let directory = directory.join(release);
         fs::create_dir_all(&directory).unwrap();
-        step(&format!("peers of {release} use TLS"), || {
-            use_tls(peers, &directory);
+        step(&format!("peers of {release} use {protocol}"), || {
+            use_tls(peers, protocol, &directory);
         });
     }
 }
 
-fn use_tls(peers: &Peers, directory: &Path) {
+fn use_tls(peers: &Peers, protocol: &str, directory: &Path) {
     let file = tls_guide::follow(directory).display().to_string();
     let [server_port, broker_port] = free_ports();
-    let settings = format!("tls.server.mode=enforcing\ntls.config.file={file}\n");
+    let settings =
+        format!("tls.server.mode=enforcing\ntls.protocols={protocol}\ntls.config.file={file}\n");
     let home = directory.join("name-server");
     let server = Server::start_with(&[], &home, server_port, &settings);
     let anyone = peers.with_flags(vec!["-Dtls.enable=true".to_owned()]);
