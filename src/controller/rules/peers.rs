@@ -1,6 +1,9 @@
 //! Sums up for the other controllers which brokers this node hears, and records their replies.
 
+use std::collections::BTreeSet;
+
 use super::Rules;
+use crate::collect::CollectTree as _;
 use crate::controller::clock::CONNECT_MS;
 use crate::controller::groups::Groups;
 use crate::controller::handover::Reception;
@@ -65,8 +68,8 @@ impl Rules {
         Some(report)
     }
 
-    /// The groups whose master this node hears itself, while each of the other nodes has reported that it misses it.
-    /// A node that has just started misses no master yet.
+    /// The groups whose master this node hears itself, while none of the nodes with these reports does. A node that has
+    /// just started is no reason by itself, because its brokers may still be connecting. Nor does it clear another's miss.
     pub(crate) fn masters_heard_only_here(
         &self,
         groups: &Groups,
@@ -77,9 +80,10 @@ impl Rules {
             let master = self.liveness.watch(name).sender(group, group.master?)?;
             Some(master.needs_no_relay(&self.clock))
         };
-        let names = reports.first().into_iter().flat_map(|it| &it.missed);
-        names
-            .filter(|name| reports.iter().all(|it| it.missed.contains(*name)))
+        let missed: BTreeSet<_> = reports.iter().flat_map(|it| &it.missed).collect_tree();
+        missed
+            .into_iter()
+            .filter(|name| !reports.iter().any(|it| it.hears_master_of(name)))
             .filter(|name| is_heard(name) == Some(true))
             .cloned()
             .collect()

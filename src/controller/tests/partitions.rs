@@ -168,7 +168,9 @@ fn master_is_heard_only_here_if_every_other_node_misses_it() {
             .len()
     };
     assert_eq!(count(&node, &[&misses, &misses]), 1);
-    for reports in [&[&misses, &hears][..], &[&misses, &has_just_started], &[]] {
+    // Otherwise each restart of a rollout would hide the problem, just before the leader's turn.
+    assert_eq!(count(&node, &[&has_just_started, &misses]), 1);
+    for reports in [&[&misses, &hears][..], &[&has_just_started; 2], &[]] {
         assert_eq!(count(&node, reports), 0, "{reports:?}");
     }
     node.run(4000, &[2]);

@@ -279,7 +279,7 @@ fn only_leader_problem(node: &NodeReport) -> Option<Finding> {
     let (subject, names) = count_and_list(node.masters_only_here.iter());
     let text = format!(
         "Only the leader {id} hears the master of {subject}: {names}. Do not stop {id}, because the next leader would \
-         replace such a master. Check the network between these brokers and the other controllers, and that their \
+         replace such a master. Check the network between it and the other controllers, and that its \
          controllerAddr lists every controller.",
         id = node.id
     );

@@ -296,7 +296,7 @@ fn follower_refuses_a_request_for_which_the_leader_has_no_response() {
 #[test]
 #[ignore = "waits: for elections"]
 fn status_warns_of_a_master_that_only_the_leader_hears() {
-    const WARNING: &str = "hears the master of 1 broker name: \"a\". Do not stop n";
+    const WARNING: &str = "hears the master of 1 broker name: a. Do not stop n";
     let mut scene = Scene::new(&["a", "b"], LONG_TIMEOUT_MS);
     let status = |scene: &Scene| scene.nodes[2].command(&["status"]);
     scene.keep_only(0, &[LEADER, 1]);
