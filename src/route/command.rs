@@ -274,8 +274,7 @@ pub enum Refusal {
 pub struct Registered {
     /// The master, for a slave whose master is alive.
     pub master: Option<Master>,
-    /// Whether the registration has changed anything except the time of the last heartbeat and the data version.
-    /// Each part of a split registration has a new version, even if no topic has changed.
+    /// Whether the registration has changed anything except the time of the last heartbeat.
     pub is_change: bool,
     /// Lets the session recognise the same registration.
     pub accepted: Accepted,

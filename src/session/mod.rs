@@ -345,8 +345,9 @@ impl Session {
         let account = record
             .as_ref()
             .and_then(|audited| audited.record.account.clone());
+        let is_routine = matches!(&outcome, Outcome::Registered(it) if !it.is_change || it.accepted.live.take_mere_version());
         if let Some(record) = record
-            && !matches!(&outcome, Outcome::Registered(registered) if !registered.is_change)
+            && !is_routine
         {
             env.audit(record, refusal_of(&outcome));
         }

@@ -248,7 +248,11 @@ impl Table {
                 .notices
                 .extend(self.lower_id_notice(group, ha_server_addr));
         }
-        let is_change = !is_same || has_changed_topics || epoch(self) != epoch_before;
+        let has_changed_broker = !is_same || epoch(self) != epoch_before;
+        let is_change = has_changed_broker || !same_version;
+        if is_change && !has_changed_broker && !has_changed_topics && owner == conn {
+            live.note_mere_version();
+        }
         let is_first = before
             .as_ref()
             .is_none_or(|before| before.broker_id != id.broker_id);
