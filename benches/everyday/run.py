@@ -3,7 +3,7 @@
 
 All servers share one CPU, and get the load in slices of milliseconds, in random order. For each server after the first,
 the last figure is its time above the floor, as a share of the first one's. A mass start and a mass loss cannot be
-sliced, so there all servers get each request at the same moment.
+sliced, so there all servers get each request at the same moment. The floor never uses TLS.
 
 Brokers list application, retry and dead-letter topics in the order of Java's hash map. Except in a mass start, the
 servers have seen these topics appear, a few at a time and in all clusters in turn. One application topic in a hundred
@@ -24,11 +24,14 @@ import subprocess
 import tempfile
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
+from encrypted import Encrypted, Reconnecting
+
+Connection = socket.socket | Encrypted
 Requests = Callable[[int], bytes]
 """Makes the next request of the connection with this index."""
 
@@ -76,13 +79,13 @@ def frame(code: int, body: bytes = b"", **ext: str) -> bytes:
     return struct.pack(">II", 4 + len(header) + len(body), len(header)) + header + body
 
 
-def call(sock: socket.socket, request: bytes, is_floor: bool = False) -> int:
+def call(sock: Connection, request: bytes, is_floor: bool = False) -> int:
     """Returns the size of the response."""
     sock.sendall(request)
     return receive(sock, is_floor)
 
 
-def receive(sock: socket.socket, is_floor: bool) -> int:
+def receive(sock: Connection, is_floor: bool) -> int:
     size = sock.recv_into(RESPONSE, int.from_bytes(sock.recv(4, socket.MSG_WAITALL)), socket.MSG_WAITALL)
     if size == 0 or not (is_floor or b'"code":0' in RESPONSE[:40]):
         raise SystemExit(f"a request has failed: {bytes(RESPONSE[: min(size, 200)])!r}")
@@ -175,6 +178,9 @@ class Bench:
     def connect(self, count: int) -> list[list[socket.socket]]:
         return [server.connect(count) for server in self.servers]
 
+    def connect_with_tls(self, count: int, kind: type[Encrypted] = Encrypted) -> list[list[Encrypted]]:
+        return [[kind(server.port) for _ in range(count)] for server in self.servers]
+
     def start_floor(self, stack: ExitStack, response_bytes: int) -> Server:
         port = free_port()
         return Server(stack, port, [f"{self.folder}/floor", str(port), str(response_bytes)])
@@ -199,7 +205,7 @@ class Bench:
             send(index, request(index))
         return brokers
 
-    def measure(self, name: str, sockets: list[list[socket.socket]], request: Requests, per_slice: int) -> None:
+    def measure(self, name: str, sockets: Sequence[Sequence[Connection]], request: Requests, per_slice: int) -> None:
         if self.options.only not in name:
             return
         with ExitStack() as stack:
@@ -213,7 +219,7 @@ class Bench:
         report(name, slices)
 
     def alternate(
-        self, sides: list[tuple[Server, list[socket.socket]]], request: Requests, per_slice: int
+        self, sides: list[tuple[Server, Sequence[Connection]]], request: Requests, per_slice: int
     ) -> list[list[float]]:
         """Returns the microseconds for one request, for each slice and side."""
         slices: list[list[float]] = []
@@ -262,6 +268,9 @@ def many_topics(bench: Bench) -> None:
     bench.measure("repeated registration: 10,000 topics", brokers, repeated, 2)
     bench.measure("registration: 10,000 topics, one of them new", [it[::2] for it in brokers], with_new_topic, 1)
     bench.report_memory()
+    bench.measure("TLS: new connection, and one read", bench.connect_with_tls(1, Reconnecting), read, 5)
+    # This comes last, because its brokers leave with their new connections.
+    bench.measure("TLS: repeated registration, 10,000 topics", bench.connect_with_tls(20), repeated, 2)
 
 
 def many_brokers(bench: Bench) -> None:
@@ -276,6 +285,7 @@ def many_brokers(bench: Bench) -> None:
     bench.measure("repeated registration: 200 topics, from 4.x", brokers, lambda i: repeated(i, True), 20)
     bench.measure("list of 5,000 brokers", brokers, lambda _: frame(106), 10)
     bench.report_memory()
+    bench.measure("TLS: list of 5,000 brokers", bench.connect_with_tls(50), lambda _: frame(106), 10)
 
 
 def cpu_us_at_rest(servers: list[Server]) -> list[float]:

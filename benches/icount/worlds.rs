@@ -6,6 +6,7 @@
 mod bodies;
 mod routes;
 mod tables;
+mod tls;
 mod wide_routes;
 
 use std::hint::black_box;
@@ -19,7 +20,7 @@ use crate::measured;
 pub(crate) const TABLE_BROKERS: [usize; 3] = [100, 1000, 5000];
 
 /// All worlds, the longest first.
-pub(crate) const WORLDS: [(&str, fn()); 10] = [
+pub(crate) const WORLDS: [(&str, fn()); 11] = [
     ("table-5000", || tables::gates(5000)),
     ("dense-1500", || tables::dense_gates(1500)),
     ("restart", tables::restart_gate),
@@ -29,6 +30,7 @@ pub(crate) const WORLDS: [(&str, fn()); 10] = [
     ("routes", routes::gates),
     ("wide-routes", wide_routes::gates),
     ("bodies", bodies::gates),
+    ("tls", tls::gates),
     ("index", tables::index_gates),
 ];
 
