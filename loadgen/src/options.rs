@@ -486,7 +486,7 @@ pub fn expand_scenario(words: impl IntoIterator<Item = String>) -> Vec<String> {
     let words_of_scenario = scenario.map_or("", |(_, meaning)| meaning).split(' ');
     let options = words_of_scenario.filter(|word| word.starts_with("--"));
     // The scenario `overload` has 10,000 brokers, and must begin with a server that keeps up. TLS makes broker
-    // lists four times as expensive, so use half as many brokers with it.
+    // lists several times as expensive, so use half as many brokers with it.
     let is_halved =
         name.as_deref() == Some("overload") && words.iter().any(|word| word.starts_with("--tls"));
     let options = options.chain(is_halved.then_some("--brokers=5000"));
