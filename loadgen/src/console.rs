@@ -16,6 +16,11 @@ pub fn log(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
+/// Replaces control characters, so that a peer's or a user's text cannot control the terminal.
+pub(crate) fn without_controls(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}
+
 pub(crate) fn ignore_closed_pipe(written: io::Result<()>) -> io::Result<()> {
     match written {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),

@@ -3,6 +3,8 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
+use crate::console;
+
 /// Arguments that loadgen adds to a plain call of a namesrv binary.
 const NAMESRV: &str = "-DbindAddress=127.0.0.1 -DlistenPort={port} -DkvConfigPath={dir}/kvConfig.json -Duser.home={dir}";
 /// Arguments that are added to [`NAMESRV`] to enable the embedded controller.
@@ -110,7 +112,7 @@ fn with_quoted_path(target: &str) -> Option<String> {
 /// Quotes a value so that it can be pasted into a shell.
 fn for_shell(value: &str) -> String {
     let quoted = shlex::try_quote(value).unwrap_or_default();
-    quoted.replace(char::is_control, "\u{fffd}")
+    console::without_controls(&quoted)
 }
 
 /// The error for a single word that is neither a known address nor a program.

@@ -170,5 +170,5 @@ fn printable(text: &str) -> String {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),
     };
-    short.replace(char::is_control, "\u{fffd}")
+    console::without_controls(&short)
 }

@@ -1,5 +1,6 @@
 //! The result of a run as text.
 
+use crate::console;
 use crate::judge::herd;
 use crate::judge::measure::Milestone;
 use crate::judge::verdict::Verdict;
@@ -90,7 +91,7 @@ pub(super) fn reasons(result: &RunResult) -> String {
     };
     let examples = result.examples.iter().take(10);
     for line in result.reasons.iter().chain(examples) {
-        out += &format!("\n  {}", line.replace(char::is_control, "\u{fffd}"));
+        out += &format!("\n  {}", console::without_controls(line));
     }
     out
 }

@@ -329,7 +329,7 @@ impl<'a> Collector<'a> {
 
     /// Prints the first wrong response, on a line that progress output does not overwrite.
     fn show_wrong(&self, wrong: &Finding) {
-        let wrong = wrong.to_string().replace(char::is_control, "\u{fffd}");
+        let wrong = console::without_controls(&wrong.to_string());
         let end = if io::stderr().is_terminal() { "\n" } else { "" };
         self.show(&format!(
             "the server gives wrong responses, and the run goes on. The first one: {wrong}{end}"
