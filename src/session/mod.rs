@@ -345,7 +345,10 @@ impl Session {
         let account = record
             .as_ref()
             .and_then(|audited| audited.record.account.clone());
-        let is_routine = matches!(&outcome, Outcome::Registered(it) if !it.is_change || it.accepted.live.take_mere_version());
+        let is_routine = match &outcome {
+            Outcome::Registered(it) => !it.is_change || it.accepted.live.take_mere_version(),
+            _ => false,
+        };
         if let Some(record) = record
             && !is_routine
         {

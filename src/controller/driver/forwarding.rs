@@ -49,7 +49,7 @@ impl<F, C> Forwarding<F, C> {
         }
     }
 
-    /// Returns the caller if its request exceeds a limit.
+    /// Queues a request. If it exceeds a limit, this gives the caller back, so that it can be refused.
     pub(super) fn push(
         &mut self,
         arrival: Arrival<impl FnOnce() -> F>,

@@ -20,7 +20,7 @@ impl Checks {
     ) {
         let links = &self.partitions;
         let members = group.sync_state_set.iter();
-        let rivals: Vec<_> = members
+        let direct_slaves: Vec<_> = members
             .filter_map(|id| find(brokers, winner.group, *id))
             .filter(|it| it.index != previous.index && links.is_heard_steadily(at, it))
             .collect();
@@ -30,29 +30,31 @@ impl Checks {
             })
         };
         totals.contested_elections +=
-            u64::from(!rivals.is_empty() && group.sync_state_set.iter().any(is_relayed));
+            u64::from(!direct_slaves.is_empty() && group.sync_state_set.iter().any(is_relayed));
 
-        // A slave that has lost the leader together with a master that yields is no better than that master.
+        // If the master is replaced for being unserved, the rules allow its successor only half of that time.
         let has_yielded = links.unserved_ms(at, previous) >= UNSERVED_MS;
         let limit_ms = if has_yielded {
             UNSERVED_MS / 2
         } else {
             UNSERVED_MS
         };
-        let is_as_good = |rival: &&Broker| {
-            let (position, since) = rival.reported;
+        let is_as_good = |slave: &&Broker| {
+            let (position, since) = slave.reported;
             since < at && position >= winner.reported.0
         };
         let is_master_down = (previous.down_since..previous.down_until).contains(&at);
-        let violation = if !rivals.is_empty()
-            && links.unserved_ms(at, winner) > limit_ms + MARGIN_MS
-        {
-            "elects a slave that the leader cannot serve"
-        } else if is_master_down && links.is_relayed(at, winner) && rivals.iter().any(is_as_good) {
-            "prefers a relayed slave to an equal one"
-        } else {
-            return;
-        };
+        let violation =
+            if !direct_slaves.is_empty() && links.unserved_ms(at, winner) > limit_ms + MARGIN_MS {
+                "elects a slave that the leader cannot serve"
+            } else if is_master_down
+                && links.is_relayed(at, winner)
+                && direct_slaves.iter().any(is_as_good)
+            {
+                "prefers a relayed slave to an equal one"
+            } else {
+                return;
+            };
         self.fail(at, &format!("{} {violation}", winner.group));
     }
 }
