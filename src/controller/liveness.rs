@@ -140,7 +140,8 @@ impl Liveness {
         from_here.map_while(move |(id, name)| (*id == connection).then_some(name))
     }
 
-    /// Ignores a relayed heartbeat of a broker that this node hears itself.
+    /// Ignores a relayed heartbeat of a broker that this node has just heard itself. It may be a late copy of that
+    /// heartbeat, and must not undo a close.
     pub(super) fn record(
         &mut self,
         beat: &Heartbeat<'_>,
@@ -153,7 +154,8 @@ impl Liveness {
         let senders = &self.watch(beat.group).senders;
         let index = senders.iter().position(|sender| sender.has_sent(beat));
         let is_relayed = connection.is_relayed();
-        if is_relayed && index.is_some_and(|index| senders[index].needs_no_relay(clock)) {
+        let is_fresh = |index: usize| senders[index].has_fresh_direct_heartbeat(clock);
+        if is_relayed && index.is_some_and(is_fresh) {
             return Ok(());
         }
         // No limit may make a member look dead.

@@ -5,7 +5,7 @@
 //! | Silence | What ends | Which heartbeats count | Consequence |
 //! |---|---|---|---|
 //! | 3.3 s | [`Sender::is_punctual`] | any | Other slaves are preferred in an election. |
-//! | 3.3 s, or 1.5 intervals | [`Sender::has_fresh_direct_heartbeat`], [`Sender::needs_no_relay`] | direct | Followers begin to relay. |
+//! | 3.3 s, or 1.5 intervals | [`Sender::has_fresh_direct_heartbeat`], [`Sender::needs_no_relay`] | direct | Followers begin to relay, and their heartbeats count. |
 //! | 6.7 s | [`Watch::can_vouch_for`] | direct | The node tells its peers that it misses the broker. |
 //! | 6.7 s | the opposite of [`Sender::is_missed_or_closed`] | any | The leader asks its peers about a master. |
 //! | 10 s | [`Sender::is_within_timeout`], [`Sender::is_alive`] | any | A master can be replaced. |
@@ -157,18 +157,14 @@ impl Sender {
 
     /// Whether this node hears the broker itself, and needs no relay for it.
     pub(super) fn needs_no_relay(&self, clock: &Clock) -> bool {
-        self.has_direct_connection()
-            && self.is_within_timeout(clock)
-            && self.has_fresh_direct_heartbeat(clock)
+        self.has_direct_connection() && self.has_fresh_direct_heartbeat(clock)
     }
 
     /// Unlike [`Self::is_punctual`], this allows for a long interval between heartbeats.
     pub(super) fn has_fresh_direct_heartbeat(&self, clock: &Clock) -> bool {
         let usual_ms = (self.interval_ms * 3 / 2).min(self.missed_ms());
-        clock.is_within(
-            self.overdue_ms().max(usual_ms),
-            self.contact.heard_directly_at,
-        )
+        let fresh_ms = self.overdue_ms().max(usual_ms).min(self.timeout_ms);
+        clock.is_within(fresh_ms, self.contact.heard_directly_at)
     }
 
     pub(super) fn has_outlived(&self, death: Death) -> bool {

@@ -102,6 +102,25 @@ fn slave_that_reaches_only_a_follower_replaces_a_killed_master_at_once() {
 }
 
 #[test]
+fn late_relayed_heartbeat_does_not_revive_a_slave_that_the_leader_has_seen_die() {
+    let mut cluster = Cluster::new(2);
+    // The follower still relays for the slave, which has just reached the leader again.
+    cluster.run(12_000, &[(1, ALL), (2, &[1])]);
+    for node in [LEADER, 1] {
+        cluster.beat(node, beat("a", 2), connection(2));
+    }
+    cluster.close(2, &[LEADER]);
+    cluster.close(1, ALL);
+    // The slave's last heartbeat arrives after the master's death, and its close is still on its way.
+    cluster.leader.now_ms += TICK_MS;
+    cluster.exchange_calls(1);
+    cluster.followers[0].relays_nothing = true;
+    cluster.close(2, &[1]);
+    cluster.run(3000, &[]);
+    assert_eq!(cluster.master(), Some(1));
+}
+
+#[test]
 fn late_heartbeats_of_an_earlier_run_do_not_raise_the_offset_of_a_restarted_slave() {
     let mut cluster = Cluster::new(2);
     cluster.run(12_000, &[(1, ALL), (2, &[1, 2])]);

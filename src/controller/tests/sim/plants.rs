@@ -50,14 +50,14 @@ const FINDS: [(Plant, Faults, u64, &str); 24] = [
     (Plant::RelaysNoClose, Faults::Links, 3, "dead master"),
     (Plant::NeverForwards, Faults::Links, 36, "cannot change its set"),
     (Plant::IgnoresPolls, Faults::Links, 2, "living master"),
-    (Plant::FeignsOverload, Faults::Links, 34, "that the leader can serve"),
+    (Plant::FeignsOverload, Faults::Links, 79, "that the leader can serve"),
     (Plant::FeignsPolls, Faults::Links, 2119, "elects a slave that the leader cannot serve"),
     (Plant::LengthensRelayedLogs, Faults::Links, 16, "prefers a relayed slave"),
     (Plant::ComparesOnePoll, Faults::OnlyBrokers, 1, "leader changes"),
     (Plant::ComparesOldSamples, Faults::OnlyBrokers, 11, "leader changes"),
     (Plant::NeverReminds, Faults::Links, 0, "still the master"),
     (Plant::RemindsWhileCutOff, Faults::Operator, 2, "demotes the present master"),
-    (Plant::RemindsLate, Faults::Operator, 8, "another group"),
+    (Plant::RemindsLate, Faults::Operator, 21, "another group"),
     (Plant::TrustsNames, Faults::Operator, 7, "another group"),
 ];
 
