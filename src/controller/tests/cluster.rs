@@ -13,7 +13,7 @@ use crate::controller::{
 /// The indexes of the nodes.
 pub(super) const LEADER: usize = 0;
 pub(super) const ALL: &[usize] = &[0, 1, 2];
-const IDS: [&str; 3] = ["n0", "n1", "n2"];
+pub(super) const IDS: [&str; 3] = ["n0", "n1", "n2"];
 
 /// A request's caller is a number.
 pub(super) type TestDriver = Driver<Frame<()>, u32>;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::cluster::{ALL, Cluster, LEADER, connection, driver_of};
+use super::cluster::{ALL, Cluster, IDS, LEADER, connection, driver_of};
 use super::node::{TIMEOUT_MS, beat, register};
 use crate::controller::rules::SCAN_MS;
-use crate::controller::{CallFailure, Options, UnheardMasters};
+use crate::controller::{Call, CallFailure, CallReply, Options, Rules, UnheardMasters};
 
 /// No follower relays, so only their replies protect the master.
 fn without_relay(members: i64) -> Cluster {
@@ -139,12 +139,17 @@ fn close_at_one_follower_is_no_sign_of_a_kill_although_the_leader_has_it_too() {
     assert_eq!(cluster.master(), Some(1));
 }
 
-/// The first follower takes over, and the leader stops.
-fn replace_leader(cluster: &mut Cluster) {
+/// The first follower takes over. Returns the rules of the earlier leader.
+fn hand_over(cluster: &mut Cluster) -> Rules {
     let mut rules = cluster.followers[0].rules.clone();
     rules.became_leader(cluster.leader.now_ms);
     cluster.leaders_driver = driver_of(1, &mut rules);
-    cluster.leader.rules = rules;
+    std::mem::replace(&mut cluster.leader.rules, rules)
+}
+
+/// The first follower takes over, and the leader stops.
+fn replace_leader(cluster: &mut Cluster) {
+    hand_over(cluster);
     // The stopped leader refuses each connection, and so does the other node.
     for outgoing in cluster.poll_driver(LEADER).calls {
         cluster.drive(LEADER, |driver, cx| {
@@ -173,6 +178,27 @@ fn master_that_reached_only_the_stopped_leader_keeps_its_timeout() {
         (TIMEOUT_MS - SCAN_MS..=TIMEOUT_MS + 100).contains(&waited_ms),
         "{waited_ms}"
     );
+}
+
+/// A slow leader hands over, and its slowness also makes a living master close its connection.
+#[test]
+fn master_that_reached_only_the_earlier_leader_keeps_its_timeout_after_a_close_there() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(60_000, &[(1, &[LEADER]), (2, ALL)]);
+    cluster.close(1, &[LEADER]);
+    cluster.followers[0].rules = hand_over(&mut cluster);
+    for outgoing in cluster.poll_driver(LEADER).calls {
+        let Call::Query(query) = &outgoing.call else {
+            continue;
+        };
+        let node = if outgoing.peer == IDS[LEADER] { 1 } else { 2 };
+        let reply = cluster.drive(node, |driver, cx| driver.handle_query(cx, query));
+        cluster.drive(LEADER, |driver, cx| {
+            driver.handle_reply::<()>(cx, outgoing.id, Ok(CallReply::Reply(reply)))
+        });
+    }
+    cluster.followers[0].is_frozen = true;
+    assert!(time_to_failover_ms(&mut cluster) >= TIMEOUT_MS - SCAN_MS);
 }
 
 #[test]

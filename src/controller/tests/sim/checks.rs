@@ -283,10 +283,14 @@ impl Checks {
             let Some(living_since) = living.min() else {
                 continue;
             };
+            // A master that only an earlier leader has heard keeps its timeout, even after a close there.
+            let is_close_noticed = |master: &Broker| {
+                master.has_closed && !self.partitions.has_leader_missed_death(calm, master)
+            };
             let (noticed_at, limit_ms) = match group.master.and_then(|id| find(brokers, name, id)) {
                 None => (0, ASKING_MS),
                 Some(master) if now >= master.down_until => continue,
-                Some(master) if master.has_closed => (master.down_since, REACTION_MS),
+                Some(master) if is_close_noticed(master) => (master.down_since, REACTION_MS),
                 Some(master) => (master.down_since + TIMEOUT_MS, REACTION_MS),
             };
             let heard_at = calm.since.max(living_since) + TIMEOUT_MS;

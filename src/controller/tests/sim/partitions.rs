@@ -7,7 +7,7 @@ use super::super::node::TIMEOUT_MS;
 use super::broker::Broker;
 use super::checks::{Calm, Checks, SLOWNESS_MS, find};
 use super::node::{Log, Node};
-use crate::controller::BrokerId;
+use crate::controller::{BrokerId, TICK_MS};
 
 /// A master keeps its role for this long without any sign that the leader can serve it.
 pub(super) const UNSERVED_MS: u64 = 40_000;
@@ -69,8 +69,16 @@ impl Partitions {
         }
     }
 
+    /// A node can decide before it reads the heartbeats and polls of the same step, so these protect nobody yet.
     pub(super) fn protects(&self, at: u64, master: &Broker) -> bool {
-        self.replaceable_at[master.index] < at
+        self.replaceable_at[master.index] + TICK_MS < at
+    }
+
+    /// Whether the present leader has taken over after the broker went down, and was cut off from it then.
+    pub(super) fn has_leader_missed_death(&self, calm: &Calm, broker: &Broker) -> bool {
+        let was_cut =
+            |(leader, _): (usize, u64)| broker.down_since < broker.links[leader].cut_until();
+        broker.down_since <= calm.has_leader_since && self.leader.is_some_and(was_cut)
     }
 
     pub(super) fn is_unserved(&self, now: u64, broker: &Broker) -> bool {
