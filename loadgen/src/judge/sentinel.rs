@@ -2,6 +2,7 @@
 //! running. One detector thread runs on each of their CPUs, and looks for two signs:
 //!
 //! - A late timer. If the detector wakes up late, it assumes that the hypervisor paused the CPU.
+//!   It assumes the same if a long time goes missing while it takes a sample.
 //! - Unexplained run-queue time. When a request-handling thread waits for the CPU, the detector
 //!   subtracts the CPU time that the server and loadgen used meanwhile. It attributes the rest to
 //!   another program.
@@ -26,6 +27,8 @@ use crate::units::{MILLISECOND, Nanos, SECOND};
 
 /// Shortest scheduling delay that counts as a stall. Shorter delays also occur on an idle machine.
 const MIN_STALL: Nanos = MILLISECOND / 2;
+/// Shortest gap within a sample that counts as a stall. A shorter one may be the detector's own wait for a lock.
+const MIN_GAP_IN_SAMPLE: Nanos = 100 * MILLISECOND;
 /// Retention time for CPU time samples. This is also the longest run-queue wait that can count as a stall,
 /// because finding the cause of a wait needs a sample from before it began.
 const HISTORY: Nanos = 2 * SECOND;
@@ -74,18 +77,15 @@ fn watch(stalls: &Weak<Stalls>, cpu: usize) -> Option<()> {
     let own_wait = || Some(Counters::read(&own)?.waited);
     let mut sentinel = Sentinel::default();
     let (mut pause, mut listed_at) = (TICK, 0);
+    let (mut waited_before, mut sampled_at) = (own_wait()?, host::now());
     loop {
-        let (waited_before, due) = (own_wait()?, host::now() + pause);
         thread::sleep(Duration::from_nanos(pause));
-        let (woke_at, mut waited) = (host::now(), own_wait()?);
-        let (queued, accounted, cpu_before) = (
-            waited - waited_before,
-            sentinel.accounted,
-            host::thread_cpu(),
-        );
+        let (woke_at, waited_at_wake) = (host::now(), own_wait()?);
+        let (due, queued) = (sampled_at + pause, waited_at_wake - waited_before);
+        let (accounted, cpu_before) = (sentinel.accounted, host::thread_cpu());
         // Read the scheduler counters of all monitored threads. Retry if this thread was preempted meanwhile
         // (its own run-queue time grew), because the counters would be from different moments.
-        let mut read_at = None;
+        let (mut read_at, mut waited) = (None, waited_at_wake);
         for _ in 0..READ_ATTEMPTS {
             sentinel.read_counters();
             let now = host::now();
@@ -97,26 +97,27 @@ fn watch(stalls: &Weak<Stalls>, cpu: usize) -> Option<()> {
         let now = read_at.unwrap_or(woke_at);
         let cost = host::thread_cpu() - cpu_before;
         let stalls = stalls.upgrade()?;
-        let add = |length: Nanos, until: Nanos| {
-            let from = until - length;
-            stalls.add(Stall { from, until });
-        };
         let ran = (sentinel.accounted - accounted).saturating_sub(pause);
         let frozen = woke_at.saturating_sub(due + queued.max(ran));
         if frozen >= MIN_STALL {
-            add(frozen, woke_at);
-            stalls.frozen.fetch_add(frozen, Relaxed);
-            sentinel.accounted += frozen;
+            sentinel.add_freeze(&stalls, frozen, woke_at);
         }
         let waited_for_others = read_at.map_or(0, |now| sentinel.attribute_waits(now));
         if waited_for_others > 0 {
             let overlap = if frozen >= MIN_STALL { frozen } else { 0 };
-            add(waited_for_others + overlap, now);
+            let from = now - waited_for_others - overlap;
+            stalls.add(Stall { from, until: now });
         }
         if now > listed_at + LIST_THREADS_EVERY {
             let watched = stalls.watched().clone();
             sentinel = sentinel.list_threads(&watched, cpu).unwrap_or_default();
             listed_at = now;
+        }
+        (waited_before, sampled_at) = (own_wait()?, host::now());
+        let ran_or_queued = (host::thread_cpu() - cpu_before) + (waited_before - waited_at_wake);
+        let gap = (sampled_at - woke_at).saturating_sub(ran_or_queued);
+        if gap >= MIN_GAP_IN_SAMPLE {
+            sentinel.add_freeze(&stalls, gap, sampled_at);
         }
         // Sleep longer when sampling costs more CPU time. Use a moving average, so that one
         // expensive sample does not cause a long gap before the next.
@@ -171,6 +172,14 @@ struct Listed {
 }
 
 impl Sentinel {
+    /// Records a period in which this detector's CPU was paused.
+    fn add_freeze(&mut self, stalls: &Stalls, length: Nanos, until: Nanos) {
+        let from = until - length;
+        stalls.add(Stall { from, until });
+        stalls.frozen.fetch_add(length, Relaxed);
+        self.accounted += length;
+    }
+
     fn read_counters(&mut self) {
         for thread in self.threads.values_mut() {
             // Keep the previous values if the read fails, which happens once the thread has exited.

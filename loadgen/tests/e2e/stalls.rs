@@ -7,7 +7,7 @@ use std::time::Duration;
 use loadgen::report::metric::value;
 use testkit::harness::{Home, Server};
 
-use crate::tool::{Finished, preload, run, server_behind, start};
+use crate::tool::{Finished, preload, run, server_behind, start, start_behind};
 
 /// Runs against a server that loadgen starts behind this command.
 fn behind(prefix: &str, slow: &str) -> Finished {
@@ -67,6 +67,15 @@ fn a_pause_of_loadgen_is_a_stall() {
         code == 0 && result.machine.stalls.longest_ms > 600.0,
         "{text}"
     );
+}
+
+#[test]
+#[ignore = "waits: the detectors pause after three seconds"]
+fn a_pause_that_begins_during_a_sample_is_a_stall() {
+    let (server, home) = (Server::start(), Home::new());
+    let wrapper = preload(&home, "paused-sample.c", &[]);
+    let (_, text, result) = start_behind(&wrapper, server.address, &["--duration=5s"]).finish();
+    assert!(result.machine.stalls.longest_ms > 600.0, "{text}");
 }
 
 /// After a stall, the server keeps the brokers whose connections close, because they may have timed out.

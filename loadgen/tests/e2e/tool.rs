@@ -88,18 +88,27 @@ pub(crate) struct Running {
 }
 
 pub(crate) fn start(addr: SocketAddr, words: &[&str]) -> Running {
-    spawn(addr, &[&SMALL, words].concat())
+    spawn(loadgen(), addr, &[&SMALL, words].concat())
+}
+
+/// Like [`start`], but a wrapper command starts loadgen.
+pub(crate) fn start_behind(prefix: &str, addr: SocketAddr, words: &[&str]) -> Running {
+    let mut prefix = prefix.split(' ');
+    let mut wrapper = Command::new(prefix.next().unwrap());
+    wrapper.args(prefix).arg(loadgen().get_program());
+    spawn(wrapper, addr, &[&SMALL, words].concat())
 }
 
 /// Like [`run`], but slow responses count.
 pub(crate) fn run_with_default_limits(addr: SocketAddr, words: &[&str]) -> Finished {
     let small = SMALL.iter().filter(|word| !word.starts_with("--slow="));
-    spawn(addr, &small.chain(words).copied().collect::<Vec<_>>()).finish()
+    let words: Vec<_> = small.chain(words).copied().collect();
+    spawn(loadgen(), addr, &words).finish()
 }
 
-fn spawn(addr: SocketAddr, words: &[&str]) -> Running {
+fn spawn(mut loadgen: Command, addr: SocketAddr, words: &[&str]) -> Running {
     let (_permit, home) = (Permit::acquire(), Home::new());
-    let child = loadgen()
+    let child = loadgen
         .arg(format!("--server={addr}"))
         .args(words)
         .arg("--json")
