@@ -207,8 +207,8 @@ fn assert_released_loadgen_works(commit: &str) {
 #[test]
 #[ignore = "release: builds the last release's loadgen, from the history of the repository"]
 fn last_loadgen_builds_with_todays_library() {
-    // 0.9.0.
-    assert_released_loadgen_works("0ff5f4f7");
+    // 0.10.0.
+    assert_released_loadgen_works("7acb9261");
 }
 
 #[test]
@@ -220,9 +220,10 @@ fn released_loadgen_builds_with_todays_library() {
 #[test]
 #[ignore = "release, extra: checks old loadgens, from the history of the repository"]
 fn later_loadgens_compile_with_todays_library() {
-    // 0.1.1, 0.2.0, 0.3.0, 0.4.0, 0.5.0, 0.6.0, 0.7.0 and 0.8.0.
+    // 0.1.1, 0.2.0, 0.3.0, 0.4.0, 0.5.0, 0.6.0, 0.7.0, 0.8.0 and 0.9.0.
     for commit in [
         "431775d", "e8b3b44", "dcd4bad", "44b8e4a", "5a51406", "85f8d757", "281ba509", "6e7db42f",
+        "0ff5f4f7",
     ] {
         run(&released_loadgen(commit), "cargo check");
     }

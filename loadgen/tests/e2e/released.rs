@@ -21,6 +21,7 @@ const RELEASE_0_7_0: &str = include_str!("../released/run-0.7.0.json");
 pub(crate) const RELEASE_0_8_0: &str = include_str!("../released/run-0.8.0.json");
 pub(crate) const PAIRED_0_8_0: &str = include_str!("../released/paired-0.8.0.json");
 const RELEASE_0_9_0: &str = include_str!("../released/run-0.9.0.json");
+const RELEASE_0_10_0: &str = include_str!("../released/run-0.10.0.json");
 
 /// Runs a command line in a folder with `1.json` and `3.json`, and returns its output.
 fn expect(home: &Home, code: i32, line: &str) -> String {
@@ -55,6 +56,7 @@ fn old_results_keep_their_figures() {
         (RELEASE_0_8_0, "requests.route.p99_us", 6699),
         (PAIRED_0_8_0, "requests.route.p99_us", 6679),
         (RELEASE_0_9_0, "requests.route.p99_us", 352),
+        (RELEASE_0_10_0, "requests.route.p99_us", 3233),
     ] {
         let result = RunResult::parse(file).unwrap();
         let again = RunResult::parse(&serde_json::to_string(&result).unwrap()).unwrap();
@@ -176,9 +178,15 @@ fn find_max_finds_the_rate_at_which_the_objective_ends() {
 }
 
 #[test]
-#[ignore = "waits: four runs of two seconds"]
+#[ignore = "waits: five runs of two seconds"]
 fn a_released_result_is_a_baseline_and_its_fields_are_still_written() {
-    for result in [RELEASE_0_4_0, RELEASE_0_5_0, RELEASE_0_8_0, RELEASE_0_9_0] {
+    for result in [
+        RELEASE_0_4_0,
+        RELEASE_0_5_0,
+        RELEASE_0_8_0,
+        RELEASE_0_9_0,
+        RELEASE_0_10_0,
+    ] {
         let server = Server::start();
         let (home, addr, pid) = (&server.home, server.address, server.pid());
         fs::write(home.path("old.json"), result).unwrap();
