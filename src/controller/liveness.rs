@@ -140,8 +140,7 @@ impl Liveness {
         from_here.map_while(move |(id, name)| (*id == connection).then_some(name))
     }
 
-    /// Ignores a relayed heartbeat of a broker that this node has just heard itself. It may be a late copy of that
-    /// heartbeat, and must not undo a close.
+    /// Ignores a relayed heartbeat of a broker that this node has just heard itself.
     pub(super) fn record(
         &mut self,
         beat: &Heartbeat<'_>,
@@ -154,8 +153,8 @@ impl Liveness {
         let senders = &self.watch(beat.group).senders;
         let index = senders.iter().position(|sender| sender.has_sent(beat));
         let is_relayed = connection.is_relayed();
-        let is_fresh = |index: usize| senders[index].has_fresh_direct_heartbeat(clock);
-        if is_relayed && index.is_some_and(is_fresh) {
+        let is_ignored = |index: usize| senders[index].ignores_relayed_heartbeats(clock);
+        if is_relayed && index.is_some_and(is_ignored) {
             return Ok(());
         }
         // No limit may make a member look dead.

@@ -29,6 +29,9 @@ use super::request::Heartbeat;
 /// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
 const MIN_OVERDUE_MS: u64 = 1500;
 
+/// A relayed heartbeat can wait two seconds in a follower's queue, and its call can take as long.
+const RELAY_DELAY_MS: u64 = 4000;
+
 /// A broker needs up to 35 seconds to find a follower that relays for it, and to poll the leader that way.
 const UNSERVED_MS: u64 = 40_000;
 
@@ -158,6 +161,12 @@ impl Sender {
     /// Whether this node hears the broker itself, and needs no relay for it.
     pub(super) fn needs_no_relay(&self, clock: &Clock) -> bool {
         self.has_direct_connection() && self.has_fresh_direct_heartbeat(clock)
+    }
+
+    /// A relayed heartbeat may be a late copy of a direct one, which must not undo the close that has followed.
+    pub(super) fn ignores_relayed_heartbeats(&self, clock: &Clock) -> bool {
+        let may_be_copy = clock.is_within(RELAY_DELAY_MS, self.contact.heard_directly_at);
+        self.has_fresh_direct_heartbeat(clock) && (self.has_direct_connection() || may_be_copy)
     }
 
     /// Unlike [`Self::is_punctual`], this allows for a long interval between heartbeats.

@@ -121,6 +121,19 @@ fn late_relayed_heartbeat_does_not_revive_a_slave_that_the_leader_has_seen_die()
 }
 
 #[test]
+fn long_timeout_does_not_delay_the_relay_after_a_close() {
+    let mut cluster = Cluster::new(2);
+    let patient = Heartbeat {
+        timeout_ms: 600_000,
+        ..beat("a", 1)
+    };
+    cluster.beat(LEADER, patient, connection(1));
+    cluster.close(1, &[LEADER]);
+    cluster.run(4200, MASTER_AT_FOLLOWER);
+    assert!(cluster.stands_in(1));
+}
+
+#[test]
 fn late_heartbeats_of_an_earlier_run_do_not_raise_the_offset_of_a_restarted_slave() {
     let mut cluster = Cluster::new(2);
     cluster.run(12_000, &[(1, ALL), (2, &[1, 2])]);
