@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 
+const COLUMNS: usize = 120;
+
 /// Prints a line of the result to stdout.
 pub fn print(line: impl Display) {
     if let Err(error) = ignore_closed_pipe(writeln!(io::stdout(), "{line}")) {
@@ -25,5 +27,38 @@ pub(crate) fn ignore_closed_pipe(written: io::Result<()>) -> io::Result<()> {
     match written {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         other => other,
+    }
+}
+
+/// Breaks long lines at spaces, and indents their continuations.
+pub(crate) fn wrap(text: &str, indent: usize) -> String {
+    let mut out = String::new();
+    for mut rest in text.lines() {
+        let mut width = COLUMNS;
+        while let Some((end, _)) = rest.char_indices().nth(width)
+            && let Some(space) = rest[..end].rfind(' ')
+        {
+            out += &format!("{}\n{:indent$}", rest[..space].trim_end(), "");
+            (rest, width) = (&rest[space + 1..], COLUMNS - indent);
+        }
+        out.extend([rest, "\n"]);
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wrapping_keeps_every_word() {
+        let text = format!("{}{} end", "größer ".repeat(50), "x".repeat(200));
+        let wrapped = wrap(&text, 4);
+        assert!(wrapped.split_whitespace().eq(text.split(' ')));
+        assert!(
+            wrapped
+                .lines()
+                .all(|line| line.chars().count() <= COLUMNS || line.starts_with("    x"))
+        );
     }
 }

@@ -124,12 +124,13 @@ impl StartLog {
             if printed.len() > MAX_WARNINGS || !printed.insert(warning.clone()) {
                 continue;
             }
-            console::log(match printed.len() > MAX_WARNINGS {
+            let line = match printed.len() > MAX_WARNINGS {
                 true => format!(
                     "warning: {option}: the server has more warnings. Start it yourself to see all"
                 ),
                 false => format!("warning: {option}: {warning}"),
-            });
+            };
+            console::log(console::wrap(&line, 4).trim_end());
         }
     }
 }

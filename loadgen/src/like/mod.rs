@@ -9,7 +9,7 @@ use namesrv::settings::limits::{Limits, min_memory_limit};
 
 use self::survey::Survey;
 use crate::access::Access;
-use crate::console;
+use crate::console::{self, wrap};
 use crate::drive::frame_limit;
 use crate::drive::server::own_target;
 use crate::host;
@@ -17,7 +17,7 @@ use crate::options::{ExtraOptions, Options};
 use crate::plan::Plan;
 use crate::plan::topology::SYSTEM_TOPICS;
 use crate::report::result::RunResult;
-use crate::report::text::{LABEL_COLUMNS, wrap};
+use crate::report::text::LABEL_COLUMNS;
 use crate::run::Target;
 use crate::units::Time;
 

@@ -1,6 +1,6 @@
 //! The result of a run as text.
 
-use crate::console;
+use crate::console::{self, wrap};
 use crate::judge::herd;
 use crate::judge::measure::Milestone;
 use crate::judge::verdict::Verdict;
@@ -8,25 +8,8 @@ use crate::plan::request::Op;
 use crate::report::result::{Quantiles, RunResult, Second};
 use crate::units::{count_text, latency_text, meaning};
 
-const COLUMNS: usize = 120;
 /// Width of the summary's first column, which holds a label such as `Machine` padded with spaces.
 pub(crate) const LABEL_COLUMNS: usize = 13;
-
-/// Breaks long lines at spaces, and indents their continuations.
-pub(crate) fn wrap(text: &str, indent: usize) -> String {
-    let mut out = String::new();
-    for mut rest in text.lines() {
-        let mut width = COLUMNS;
-        while let Some((end, _)) = rest.char_indices().nth(width)
-            && let Some(space) = rest[..end].rfind(' ')
-        {
-            out += &format!("{}\n{:indent$}", rest[..space].trim_end(), "");
-            (rest, width) = (&rest[space + 1..], COLUMNS - indent);
-        }
-        out.extend([rest, "\n"]);
-    }
-    out
-}
 
 pub fn summary(result: &RunResult) -> String {
     summary_with(result, [])
@@ -333,18 +316,6 @@ mod tests {
                 "{text}"
             );
         }
-    }
-
-    #[test]
-    fn wrapping_keeps_every_word() {
-        let text = format!("{}{} end", "größer ".repeat(50), "x".repeat(200));
-        let wrapped = wrap(&text, 4);
-        assert!(wrapped.split_whitespace().eq(text.split(' ')));
-        assert!(
-            wrapped
-                .lines()
-                .all(|line| line.chars().count() <= COLUMNS || line.starts_with("    x"))
-        );
     }
 
     #[test]

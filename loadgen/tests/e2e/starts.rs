@@ -124,7 +124,7 @@ fn the_warnings_of_a_start_are_printed_once_and_within_limits() {
     fs::write(home.path("file"), keys.collect::<String>()).unwrap();
     let file = home.path("file").display().to_string();
     let talkative = format!("{} -Dnamesrv.io=epoll -c {file}", server_behind("env"));
-    let text = expect(&talkative, &tuned, &short(&[]), 0);
+    let text = expect(&talkative, &tuned, &short(&[]), 0).replace("\n    ", " ");
     let of = |option: &str| {
         let start = format!("warning: {option}: ");
         Vec::from_iter(text.lines().filter(|line| line.starts_with(&start)))
