@@ -155,14 +155,14 @@ mod tests {
             ("CALLS_TO_PEER", CALLS_TO_PEER, "connections to each other controller", "Messages wait."),
             ("REPORT_BYTES", REPORT_BYTES, "of names of groups whose master a controller misses",
                 "It sends no report. Only a leader of 0.9.0 or older needs one for a failover."),
-            ("PEER_CALL_MS", PEER_CALL_MS as usize, "ms for a query about masters, or for a relayed heartbeat",
+            ("PEER_CALL_MS", PEER_CALL_MS as usize, "for a query about masters, or for a relayed heartbeat",
                 "The silent controller counts as not hearing these masters, and the heartbeat is dropped."),
             ("RELAY_QUEUE_BYTES", RELAY_QUEUE_BYTES, "of heartbeats that wait to be relayed, and as much of requests",
                 "Heartbeats are dropped, and requests get `SYSTEM_BUSY`. No master is replaced for that."),
             ("RELAY_BATCH_BYTES", RELAY_BATCH_BYTES, "of heartbeats or requests in one message to the leader",
                 "The others wait for the next."),
             ("FORWARDING_CALLS", FORWARDING_CALLS, "messages with forwarded requests in flight", "Requests wait."),
-            ("FORWARD_MS", FORWARD_MS as usize, "ms for the response to a forwarded request",
+            ("FORWARD_MS", FORWARD_MS as usize, "for the response to a forwarded request",
                 "The request gets `CONTROLLER_NOT_LEADER` (2007), although it may take effect."),
             ("MAX_NOTICE_CONNECTIONS", MAX_NOTICE_CONNECTIONS,
                 "connections; each step of one may take `connectTimeoutMillis`",
@@ -195,6 +195,14 @@ mod tests {
         ];
         let rows = rows.map(|(name, value, subject, beyond)| {
             let value = with_unit(&name.to_lowercase(), value as u64);
+            let has_unit = |text: &str| {
+                text.split(' ')
+                    .any(|word| ["s", "ms", "bytes"].contains(&word))
+            };
+            assert!(
+                !(value.contains(' ') && has_unit(subject)),
+                "{name} has two units"
+            );
             [
                 format!("`{name}`"),
                 format!("{value} {subject}"),
