@@ -20,6 +20,9 @@ pub(super) const BLACKOUT_MS: u64 = 2500;
 /// for reachable controllers every 3 seconds.
 pub(super) const CONNECT_MS: u64 = 10_000;
 
+/// Time for a query about masters, or a batch of relayed heartbeats. No heartbeat waits longer for its batch.
+pub(crate) const PEER_CALL_MS: u64 = 2000;
+
 /// Time to process the heartbeats that queued up during a [`Blackout`].
 const BACKLOG_MS: u64 = 1000;
 

@@ -47,6 +47,10 @@ pub use request::{
 pub use response::{Notice, Response};
 pub use rules::{Rules, SCAN_MS};
 pub use watch::Health;
+#[cfg(all(test, feature = "controller"))]
+pub(crate) use {
+    clock::PEER_CALL_MS, driver::FORWARDING_CALLS, hold::MISSED_IDS, liveness::REMINDERS,
+};
 #[cfg(feature = "controller")]
 pub(crate) use {
     connection::{Connection, RelayId},
@@ -57,10 +61,4 @@ pub(crate) use {
     },
     handover::{Comparison, Leader, Reception, Successor},
     peer_reports::{Reports, UnheardMasters},
-};
-#[cfg(all(test, feature = "controller"))]
-pub(crate) use {
-    driver::{FORWARDING_CALLS, PEER_CALL_MS},
-    hold::MISSED_IDS,
-    liveness::REMINDERS,
 };

@@ -13,13 +13,14 @@
 //! | 40 s | [`Unserved::limit_ms`] | direct, and polls | A master yields, and other slaves are preferred. |
 //!
 //! The close of a broker's last connection ends `is_alive`, `is_punctual`, `needs_no_relay` and `can_vouch_for` at
-//! once, and makes `is_missed_or_closed` true.
+//! once, and makes `is_missed_or_closed` true. Relayed heartbeats count again once the last direct one is 3.3 to 4
+//! seconds old ([`Sender::ignores_relayed_heartbeats`]).
 
 use std::cmp::Reverse;
 
 use smallvec::SmallVec;
 
-use super::clock::{CONNECT_MS, Clock, Moment};
+use super::clock::{CONNECT_MS, Clock, Moment, PEER_CALL_MS};
 use super::connection::Connection;
 use super::event::BrokerId;
 use super::groups::{FIRST_ID, Group};
@@ -29,8 +30,8 @@ use super::request::Heartbeat;
 /// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
 const MIN_OVERDUE_MS: u64 = 1500;
 
-/// A relayed heartbeat can wait two seconds in a follower's queue, and its call can take as long.
-const RELAY_DELAY_MS: u64 = 4000;
+/// A relayed heartbeat can wait this long in a follower's queue and in its call to the leader.
+const RELAY_DELAY_MS: u64 = 2 * PEER_CALL_MS;
 
 /// A broker needs up to 35 seconds to find a follower that relays for it, and to poll the leader that way.
 const UNSERVED_MS: u64 = 40_000;

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::follower::Follower;
 use self::forwarding::Forwarding;
 use self::leader::Leader;
+use super::clock::PEER_CALL_MS;
 use super::connection::{Connection, RelayId};
 use super::groups::Groups;
 use super::inquiry::{Query, Reply};
@@ -29,8 +30,6 @@ use super::request::{Heartbeat, Request};
 use super::response::{Notice, Response};
 use super::rules::Rules;
 
-/// Time for a query about masters, or a batch of relayed heartbeats. No heartbeat waits longer for its batch.
-pub(crate) const PEER_CALL_MS: u64 = 2000;
 /// Time for the response to a forwarded request. After 3 seconds, a broker closes its connection.
 pub(crate) const FORWARD_MS: u64 = 2500;
 /// Calls with forwarded requests that are in flight. They leave most connections to the leader for Raft.

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::{PEER_CALL_MS, RELAY_BATCH_BYTES, RelayLimits};
+use super::{RELAY_BATCH_BYTES, RelayLimits};
+use crate::controller::clock::PEER_CALL_MS;
 
 /// Estimated memory of an entry without its frame, and of the caller that waits for its response.
 const ENTRY_BYTES: usize = 512;
