@@ -2,7 +2,7 @@
 //! running. One detector thread runs on each of their CPUs, and looks for two signs:
 //!
 //! - A late timer. If the detector wakes up late, it assumes that the hypervisor paused the CPU.
-//!   It assumes the same if a long time goes missing while it takes a sample.
+//!   It assumes the same if, for a long time during a sample, it neither ran nor waited for a CPU.
 //! - Unexplained run-queue time. When a request-handling thread waits for the CPU, the detector
 //!   subtracts the CPU time that the server and loadgen used meanwhile. It attributes the rest to
 //!   another program.
@@ -83,42 +83,40 @@ fn watch(stalls: &Weak<Stalls>, cpu: usize) -> Option<()> {
         let (woke_at, waited_at_wake) = (host::now(), own_wait()?);
         let (due, queued) = (sampled_at + pause, waited_at_wake - waited_before);
         let (accounted, cpu_before) = (sentinel.accounted, host::thread_cpu());
-        // Read the scheduler counters of all monitored threads. Retry if this thread was preempted meanwhile
-        // (its own run-queue time grew), because the counters would be from different moments.
-        let (mut read_at, mut waited) = (None, waited_at_wake);
-        for _ in 0..READ_ATTEMPTS {
-            sentinel.read_counters();
-            let now = host::now();
-            if std::mem::replace(&mut waited, own_wait()?) == waited {
-                read_at = Some(now);
-                break;
-            }
-        }
+        let read_at = sentinel.read_counters_at_once(&own, waited_at_wake);
         let now = read_at.unwrap_or(woke_at);
         let cost = host::thread_cpu() - cpu_before;
         let stalls = stalls.upgrade()?;
+
+        // The timer was late, and neither the run queue nor the monitored threads explain that.
         let ran = (sentinel.accounted - accounted).saturating_sub(pause);
         let frozen = woke_at.saturating_sub(due + queued.max(ran));
         if frozen >= MIN_STALL {
             sentinel.add_freeze(&stalls, frozen, woke_at);
         }
+
+        // Other programs have kept a monitored thread waiting.
         let waited_for_others = read_at.map_or(0, |now| sentinel.attribute_waits(now));
         if waited_for_others > 0 {
             let overlap = if frozen >= MIN_STALL { frozen } else { 0 };
             let from = now - waited_for_others - overlap;
             stalls.add(Stall { from, until: now });
         }
+
         if now > listed_at + LIST_THREADS_EVERY {
             let watched = stalls.watched().clone();
             sentinel = sentinel.list_threads(&watched, cpu).unwrap_or_default();
             listed_at = now;
         }
+
+        // The CPU was paused during this sample.
         (waited_before, sampled_at) = (own_wait()?, host::now());
         let ran_or_queued = (host::thread_cpu() - cpu_before) + (waited_before - waited_at_wake);
         let gap = (sampled_at - woke_at).saturating_sub(ran_or_queued);
         if gap >= MIN_GAP_IN_SAMPLE {
             sentinel.add_freeze(&stalls, gap, sampled_at);
         }
+
         // Sleep longer when sampling costs more CPU time. Use a moving average, so that one
         // expensive sample does not cause a long gap before the next.
         pause = ((7 * pause + cost * COST_ONE_IN) / 8).max(TICK);
@@ -178,6 +176,23 @@ impl Sentinel {
         stalls.add(Stall { from, until });
         stalls.frozen.fetch_add(length, Relaxed);
         self.accounted += length;
+    }
+
+    /// Reads the counters of all monitored threads, and returns the time if they are from one moment.
+    ///
+    /// `own` is the detector's `schedstat` file. If its run-queue time has grown beyond `waited`, the detector was
+    /// preempted meanwhile, so it tries again.
+    fn read_counters_at_once(&mut self, own: &File, mut waited: Nanos) -> Option<Nanos> {
+        for _ in 0..READ_ATTEMPTS {
+            self.read_counters();
+            let now = host::now();
+            let waited_now = Counters::read(own)?.waited;
+            if waited_now == waited {
+                return Some(now);
+            }
+            waited = waited_now;
+        }
+        None
     }
 
     fn read_counters(&mut self) {
