@@ -93,7 +93,7 @@ pub struct Limits {
     /// it grows to a sixteenth of that, and to 1 GiB at most.
     pub large_frames_total_bytes: usize,
     /// Memory of commands that wait for the writer. Registrations get three quarters of it, and are not
-    /// parsed while these are used up. Other changes get `SYSTEM_BUSY` when their quarter is.
+    /// parsed while these are used up. Other changes get `SYSTEM_BUSY` when the remaining quarter is used up.
     pub commands_total_bytes: usize,
     /// Queries to a production environment that may wait (`clusterTest`). Further requests are
     /// refused with "no route" (17) at once.
