@@ -160,6 +160,7 @@ impl Sender {
     }
 
     /// Whether this node hears the broker itself, and needs no relay for it.
+    #[cfg(feature = "controller")]
     pub(super) fn needs_no_relay(&self, clock: &Clock) -> bool {
         self.has_direct_connection() && self.has_fresh_direct_heartbeat(clock)
     }
