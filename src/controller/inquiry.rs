@@ -59,9 +59,9 @@ struct Peer {
 
 impl Peer {
     /// A reply says nothing about another master, or about a silence that began after the query.
-    fn observation(&self, name: &str, master: BrokerId, heard_at: u64) -> Option<&Observation> {
+    fn observation(&self, name: &str, master: BrokerId, since: u64) -> Option<&Observation> {
         let (subject, observation) = self.observations.get(name)?;
-        (*subject == master && self.asked_at >= heard_at).then_some(observation)
+        (*subject == master && self.asked_at >= since).then_some(observation)
     }
 }
 
@@ -92,18 +92,13 @@ impl Inquiry {
         !self.peers.is_empty()
     }
 
-    /// The replies about this master, which this node has last heard at `heard_at`.
-    pub(super) fn about<'a>(
-        &'a self,
-        name: &'a str,
-        master: BrokerId,
-        heard_at: u64,
-    ) -> Replies<'a> {
+    /// The replies about this master to queries that were sent at `since` or later.
+    pub(super) fn about<'a>(&'a self, name: &'a str, master: BrokerId, since: u64) -> Replies<'a> {
         Replies {
             inquiry: self,
             name,
             master,
-            heard_at,
+            since,
         }
     }
 
@@ -159,12 +154,12 @@ pub(super) struct Replies<'a> {
     inquiry: &'a Inquiry,
     name: &'a str,
     master: BrokerId,
-    heard_at: u64,
+    since: u64,
 }
 
 impl<'a> Replies<'a> {
     fn of(self, peer: &'a Peer) -> Option<&'a Observation> {
-        peer.observation(self.name, self.master, self.heard_at)
+        peer.observation(self.name, self.master, self.since)
     }
 
     fn all(self) -> impl Iterator<Item = &'a Observation> {

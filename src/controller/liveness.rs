@@ -140,7 +140,17 @@ impl Liveness {
         from_here.map_while(move |(id, name)| (*id == connection).then_some(name))
     }
 
-    /// Ignores a relayed heartbeat of a broker that this node has just heard itself.
+    /// A relayed heartbeat counts only for a broker that this node misses. It must not undo a close either, because it
+    /// may be a late copy. That danger ends when a peer that was asked after the close still hears the broker.
+    fn ignores_relay(&self, name: &str, sender: &Sender, groups: &Groups, clock: &Clock) -> bool {
+        let Some(closed_at) = sender.recent_close(clock) else {
+            return sender.needs_no_relay(clock);
+        };
+        let master = groups.get(name).and_then(|group| group.master);
+        let replies = master.map(|master| self.inquiry.about(name, master, closed_at));
+        !replies.is_some_and(|replies| replies.is_heard(sender.id))
+    }
+
     pub(super) fn record(
         &mut self,
         beat: &Heartbeat<'_>,
@@ -153,7 +163,8 @@ impl Liveness {
         let senders = &self.watch(beat.group).senders;
         let index = senders.iter().position(|sender| sender.has_sent(beat));
         let is_relayed = connection.is_relayed();
-        let is_ignored = |index: usize| senders[index].ignores_relayed_heartbeats(clock);
+        let is_ignored =
+            |index: usize| self.ignores_relay(beat.group, &senders[index], groups, clock);
         if is_relayed && index.is_some_and(is_ignored) {
             return Ok(());
         }
@@ -244,6 +255,7 @@ impl Liveness {
                         .retain(|(other, _)| *other != connection && !other.is_relayed());
                     if sender.connections.is_empty() {
                         (sender.deadline, sender.has_grace_period) = (deadline, false);
+                        sender.contact.closed_at = Some(clock.now);
                     }
                 }
             });

@@ -13,8 +13,8 @@
 //! | 40 s | [`Unserved::limit_ms`] | direct, and polls | A master yields, and other slaves are preferred. |
 //!
 //! The close of a broker's last connection ends `is_alive`, `is_punctual`, `needs_no_relay` and `can_vouch_for` at
-//! once, and makes `is_missed_or_closed` true. Relayed heartbeats count again once the last direct one is 3.3 to 4
-//! seconds old ([`Sender::ignores_relayed_heartbeats`]).
+//! once, and makes `is_missed_or_closed` true. Relayed heartbeats count again once a peer says that it still hears
+//! the broker, or the last direct one is 3.3 to 4 seconds old ([`Sender::recent_close`]).
 
 use std::cmp::Reverse;
 
@@ -79,6 +79,8 @@ pub(super) struct Sender {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Contact {
     pub(super) heard_directly_at: Option<u64>,
+    /// The broker's last connection has closed.
+    pub(super) closed_at: Option<u64>,
     /// A poll or another request has reached this node as the leader, directly or through a follower.
     pub(super) polled_at: Option<u64>,
     /// This node has passed a heartbeat on to the leader.
@@ -160,15 +162,17 @@ impl Sender {
     }
 
     /// Whether this node hears the broker itself, and needs no relay for it.
-    #[cfg(feature = "controller")]
     pub(super) fn needs_no_relay(&self, clock: &Clock) -> bool {
         self.has_direct_connection() && self.has_fresh_direct_heartbeat(clock)
     }
 
-    /// A relayed heartbeat may be a late copy of a direct one, which must not undo the close that has followed.
-    pub(super) fn ignores_relayed_heartbeats(&self, clock: &Clock) -> bool {
-        let may_be_copy = clock.is_within(RELAY_DELAY_MS, self.contact.heard_directly_at);
-        self.has_fresh_direct_heartbeat(clock) && (self.has_direct_connection() || may_be_copy)
+    /// When the broker's last connection closed, if copies of its direct heartbeats may still be on their way
+    /// through a follower.
+    pub(super) fn recent_close(&self, clock: &Clock) -> Option<u64> {
+        let may_get_copies = self.has_fresh_direct_heartbeat(clock)
+            && clock.is_within(RELAY_DELAY_MS, self.contact.heard_directly_at);
+        let closed_at = self.contact.closed_at;
+        closed_at.filter(|_| self.connections.is_empty() && may_get_copies)
     }
 
     /// Unlike [`Self::is_punctual`], this allows for a long interval between heartbeats.

@@ -121,6 +121,38 @@ fn late_relayed_heartbeat_does_not_revive_a_slave_that_the_leader_has_seen_die()
 }
 
 #[test]
+fn slave_that_has_just_lost_the_leader_replaces_a_killed_master_within_a_second() {
+    let slave_at_follower: &[(i64, &[usize])] = &[(2, &[1])];
+    for closes in [[(2, &[LEADER][..]), (1, ALL)], [(1, ALL), (2, &[LEADER])]] {
+        let mut cluster = Cluster::new(2);
+        for (id, nodes) in closes {
+            cluster.close(id, nodes);
+        }
+        cluster.run(1000, slave_at_follower);
+        assert_eq!(cluster.master(), Some(2), "{closes:?}");
+    }
+}
+
+#[test]
+fn reply_from_before_a_close_lets_no_late_heartbeat_revive_the_slave() {
+    let mut cluster = Cluster::new(2);
+    // The leader keeps asking about a master that it misses, and a follower still relays for the slave.
+    cluster.followers[1].relays_nothing = true;
+    cluster.run(12_000, &[(1, &[2]), (2, &[1])]);
+    for node in [LEADER, 1] {
+        cluster.beat(node, beat("a", 2), connection(2));
+    }
+    cluster.leader.now_ms += TICK_MS;
+    cluster.close(2, &[LEADER]);
+    cluster.exchange_calls(1);
+    let rules = &cluster.leader.rules;
+    let group = cluster.leader.groups.get("a").unwrap();
+    assert!(rules.liveness.inquiry.about("a", 1, 0).is_heard(2));
+    let slave = rules.liveness.watch("a").living(group, 2, &rules.clock);
+    assert!(slave.is_none());
+}
+
+#[test]
 fn long_timeout_does_not_delay_the_relay_after_a_close() {
     let mut cluster = Cluster::new(2);
     let patient = Heartbeat {
