@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::path::Path;
 
 use socket2::{Domain, Socket, Type};
 
@@ -30,15 +31,30 @@ fn log_and_page_name_the_path_that_runs() {
     }
 }
 
+/// The size of the table of descriptors, by a process's `status` file.
+fn table_size_in(status: &Path) -> usize {
+    let status = fs::read_to_string(status).unwrap();
+    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
+    size.unwrap().trim().parse().unwrap()
+}
+
+fn table_size_of(server: &Server) -> usize {
+    table_size_in(format!("/proc/{}/status", server.pid()).as_ref())
+}
+
 /// A core would stall each time that the table doubles, just when all brokers reconnect.
 #[test]
 fn table_of_descriptors_has_its_size_before_the_first_connection() {
     need_descriptors(2000);
     let home = Home::new();
     home.write_settings(&[("namesrv.cores", &cores(1))]);
-    let server = Server::in_shell(home, "ulimit -n 2000; exec \"$0\" \"$@\"");
-    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    assert!(status.contains("FDSize:\t2048\n"), "{status}");
+    // The shell inherits a larger table while other tests have thousands of sockets open.
+    let status_of_shell = home.path("status-of-shell");
+    let shell =
+        format!("cat /proc/$$/status >{status_of_shell:?}; ulimit -n 2000; exec \"$0\" \"$@\"");
+    let server = Server::in_shell(home, &shell);
+    let inherited = table_size_in(&status_of_shell);
+    assert_eq!(table_size_of(&server), inherited.max(2048));
 }
 
 /// A ring would accept the whole burst at once, and take the descriptors that files need.
@@ -52,22 +68,14 @@ fn burst_of_connections_beyond_the_limit_leaves_descriptors_free() {
     assert_eq!(first.ask(&route("t")), no_route("t"));
     // The table of descriptors doubles when it is full, and never shrinks. It has room for 512, unless
     // other tests had more open when the server was forked.
-    let table_size = || {
-        let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-        status
-            .lines()
-            .find(|line| line.starts_with("FDSize:"))
-            .unwrap()
-            .to_owned()
-    };
-    let before = table_size();
+    let before = table_size_of(&server);
     server.signal("STOP");
     let _burst: Vec<_> = (0..800).map(|_| server.connect()).collect();
     server.signal("CONT");
     // The last connection is accepted after all others, whether it is served or refused.
     let _ = server.connect().try_ask(&route("t"));
     server.wait_until_idle();
-    assert_eq!(table_size(), before);
+    assert_eq!(table_size_of(&server), before);
 }
 
 /// The response fits into one send and one encryption, but not into the socket.
