@@ -16,9 +16,13 @@ const CPU_BY_KIND: [(&str, &str); 4] = [
 ];
 
 fn gate(a: &str, b: &str, exit_code: i32) -> Comparison {
+    compare_on_engine(a, b, &["--min-effect=2%", "--fail-if=slower"], exit_code)
+}
+
+fn compare_on_engine(a: &str, b: &str, options: &[&str], exit_code: i32) -> Comparison {
     let io = std::env::var("SERVER_IO").unwrap_or_else(|_| "auto".to_owned());
     let [a, b] = [a, b].map(|server| format!("{server} -Dnamesrv.io={io}"));
-    compare(&a, &b, &["--min-effect=2%", "--fail-if=slower"], exit_code)
+    compare(&a, &b, options, exit_code)
 }
 
 fn plant(kinds: &str, percent: u32, sleep_us: u32) -> Comparison {
@@ -39,6 +43,15 @@ fn equal_servers_pass() {
         row(&found, "open_loop.route.cpu_us").verdict,
         Word::NoDifference
     );
+}
+
+/// The servers defer work on so many new brokers, which must not fall into a measured phase.
+#[test]
+#[ignore = "manual: minutes, and an optimized build"]
+fn equal_servers_with_5000_brokers_get_a_verdict() {
+    let options = ["--brokers=5000", "--fail-if=inconclusive"];
+    let found = compare_on_engine(binary(), binary(), &options, 0);
+    assert_eq!(found.verdict, Word::NoDifference);
 }
 
 #[test]

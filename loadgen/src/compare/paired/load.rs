@@ -34,24 +34,30 @@ pub(super) const SETTLE_TIME: Nanos = 2 * MILLISECOND;
 /// How long to wait for work that a server does after acknowledging a change, such as saving its routing
 /// tables.
 pub(super) const DEFERRED_WORK_TIME: Nanos = 30 * MILLISECOND;
+/// How long to wait for a task that runs once a second and handles the brokers that have joined. Each server has
+/// its own timer, so that work would otherwise fall into different phases for A and B.
+const PERIODIC_WORK_TIME: Nanos = 1100 * MILLISECOND;
+/// The wait for that task is at most this multiple of the time that the brokers took to join. A small cluster
+/// leaves too little work to matter, and its comparison gains more from further pairs.
+const MAX_WAIT_PER_JOIN_TIME: Nanos = 3;
 
-/// Registers all brokers with both servers.
+/// Registers all brokers with both servers, and waits for the work that the servers defer.
 pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
     let (masters, slaves): (Vec<_>, Vec<_>) =
         (0..topology.brokers).partition(|broker| topology.broker_id(*broker) == 0);
-    // Register the masters, then the slaves, and then every broker again now that its group is complete.
-    // After that third pass, the measured registrations take the server's fast path for unchanged groups.
-    for brokers in [masters, slaves, (0..topology.brokers).collect()] {
-        send_all(
-            driver,
-            brokers
-                .into_iter()
-                .map(|broker| cluster.registration(broker)),
-        )?;
+    let registration = |broker| cluster.registration(broker);
+    let began = host::now();
+    for brokers in [masters, slaves] {
+        send_all(driver, brokers.into_iter().map(registration))?;
     }
-    driver.receive_until(host::now() + DEFERRED_WORK_TIME)
+    let joined = host::now();
+    // Register every broker again now that its group is complete. After that, the measured registrations
+    // take the server's fast path for unchanged groups.
+    send_all(driver, (0..topology.brokers).map(registration))?;
+    let settled = joined + PERIODIC_WORK_TIME.min(MAX_WAIT_PER_JOIN_TIME * (joined - began));
+    driver.receive_until(settled.max(host::now() + DEFERRED_WORK_TIME))
 }
 
 /// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.
