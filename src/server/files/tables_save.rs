@@ -20,9 +20,10 @@ use super::tables_path::TablesPath;
 use crate::route::Now;
 use crate::route::recovery::file::{self, FileTracker, OUTDATED_MS, RENEW_MS, Save};
 use crate::route::snapshot::Snapshot;
+use crate::server::process::slices::with_pauses;
 use crate::server::process::threads;
 use crate::server::shared::{Shared, SharedRef};
-use crate::wire::pace::{Pace, run_to_end};
+use crate::wire::pace::{Pace, SLICE_UNITS};
 
 /// Changes within this time are written together.
 const BATCH: Duration = Duration::from_millis(25);
@@ -32,6 +33,8 @@ const BEHIND_DELAY: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(3);
 /// How long a start waits for the first save, behind which the first changes would have to wait.
 const FIRST_SAVE_LIMIT: Duration = Duration::from_secs(1);
+/// A compaction writes this many bytes in one slice.
+const SLICE_BYTES: usize = 256 << 10;
 
 pub(crate) struct Saver {
     is_stopping: Arc<AtomicBool>,
@@ -230,15 +233,26 @@ impl Compaction {
         let (sender, written) = sync_channel(1);
         let saver = thread::current();
         threads::spawn("namesrv-compact", move || {
-            let bytes = run_to_end(file::encode(&snapshot, now, &Pace::default()));
-            drop(snapshot);
-            let new = NewFile::write(&path, ".new", &bytes);
-            let _ = sender.send(new.and_then(|new| new.sync().map(|()| new)));
+            let _ = sender.send(with_pauses(write_compacted(&path, snapshot, now)));
             saver.unpark();
         })?;
         let appended = Some(Vec::new());
         Ok(Self { written, appended })
     }
+}
+
+/// Writes the whole tables beside the file at `path`, and syncs them.
+async fn write_compacted(path: &Path, snapshot: Arc<Snapshot>, now: Now) -> io::Result<NewFile> {
+    let pace = Pace::default();
+    let bytes = file::encode(&snapshot, now, &pace).await;
+    drop(snapshot);
+    let mut new = NewFile::write(path, ".new", &[])?;
+    for piece in bytes.chunks(SLICE_BYTES) {
+        new.append(piece)?;
+        pace.step(SLICE_UNITS).await;
+    }
+    new.sync()?;
+    Ok(new)
 }
 
 /// Returns the new file, open at its end.
