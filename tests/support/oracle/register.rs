@@ -18,6 +18,8 @@ use crate::request::{
 pub(super) struct Registration {
     pub(super) topics: Vec<TopicSpec>,
     version: Option<DataVersion>,
+    /// Whether the version got the current time, because it had none.
+    is_version_defaulted: bool,
     mappings: Vec<(String, MappingSpec)>,
     filters: FilterSpec,
     ha: Option<String>,
@@ -113,6 +115,7 @@ impl Oracle {
             self.groups.insert(name.clone(), group);
             return end;
         }
+        let has_lost_store = self.has_lost_store(&group, who, what);
         let (cluster, addr) = (cluster.clone(), addr.clone());
         let born = group.members.get(id).map(|old| old.born);
         let born = born.unwrap_or_else(|| self.birth());
@@ -137,10 +140,16 @@ impl Oracle {
         }
         let changed = first || self.version_changed(who, what); // as of before S11
         if (*id == 0 || prime_slave) && !what.null {
-            if first || changed && !self.is_version_unknown(who) {
+            if first || has_lost_store || changed && !self.is_version_unknown(who) {
                 self.marks.remove(name);
             }
-            self.contribute_topics(who, what, changed, mask_write, now); // S10
+            if has_lost_store {
+                self.remove_unlisted(name, what);
+            }
+            self.contribute_topics(who, what, changed || has_lost_store, mask_write, now); // S10
+            if has_lost_store {
+                self.forget_restored_rest(name);
+            }
         } else if lowest {
             self.start_grace_period(name, now);
         }
@@ -218,6 +227,26 @@ impl Oracle {
         stored.is_none() || stored != what.version
     }
 
+    /// Whether a master registers its whole store with a lower counter than the restored one.
+    fn has_lost_store(&self, group: &Group, who: &Identity, what: &Registration) -> bool {
+        let restored = group.members.get(&0).and_then(|master| {
+            let key = self.java.live_key(&master.cluster, &master.addr, &who.name);
+            self.live.get(&key).filter(|live| live.is_restored)?.version
+        });
+        let own = what.version.filter(|_| !what.is_version_defaulted);
+        let is_lower = (own.zip(restored)).is_some_and(|(own, old)| own.counter < old.counter);
+        who.id == 0 && is_lower && what.topics.len() != 1
+    }
+
+    fn remove_unlisted(&mut self, name: &str, what: &Registration) {
+        let topics: Vec<_> = self.topics.keys().cloned().collect();
+        for topic in topics {
+            if !what.topics.iter().any(|t| t.key == topic) {
+                self.remove_queue(&topic, name);
+            }
+        }
+    }
+
     fn contribute_topics(
         &mut self,
         who: &Identity,
@@ -227,12 +256,7 @@ impl Oracle {
         now: i64,
     ) {
         if self.switches.delete_topic_with_broker_registration && what.mappings.is_empty() {
-            let topics: Vec<_> = self.topics.keys().cloned().collect(); // S10a
-            for topic in topics {
-                if !what.topics.iter().any(|t| t.key == topic) {
-                    self.remove_queue(&topic, &who.name);
-                }
-            }
+            self.remove_unlisted(&who.name, what); // S10a
         }
         self.expect_mappings(&who.name, now);
         let mark = self.marks.get(&who.name).copied();
@@ -365,6 +389,7 @@ pub(super) fn read(req: &Request, now: i64, null: bool) -> Option<Registration> 
             state: 0,
             timestamp: 0,
         }),
+        is_version_defaulted: false,
         mappings: Vec::new(),
         filters: FilterSpec::Absent,
         ha: req.field("haServerAddr").map(str::to_owned),
@@ -391,6 +416,7 @@ pub(super) fn read(req: &Request, now: i64, null: bool) -> Option<Registration> 
                 state: 0,
                 timestamp: now,
             });
+            read.is_version_defaulted = true;
         }
         Body::Register(spec) => read_spec(&mut read, req, spec, now),
         _ => return None,
@@ -427,6 +453,7 @@ fn read_spec(read: &mut Registration, req: &Request, spec: &RegisterSpec, now: i
         };
         version_at(&v, now)
     });
+    read.is_version_defaulted = spec.data_version.is_some_and(|v| v.timestamp.is_none());
     if states && !bare {
         read.mappings.clone_from(&spec.mappings);
         if zlib {

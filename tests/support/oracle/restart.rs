@@ -69,10 +69,15 @@ impl Oracle {
                 .queues_of(&name)
                 .any(|queue| queue.unconfirmed && queue.until.is_none())
             {
-                self.drop_unconfirmed_mappings(&name, |_| true);
-                self.leave_old_clusters(&name);
+                self.forget_restored_rest(&name);
             }
         }
+    }
+
+    /// Removes the mappings and clusters of a broker name that no registration has repeated.
+    pub(super) fn forget_restored_rest(&mut self, name: &str) {
+        self.drop_unconfirmed_mappings(name, |_| true);
+        self.leave_old_clusters(name);
     }
 
     pub(super) fn drop_unconfirmed_mappings(
