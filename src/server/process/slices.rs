@@ -41,6 +41,8 @@ pub(crate) fn with_pauses<T>(work: impl Future<Output = T>) -> T {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+
     use super::*;
     use crate::wire::pace::{Pace, SLICE_UNITS};
 
