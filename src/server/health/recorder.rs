@@ -371,7 +371,8 @@ impl Recorder {
                 periods_since_prune = 0;
             }
             let (changes, absent) = (state.absent.take_changes(), state.absent.clone());
-            let sample = take(&mut state.sample);
+            let mut sample = take(&mut state.sample);
+            sample.is_last = waiter.is_ok();
             drop(state);
             route_log.write(sample, &self.shared.published.load_full(), now_ms);
             let result = file.save(&absent, changes.as_ref(), || {

@@ -28,9 +28,10 @@ use lines::{Budgets, Detail, Line, What};
 pub(super) use sample::Sample;
 use sample::{Activity, Vanished};
 
-/// Without a sign of a loss or a return, the search reads this many topics and brokers for each sample,
-/// on average.
+/// A search reads all topics and broker names, so it waits for one sample for each this many of them.
 const SEARCHED_PER_SAMPLE: usize = 10_000;
+/// After a sign of a loss or a return, a search comes at most this many samples after the last one.
+const MAX_SAMPLES_WITH_SIGN: usize = 10;
 /// The cause of a loss is looked for at this many brokers of the topic.
 const EXAMINED_HOLDERS: usize = 32;
 /// When `max_outages` is reached, outages older than this are dropped, and their end is not logged.
@@ -47,6 +48,8 @@ pub(super) struct RouteLog {
     searched: Weak<Snapshot>,
     searched_kv: Weak<Kv>,
     samples_since_search: usize,
+    /// Whether a topic may have lost or regained its writable queues since the last search.
+    has_sign: bool,
     has_searched: bool,
     budgets: Budgets,
 }
@@ -69,6 +72,7 @@ impl RouteLog {
             searched: Weak::new(),
             searched_kv: Weak::new(),
             samples_since_search: 0,
+            has_sign: false,
             has_searched: false,
             budgets: Budgets::default(),
         }
@@ -107,7 +111,9 @@ impl RouteLog {
             lines.push(Line::new(now_ms, What::Unknown));
         }
         self.samples_since_search += 1;
-        if self.is_search_due(snapshot, sample.may_alter_outages) {
+        self.has_sign |=
+            sample.may_alter_outages || self.searched_kv.as_ptr() != Arc::as_ptr(&snapshot.kv);
+        if self.is_search_due(snapshot, sample.is_last) {
             self.search(snapshot, now_ms, &mut lines);
         }
         self.budgets.admit(lines, now_ms)
@@ -169,13 +175,16 @@ impl RouteLog {
         lines.push(line.with(Detail::Why(why)));
     }
 
-    fn is_search_due(&self, snapshot: &Arc<Snapshot>, may_alter_outages: bool) -> bool {
+    fn is_search_due(&self, snapshot: &Arc<Snapshot>, is_last: bool) -> bool {
         let (topics, broker_names, _) = snapshot.counts();
         let is_affordable =
             self.samples_since_search * SEARCHED_PER_SAMPLE >= topics + broker_names;
-        may_alter_outages
-            || self.searched_kv.as_ptr() != Arc::as_ptr(&snapshot.kv)
-            || self.searched.as_ptr() != Arc::as_ptr(snapshot) && is_affordable
+        if self.has_sign {
+            let has_waited = self.samples_since_search >= MAX_SAMPLES_WITH_SIGN;
+            is_affordable || has_waited || is_last || !self.has_searched
+        } else {
+            is_affordable && self.searched.as_ptr() != Arc::as_ptr(snapshot)
+        }
     }
 
     /// Finds the topics that have lost their last writable queue, and those that are back.
@@ -214,7 +223,7 @@ impl RouteLog {
         self.activities = HashMap::new();
         self.searched = Arc::downgrade(snapshot);
         self.searched_kv = Arc::downgrade(&snapshot.kv);
-        (self.samples_since_search, self.has_searched) = (0, true);
+        (self.samples_since_search, self.has_sign, self.has_searched) = (0, false, true);
     }
 
     fn last_activity(&self, broker: &str) -> Option<i64> {

@@ -23,6 +23,8 @@ pub(in crate::server::health) struct Sample {
     /// Whether a broker has come or gone, or a topic may have lost or regained its writable queues.
     pub(super) may_alter_outages: bool,
     pub(in crate::server::health) is_incomplete: bool,
+    /// Whether the process is about to end, so that no search may wait.
+    pub(in crate::server::health) is_last: bool,
 }
 
 pub(super) struct Vanished {

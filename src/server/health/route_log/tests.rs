@@ -262,3 +262,44 @@ fn old_outages_make_room_for_new_ones() {
     cluster.register(1, 0, &["t"], 6);
     assert!(cluster.story()[1].ends_with("are back: t"));
 }
+
+/// Groups 1 to 30 have a master, a slave and a topic of their own. Group 0 makes the cluster large.
+fn large_cluster(topics: usize) -> Cluster {
+    let mut cluster = Cluster::new();
+    let many = Vec::from_iter((0..topics).map(|number| number.to_string()));
+    cluster.register(0, 0, &many, 6);
+    for (group, id) in (1..=30).flat_map(|group| [(group, 0), (group, 1)]) {
+        cluster.register(group, id, &[format!("t{group}")], 6);
+    }
+    cluster.lines();
+    cluster
+}
+
+#[test]
+fn steady_failures_in_a_large_cluster_cost_few_searches_and_keep_their_times() {
+    for (topics, period) in [(1000, 1), (25_000, 3), (120_000, 10)] {
+        let mut cluster = large_cluster(topics);
+        let mut expected = Vec::new();
+        for group in 1..=30 {
+            cluster.kill(group, 0);
+            let time = cluster.time;
+            expected.push(format!("{time} topics have no writable queue: t{group}"));
+            let is_due = group % period == 0;
+            let due = Vec::from_iter(expected.drain(..if is_due { period as usize } else { 0 }));
+            assert_eq!(cluster.story(), due, "{topics} topics, sample {group}");
+        }
+    }
+}
+
+#[test]
+fn deferred_search_needs_no_further_event_and_precedes_the_stop() {
+    let mut cluster = large_cluster(120_000);
+    cluster.kill(1, 0);
+    let counts = Vec::from_iter((0..20).map(|_| cluster.lines().len()));
+    assert_eq!(counts.iter().position(|&lines| lines == 1), Some(9));
+    cluster.kill(2, 0);
+    assert_eq!(cluster.lines().len(), 1, "a quiet time ends the wait");
+    cluster.kill(3, 0);
+    cluster.sample.is_last = true;
+    assert_eq!(cluster.lines().len(), 1);
+}
