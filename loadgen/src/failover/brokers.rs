@@ -225,7 +225,11 @@ impl Cluster {
     fn heartbeat(&self, broker: u32, epoch: i64) -> Request {
         let (group, id) = self.identity(broker);
         let timeout_ms = heartbeat_timeout(&self.run.plan.options) / MILLISECOND;
-        let offset = if epoch < 0 { 0 } else { max_offset(group, id) };
+        let offset = if epoch < 0 {
+            0
+        } else {
+            max_offset(&self.run.plan, group, id)
+        };
         let fields = [
             ("brokerAddr", self.addresses[broker as usize].clone()),
             ("brokerId", id.to_string()),

@@ -72,13 +72,22 @@ pub(super) struct Elections {
     pub(super) outcome: Outcome,
 }
 
-/// The commit log offset that broker `id` reports in its heartbeats. The slave with the highest offset must
-/// win the election. No two slaves of a group have the same offset, and the winner's id varies by group.
-pub(super) fn max_offset(group: u32, id: i64) -> i64 {
-    match id {
-        FIRST_MASTER => 1 << 20,
-        _ => (id + i64::from(group)) * 37 % 67 * 1000,
-    }
+/// The commit log offset that broker `id` reports in its heartbeats. The master's is that of its best slave,
+/// because the controller elects no slave that stays behind.
+pub(super) fn max_offset(plan: &Plan, group: u32, id: i64) -> i64 {
+    let best = best_slave(plan, group).filter(|_| id == FIRST_MASTER);
+    slave_offset(group, best.unwrap_or(id))
+}
+
+/// No two slaves of a group have the same offset, and the id with the highest one varies by group.
+fn slave_offset(group: u32, id: i64) -> i64 {
+    (id + i64::from(group)) * 37 % 67 * 1000
+}
+
+/// The slave that must win the election.
+fn best_slave(plan: &Plan, group: u32) -> Option<i64> {
+    let slaves = FIRST_MASTER + 1..=plan.topology.members(group).len() as i64;
+    slaves.max_by_key(|id| slave_offset(group, *id))
 }
 
 impl Elections {
@@ -97,7 +106,7 @@ impl Elections {
                 sync_state_set,
                 sync_state_set_epoch: Some(set_epoch),
             };
-            let winner = ids.clone().skip(1).max_by_key(|id| max_offset(number, *id));
+            let winner = best_slave(plan, number);
             Group {
                 before: role(
                     FIRST_MASTER,
@@ -256,7 +265,7 @@ mod tests {
 
     #[test]
     fn no_two_slaves_of_a_group_have_the_same_offset() {
-        let offsets: BTreeSet<_> = (1..=64).map(|id| max_offset(7, id)).collect();
+        let offsets: BTreeSet<_> = (1..=64).map(|id| slave_offset(7, id)).collect();
         assert_eq!(offsets.len(), 64);
     }
 }

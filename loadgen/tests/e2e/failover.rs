@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
 
 use loadgen::report::metric::value;
 use loadgen::report::result::RunResult;
@@ -56,6 +58,8 @@ fn election_that_replaces_a_living_master_is_wrong() {
     };
     let controller = after("from the controller at ").parse().unwrap();
     after("warming up");
+    // By then, the controller would refuse a simulated slave that stays behind its master.
+    sleep(Duration::from_secs(2));
     let elect = Request::new(1002).with("brokerName", "broker-00000");
     let elect = elect.with("brokerId", "2").with("designateElect", "true");
     assert_eq!(Peer::connect(controller).ask(&elect).code, 0);
