@@ -167,7 +167,8 @@ class Bench:
 
     def __init__(self, stack: ExitStack, options: argparse.Namespace) -> None:
         self.options, self.folder = options, stack.enter_context(tempfile.TemporaryDirectory())
-        subprocess.run(["cc", "-O2", Path(__file__).with_name("floor.c"), "-o", f"{self.folder}/floor"], check=True)
+        source = Path(__file__).with_name("floor.c")
+        subprocess.run(["cc", "-std=gnu23", "-O2", source, "-o", f"{self.folder}/floor"], check=True)
         self.servers: list[Server] = []
         for command in options.servers:
             port = free_port()

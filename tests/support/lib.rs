@@ -24,6 +24,7 @@ pub mod node;
 pub mod oracle;
 pub mod peer;
 pub mod ports;
+pub mod preload;
 pub mod process;
 pub mod registration;
 pub mod regressions;

@@ -9,8 +9,8 @@
 static const time_t AFTER_S = 3;
 static const useconds_t PAUSE_US = 700000;
 
-static __thread time_t first_read_s;
-static __thread int has_paused;
+static thread_local time_t first_read_s;
+static thread_local bool has_paused;
 
 ssize_t pread64(int file, void *buffer, size_t length, off64_t offset) {
   struct timespec now;
@@ -19,7 +19,7 @@ ssize_t pread64(int file, void *buffer, size_t length, off64_t offset) {
     first_read_s = now.tv_sec;
   }
   if (!has_paused && now.tv_sec >= first_read_s + AFTER_S) {
-    has_paused = 1;
+    has_paused = true;
     usleep(PAUSE_US);
   }
   return syscall(SYS_pread64, file, buffer, length, offset);

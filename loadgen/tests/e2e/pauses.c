@@ -9,15 +9,15 @@ static void *collect(void *unused) {
     clock_gettime(CLOCK_MONOTONIC, &now);
     if (now.tv_nsec >= 100000000) {
       struct timespec next = {.tv_sec = now.tv_sec + 1};
-      clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &next, NULL);
+      clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &next, nullptr);
     }
   }
   return unused;
 }
 
-__attribute__((constructor)) static void start_collectors(void) {
+[[gnu::constructor]] static void start_collectors() {
   for (int count = 0; count < 16; count++) {
     pthread_t thread;
-    pthread_create(&thread, NULL, collect, NULL);
+    pthread_create(&thread, nullptr, collect, nullptr);
   }
 }

@@ -11,7 +11,7 @@
 
 enum { READ = 1, LIST = 2, REPEAT = 4, CHANGE = 8, ALL = 15, LARGE = 16 };
 
-static long long cpu_ns(void) {
+static long long cpu_ns() {
   struct timespec now;
   clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
   return now.tv_sec * 1000000000LL + now.tv_nsec;
@@ -37,8 +37,8 @@ static int kind_of(const struct iovec *parts, size_t count) {
 }
 
 static void regress(const struct iovec *parts, size_t count) {
-  static __thread long long last, owed;
-  int is_affected = kind_of(parts, count) & (KINDS);
+  static thread_local long long last, owed;
+  bool is_affected = kind_of(parts, count) & (KINDS);
   long long start = cpu_ns(), now = start;
   if (is_affected) {
     owed += (start - last) * PERCENT / 100;
@@ -50,14 +50,14 @@ static void regress(const struct iovec *parts, size_t count) {
 }
 
 ssize_t send(int fd, const void *bytes, size_t length, int flags) {
-  static __thread typeof(send) *next;
+  static thread_local typeof(send) *next;
   if (!next) next = dlsym(RTLD_NEXT, "send");
   regress(&(struct iovec){(void *)bytes, length}, 1);
   return next(fd, bytes, length, flags);
 }
 
 ssize_t sendmsg(int fd, const struct msghdr *message, int flags) {
-  static __thread typeof(sendmsg) *next;
+  static thread_local typeof(sendmsg) *next;
   if (!next) next = dlsym(RTLD_NEXT, "sendmsg");
   regress(message->msg_iov, message->msg_iovlen);
   return next(fd, message, flags);

@@ -56,10 +56,7 @@ pub(crate) fn server_behind(prefix: &str) -> String {
 /// Compiles a C file. Returns a command that preloads it into the program that follows.
 pub(crate) fn preload(home: &Home, source: &str, macros: &[&str]) -> String {
     let library = home.path("preloaded.so");
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", &format!("tests/e2e/{source}")]);
-    let compiled = output(compiler.args(macros).arg("-o").arg(&library));
-    assert_eq!(compiled.0, 0, "{compiled:?}");
+    testkit::preload::compile(format!("tests/e2e/{source}").as_ref(), macros, &library);
     format!("env LD_PRELOAD={}", library.display())
 }
 

@@ -28,11 +28,9 @@ fn close_during_a_freeze_leaves_the_broker_unconfirmed() {
 fn close_during_a_suspend_leaves_the_broker_unconfirmed() {
     let home = Home::new();
     home.write_settings(&[("namesrv.adminAddress", "127.0.0.1:0")]);
-    let mut compiler = std::process::Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "tests/server/recovery/suspend.c", "-o"]);
-    compiler.arg(home.path("suspend.so"));
-    compiler.arg(format!("-DMARK={:?}", home.path("resumed")));
-    assert!(compiler.status().unwrap().success());
+    let source = "tests/server/recovery/suspend.c".as_ref();
+    let mark = format!("-DMARK={:?}", home.path("resumed"));
+    testkit::preload::compile(source, &[&mark], &home.path("suspend.so"));
     let mut command = home.command();
     command.env("LD_PRELOAD", home.path("suspend.so"));
     close_while_frozen(&Site::of(Server::run(home, command)));

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    int is_hidden = clock == CLOCK_MONOTONIC && access(MARK, F_OK) == 0;
+    bool is_hidden = clock == CLOCK_MONOTONIC && access(MARK, F_OK) == 0;
     int result = syscall(SYS_clock_gettime, clock, time);
     time->tv_sec -= 3 * is_hidden;
     return result;

@@ -23,10 +23,7 @@ impl Disk {
         if !library.exists() {
             let source = self.0.with_file_name("slow_sync.c");
             fs::write(&source, include_str!("slow_sync.c")).unwrap();
-            let mut cc = Command::new("cc");
-            cc.args(["-shared", "-fPIC", "-o"])
-                .args([&library, &source]);
-            assert!(cc.status().unwrap().success());
+            testkit::preload::compile(&source, &[], &library);
         }
         [
             ("LD_PRELOAD", library),
