@@ -4,9 +4,6 @@ import socket
 import ssl
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
-
-Result = TypeVar("Result")
 
 CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 CONTEXT.check_hostname = False
@@ -28,7 +25,7 @@ class Encrypted:
         self.tls = CONTEXT.wrap_bio(self.received, self.unsent)
         self.exchange_until(self.tls.do_handshake)
 
-    def exchange_until(self, attempt: Callable[[], Result]) -> Result:
+    def exchange_until[Result](self, attempt: Callable[[], Result]) -> Result:
         while True:
             try:
                 return attempt()

@@ -42,7 +42,7 @@ class Load:
         """A run that is quiet for this figure is quiet for all of them."""
         return P99 if P99 in self.figures else CPU
 
-    def shrunk(self) -> "Load":
+    def shrunk(self) -> Load:
         tiny = "--brokers=40 --topics=100 --clients=40 --poll=1s --register=2s"
         return replace(self, options=f"{self.options} {tiny}", warmup_s=0, duration_s=1)
 

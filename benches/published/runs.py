@@ -35,7 +35,7 @@ class Run:
             value = value.get(key) if value else None
         return value
 
-    def without_jit(self) -> "Run":
+    def without_jit(self) -> Run:
         """Subtracts the CPU time of the JIT compiler, which a JVM hardly needs after hours of uptime."""
         server = self.result["server"] | {"cpu_s": max(self.get(CPU.metric) - self.jit_s, 0)}
         # This script warms a JVM up by its own rules, so loadgen's test for a cold one does not apply.

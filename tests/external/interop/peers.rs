@@ -173,7 +173,7 @@ fn compile(lib: &Path, new: &Path) -> Result<(), String> {
     }
     let mut javac = Command::new("javac");
     javac
-        .args(["-Xlint:all", "-Werror", "-encoding", "UTF-8", "-cp"])
+        .args(["--release", "25", "-Xlint:all", "-Werror", "-cp"])
         .arg(format!("{}/*", lib.display()))
         .arg("-d")
         .arg(new)

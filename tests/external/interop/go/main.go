@@ -75,7 +75,7 @@ func send(servers primitive.NsResolver, keys primitive.Credentials, topic string
 	if err := p.Start(); err != nil {
 		return err
 	}
-	for i := 0; i < count; i++ {
+	for i := range count {
 		body := fmt.Sprintf("%s-%d", topic, i)
 		result, err := p.SendSync(context.Background(), primitive.NewMessage(topic, []byte(body)))
 		if err != nil {

@@ -68,36 +68,23 @@ public final class Shell {
     }
 
     private static List<String> run(Clients clients, String[] words) throws Exception {
-        switch (words[0]) {
-            case "admin":
-                return admin(Arrays.copyOfRange(words, 1, words.length));
-            case "send":
-                return clients.send(
-                    words[1], words[2], words[3], Integer.parseInt(words[4]), words[5]);
-            case "consume":
-                return clients.consume(words[1], words[2], words[3],
-                    Integer.parseInt(words[4]), Long.parseLong(words[5]));
-            case "read":
-                return clients.read(words[1], words[2]);
-            case "stream":
-                return clients.stream(words[1], words[2], words[3], words[4]);
-            case "progress":
-                return clients.progress();
-            case "stop":
-                return clients.stop();
-            case "listen":
-                return clients.listen(words[1], words[2], words[3]);
-            case "queues":
-                return clients.queues();
-            case "consumed":
-                return clients.consumed();
-            case "starts":
-                return STARTS.begin(words[1], words[2]);
-            case "started":
-                return STARTS.report();
-            default:
-                throw new IllegalArgumentException("unknown command " + words[0]);
-        }
+        return switch (words[0]) {
+            case "admin" -> admin(Arrays.copyOfRange(words, 1, words.length));
+            case "send" -> clients.send(
+                words[1], words[2], words[3], Integer.parseInt(words[4]), words[5]);
+            case "consume" -> clients.consume(words[1], words[2], words[3],
+                Integer.parseInt(words[4]), Long.parseLong(words[5]));
+            case "read" -> clients.read(words[1], words[2]);
+            case "stream" -> clients.stream(words[1], words[2], words[3], words[4]);
+            case "progress" -> clients.progress();
+            case "stop" -> clients.stop();
+            case "listen" -> clients.listen(words[1], words[2], words[3]);
+            case "queues" -> clients.queues();
+            case "consumed" -> clients.consumed();
+            case "starts" -> STARTS.begin(words[1], words[2]);
+            case "started" -> STARTS.report();
+            default -> throw new IllegalArgumentException("unknown command " + words[0]);
+        };
     }
 
     /** mqadmin reports success and failure by what it prints alone, so both streams are kept. */

@@ -24,7 +24,7 @@ func main() {
 	keys, err := strconv.Atoi(os.Args[3])
 	check(err)
 	send(servers, run, keys, topics)
-	for member := 0; member < members; member++ {
+	for member := range members {
 		consume(servers, fmt.Sprintf("%s-%d", run, member), topics)
 	}
 	fmt.Println("consuming")
@@ -41,7 +41,7 @@ func send(servers primitive.NsResolver, run string, keys int, topics []string) {
 	check(err)
 	check(p.Start())
 	for _, topic := range topics {
-		for number := 0; number < keys; number++ {
+		for number := range keys {
 			key := strconv.Itoa(number)
 			message := primitive.NewMessage(topic, []byte(key)).WithShardingKey(key)
 			_, err := p.SendSync(context.Background(), message)
