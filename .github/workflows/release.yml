@@ -21,7 +21,7 @@ jobs:
     outputs:
       version: ${{ steps.check.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Version, notes and signing key
         id: check
         run: |
@@ -48,18 +48,17 @@ jobs:
       CARGO_INCREMENTAL: 0
       CARGO_PROFILE_DEV_DEBUG: 0
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: 17 }
-      - uses: docker/setup-qemu-action@v3 # for the image of the other architecture
-      # The runner has runc from Docker, and Maven.
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/languages
+      - uses: docker/setup-qemu-action@v4 # for the image of the other architecture
+      # The runner has runc from Docker.
       - name: Tools
         run: |
           echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/namesrv" >>"$GITHUB_ENV" # registries allow no capital letters
           sudo apt-get update -qq
           sudo apt-get install -qq -y debian-archive-keyring jq mmdebstrap openssh-client podman python3-venv rpm
           python3 -m venv "$RUNNER_TEMP/zig"
-          "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild==0.24.1 ziglang==0.17.1
+          "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild==0.25.1 ziglang==0.17.1
           echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"
           rustup toolchain install # that of rust-toolchain.toml
           rustup target add aarch64-unknown-linux-gnu

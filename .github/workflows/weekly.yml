@@ -14,19 +14,18 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0 }
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: 17 }
-      - run: rustup toolchain install # that of rust-toolchain.toml
+      - uses: ./.github/actions/languages
+      - uses: ./.github/actions/compilers
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
   arm64:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
       - run: cargo test --workspace --locked
 
   cores:
@@ -36,8 +35,8 @@ jobs:
       run:
         shell: bash # with pipefail
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
       - run: cargo bench -p namesrv --locked --profile release --bench cores -- --sockets | tee -a "$GITHUB_STEP_SUMMARY"
       - run: cargo bench -p namesrv --locked --profile release --bench cores | tee -a "$GITHUB_STEP_SUMMARY"
 
@@ -52,8 +51,8 @@ jobs:
     env:
       SERVER_IO: ${{ matrix.io }}
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
       - run: cargo build --release --locked
       - run: ".ci/group manual --release --test e2e -- gate::"
 
@@ -61,20 +60,17 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
       - run: .ci/sanitize
 
   real-brokers:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
-        with:
-          distribution: temurin
-          java-version: 17
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/languages
+      - uses: ./.github/actions/compilers
       - run: ".ci/group manual --test external -- versions:: a_static_topic_follows"
       - run: DIFF_VERSION=4.9.4 .ci/group java --test external -- answers_of_java
 
@@ -84,10 +80,9 @@ jobs:
     env:
       INTEROP: all
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: 17 }
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/languages
+      - uses: ./.github/actions/compilers
       - run: |
           sudo --preserve-env env "PATH=$PATH" .ci/group manual --test external -- interop:: --skip a_day --skip a_static_topic --skip silent::
 
@@ -95,8 +90,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
       - run: ".ci/group manual --test external -- release::"
       - run: |
           sudo --preserve-env env "PATH=$PATH" .ci/group manual --test server -- million_absent_topics recovery::
@@ -111,11 +106,10 @@ jobs:
       RELEASE: d1a7a9b0 # 0.11.0
       RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0 }
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: 17 }
-      - run: rustup toolchain install # that of rust-toolchain.toml
+      - uses: ./.github/actions/languages
+      - uses: ./.github/actions/compilers
       - run: git worktree add /tmp/release "$RELEASE" && cd /tmp/release && cargo build --locked --bin namesrv
       - run: cargo test --workspace --locked --lib controller::tests::sim
       - run: |
@@ -125,10 +119,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: 17 }
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/languages
+      - uses: ./.github/actions/compilers
       # The runner has containerd and runc from Docker.
       - run: |
           sudo apt-get update -qq
@@ -146,9 +139,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: 17 }
-      - run: rustup toolchain install
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/languages
+      - uses: ./.github/actions/compilers
       - run: |
           sudo --preserve-env env "PATH=$PATH" .ci/group manual --test server --test external -- silent::
