@@ -36,7 +36,8 @@ pub(crate) fn read_batches() -> Vec<Vec<u8>> {
         Request::new(105).with("topic", &name).json_frame()
     };
     let reads: Vec<_> = (0..sets * TOPICS_PER_BROKER).map(read).collect();
-    reads.chunks_exact(BATCH).map(<[_]>::concat).collect()
+    let (batches, _) = reads.as_chunks::<BATCH>();
+    batches.iter().map(|batch| batch.concat()).collect()
 }
 
 /// Makes 100 changes a second until `is_over`. Returns the rate that it has reached.

@@ -12,7 +12,7 @@
 //!
 //! ```text
 //! valgrind --tool=callgrind --collect-atstart=no --toggle-collect=icount::measured \
-//!     --callgrind-out-file=out target/release/deps/icount-… --world routes route/16/standard
+//!     --callgrind-out-file=out target/release/build/namesrv/…/out/icount-… --world routes route/16/standard
 //! callgrind_annotate out
 //! ```
 //!

@@ -42,7 +42,7 @@ impl Batch {
     }
 
     /// The unsent bytes, as slices for one call of the kernel, which takes at most 1,024 of them.
-    pub fn slices(&self) -> SmallVec<[IoSlice<'_>; 8]> {
+    pub fn slices(&self) -> SmallVec<IoSlice<'_>, 8> {
         self.output.io_slices(self.sent)
     }
 

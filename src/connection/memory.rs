@@ -44,7 +44,7 @@ impl Budget {
     pub(crate) fn take(&self, bytes: usize) -> bool {
         let step = |used: usize| Some(used + bytes).filter(|sum| used == 0 || *sum <= self.total);
         self.used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, step)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, step)
             .is_ok()
     }
 
@@ -78,7 +78,7 @@ impl Budget {
     fn reserve(&self, bytes: usize) -> bool {
         let step = |reserved: usize| Some(reserved + bytes).filter(|sum| *sum <= self.total);
         self.reserved
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, step)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, step)
             .is_ok()
     }
 

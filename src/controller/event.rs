@@ -91,7 +91,7 @@ pub(crate) enum FormatError {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT]).expect("all lengths are known, and a vector grows")
+    postcard::to_vec(&(FORMAT, value)).expect("all lengths are known, and a vector grows")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {

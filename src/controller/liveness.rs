@@ -369,11 +369,11 @@ impl Liveness {
             None => Arc::from(name),
         };
         let watch = self.watches.entry(name.clone()).or_default();
-        let before: SmallVec<[_; 8]> = watch.connections().collect();
+        let before: SmallVec<_, 8> = watch.connections().collect();
         self.senders -= watch.senders.len();
         change(watch);
         self.senders += watch.senders.len();
-        let after: SmallVec<[_; 8]> = watch.connections().collect();
+        let after: SmallVec<_, 8> = watch.connections().collect();
         for connection in before.iter().filter(|id| !after.contains(id)) {
             self.by_connection.remove(&(*connection, name.clone()));
         }

@@ -71,7 +71,7 @@ pub(super) struct Sender {
     pub(super) contact: Contact,
     /// Open connections with the time of their last heartbeat, the most recent one last. Either all or none of them
     /// are relayed.
-    pub(super) connections: SmallVec<[(Connection, u64); 1]>,
+    pub(super) connections: SmallVec<(Connection, u64), 1>,
 }
 
 /// The last times at which a broker's heartbeats have taken each way.

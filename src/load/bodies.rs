@@ -41,7 +41,7 @@ impl BodySlots {
             0 => Some(name + 1),
             _ => (old & !Self::HOLDERS == name).then_some(old + 1),
         };
-        match self.0[slot].fetch_update(Relaxed, Relaxed, join) {
+        match self.0[slot].try_update(Relaxed, Relaxed, join) {
             Ok(old) => (Some(slot), old & Self::HOLDERS == 0),
             Err(_) => (None, true),
         }
@@ -65,7 +65,7 @@ struct Holders {
 
 /// The shared response bodies that one connection has yet to send.
 #[derive(Debug, Default)]
-pub(super) struct HeldBodies(RefCell<SmallVec<[BodyId; 1]>>);
+pub(super) struct HeldBodies(RefCell<SmallVec<BodyId, 1>>);
 
 impl UnsentBodies {
     /// Creates an empty set. All cores must pass the same `hasher`, so that they agree on each body's hash.
@@ -91,7 +91,7 @@ impl UnsentBodies {
         !before.is_empty()
     }
 
-    fn count(&self, load: &Load, before: &[BodyId], after: &SmallVec<[BodyId; 1]>) {
+    fn count(&self, load: &Load, before: &[BodyId], after: &SmallVec<BodyId, 1>) {
         let mut known = self.0.borrow_mut();
         for id in after {
             let hash = known.hasher().hash_one(id);

@@ -106,7 +106,7 @@ impl Budgets {
         let total = self.registrations_total_bytes;
         let add = |used: usize| (used < total).then_some(used + COMMAND_BYTES + size_bytes);
         self.registration_bytes
-            .fetch_update(Relaxed, Relaxed, add)
+            .try_update(Relaxed, Relaxed, add)
             .is_ok()
     }
 

@@ -61,11 +61,7 @@ impl Load {
             }
             let add =
                 |all: usize| Some(all + more).filter(|all| *all <= AUTOTUNING_BUDGET.of(limit));
-            if self
-                .window_bytes
-                .fetch_update(Relaxed, Relaxed, add)
-                .is_ok()
-            {
+            if self.window_bytes.try_update(Relaxed, Relaxed, add).is_ok() {
                 return meter.window.set(Window::Tuned(counted + more));
             }
             self.release_window(meter);

@@ -87,8 +87,8 @@ pub(crate) fn avoid_huge_pages() {
     let _ = disable_transparent_huge_pages(true);
 }
 
-/// How long the allocator caches free memory before it returns it to the kernel. With mimalloc's default of a
-/// second, a burst of large registrations leaves tens of megabytes that count against the memory limit.
+/// How long the allocator caches free memory before it returns it to the kernel. With mimalloc's default of
+/// seconds, a burst of large registrations leaves tens of megabytes that count against the memory limit.
 #[cfg(feature = "server")]
 const PURGE_DELAY_MS: libc::c_long = 50;
 
@@ -115,19 +115,24 @@ pub(crate) fn enable_purge_delay() {
 /// may stay cached until the next call.
 #[cfg(feature = "server")]
 pub(crate) fn disable_purge_delay() {
-    // mimalloc skips pending purges while the delay is 0.
-    set_purge_delay_ms(1);
-    return_free_memory();
     set_purge_delay_ms(0);
+    return_free_memory();
 }
 
 #[cfg(feature = "server")]
 fn set_purge_delay_ms(delay_ms: libc::c_long) {
-    /// `mi_option_purge_delay` of `mimalloc.h`; the crate has no name for it.
-    const OPTION: libmimalloc_sys::mi_option_t = 15;
-    // SAFETY: this stores one aligned word without a lock. Other threads read the old or the new value, and the
-    // pinned version of mimalloc uses it only to choose when to purge memory that is already free.
-    unsafe { libmimalloc_sys::mi_option_set_default(OPTION, delay_ms) };
+    use libmimalloc_sys::{
+        mi_option_arena_purge_mult, mi_option_purge_delay, mi_option_set_default,
+    };
+    // mimalloc waits for the product of both options.
+    for (option, value) in [
+        (mi_option_arena_purge_mult, 1),
+        (mi_option_purge_delay, delay_ms),
+    ] {
+        // SAFETY: this is an atomic store. The pinned version of mimalloc uses these options only to choose
+        // when to purge memory that is already free.
+        unsafe { mi_option_set_default(option, value) };
+    }
 }
 
 /// Returns the allocator's free memory to the kernel now. mimalloc purges only during later frees, so an idle

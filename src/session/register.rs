@@ -188,7 +188,7 @@ impl Session {
 impl Reply<'_> {
     /// Responds to a registration with the master's address and, if enabled, the order topics.
     pub(super) fn registered(self, out: &mut Output, master: Option<&Master>) {
-        let mut ext = smallvec::SmallVec::<[(&str, &str); 2]>::new();
+        let mut ext = smallvec::SmallVec::<(&str, &str), 2>::new();
         if let Some(master) = master {
             ext.extend(
                 master

@@ -19,7 +19,7 @@ pub struct Tally {
     /// The last kind of request and response, and how often it occurred in a row. In most batches there
     /// is only one kind.
     latest: Cell<(Answered, u64)>,
-    earlier: RefCell<SmallVec<[(Answered, u64); 4]>>,
+    earlier: RefCell<SmallVec<(Answered, u64), 4>>,
     registrations: [Cell<u64>; RegistrationResult::ALL.len()],
     too_large: Cell<u64>,
     /// By [`ListKind`]; `None` in the many batches without a list.
@@ -238,7 +238,7 @@ impl Tally {
     }
 
     /// The requests that got a response since the last call, in their order.
-    pub fn take_answered(&self) -> SmallVec<[(Answered, u64); 4]> {
+    pub fn take_answered(&self) -> SmallVec<(Answered, u64), 4> {
         let mut responses = self.earlier.take();
         responses.extend(Some(self.latest.take()).filter(|(_, count)| *count > 0));
         responses

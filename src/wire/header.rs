@@ -71,7 +71,7 @@ impl<'a> Header<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExtFields<'a> {
     /// Key and value of each field whose value is not null.
-    pub fields: SmallVec<[(Cow<'a, str>, Cow<'a, str>); 10]>,
+    pub fields: SmallVec<(Cow<'a, str>, Cow<'a, str>), 10>,
 }
 
 impl ExtFields<'_> {

@@ -130,7 +130,7 @@ impl Output {
 
     /// The bytes after the first `skip_bytes`, as slices for one call of the kernel, which takes at
     /// most 1,024 of them.
-    pub fn io_slices(&self, skip_bytes: usize) -> SmallVec<[IoSlice<'_>; 8]> {
+    pub fn io_slices(&self, skip_bytes: usize) -> SmallVec<IoSlice<'_>, 8> {
         let mut slices = SmallVec::new();
         let mut skip = skip_bytes;
         let mut push = |segment| {

@@ -40,9 +40,11 @@ pub const BOOT: &str = "The Name Server boot success. serializeType=";
 pub fn binary() -> &'static str {
     static PATH: LazyLock<String> = LazyLock::new(|| {
         env::var("CARGO_BIN_EXE_namesrv").unwrap_or_else(|_| {
-            // Tests are in `deps`, one folder below the programs.
+            // The tests of other packages are somewhere below the folder of the programs.
             let own = env::current_exe().unwrap();
-            let path = own.parent().unwrap().with_file_name("namesrv");
+            let mut paths = own.ancestors().map(|folder| folder.join("namesrv"));
+            let path = paths.find(|path| path.is_file());
+            let path = path.expect("namesrv is not built; test with --workspace");
             path.display().to_string()
         })
     });

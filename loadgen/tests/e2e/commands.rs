@@ -1,4 +1,4 @@
-//! A wrong value of `--server`, `--a` or `--b` gets advice that works when it is pasted into a shell.
+//! The commands of `--server`, `--a` and `--b`. A wrong value gets advice that works when it is pasted into a shell.
 
 use std::fs;
 
@@ -65,4 +65,24 @@ fn every_command_names_its_own_option() {
         let is_named = text.split([' ', ':']).find(|word| word.starts_with("--")) == Some(option);
         assert!(code == 1 && is_named, "{line}: {text}");
     }
+}
+
+/// Without huge pages, a JVM would be slower than its users see it.
+#[test]
+fn a_server_may_use_the_huge_pages_of_the_kernel() {
+    let home = Home::new();
+    let script = format!(
+        "cat /proc/self/status >status\nexec '{}' -DbindAddress=127.0.0.1 \"$@\"\n",
+        binary()
+    );
+    fs::write(home.path("start"), script).unwrap();
+    let load =
+        "--brokers=2 --topics=14 --clients=1 --closed --timeout=60s --warmup=0 --duration=200ms";
+    let mut command = loadgen();
+    command.current_dir(home.path("")).args(load.split(' '));
+    let (code, text) =
+        output(command.arg("--server=sh start -DlistenPort={port} -Duser.home={dir}"));
+    assert_eq!(code, 0, "{text}");
+    let has_them = fs::exists("/sys/kernel/mm/transparent_hugepage").unwrap();
+    assert_eq!(home.read("status").contains("THP_enabled:\t1"), has_them);
 }

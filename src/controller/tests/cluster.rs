@@ -205,7 +205,7 @@ impl Cluster {
                 let receipt = self.drive(to, |driver, cx| {
                     driver.handle_batch(cx, IDS[from], batch, Frame::open)
                 });
-                self.last_receipt_bytes = postcard::to_allocvec(&receipt).unwrap().len();
+                self.last_receipt_bytes = postcard::to_vec(&receipt).unwrap().len();
                 receipt
                     .map(CallReply::Receipt)
                     .ok_or(CallFailure::Refused(None))

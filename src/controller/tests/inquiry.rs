@@ -241,7 +241,7 @@ fn replies_pass_between_this_release_and_0_11_0() {
     assert!(reply.offsets.is_none());
     let histories = vec![None];
     reply.offsets = Some(Offsets { now: 7, histories });
-    let bytes = postcard::to_allocvec(&reply).unwrap();
+    let bytes = postcard::to_vec(&reply).unwrap();
     assert!(bytes.starts_with(&of_0_11_0));
     let reply: Reply = postcard::from_bytes(&bytes).unwrap();
     assert_eq!(reply.offsets.unwrap().now, 7);

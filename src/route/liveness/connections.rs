@@ -31,7 +31,7 @@ impl Ticket {
     /// All cores share `last`, which starts at 0.
     pub fn take(last: &AtomicU64, now_ms: u64) -> Self {
         let after = |previous: u64| (previous + 1).max(now_ms * TICKETS_PER_MS);
-        let taken = last.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |previous| {
+        let taken = last.try_update(Ordering::SeqCst, Ordering::SeqCst, |previous| {
             Some(after(previous))
         });
         let (Ok(previous) | Err(previous)) = taken;

@@ -136,7 +136,7 @@ impl Live {
     pub(crate) fn take_mere_version(&self) -> bool {
         let decrement = |count: u32| count.checked_sub(1);
         self.mere_versions
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, decrement)
             .is_ok()
     }
 
@@ -208,7 +208,7 @@ impl Live {
         // concurrent DEAD counts as earlier.
         let step = |last| (last != DEAD).then_some(now_ms.max(last));
         self.last_seen_ms
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, step)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, step)
             .is_ok()
     }
 
@@ -256,7 +256,7 @@ impl Live {
         // A dead clock stays dead; nothing else can fail.
         let _ = self
             .last_seen_ms
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, step);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, step);
     }
 
     pub(super) fn scheduled_ms(&self) -> u64 {

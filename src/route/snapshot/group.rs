@@ -39,7 +39,7 @@ pub struct Group {
     /// `zoneName` of the last registration of any member.
     pub zone_name: Option<Name>,
     /// By ascending id.
-    pub members: SmallVec<[Member; 2]>,
+    pub members: SmallVec<Member, 2>,
     /// Changes whenever a repeated registration may have an effect. No value is used twice.
     pub epoch: u64,
     pub fragments: Fragments,
@@ -144,7 +144,7 @@ impl Group {
 
     /// Renders the fragments again after a change.
     pub(in crate::route) fn render(&mut self) {
-        let mut addrs: SmallVec<[(i64, &str); 4]> =
+        let mut addrs: SmallVec<(i64, &str), 4> =
             self.members.iter().map(|m| (m.id, &*m.addr)).collect();
         let broker = PerFormat::new(|format| self.broker_data(format, &addrs));
         let acting =

@@ -20,7 +20,7 @@ pub(super) struct Membership {
     /// The number of topics in the parts that its master has registered since the part with its own topic.
     pub(super) listed_in_round: usize,
     /// Clusters that list the group's broker name.
-    pub(super) clusters: SmallVec<[Name; 1]>,
+    pub(super) clusters: SmallVec<Name, 1>,
     /// Length and digest of a list of topics whose queues the group has exactly as listed. Storing that list again
     /// would change nothing. Any change of the group's entries clears it.
     pub(super) stored_digest: Option<(usize, u64)>,
@@ -206,7 +206,7 @@ impl Table {
             return;
         };
         let clusters = std::mem::take(&mut membership.clusters).into_iter();
-        let (used, old): (SmallVec<_>, SmallVec<[Name; 1]>) = clusters.partition(is_used);
+        let (used, old): (SmallVec<_, _>, SmallVec<Name, 1>) = clusters.partition(is_used);
         membership.clusters = used;
         for cluster in &old {
             self.leave_cluster(cluster, &group.name);

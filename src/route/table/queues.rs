@@ -150,7 +150,7 @@ impl Table {
                 old.0.push((shape.queues, topics));
             }
         }
-        let mut new = Row(SmallVec::from_slice(&old.0));
+        let mut new = Row(SmallVec::from(&old.0[..]));
         edit(&mut new);
         match new == old {
             true => STEP_UNITS / 2,
@@ -162,7 +162,7 @@ impl Table {
         let Some(membership) = self.memberships.get_mut(&group) else {
             return 0;
         };
-        let (shapes, mut records) = (&mut self.next.shapes, SmallVec::<[Record; 4]>::new());
+        let (shapes, mut records) = (&mut self.next.shapes, SmallVec::<Record, 4>::new());
         for &(queues, topics) in &new.0 {
             let shape = self
                 .queues

@@ -7,7 +7,7 @@ use crate::wire::model::QueueShape;
 
 /// Each shape occurs once, and each topic has at most one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Row(pub(super) SmallVec<[(QueueShape, Mask); 4]>);
+pub(super) struct Row(pub(super) SmallVec<(QueueShape, Mask), 4>);
 
 impl Row {
     /// The topics that have queues.
@@ -36,7 +36,7 @@ impl Row {
             None => self.0.push((queues, topics)),
         }
         if self.0.len() > 1 && had & topics != topics {
-            self.0.retain(|(known, others)| {
+            self.0.retain_mut(|(known, others)| {
                 *others &= if *known == queues { !0 } else { !topics };
                 *others != 0
             });
@@ -44,7 +44,7 @@ impl Row {
     }
 
     pub(super) fn remove(&mut self, topics: Mask) {
-        self.0.retain(|(_, others)| {
+        self.0.retain_mut(|(_, others)| {
             *others &= !topics;
             *others != 0
         });

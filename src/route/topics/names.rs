@@ -21,7 +21,7 @@ struct Slot {
     id: u32,
 }
 
-type Slots = SmallVec<[Slot; 4 * BUCKET_NAMES]>;
+type Slots = SmallVec<Slot, { 4 * BUCKET_NAMES }>;
 
 /// The names of one page, one after the other.
 type Page = Arc<HeaderSlice<PageHead, str>>;
@@ -130,7 +130,7 @@ impl TopicNames {
     pub(in crate::route) fn remove(&mut self, hash: u64, id: u32) {
         self.set_name(id, None);
         let index = self.bucket_of(short(hash));
-        let mut slots = Slots::from_slice(self.bucket(index));
+        let mut slots = Slots::from(self.bucket(index));
         slots.retain(|slot| slot.id != id);
         self.set_bucket(index, &slots);
         self.len -= 1;
@@ -196,8 +196,8 @@ impl TopicNames {
     }
 
     fn extend_bucket(&mut self, index: u32, more: &[Slot]) {
-        let mut slots = Slots::from_slice(self.bucket(index));
-        slots.extend_from_slice(more);
+        let mut slots = Slots::from(self.bucket(index));
+        slots.extend(more);
         self.set_bucket(index, &slots);
     }
 

@@ -82,7 +82,7 @@ struct Cursor<'a> {
     pieces: &'a [Piece],
 }
 
-type Pieces = SmallVec<[Piece; 128]>;
+type Pieces = SmallVec<Piece, 128>;
 
 /// The parts of `records` that belong to `topics`.
 pub(super) fn only(
@@ -107,7 +107,7 @@ impl Cursor<'_> {
         let begun = self.pieces.partition_point(|piece| is_before(&piece.first));
         if let Some((last, whole)) = self.pieces[..begun].split_last() {
             self.move_run(self.run.end, out);
-            out.extend_from_slice(whole);
+            out.extend(whole);
             let end = last.start;
             out.push(Piece { end, ..*last });
             (self.run, self.pieces) = (last.start..last.end, &self.pieces[begun..]);
@@ -242,7 +242,7 @@ impl Records {
             has_changed = true;
         }
         rest.move_run(rest.run.end, &mut out);
-        out.extend_from_slice(rest.pieces);
+        out.extend(rest.pieces);
         has_changed.then(|| Self::of_pieces(flat, &out))
     }
 
@@ -255,10 +255,10 @@ impl Records {
         if let Some(flat) = flat.filter(|_| is_worthwhile) {
             return Self::Pieces(ThinArc::from_header_and_slice(flat.clone(), pieces));
         }
-        let mut records = SmallVec::<[Record; 2 * SHORT]>::with_capacity(len);
+        let mut records = SmallVec::<Record, { 2 * SHORT }>::with_capacity(len);
         for piece in pieces {
             records.push(piece.first);
-            records.extend_from_slice(piece.rest(base));
+            records.extend(piece.rest(base));
         }
         Self::new(&records)
     }

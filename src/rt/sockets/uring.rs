@@ -52,7 +52,7 @@ const ALARM: u64 = 6;
 
 /// Bytes that the ring owns while the kernel sends them.
 pub(crate) trait Payload {
-    fn slices(&self) -> SmallVec<[IoSlice<'_>; 8]>;
+    fn slices(&self) -> SmallVec<IoSlice<'_>, 8>;
 
     /// Reports how many bytes the kernel has taken: fewer than all, or 0, if the socket was full.
     /// This runs while the core polls, so it may wake tasks, but must not use a socket.
@@ -124,7 +124,7 @@ struct Sending {
 
 struct Message {
     header: libc::msghdr,
-    vectors: SmallVec<[libc::iovec; 8]>,
+    vectors: SmallVec<libc::iovec, 8>,
 }
 
 impl Uring {

@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_millis(TICK_MS);
 /// Gives the rules the time and the settings, also while a commit is in flight.
 pub(super) async fn tick(node: &Node) {
     let mut logged_waits = BTreeSet::new();
-    for count in 0_u64.. {
+    for count in 0..u64::MAX {
         sleep(TICK).await;
         update_rules(node);
         let (mut rules, groups) = (node.rules.borrow_mut(), node.groups());

@@ -55,7 +55,7 @@ impl PeerAddresses {
 
     async fn keep_resolved(self: Arc<Self>, index: usize) {
         let (peer, addresses) = &self.peers[index];
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             // While the resolver fails, the last addresses stay.
             if let Ok(found) = lookup_host((&*peer.host, peer.port)).await {
                 addresses.store(Arc::new(found.map(|at| at.ip().to_canonical()).collect()));

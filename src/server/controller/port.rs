@@ -39,7 +39,7 @@ type Strangers = Rc<RefCell<BTreeMap<u64, AbortHandle>>>;
 
 pub(super) async fn serve(node: &Rc<Node>, listener: TcpListener, max_connections: usize) {
     let strangers = Strangers::default();
-    for id in 1.. {
+    for id in 1..u64::MAX {
         let (stream, client) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {

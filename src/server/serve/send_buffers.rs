@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::mem::{replace, take};
 use std::rc::Rc;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::link::{Link, Mail, ShortSend};
 use crate::connection::Batch;
@@ -87,10 +87,10 @@ impl SendBuffer {
 }
 
 impl Payload for SendBuffer {
-    fn slices(&self) -> SmallVec<[IoSlice<'_>; 8]> {
+    fn slices(&self) -> SmallVec<IoSlice<'_>, 8> {
         match self.records.is_empty() {
             true => self.batch.slices(),
-            false => smallvec![IoSlice::new(&self.records)],
+            false => SmallVec::from([IoSlice::new(&self.records)]),
         }
     }
 

@@ -73,6 +73,7 @@ mod tests {
     /// wake could be lost. The mailbox drops the old waker then, and this pushes in its `drop`.
     struct PushesWhenReplaced(Arc<Mailbox<u32>>);
 
+    #[expect(clippy::manual_noop_waker, reason = "the test needs its `drop`")]
     impl Wake for PushesWhenReplaced {
         fn wake(self: Arc<Self>) {}
     }

@@ -113,14 +113,10 @@ impl DigestKeys {
     pub fn new(words: [u64; 8]) -> Self {
         let mut secret = [0; SECRET_BYTES];
         for (at, place) in secret.chunks_mut(16).enumerate() {
-            let mut input = [0; 9 * 8];
-            for (bytes, word) in input
-                .chunks_exact_mut(8)
-                .zip(words.iter().chain(&[at as u64]))
-            {
-                bytes.copy_from_slice(&word.to_le_bytes());
-            }
-            let stretched = Hasher::oneshot_with_seed(words[at % 8], &input).to_le_bytes();
+            let mut input = [(at as u64).to_le_bytes(); 9];
+            input[..8].copy_from_slice(&words.map(u64::to_le_bytes));
+            let stretched =
+                Hasher::oneshot_with_seed(words[at % 8], input.as_flattened()).to_le_bytes();
             place.copy_from_slice(&stretched[..place.len()]);
         }
         let seed = words[0] ^ words[7].rotate_left(32);
@@ -137,9 +133,9 @@ impl DigestKeys {
     pub(in crate::session) fn ext(&self, ext: &ExtFields<'_>) -> u128 {
         let is_kept = |key: &str| key != BODY_CRC32 && key != SIGNATURE;
         let fields = ext.fields.iter().filter(|(key, _)| is_kept(key));
-        let mut text = SmallVec::<[u8; 1024]>::new();
+        let mut text = SmallVec::<u8, 1024>::new();
         for part in fields.flat_map(|(key, value)| [key, value]) {
-            text.extend_from_slice(part.as_bytes());
+            text.extend(part.as_bytes());
             // No UTF-8 text has this byte.
             text.push(0xFF);
         }

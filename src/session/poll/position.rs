@@ -30,7 +30,7 @@ pub(super) struct Position {
 /// The entries of one response. No group is in it twice.
 pub(super) struct Selection<'a> {
     log: &'a ChangeLog,
-    pub(super) runs: SmallVec<[Run<'a>; 6]>,
+    pub(super) runs: SmallVec<Run<'a>, 6>,
     pub(super) bytes: usize,
 }
 

@@ -1,7 +1,6 @@
 //! Writes the difference between two snapshots as a frame. The parts that they share are not read.
 
 use std::collections::BTreeSet;
-use std::mem::take;
 use std::sync::Arc;
 
 use super::item::{
@@ -86,8 +85,7 @@ impl<'a> Frame<'a> {
     }
 
     fn add(&mut self, item: &Item<'_>) {
-        self.bytes =
-            postcard::to_extend(item, take(&mut self.bytes)).expect("memory takes every byte");
+        postcard::to_extend(item, &mut self.bytes).expect("memory takes every byte");
     }
 
     pub(super) fn add_clock(&mut self, entry: &LiveEntry) {

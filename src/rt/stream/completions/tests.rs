@@ -153,7 +153,7 @@ type Report = Rc<RefCell<Option<io::Result<usize>>>>;
 struct Parts(Vec<Vec<u8>>, Report);
 
 impl Payload for Parts {
-    fn slices(&self) -> SmallVec<[IoSlice<'_>; 8]> {
+    fn slices(&self) -> SmallVec<IoSlice<'_>, 8> {
         self.0.iter().map(|part| IoSlice::new(part)).collect()
     }
 
@@ -242,7 +242,7 @@ fn a_core_that_ends_with_operations_in_flight_leaves_the_memory_alone() {
 struct Watched(std::sync::mpsc::Sender<()>);
 
 impl Payload for Watched {
-    fn slices(&self) -> SmallVec<[IoSlice<'_>; 8]> {
+    fn slices(&self) -> SmallVec<IoSlice<'_>, 8> {
         [IoSlice::new(b"response")].into_iter().collect()
     }
 

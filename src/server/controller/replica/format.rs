@@ -18,7 +18,7 @@ use crate::controller::Groups;
 const FORMAT: u8 = 1;
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT]).expect("these types always have an encoding")
+    postcard::to_vec(&(FORMAT, value)).expect("these types always have an encoding")
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {

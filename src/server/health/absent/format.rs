@@ -79,8 +79,8 @@ pub(super) fn encode_file(content: Content) -> io::Result<Vec<u8>> {
 
 pub(super) fn encode_frame(changes: &Changes) -> io::Result<Vec<u8>> {
     let body = match changes.has_gaps() {
-        true => postcard::to_stdvec(&(changes, &changes.inserted.gaps, &changes.removed_gaps)),
-        false => postcard::to_stdvec(changes),
+        true => postcard::to_vec(&(changes, &changes.inserted.gaps, &changes.removed_gaps)),
+        false => postcard::to_vec(changes),
     };
     let body = body.map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
