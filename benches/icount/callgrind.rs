@@ -1,6 +1,6 @@
 //! Runs one world under callgrind and reads what it counted.
 //!
-//! Callgrind collects only inside [`crate::measured`] and writes a file each time that function
+//! Callgrind collects only inside [`crate::counted`] and writes a file each time that function
 //! returns; the world prints the gates' names in the same order.
 
 use std::fs;
@@ -12,7 +12,7 @@ use crate::WORLD_FLAG;
 
 /// The function, as callgrind prints it. No pattern: with one, callgrind 3.19 obeys only the last
 /// of its options.
-const MEASURED: &str = "icount::measured";
+const MEASURED: &str = "icount::counted";
 /// Where callgrind writes its files.
 const FOLDER: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/icount");
 /// The name of this program in the folder of each world.

@@ -11,7 +11,7 @@
 //! changes only in a commit that says why. Where the instructions of one gate go:
 //!
 //! ```text
-//! valgrind --tool=callgrind --collect-atstart=no --toggle-collect=icount::measured \
+//! valgrind --tool=callgrind --collect-atstart=no --toggle-collect=icount::counted \
 //!     --callgrind-out-file=out target/release/build/namesrv/…/out/icount-… --world routes route/16/standard
 //! callgrind_annotate out
 //! ```
@@ -28,6 +28,7 @@ mod fixture;
 mod verdict;
 mod worlds;
 
+use std::hint::black_box;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -61,10 +62,20 @@ fn main() -> ExitCode {
     }
 }
 
-/// Valgrind counts only this function, and finds it by its name.
-#[inline(never)]
+/// Runs the work of one gate.
 pub(crate) fn measured<R>(work: impl FnOnce() -> R) -> R {
-    std::hint::black_box(work())
+    let (mut work, mut result) = (Some(work), None);
+    counted(&mut || result = work.take().map(|work| black_box(work())));
+    result.expect("the work has run")
+}
+
+/// Valgrind counts only this function, and finds it by its name. The name of a generic function would
+/// contain its types.
+#[inline(never)]
+fn counted(work: &mut dyn FnMut()) {
+    black_box(work)();
+    // Valgrind would not see the end of this function after a tail call.
+    black_box(());
 }
 
 /// Libraries choose their code by the features of the CPU. Valgrind hides all differences between
