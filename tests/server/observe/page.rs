@@ -207,6 +207,8 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     let verdict = browser.wait_for("#verdict", &[&drained, "2 brokers are in the routes"]);
     assert!(!verdict.contains("missing"), "{verdict}");
     browser.open(&format!("{}/#brokers", site.url));
+    // The filters move when their counts arrive, so an earlier click could hit the neighbour.
+    expect(&browser, &["Last heard", &marked("b11")]);
     browser.click("#filters", "Drained");
     expect(&browser, &["1 of 1", &marked("b10"), "drained"]);
     let count = "getComputedStyle(document.querySelector(arguments[0]), '::after').content";
