@@ -41,7 +41,7 @@ pub(super) fn deletion(topic: &str) -> Request {
 }
 
 /// Sends requests that must succeed, over a new connection.
-pub(super) fn send(site: &Site, requests: impl IntoIterator<Item = Request>) -> Peer {
+pub(crate) fn send(site: &Site, requests: impl IntoIterator<Item = Request>) -> Peer {
     let mut peer = site.server.connect();
     for request in requests {
         let answer = peer.ask(&request);

@@ -1,6 +1,7 @@
 //! The commands in large clusters: no limit changes a verdict, and each command costs what it asks about.
 
 mod costs;
+mod outages;
 mod tenfold;
 mod verdicts;
 

@@ -34,6 +34,8 @@ const SEARCHED_PER_SAMPLE: usize = 10_000;
 const MAX_SAMPLES_WITH_SIGN: usize = 10;
 /// The cause of a loss is looked for at this many brokers of the topic.
 const EXAMINED_HOLDERS: usize = 32;
+/// Topics that get a line of their own in one sample. Further ones are only counted.
+const MAX_LINES: usize = 10_000;
 /// When `max_outages` is reached, outages older than this are dropped, and their end is not logged.
 const KEPT_OUTAGE_MS: i64 = 3600 * 1000;
 
@@ -190,10 +192,15 @@ impl RouteLog {
     /// Finds the topics that have lost their last writable queue, and those that are back.
     fn search(&mut self, snapshot: &Arc<Snapshot>, now_ms: i64, lines: &mut Vec<Line>) {
         let before = take(&mut self.unwritable);
+        let mut unnamed = 0;
         for topic in run_to_end(unwritable_topics(snapshot, &Pace::default())) {
             let hash = snapshot.topic_hash(topic);
             self.unwritable.insert(hash);
             if !before.contains(&hash) && snapshot.purpose_of(topic) == Purpose::Application {
+                if lines.len() >= MAX_LINES {
+                    unnamed += 1;
+                    continue;
+                }
                 let line = self.unwritable_line(&topic.into(), snapshot, now_ms);
                 let is_new = !self.outages.contains_key(topic);
                 self.begin_outage(&topic.into(), line.time, Loss::Writes);
@@ -203,7 +210,11 @@ impl RouteLog {
                 lines.push(line);
             }
         }
-        self.add_gaps(snapshot, now_ms, lines);
+        unnamed += self.add_gaps(snapshot, now_ms, lines);
+        if unnamed > 0 {
+            let line = Line::new(now_ms, What::NoWritableQueue);
+            lines.push(Line { unnamed, ..line });
+        }
         let mut outages = take(&mut self.outages);
         outages.retain(|topic, outage| {
             if snapshot.topic_id(topic).is_none() {
@@ -251,7 +262,8 @@ impl RouteLog {
     }
 
     /// Adds the outages of topics whose masters have left and returned since the last search.
-    fn add_gaps(&mut self, snapshot: &Snapshot, now_ms: i64, lines: &mut Vec<Line>) {
+    /// Returns the number of topics that got no line.
+    fn add_gaps(&mut self, snapshot: &Snapshot, now_ms: i64, lines: &mut Vec<Line>) -> usize {
         let gap_of = |group: &Group| {
             let activity = self.activities.get(&group.name)?;
             let left = activity.master_left.filter(|_| group.has_master())?;
@@ -263,9 +275,9 @@ impl RouteLog {
             .keys()
             .filter_map(|it| snapshot.group_named(it));
         if !groups.any(|group| gap_of(group).is_some()) {
-            return;
+            return 0;
         }
-        let mut found = Vec::new();
+        let (mut found, mut unnamed) = (Vec::new(), 0);
         run_to_end(snapshot.test_topics(
             |group| {
                 let is_serving = group.has_master() && snapshot.kv.drain_of(&group.name).is_none();
@@ -275,8 +287,10 @@ impl RouteLog {
                 let is_writable = is_serving && shape.is_writable();
                 [is_writable && has_gap, is_writable && !has_gap]
             },
-            |id, topic, [had_gap, stayed]| {
-                found.extend((had_gap && !stayed).then_some((id, topic)))
+            |id, topic, [had_gap, stayed]| match had_gap && !stayed {
+                true if lines.len() + found.len() >= MAX_LINES => unnamed += 1,
+                true => found.push((id, topic)),
+                false => {}
             },
             &Pace::default(),
         ));
@@ -298,6 +312,7 @@ impl RouteLog {
             self.begin_outage(&topic, time, Loss::Writes);
             lines.push(obstacle_line(&topic, broker, Obstacle::NoMaster, time));
         }
+        unnamed
     }
 }
 
