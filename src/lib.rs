@@ -86,5 +86,7 @@ mod collect;
     )
 )]
 mod controller;
+#[cfg(feature = "server")]
+mod diagnosis;
 #[cfg(all(test, feature = "server"))]
 mod manual;

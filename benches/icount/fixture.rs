@@ -46,7 +46,9 @@ impl Node {
     pub(crate) fn new() -> Self {
         let limits = Limits::default();
         let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
-        let table = Table::new(hasher, Arc::default(), Arc::default(), &limits);
+        let mut table = Table::new(hasher, Arc::default(), Arc::default(), &limits);
+        // As in the server.
+        table.journal.enable(16 << 20);
         Self {
             snapshot: Arc::new(table.snapshot()),
             table,
@@ -71,6 +73,7 @@ impl Node {
 
     /// Publishes a snapshot, and frees everything that only the last one used.
     pub(crate) fn publish(&mut self) {
+        self.table.journal.clear();
         if let Some(snapshot) = self.table.publish() {
             self.snapshot = Arc::new(snapshot);
         }

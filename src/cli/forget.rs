@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::context::{Checked, Context};
 use super::output::{DONE, NO_RESPONSE, PROBLEM, print_error, print_line};
 use crate::collect::CollectTree as _;
-use crate::server::log::phrases::{count, few};
+use crate::diagnosis::phrases::{count, few};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, read_info};
 use crate::server::remote::{kv, report};

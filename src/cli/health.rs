@@ -7,14 +7,14 @@ use super::context::{Checked, Context};
 use super::named::{TIMEOUT, controller_at, is_own, report_of};
 use super::output::{DONE, Format, PROBLEM, print_error, print_json, print_line};
 use super::suggest::SettingsArgs;
-use crate::server::health::checks::table::NOT_READY;
-use crate::server::health::controller::Summary;
+use crate::diagnosis::checks::table::NOT_READY;
+use crate::diagnosis::controller::Summary;
+use crate::diagnosis::controller::report::NodeState;
 use crate::server::health::readiness;
 use crate::server::outgoing::Outgoing;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::summary_of;
-use crate::server::shared::controller::NodeState;
 use crate::settings::controller::Peer;
 
 /// The word for a server that has passed, or the reason why it has not.

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::addresses::{listener, reaches};
 use super::context::{Checked, Context};
-use crate::server::health::controller::Summary;
-use crate::server::health::report::{ReportQuery, StatusReport};
+use crate::diagnosis::controller::Summary;
+use crate::diagnosis::report::{ReportQuery, StatusReport};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity, read_info};
 use crate::server::remote::controller::summary_at;

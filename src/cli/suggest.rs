@@ -1,7 +1,7 @@
 //! Builds the commands that messages suggest, so that they reach the same servers as the present one.
 
 use crate::cli::args::Cli;
-use crate::server::process::escape::shell_word;
+use crate::diagnosis::phrases::shell_word;
 use crate::settings::keys::is_secret;
 
 /// These commands change all NameServers, so they refuse to take the local one as their default.

@@ -188,6 +188,8 @@ pub struct Unregistration {
 #[derive(Debug)]
 pub enum Outcome {
     Done,
+    /// The request has succeeded, but has changed nothing.
+    Unchanged,
     /// Applied. The response has this remark.
     DoneWithRemark(String),
     Registered(Registered),
@@ -198,7 +200,11 @@ pub enum Outcome {
     Refused(Identity, Refusal),
     /// Number of topics whose write permission was set or removed, with the name of its field in
     /// the response.
-    Count(&'static str, usize),
+    Count {
+        key: &'static str,
+        count: usize,
+        is_change: bool,
+    },
     /// Nothing has changed. Code and remark of the response.
     Failed(i32, Cow<'static, str>),
 }

@@ -45,6 +45,7 @@ impl Subject for ExtFields<'_> {
         Audited {
             record,
             action,
+            is_idle: false,
             denied_broker: None,
             unaudited_error: None,
         }

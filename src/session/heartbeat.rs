@@ -4,7 +4,7 @@ use super::audit::account_of;
 use super::dispatch::small_body;
 use super::reply::Reply;
 use super::{Body, Env, Session};
-use crate::route::command::Accepted;
+use crate::route::command::Registered;
 use crate::route::liveness::senders::Sender;
 use crate::route::read::lists;
 use crate::route::snapshot::{LiveEntry, Snapshot};
@@ -131,15 +131,22 @@ impl Session {
     }
 
     /// The writer has accepted a registration that `account` has sent over this connection.
+    /// Returns whether the audit log must name it: because it is new, or has changed the tables from another
+    /// connection than the broker's own.
     pub(super) fn note_registration(
         &self,
-        accepted: &Accepted,
+        Registered {
+            accepted,
+            is_change,
+            ..
+        }: &Registered,
         account: Option<String>,
         env: &Env<'_>,
-    ) {
+    ) -> bool {
         let entry = env.snapshot.live_in(accepted.group, &accepted.addr);
-        if entry.is_some_and(|entry| entry.conn == Some(self.conn)) {
-            accepted.live.senders.set_owner(self.sender(account));
+        match entry.is_some_and(|entry| entry.conn == Some(self.conn)) {
+            true => accepted.live.senders.set_owner(self.sender(account)),
+            false => *is_change,
         }
     }
 

@@ -333,7 +333,7 @@ impl Session {
             .as_ref()
             .and_then(|audited| audited.record.account.clone());
         let is_routine = match &outcome {
-            Outcome::Registered(it) => !it.is_change || it.accepted.live.take_mere_version(),
+            Outcome::Registered(it) => !self.note_registration(it, account, env),
             _ => false,
         };
         if let Some(mut record) = record
@@ -342,14 +342,22 @@ impl Session {
             if let Outcome::Refused(broker, Refusal::Limit(_)) = &outcome {
                 record.refuse_registration(broker);
             }
+            record.is_idle = matches!(
+                outcome,
+                Outcome::Unchanged
+                    | Outcome::Count {
+                        is_change: false,
+                        ..
+                    }
+            );
             env.audit(record, refusal_of(&outcome));
         }
         let reply = Reply::to_origin(origin, env);
         match outcome {
-            Outcome::Done => reply.success(out),
+            Outcome::Done | Outcome::Unchanged => reply.success(out),
             Outcome::DoneWithRemark(remark) => reply.empty(out, response::SUCCESS, Some(&remark)),
             Outcome::Failed(code, reason) => reply.empty(out, code, Some(&reason)),
-            Outcome::Count(key, count) => {
+            Outcome::Count { key, count, .. } => {
                 let count = count.to_string();
                 let ext = [(key, count.as_str())];
                 reply.write(out, response::SUCCESS, None, ReplyExt::Fields(&ext), |_| {});
@@ -357,7 +365,6 @@ impl Session {
             Outcome::Registered(registered) => {
                 env.count_registration(RegistrationResult::Applied);
                 reply.registered(out, registered.master.as_ref());
-                self.note_registration(&registered.accepted, account, env);
                 self.keep_accepted(registered.accepted, registered.master, env.limits);
             }
             Outcome::Conflict(identity) => {
@@ -532,9 +539,10 @@ fn refusal_of(outcome: &Outcome) -> Option<&str> {
         ),
         Outcome::Refused(_, Refusal::Limit(reason)) => Some(reason),
         Outcome::Done
+        | Outcome::Unchanged
         | Outcome::DoneWithRemark(_)
         | Outcome::Registered(_)
-        | Outcome::Count(..) => None,
+        | Outcome::Count { .. } => None,
     }
 }
 

@@ -115,6 +115,8 @@ pub struct Audited {
         allow(dead_code, reason = "only the server reads it")
     )]
     pub(crate) action: Option<AdminAction>,
+    /// Whether the request has succeeded without changing anything.
+    pub(crate) is_idle: bool,
     /// Set if the access rules have rejected a request of a broker, or its registration cannot be taken.
     #[cfg_attr(
         not(feature = "server"),
@@ -127,6 +129,19 @@ pub struct Audited {
         allow(dead_code, reason = "only the server reads it")
     )]
     pub(crate) unaudited_error: Option<i32>,
+}
+
+impl AuditRecord {
+    pub(crate) fn text_bytes(&self) -> usize {
+        let optional = [&self.account, &self.refusal].into_iter().flatten();
+        self.subject.len() + optional.map(String::len).sum::<usize>()
+    }
+}
+
+impl Audited {
+    pub(crate) fn has_changed(&self) -> bool {
+        self.record.refusal.is_none() && !self.is_idle
+    }
 }
 
 /// Why a broker is rejected.

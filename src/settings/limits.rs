@@ -119,9 +119,9 @@ pub struct Limits {
     /// Bytes of responses that are encrypted ahead of the socket. The remainder stays unencrypted until it
     /// is needed, so that connections can share it.
     pub encrypted_bytes: usize,
-    /// Lines in the log about refused requests, and as many about closed connections, for each
-    /// core: a peer must not push all other lines out of its files.
-    pub logged_refusals_per_second: usize,
+    /// Bytes in the log about requests that were refused or changed nothing, and as many about closed
+    /// connections, for each core: a peer must not push all other lines out of its files.
+    pub logged_bytes_per_second: usize,
 }
 
 impl Limits {
@@ -193,7 +193,7 @@ impl Default for Limits {
             handshake_ms: 10_000,
             handshake_bytes: 128 * KIB,
             encrypted_bytes: 64 * KIB,
-            logged_refusals_per_second: 10,
+            logged_bytes_per_second: 2 * KIB,
         }
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const FILE_LINES: usize = 600;
 
 /// From the lowest to the highest layer.
-const PURE_LAYERS: [&str; 8] = [
+const PURE_LAYERS: [&str; 9] = [
     "wire",
     "settings",
     "controller",
@@ -18,6 +18,7 @@ const PURE_LAYERS: [&str; 8] = [
     "session",
     "connection",
     "load",
+    "diagnosis",
 ];
 
 #[test]

@@ -123,10 +123,13 @@ fn last_lines_are_in_the_file_after_a_stop() {
     server.signal("TERM");
     server.wait_for_end(TEST_TIMEOUT);
     let log = server.log();
+    // The monitor's last round follows the signal.
+    let last = log.lines().rfind(|line| !line.contains("health check"));
     assert!(
-        log.trim_end().ends_with("received a signal, shutting down"),
+        last.unwrap().ends_with("received a signal, shutting down"),
         "{log}"
     );
+    assert!(log.contains("NOT_READY"), "{log}");
 }
 
 #[test]

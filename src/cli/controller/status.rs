@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use crate::cli::args::Cli;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::suggest::complete;
-use crate::server::health::checks::finding::Finding;
-use crate::server::health::controller::{GroupHealth, Summary, own_problems, unhealthy};
+use crate::diagnosis::checks::finding::Finding;
+use crate::diagnosis::controller::report::NodeState;
+use crate::diagnosis::controller::{GroupHealth, Summary, own_problems, unhealthy};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::summary_of;
-use crate::server::shared::controller::NodeState;
 use crate::settings::controller::{Members, Peer};
 
 /// A controller that was asked for its state.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::collect::CollectTree as _;
-use crate::server::log::phrases::{count, few};
+use crate::diagnosis::phrases::{count, few};
 
 /// Values up to this length are printed whole. Longer text is cut here.
 const MAX_VALUE_BYTES: usize = 240;

@@ -27,10 +27,10 @@ use crate::cli::context::{Checked, Context};
 use crate::cli::output::{print_error, print_line};
 use crate::cli::suggest::SettingsArgs;
 use crate::collect::CollectTree as _;
+use crate::diagnosis::phrases;
+use crate::diagnosis::system_topics;
+use crate::diagnosis::writable::{erlang_warning, fallback_warning};
 use crate::route::kv::drain::Drain;
-use crate::server::health::system_topics;
-use crate::server::health::writable::{erlang_warning, fallback_warning};
-use crate::server::log::phrases;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::{Client, Identity};
 

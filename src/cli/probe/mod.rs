@@ -11,9 +11,9 @@ use std::thread;
 use std::time::Duration;
 
 use self::reading::{Failure, Reading, Settings, State, read_all};
-use crate::server::health::checks::finding::{Finding, Findings};
-use crate::server::health::checks::table as check;
-use crate::server::log::phrases::count;
+use crate::diagnosis::checks::finding::{Finding, Findings};
+use crate::diagnosis::checks::table as check;
+use crate::diagnosis::phrases::count;
 use crate::server::remote::client::Identity;
 use crate::wire::model::MASTER_ID;
 

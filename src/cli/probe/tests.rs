@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use testkit::mock;
 
 use super::*;
-use crate::server::health::checks::table::Severity;
+use crate::diagnosis::checks::table::Severity;
 use crate::wire::codes::version::{V4_9_4, V5_3_3};
 
 const LONG: Duration = Duration::from_secs(30);

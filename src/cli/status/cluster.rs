@@ -6,7 +6,7 @@ use super::compare::{Disagreements, disagreements};
 use super::server::Server;
 use crate::cli::controller::status::{self, Node};
 use crate::cli::probe::{Probe, Targets};
-use crate::server::health::checks::finding::Finding;
+use crate::diagnosis::checks::finding::Finding;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 use crate::server::remote::controller::is_java_error;

@@ -2,8 +2,8 @@
 
 use super::cluster::Cluster;
 use super::server::Server;
-use crate::server::health::checks::finding::Finding;
-use crate::server::health::checks::table::{self as check, Check, Severity};
+use crate::diagnosis::checks::finding::Finding;
+use crate::diagnosis::checks::table::{self as check, Check, Severity};
 
 /// The command runs these itself, whatever the servers report.
 const ALWAYS_RUN: &[&Check] = &[

@@ -19,7 +19,7 @@ use super::drain::MAX_LISTED_NAMES;
 use super::drain::wait::parse_time;
 use super::output::{self, DONE, Format, Report as _, print_error};
 use super::suggest::SettingsArgs;
-use crate::server::health::checks::table;
+use crate::diagnosis::checks::table;
 use cluster::Cluster;
 use report::Verdict;
 

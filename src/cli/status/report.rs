@@ -9,10 +9,10 @@ use super::server::Server;
 use crate::cli::controller::status::Node;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::probe;
-use crate::server::health::checks::finding::{Finding, Findings, remedies};
-use crate::server::health::checks::table::{SERVERS_DISAGREE, Severity};
-use crate::server::health::report::ServerStatus;
-use crate::server::log::phrases::count;
+use crate::diagnosis::checks::finding::{Finding, Findings, remedies};
+use crate::diagnosis::checks::table::{SERVERS_DISAGREE, Severity};
+use crate::diagnosis::phrases::count;
+use crate::diagnosis::report::ServerStatus;
 use crate::server::remote::controller::is_java_error;
 
 const HEADER: [&str; 7] = [

@@ -9,7 +9,7 @@ use super::{Explanation, TIMEOUT};
 use crate::cli::drain::MAX_LISTED_NAMES;
 use crate::cli::drain::broker::read_client_view;
 use crate::cli::probe::Targets;
-use crate::server::log::phrases::list;
+use crate::diagnosis::phrases::list;
 use crate::server::remote::client::{Client, Identity};
 use crate::wire::model::MASTER_ID;
 

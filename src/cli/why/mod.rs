@@ -18,9 +18,9 @@ use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, prin
 use super::probe::{self, Probe, Targets};
 use super::status::report::{add_section, line};
 use super::suggest::SettingsArgs;
-use crate::server::health::checks::finding::{Finding, Findings, remedies};
-use crate::server::health::checks::table::Severity;
-use crate::server::health::report::ReportQuery;
+use crate::diagnosis::checks::finding::{Finding, Findings, remedies};
+use crate::diagnosis::checks::table::Severity;
+use crate::diagnosis::report::ReportQuery;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Client;
 use crate::server::remote::{kv, report};

@@ -5,8 +5,8 @@ use std::io;
 use serde_json::{Value, json};
 
 use crate::cli::diff::order_in_route;
-use crate::server::health::writable::choice::{Holder, Route};
-use crate::server::log::phrases::count;
+use crate::diagnosis::phrases::count;
+use crate::diagnosis::writable::choice::{Holder, Route};
 use crate::server::remote::client::{Client, Request};
 use crate::wire::answers::RouteData;
 use crate::wire::codes::{request, response};

@@ -15,7 +15,7 @@ pub mod connections;
 pub(super) mod readiness;
 pub(crate) mod senders;
 
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use senders::Senders;
 
@@ -83,8 +83,6 @@ pub struct Live {
     conn: AtomicU64,
     /// Index in [`Source::ALL`].
     source: AtomicU8,
-    /// The registrations that have changed only the data version, and whose outcome the session has yet to take.
-    mere_versions: AtomicU32,
     pub(crate) senders: Senders,
     /// The deadline under which the writer has filed this clock. Only the writer uses it.
     scheduled_ms: AtomicU64,
@@ -111,7 +109,6 @@ impl Live {
             unread_ms: Latest::default(),
             conn: AtomicU64::new(NO_CONNECTION),
             source: AtomicU8::new(source as u8),
-            mere_versions: AtomicU32::new(0),
             senders: Senders::default(),
             scheduled_ms: AtomicU64::new(0),
             serial,
@@ -125,19 +122,6 @@ impl Live {
 
     pub(crate) fn belongs_to(&self, conn: u64) -> bool {
         self.conn.load(Ordering::Relaxed) == conn
-    }
-
-    /// Each part of a split registration has a new data version, even if no topic has changed.
-    pub(super) fn note_mere_version(&self) {
-        self.mere_versions.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Returns true once for each registration that has changed only the data version.
-    pub(crate) fn take_mere_version(&self) -> bool {
-        let decrement = |count: u32| count.checked_sub(1);
-        self.mere_versions
-            .try_update(Ordering::Relaxed, Ordering::Relaxed, decrement)
-            .is_ok()
     }
 
     pub fn source(&self) -> Source {
@@ -189,7 +173,7 @@ impl Live {
         self.repeated_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    pub(super) fn repeated_ms(&self) -> u64 {
+    pub(crate) fn repeated_ms(&self) -> u64 {
         self.repeated_ms.load(Ordering::Relaxed)
     }
 

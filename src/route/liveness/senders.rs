@@ -28,8 +28,10 @@ struct State {
 }
 
 impl Senders {
-    pub(crate) fn set_owner(&self, sender: Sender) {
-        self.lock().owner = Some(sender);
+    /// Returns whether the sender is new.
+    pub(crate) fn set_owner(&self, sender: Sender) -> bool {
+        let mut state = self.lock();
+        state.owner.replace(sender) != state.owner
     }
 
     /// Notes a heartbeat over a connection to which the broker does not belong.

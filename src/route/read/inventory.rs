@@ -1,11 +1,9 @@
 //! Which broker has which topic. When in doubt, a broker has every topic of its group's routes.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
 use super::overview::Broker;
 use super::purpose::Purpose;
-use crate::collect::CollectTree as _;
 use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::snapshot::group::Group;
 use crate::route::snapshot::omissions::{Evidence, Omissions, is_recorded};
@@ -97,8 +95,22 @@ impl Snapshot {
         self.omissions_of(group, &self.group(group)?.member(MASTER_ID)?.addr)
     }
 
+    /// Whether the broker's next repeated registration may prove that it lacks topics.
+    pub(crate) fn awaits_proof(&self, entry: &LiveEntry) -> bool {
+        let omissions = self.omissions_of(entry.group, &entry.addr);
+        omissions.is_some_and(|it| it.awaits_proof(self.evidence_of(entry)))
+    }
+
+    /// The topics that a broker is known to lack, and since when it has omitted the latest of them.
+    pub(crate) fn lacked_by(&self, entry: &LiveEntry) -> Option<(TopicSet, u64)> {
+        let omissions = self.omissions_of(entry.group, &entry.addr)?;
+        let (evidence, mut all) = (self.evidence_of(entry), TopicSet::default());
+        (omissions.lacking(evidence)).for_each(|topics| all.absorb(topics.clone()));
+        Some((all, omissions.lacking_since_ms(evidence)))
+    }
+
     /// The topics of a page that a group's master is known to lack.
-    pub(in crate::route) fn lacking_in_page(&self, group: u32, page: u32) -> Mask {
+    pub(crate) fn lacking_in_page(&self, group: u32, page: u32) -> Mask {
         let omissions = self.omissions_of_master(group);
         let lacking = omissions.filter(|it| it.of_page(page) != 0).and_then(|it| {
             let sets = it.lacking(self.evidence_of(self.live_in(group, &it.addr)?));
@@ -112,22 +124,9 @@ impl Snapshot {
         self.lacking_in_page(group, page_of(topic)) & bit_of(topic) != 0
     }
 
-    /// The ids of the groups that have registered writable queues of a topic.
-    pub(crate) fn writable_groups(&self, topic: u32) -> impl Iterator<Item = u32> {
-        let is_writable = |shape| {
-            self.shapes
-                .get(shape)
-                .is_some_and(|it| it.queues.is_writable())
-        };
-        let entries = self
-            .entries(topic)
-            .filter(move |entry| is_writable(entry.shape));
-        entries.map(|entry| entry.group)
-    }
-
     fn application_topic(&self, id: u32) -> Option<&str> {
         let name = self.topics.names.name(id)?;
-        (self.purpose_of(name) == Purpose::Application).then_some(name)
+        self.is_application(name).then_some(name)
     }
 
     /// The part of `lacking` that a broker should have. A slave is not expected to have a topic that its master
@@ -150,15 +149,20 @@ impl Snapshot {
         self.application_topic(id).filter(|_| is_lacking)
     }
 
-    /// The shortfalls of all brokers, by broker name and id.
-    pub(crate) async fn shortfalls(&self, pace: &Pace) -> Vec<Shortfall<'_>> {
-        self.shortfalls_among(|_, _| Mask::MAX, MAX_SHORTFALL_BYTES, pace)
+    /// The shortfalls of the brokers of these groups, by broker name and id.
+    pub(crate) async fn shortfalls(
+        &self,
+        groups: impl Iterator<Item = u32>,
+        pace: &Pace,
+    ) -> Vec<Shortfall<'_>> {
+        self.shortfalls_among(groups, |_, _| Mask::MAX, MAX_SHORTFALL_BYTES, pace)
             .await
     }
 
     /// `wanted` selects topics by the id of a broker and a page.
     async fn shortfalls_among(
         &self,
+        groups: impl Iterator<Item = u32>,
         wanted: impl Fn(i64, u32) -> Mask,
         limit_bytes: usize,
         pace: &Pace,
@@ -166,8 +170,8 @@ impl Snapshot {
         let (mut found, mut listed_bytes) = (Vec::new(), 0);
         // Many brokers may lack the same topics, and finding a purpose takes several lookups.
         let (mut classified, mut of_applications) = (TopicSet::default(), TopicSet::default());
-        for (id, members) in self.omissions.iter() {
-            for omissions in members.iter() {
+        for id in groups {
+            for omissions in self.omissions_in(id) {
                 let Some(broker) = self.broker_at(id, &omissions.addr) else {
                     continue;
                 };
@@ -207,12 +211,14 @@ impl Snapshot {
         found
     }
 
-    /// The brokers that may lack further topics, because the record of omissions was full.
-    pub(crate) fn unchecked_brokers(&self) -> impl Iterator<Item = Broker<'_>> {
-        self.omissions.iter().flat_map(move |(id, members)| {
-            let incomplete = members.iter().filter(|it| it.is_incomplete);
-            incomplete.filter_map(move |it| self.broker_at(id, &it.addr))
-        })
+    fn omissions_in(&self, group: u32) -> impl Iterator<Item = &Omissions> {
+        self.omissions.get(group).into_iter().flat_map(|it| &**it)
+    }
+
+    /// The brokers of a group that may lack further topics, because the record of omissions was full.
+    pub(crate) fn unchecked_brokers(&self, group: u32) -> impl Iterator<Item = Broker<'_>> {
+        let incomplete = self.omissions_in(group).filter(|it| it.is_incomplete);
+        incomplete.filter_map(move |it| self.broker_at(group, &it.addr))
     }
 
     pub(crate) async fn drain_scope(&self, broker_name: &str, pace: &Pace) -> DrainScope<'_> {
@@ -232,11 +238,13 @@ impl Snapshot {
             MASTER_ID => ids.of_page(page),
             _ => 0,
         };
+        let groups = || self.omissions.iter().map(|(id, _)| id);
         let shortfalls = self
-            .shortfalls_among(wanted, MAX_DRAIN_SHORTFALL_BYTES, pace)
+            .shortfalls_among(groups(), wanted, MAX_DRAIN_SHORTFALL_BYTES, pace)
             .await;
         let cut = shortfalls.iter().filter(|it| it.topics.len() < it.count);
-        let unchecked = cut.map(|it| it.broker).chain(self.unchecked_brokers());
+        let unchecked = groups().flat_map(|id| self.unchecked_brokers(id));
+        let unchecked = cut.map(|it| it.broker).chain(unchecked);
         let masters = unchecked.filter(|it| it.member.id == MASTER_ID);
         DrainScope {
             topics: Vec::from_iter(ids.ids().filter_map(|id| self.topics.names.name(id))),
@@ -247,13 +255,14 @@ impl Snapshot {
 
     /// The topics with queues at a group, and those whose `orderTopicConf` or static mapping may name it.
     async fn topics_sent_to(&self, broker_name: &str, pace: &Pace) -> TopicSet {
-        let (mut ids, group) = (TopicSet::default(), self.group_id(broker_name));
-        for page in self.used_pages() {
-            for list in self.topics.page(page).lists() {
-                let own = list.iter().filter(|record| Some(record.group) == group);
-                ids.insert(page, own.fold(0, |all, record| all | record.topics));
-                pace.step(WALK_UNITS * list.len()).await;
-            }
+        let mut ids = TopicSet::default();
+        for (page, topics, _) in self
+            .group_id(broker_name)
+            .iter()
+            .flat_map(|id| self.rows_of(*id))
+        {
+            ids.insert(page, topics);
+            pace.step(WALK_UNITS).await;
         }
         let mut add = |topic: &str| {
             if let Some(id) = self.topic_id(topic) {
@@ -277,12 +286,6 @@ impl Snapshot {
         ids
     }
 
-    fn used_pages(&self) -> impl Iterator<Item = u32> {
-        let mut last_page = None;
-        let pages = self.topics.names.iter().map(|(id, _)| page_of(id));
-        pages.filter(move |page| last_page.replace(*page) != Some(*page))
-    }
-
     fn broker_at(&self, group: u32, addr: &str) -> Option<Broker<'_>> {
         let (live, group) = (self.live_in(group, addr)?, self.group(group)?);
         let member = group.member_at(addr)?;
@@ -301,41 +304,18 @@ impl Snapshot {
         entry.is_unconfirmed() || unconfirmed.is_some_and(|all| all.ids().any(is_awaited))
     }
 
-    /// The sorted names of the groups whose master has no topic that `is_wanted` accepts, unless `is_skipped`.
-    /// A topic whose omissions are not recorded does not count, because the master may have deleted it.
-    pub(crate) async fn masters_without(
+    /// The topics that a group's master has, with queues that `is_wanted` accepts. A topic whose omissions are not
+    /// recorded does not count, because the master may have deleted it.
+    pub(crate) fn topics_of_master(
         &self,
-        is_skipped: impl Fn(&str) -> bool,
-        is_wanted: impl Fn(&str, QueueShape) -> bool,
-        pace: &Pace,
-    ) -> Vec<&str> {
-        let groups = self
-            .groups
-            .iter()
-            .filter(|(_, it)| it.has_master() && !is_skipped(&it.name));
-        let mut remaining: BTreeMap<_, _> =
-            groups.map(|(id, group)| (id, &*group.name)).collect_tree();
-        for page in self.used_pages() {
-            for list in self.topics.page(page).lists() {
-                for record in list.iter() {
-                    let group = record.group;
-                    if remaining.contains_key(&group)
-                        && let Some(shape) = self.shapes.get(record.shape)
-                        && ids_of(page, record.topics & !self.lacking_in_page(group, page))
-                            .filter_map(|id| self.topics.names.name(id))
-                            .any(|topic| is_recorded(topic) && is_wanted(topic, shape.queues))
-                    {
-                        remaining.remove(&group);
-                    }
-                }
-                pace.step(WALK_UNITS * list.len()).await;
-            }
-            if remaining.is_empty() {
-                break;
-            }
-        }
-        let mut names = Vec::from_iter(remaining.into_values());
-        names.sort_unstable();
-        names
+        group: u32,
+        is_wanted: impl Fn(QueueShape) -> bool,
+    ) -> impl Iterator<Item = &str> {
+        let rows = self.rows_of(group).filter(move |row| is_wanted(row.2));
+        let ids = rows.flat_map(move |(page, topics, _)| {
+            ids_of(page, topics & !self.lacking_in_page(group, page))
+        });
+        let names = ids.filter_map(|id| self.topic_name(id));
+        names.filter(|topic| is_recorded(topic))
     }
 }

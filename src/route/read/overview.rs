@@ -1,14 +1,14 @@
 //! Lists and counts for the status page and the metrics, sorted by name.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::route::snapshot::collisions::{Conflict, ConflictKind};
 use crate::route::snapshot::group::{Group, Member};
 use crate::route::snapshot::{LiveEntry, Snapshot, WALK_UNITS};
 use crate::route::topics::entry::{QueueEntry, Shape};
-use crate::route::topics::records::{Mask, bit_of, page_of};
-use crate::route::topics::set::TopicSet;
-use crate::wire::model::MASTER_ID;
+use crate::route::topics::records::Mask;
+use crate::wire::model::QueueShape;
 use crate::wire::pace::Pace;
 
 /// Counts for one cluster.
@@ -32,10 +32,14 @@ pub struct Broker<'a> {
 }
 
 impl LiveEntry {
-    /// Whether the broker has been silent for 5/8 of its timeout: 75 of the usual 120 seconds, in which it has
-    /// missed two registrations.
+    /// The broker is late after this much silence: 75 of the usual 120 seconds, in which it has missed two
+    /// registrations.
+    pub(crate) fn late_ms(&self) -> u64 {
+        (self.timeout_ms as f64 * 0.625) as u64
+    }
+
     pub(crate) fn is_late(&self, now_ms: u64) -> bool {
-        self.live.silent_ms(now_ms) as f64 > self.timeout_ms as f64 * 0.625
+        self.live.silent_ms(now_ms) > self.late_ms()
     }
 }
 
@@ -75,12 +79,16 @@ impl Snapshot {
         sizes
     }
 
-    /// Pairs of live brokers with the same address, or the same name and id, sorted by name.
-    pub(crate) fn conflicts(&self) -> Vec<Conflict> {
+    /// Pairs of live brokers with the same address, or the same name and id, sorted by name. The former are
+    /// searched only among `candidates`.
+    pub(crate) fn conflicts<'a>(
+        &'a self,
+        candidates: impl Iterator<Item = &'a Arc<LiveEntry>>,
+    ) -> Vec<Conflict> {
         // A restarted broker is not heard after its successor has appeared.
         let outlives_start =
             |a: &LiveEntry, b: &LiveEntry| a.live.heard_ms() > Some(b.live.created_ms);
-        let sharing_an_address = self.live.iter().filter_map(|entry| {
+        let sharing_an_address = candidates.filter_map(|entry| {
             let other = self.live_at(&entry.addr).find(|other| {
                 other.conn != entry.conn
                     && outlives_start(entry, other)
@@ -123,82 +131,27 @@ impl Snapshot {
         brokers
     }
 
-    /// Calls `visit` with the id and name of each topic, and whether it has an entry that `is_wanted`
-    /// accepts. An entry does not count if its master lacks the topic.
-    pub(crate) async fn visit_topics<'a>(
-        &'a self,
-        is_wanted: impl Fn(&Group, &Shape) -> bool,
-        mut visit: impl FnMut(u32, &'a str, bool),
-        pace: &Pace,
-    ) {
-        let test = |group: &&Group, shape: &Shape, lacks: bool| [!lacks && is_wanted(group, shape)];
-        let visit = |id, name, [is_found]: [bool; 1]| visit(id, name, is_found);
-        self.test_topics(|group| group, test, visit, pace).await;
+    /// All groups with their ids.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (u32, &Group)> {
+        self.groups.iter().map(|(id, group)| (id, &**group))
     }
 
-    /// Calls `visit` with the id and name of each topic, and for each of `N` tests whether any entry of the topic
-    /// passes it. `test` gets the result of `describe` for the entry's group, the entry's shape, and whether the
-    /// master lacks the topic. Topics share their records, so this is much cheaper than reading each topic.
-    pub(crate) async fn test_topics<'a, G, const N: usize>(
-        &'a self,
-        describe: impl Fn(&'a Group) -> G,
-        test: impl Fn(&G, &Shape, bool) -> [bool; N],
-        mut visit: impl FnMut(u32, &'a str, [bool; N]),
-        pace: &Pace,
-    ) {
-        let mut groups = Vec::new();
-        for (id, group) in self.groups.iter() {
-            groups.resize_with(groups.len().max(id as usize + 1), || None);
-            groups[id as usize] = Some((describe(group), self.lacked_by_master(id, group)));
-            pace.step(WALK_UNITS).await;
-        }
-        let (mut page, mut passed) = (None, [0; N]);
-        for (id, name) in self.topics.names.iter() {
-            if page.replace(page_of(id)) != Some(page_of(id)) {
-                passed = [0; N];
-                for list in self.topics.page(page_of(id)).lists() {
-                    for record in list.iter() {
-                        let group = groups.get(record.group as usize).and_then(Option::as_ref);
-                        let Some(((group, lacked), shape)) =
-                            group.zip(self.shapes.get(record.shape))
-                        else {
-                            continue;
-                        };
-                        let lacking = lacked
-                            .iter()
-                            .fold(0, |all, set| all | set.of_page(page_of(id)));
-                        for (topics, lacks) in [(!lacking, false), (lacking, true)] {
-                            let topics = record.topics & topics;
-                            if topics != 0 {
-                                for (all, passes) in
-                                    passed.iter_mut().zip(test(group, shape, lacks))
-                                {
-                                    *all |= topics * Mask::from(passes);
-                                }
-                            }
-                        }
-                    }
-                    pace.step(WALK_UNITS * list.len()).await;
-                }
-            }
-            visit(id, name, passed.map(|topics| topics & bit_of(id) != 0));
-        }
+    /// The queue entries of a group: for each page and shape, the topics.
+    pub(crate) fn rows_of(&self, group: u32) -> impl Iterator<Item = (u32, Mask, QueueShape)> {
+        let cells = self.rows.get(group).into_iter().flat_map(|it| it.iter());
+        cells.filter_map(|(page, topics, shape)| {
+            Some((page, topics, self.shapes.get(shape)?.queues))
+        })
     }
 
-    /// The sets behind [`Self::lacking_in_page`]. Finding them costs more than reading a page of them.
-    fn lacked_by_master(&self, id: u32, group: &Group) -> Vec<&TopicSet> {
-        let sets = group.member(MASTER_ID).and_then(|master| {
-            let omissions = self.omissions_of(id, &master.addr)?;
-            Some(omissions.lacking(self.evidence_of(self.live_in(id, &master.addr)?)))
-        });
-        sets.into_iter().flatten().collect()
-    }
-
-    pub(crate) fn groups_without_master(&self) -> impl Iterator<Item = &Group> {
-        self.groups
-            .iter()
-            .map(|(_, group)| &**group)
-            .filter(|group| !group.has_master())
+    /// The queue entries of some topics of a page: for each group and shape, the topics.
+    pub(crate) fn entries_in_page(
+        &self,
+        page: u32,
+        wanted: Mask,
+    ) -> impl Iterator<Item = (u32, Mask, QueueShape)> {
+        let records = self.topics.page(page).records_of(wanted);
+        records.filter_map(|it| Some((it.group, it.topics, self.shapes.get(it.shape)?.queues)))
     }
 
     pub(crate) fn has_cluster(&self, name: &str) -> bool {

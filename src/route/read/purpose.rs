@@ -1,6 +1,8 @@
 //! Tells the topics of applications from those that RocketMQ creates (`TopicValidator`,
 //! `TopicConfigManager`).
 
+use smallvec::SmallVec;
+
 use super::audience::SYNC_BROKER_MEMBER_GROUP_PREFIX;
 use crate::route::snapshot::Snapshot;
 
@@ -42,10 +44,14 @@ impl Purpose {
         is_cluster: impl Fn(&str) -> bool,
         is_topic: impl Fn(&str) -> bool,
     ) -> Self {
-        let is_broker_name = |name| {
-            is_broker_name(name) || is_topic(&[SYNC_BROKER_MEMBER_GROUP_PREFIX, name].concat())
+        let has_companion = |prefix: &str, name: &str| {
+            let mut bytes = SmallVec::<u8, 160>::from(prefix.as_bytes());
+            bytes.extend(name.as_bytes());
+            str::from_utf8(&bytes).is_ok_and(&is_topic)
         };
-        let is_cluster = |name| is_cluster(name) || is_topic(&[REVIVE_LOG_PREFIX, name].concat());
+        let is_broker_name =
+            |name| is_broker_name(name) || has_companion(SYNC_BROKER_MEMBER_GROUP_PREFIX, name);
+        let is_cluster = |name| is_cluster(name) || has_companion(REVIVE_LOG_PREFIX, name);
         Self::among(topic, is_broker_name, is_cluster)
     }
 
@@ -87,16 +93,14 @@ impl Purpose {
     }
 }
 
+/// The prefixes of the companion topics, which show that the rest of their name is a broker name or a cluster.
+pub(crate) const COMPANION_PREFIXES: [&str; 2] =
+    [SYNC_BROKER_MEMBER_GROUP_PREFIX, REVIVE_LOG_PREFIX];
+
 /// Each broker creates topics that are named after it. Returns the broker name if `topic` is one.
 pub(crate) fn owner_of(topic: &str) -> &str {
     let owner = topic.strip_prefix(SYNC_BROKER_MEMBER_GROUP_PREFIX);
     owner.unwrap_or(topic)
-}
-
-/// Whether a broker creates this topic for its own use. Such a topic comes and goes with the broker,
-/// and may have no permissions, so it is never a problem of its own.
-pub(crate) fn is_private_to(topic: &str, broker_name: &str) -> bool {
-    owner_of(topic) == broker_name
 }
 
 impl Snapshot {
@@ -118,6 +122,12 @@ impl Snapshot {
                 |name| clusters.contains(name),
             )
         }
+    }
+
+    /// Most other topics are told apart by their names alone.
+    pub(crate) fn is_application(&self, topic: &str) -> bool {
+        Purpose::by_name(topic) == Purpose::Application
+            && self.purpose_of(topic) == Purpose::Application
     }
 
     pub(crate) fn purpose_of(&self, topic: &str) -> Purpose {

@@ -6,6 +6,7 @@
 
 use super::change_log;
 use super::group::Group;
+use crate::route::topics::rows::CHUNK_PAGES;
 
 /// A record of 10 bytes that shares nothing, its place in the writer's set of pages, and the file.
 pub(in crate::route) const ENTRY_BYTES: usize = 40;
@@ -92,6 +93,12 @@ pub(in crate::route) fn of_mapped_group(
 /// tree.
 pub(in crate::route) fn discarded_by_edit(records: usize) -> u64 {
     (10 * records + 512 * records.min(1)) as u64
+}
+
+/// Bytes that only old snapshots keep after an edit of a group with this many entries: a chunk of its
+/// rows, and the nodes above it.
+pub(in crate::route) fn discarded_by_rows(entries: usize) -> u64 {
+    (512 + 8 * entries.min(CHUNK_PAGES as usize)) as u64
 }
 
 /// Memory that old snapshots keep, the oldest of which is first. Half of [`Size::bytes`] is set

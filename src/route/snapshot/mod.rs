@@ -24,6 +24,7 @@ use super::liveness::readiness::Readiness;
 use super::liveness::{Live, Source};
 use super::topics::entry::{Mappings, Shape};
 use super::topics::records::{Mask, bit_of, page_of};
+use super::topics::rows::GroupRows;
 use super::topics::set::TopicSet;
 use super::topics::{Entries, Topics};
 use super::{Name, PerFormat};
@@ -53,6 +54,8 @@ pub(super) type LiveKey = (u32, Name);
 /// One state of the tables, complete and unchanging.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
+    /// Counts the publications.
+    pub(crate) serial: u64,
     pub settings: Arc<Settings>,
     /// Changes with the settings. No value is used twice.
     pub settings_epoch: u64,
@@ -87,6 +90,8 @@ pub struct Snapshot {
     pub(crate) size: Size,
     pub(super) topics: Topics,
     pub(super) groups: Slots<Group>,
+    /// By group id: the same entries as in `topics`.
+    pub(super) rows: Slots<GroupRows>,
     pub(super) group_names: Index<GroupName>,
     pub(super) route_names: RouteNames,
     pub(super) clusters: Index<Arc<Cluster>>,
@@ -148,6 +153,7 @@ impl LiveEntry {
 impl Snapshot {
     pub(super) fn new(hasher: RandomState, settings: Arc<Settings>, kv: Arc<Kv>) -> Self {
         Self {
+            serial: 0,
             settings,
             settings_epoch: 0,
             kv,
@@ -170,6 +176,7 @@ impl Snapshot {
             size: Size::default(),
             topics: Topics::default(),
             groups: Slots::default(),
+            rows: Slots::default(),
             group_names: Index::default(),
             route_names: RouteNames::default(),
             clusters: Index::default(),
@@ -187,6 +194,7 @@ impl Snapshot {
             pace.step(8 * FREE_UNITS).await;
         }
         free_each(self.groups.into_unshared(), pace).await;
+        free_each(self.rows.into_unshared(), pace).await;
         free_each(self.unconfirmed_topics.into_unshared(), pace).await;
         free_each(self.ordered_topics.into_unshared(), pace).await;
         free_each(self.omissions.into_unshared(), pace).await;
@@ -217,6 +225,10 @@ impl Snapshot {
     #[inline]
     pub(crate) fn hashed_topic_id(&self, hash: u64, name: &str) -> Option<u32> {
         self.topics.names.id(hash, name)
+    }
+
+    pub(crate) fn topic_name(&self, id: u32) -> Option<&str> {
+        self.topics.names.name(id)
     }
 
     /// The names of all topics, in no order.
@@ -361,7 +373,7 @@ impl Snapshot {
     }
 
     /// The live entries of a group's members, by ascending broker id.
-    pub(super) fn live_members<'a>(
+    pub(crate) fn live_members<'a>(
         &'a self,
         group: &'a Group,
     ) -> impl Iterator<Item = &'a Arc<LiveEntry>> {
@@ -393,7 +405,7 @@ impl Snapshot {
         (self.topics.len(), self.group_names.len(), self.live.len())
     }
 
-    pub(super) fn group_id(&self, name: &str) -> Option<u32> {
+    pub(crate) fn group_id(&self, name: &str) -> Option<u32> {
         self.group_names
             .get(self.hash(name), |g| *g.name == *name)
             .map(|g| g.id)
@@ -401,6 +413,11 @@ impl Snapshot {
 
     pub(super) fn cluster(&self, name: &str) -> Option<&Arc<Cluster>> {
         self.clusters.get(self.hash(name), |c| *c.name == *name)
+    }
+
+    /// For maps whose keys come from peers.
+    pub(crate) fn hasher(&self) -> RandomState {
+        self.hasher.clone()
     }
 
     pub(super) fn hash(&self, name: &str) -> u64 {

@@ -36,6 +36,8 @@ pub(in crate::route) struct Omissions {
     /// Whether the memory limit has ended the last search, so that the broker may omit further topics.
     pub(in crate::route) is_incomplete: bool,
     lacking: TopicSet,
+    /// When the newest suspicion in `lacking` arose.
+    lacking_since_ms: u64,
     /// Oldest first. None is empty.
     suspicions: Vec<Suspicion>,
 }
@@ -95,6 +97,18 @@ impl Omissions {
         proven.map(|it| &it.topics).chain([&self.lacking])
     }
 
+    /// Since when the broker has omitted the topics that it was last proven to lack.
+    pub(in crate::route) fn lacking_since_ms(&self, evidence: Evidence) -> u64 {
+        let newest = self.suspicions.iter().rfind(|it| it.is_proven(evidence));
+        newest
+            .map_or(0, |it| it.since_ms)
+            .max(self.lacking_since_ms)
+    }
+
+    pub(in crate::route) fn awaits_proof(&self, evidence: Evidence) -> bool {
+        self.suspicions.iter().any(|it| !it.is_proven(evidence))
+    }
+
     pub(in crate::route) fn remove(&mut self, page: u32, topics: Mask) {
         self.lacking.remove(page, topics);
         self.suspicions.retain_mut(|suspicion| {
@@ -107,6 +121,7 @@ impl Omissions {
     pub(in crate::route) fn settle(&mut self, evidence: Evidence) {
         for proven in self.suspicions.extract_if(.., |it| it.is_proven(evidence)) {
             self.lacking.absorb(proven.topics);
+            self.lacking_since_ms = proven.since_ms;
         }
     }
 

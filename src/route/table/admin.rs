@@ -92,7 +92,11 @@ impl Table {
             "wipeTopicCount"
         };
         let Some(group) = self.next.group_id(name) else {
-            return Outcome::Count(key, 0);
+            return Outcome::Count {
+                key,
+                count: 0,
+                is_change: false,
+            };
         };
         let mut count = 0;
         let perm_override = if add {
@@ -107,7 +111,11 @@ impl Table {
         self.stop_following_group(group);
         self.set_perm_override(group, Some(perm_override));
         self.edit_rows(group, edit, pace).await;
-        Outcome::Count(key, count)
+        Outcome::Count {
+            key,
+            count,
+            is_change: self.dirty,
+        }
     }
 
     /// The override distinguishes a wipe from a permission that the broker has registered. So a

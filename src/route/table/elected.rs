@@ -111,9 +111,7 @@ impl Table {
         }
         self.report_departure(entry.group, old, RemovalReason::Replaced, effects);
         let member = Member { id, ..old.clone() };
-        effects
-            .events
-            .push(Event::BrokerJoined(group.broker_ref(&member)));
+        self.announce(Event::BrokerJoined(group.broker_ref(&member)), effects);
         self.change_group(entry.group, |stored| {
             stored.members.retain(|m| m.addr != member.addr);
             stored.put(member.clone());

@@ -49,6 +49,7 @@ impl Table {
     pub(super) fn insert_live_entry(&mut self, entry: LiveEntry) -> Arc<LiveEntry> {
         self.take_live(entry.group, &entry.addr, Some(&entry.live));
         self.brokers.insert(&entry);
+        self.journal.note_heard(entry.group, &self.next);
         entry.live.set_connection(entry.conn);
         self.next.unconfirmed_brokers += usize::from(entry.is_unconfirmed());
         let hash = self.next.hash(&entry.addr);

@@ -141,11 +141,10 @@ impl Table {
                 stored.put(broker.member.clone());
             }
         });
-        if let Some(stored) = self.next.group(group) {
-            let joined = new
-                .iter()
-                .map(|member| Event::BrokerJoined(stored.broker_ref(member)));
-            effects.events.extend(joined);
+        if let Some(stored) = self.next.group(group).cloned() {
+            for member in &new {
+                self.announce(Event::BrokerJoined(stored.broker_ref(member)), effects);
+            }
         }
         self.adopt_topics(group, name, content, listing, pace).await;
         brokers.len() == content.brokers.len()

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::Table;
-use super::state::rows::GroupRows;
 use crate::route::Name;
 use crate::route::collections::index::Index;
 use crate::route::snapshot::group::Group;
 use crate::route::snapshot::{Cluster, GroupName, memory};
+use crate::route::topics::rows::GroupRows;
 
 /// The topics and clusters of a group, so that removing it does not search all tables.
 #[derive(Debug)]
@@ -84,6 +84,7 @@ impl Table {
         self.next.size.broker_bytes -= memory::of_group(&group);
         self.next.size.discarded_bytes += memory::DISCARDED_BY_GROUP;
         self.next.groups.clear(id);
+        self.next.rows.clear(id);
         self.set_perm_override(id, None);
         self.staged.remove_group(group.name.clone(), id);
         self.broker_list.remove_group(&group.name);

@@ -1,5 +1,5 @@
-//! Records what happens to topics, and why, because the tables only hold the present. The status
-//! page explains from these notes why a topic has no route, and the log names the changes.
+//! Notes what changes in the tables, and why, because a snapshot only holds the present. The diagnosis
+//! learns from these notes which brokers and topics it must examine, and the log names the changes.
 //!
 //! The journal is off until [`Journal::enable`]. A note costs as much as the change itself.
 
@@ -8,19 +8,32 @@ use std::mem::take;
 use super::row::Row;
 use super::state::queues::QueueIndex;
 use crate::route::Name;
-use crate::route::command::{Command, RemovalReason};
+use crate::route::command::{Command, Event, RemovalReason};
+use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::topics::records::{Mask, bit_of, ids_of};
 use crate::wire::model::QueueShape;
 
-/// Topics that each list of a [`TopicChange`] names. The others are only counted.
+/// Topics that each list of a [`GroupChange`] names. The others are only counted.
 const NAMED_TOPICS: usize = 16;
-/// Memory that a note takes beside its names.
-const NOTE_BYTES: usize = 128;
+/// Memory that a note takes beside its lists and names.
+const NOTE_BYTES: usize = 256;
+/// Memory that a name takes beside its text, with the spare capacity of its list.
+const NAME_BYTES: usize = 64;
+/// Memory of one entry of [`GroupChange::edited`], with the spare capacity of that list.
+const EDIT_BYTES: usize = 12;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Note {
-    Vanished(Name, Loss, Cause),
+    /// A broker has joined or left.
+    Member(Event),
+    /// A broker of this name has a new entry or new omissions, as after a registration.
+    Heard(Name),
+    Group(Box<GroupChange>),
+    /// The static mapping of this topic has changed.
+    Mapping(Name),
+    /// The KV tables, the settings or the silent masters were replaced.
+    Overlay,
     /// A deletion (216) named this topic, which did not exist.
     AbsentDeleted(Name),
     /// An unregistration (104) named this broker, whether or not it was in the tables.
@@ -28,7 +41,30 @@ pub(crate) enum Note {
         broker_name: Name,
         addr: Name,
     },
-    Changed(Box<TopicChange>),
+}
+
+/// How one command has changed the queues of a broker name.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct GroupChange {
+    pub(crate) broker_name: Name,
+    pub(crate) cause: Cause,
+    /// The topics whose queues have come, gone or changed, by page.
+    pub(crate) edited: Vec<(u32, Mask)>,
+    pub(crate) vanished: Vec<Vanished>,
+    /// Further application topics that have lost their route, and whose names did not fit.
+    pub(crate) unnamed: usize,
+    pub(crate) added: SomeTopics,
+    pub(crate) removed: SomeTopics,
+    /// Topics with other permissions or numbers of queues.
+    pub(crate) changed: SomeTopics,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Vanished {
+    /// Another topic may have this id by now.
+    pub(crate) id: u32,
+    pub(crate) name: Name,
+    pub(crate) loss: Loss,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,26 +75,17 @@ pub(crate) enum Loss {
     Writes,
 }
 
-/// Why a topic has vanished. The names are broker names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a command removes queues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The last broker of this name was removed.
-    BrokerLeft(Name, RemovalReason),
+    /// The last broker of the name was removed.
+    BrokerLeft(RemovalReason),
     Deleted,
-    /// A registration did not list it (`deleteTopicWithBrokerRegistration`).
-    Unlisted(Name),
-    /// It was restored or copied, and no registration repeated it, or the followed server lost it.
-    NotRepeated(Name),
-}
-
-/// How one request has changed the topics of a known broker name.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct TopicChange {
-    pub(crate) broker_name: Name,
-    pub(crate) added: SomeTopics,
-    pub(crate) removed: SomeTopics,
-    /// Topics with other permissions or numbers of queues.
-    pub(crate) changed: SomeTopics,
+    /// A registration did not list them (`deleteTopicWithBrokerRegistration`).
+    Unlisted,
+    /// They were restored or copied, and no registration repeated them, or the followed server lost them.
+    #[default]
+    NotRepeated,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -80,18 +107,31 @@ pub(crate) struct ChangedTopic {
 pub(crate) struct Notes {
     pub(crate) list: Vec<Note>,
     pub(crate) bytes: usize,
-    /// Whether notes were dropped because of the limit.
-    pub(crate) is_incomplete: bool,
+    /// The most important kind of note that was dropped because of the limit.
+    pub(crate) dropped: Option<Priority>,
+}
+
+/// As the waiting notes grow, those with a lower priority are dropped first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Priority {
+    /// No health check depends on the note. It may fill half of the limit.
+    Optional = 1,
+    /// It may fill the limit.
+    Topics = 2,
+    /// It may exceed the limit by as much again.
+    Brokers = 4,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Journal {
-    /// Maximum memory of `notes`. 0 turns the journal off.
+pub struct Journal {
+    /// 0 turns the journal off.
     limit_bytes: usize,
+    /// Memory of the notes that were taken, and still wait for their reader.
+    queued_bytes: usize,
     notes: Notes,
     activity: Activity,
     /// The group that the current command is changing, and the change so far.
-    change: Option<(u32, TopicChange)>,
+    change: Option<(u32, Box<GroupChange>)>,
     /// The group whose last broker the current command has removed.
     leaving: Option<(u32, RemovalReason)>,
 }
@@ -108,29 +148,9 @@ enum Activity {
     Editing,
 }
 
-impl Note {
-    fn bytes(&self) -> usize {
-        let name_bytes = match self {
-            Self::Vanished(topic, ..) | Self::AbsentDeleted(topic) => topic.len(),
-            Self::Unregistered { broker_name, addr } => broker_name.len() + addr.len(),
-            Self::Changed(change) => {
-                let topics = change.lists().into_iter().flat_map(|list| &list.first);
-                topics.map(|topic| topic.name.len() + NOTE_BYTES).sum()
-            }
-        };
-        NOTE_BYTES + name_bytes
-    }
-}
-
-impl TopicChange {
-    fn lists(&self) -> [&SomeTopics; 3] {
-        [&self.added, &self.removed, &self.changed]
-    }
-}
-
 impl SomeTopics {
     /// `describe` is called only for the first topics.
-    fn add(&mut self, page: u32, topics: Mask, describe: impl Fn(u32) -> Option<ChangedTopic>) {
+    fn add(&mut self, page: u32, topics: Mask, describe: impl FnMut(u32) -> Option<ChangedTopic>) {
         let named = ids_of(page, topics).take(NAMED_TOPICS - self.first.len());
         self.first.extend(named.filter_map(describe));
         self.count += topics.count_ones() as usize;
@@ -138,17 +158,67 @@ impl SomeTopics {
 }
 
 impl Journal {
-    fn push(&mut self, note: Note) {
-        let bytes = self.notes.bytes + note.bytes();
-        if bytes > self.limit_bytes {
-            self.notes.is_incomplete = true;
-            return;
+    /// Notes beyond `limit_bytes` are dropped, by their [`Priority`].
+    pub fn enable(&mut self, limit_bytes: usize) {
+        self.limit_bytes = limit_bytes;
+    }
+
+    /// Drops the notes, as their reader would.
+    pub fn clear(&mut self) {
+        self.notes = Notes::default();
+    }
+
+    pub(crate) fn take_notes(&mut self) -> Notes {
+        self.queued_bytes += self.notes.bytes;
+        take(&mut self.notes)
+    }
+
+    /// Tells the journal how much memory the taken notes still use.
+    pub(crate) fn set_queued(&mut self, bytes: usize) {
+        self.queued_bytes = bytes;
+    }
+
+    fn reserve(&mut self, bytes: usize, priority: Priority) -> bool {
+        let limit_bytes = (self.limit_bytes / 2).saturating_mul(priority as usize);
+        let fits = self.queued_bytes + self.notes.bytes + bytes <= limit_bytes;
+        match fits {
+            true => self.notes.bytes += bytes,
+            false => self.notes.dropped = self.notes.dropped.max(Some(priority)),
         }
-        self.notes.bytes = bytes;
-        self.notes.list.push(note);
+        fits
+    }
+
+    fn push(&mut self, text_bytes: usize, priority: Priority, note: impl FnOnce() -> Note) {
+        if self.limit_bytes > 0 && self.reserve(NOTE_BYTES + text_bytes, priority) {
+            self.notes.list.push(note());
+        }
+    }
+
+    pub(super) fn note_member(&mut self, event: &Event) {
+        if let Event::BrokerJoined(broker) | Event::BrokerLeft(broker, _) = event {
+            let bytes = broker.cluster.len() + broker.broker_name.len() + broker.addr.len();
+            self.push(bytes, Priority::Brokers, || Note::Member(event.clone()));
+        }
+    }
+
+    pub(super) fn note_heard(&mut self, group: u32, snapshot: &Snapshot) {
+        if let Some(group) = snapshot.group(group)
+            && !matches!(self.notes.list.last(), Some(Note::Heard(last)) if *last == group.name)
+        {
+            self.push(0, Priority::Topics, || Note::Heard(group.name.clone()));
+        }
+    }
+
+    pub(super) fn note_mapping(&mut self, topic: &Name) {
+        self.push(0, Priority::Topics, || Note::Mapping(topic.clone()));
+    }
+
+    pub(super) fn note_overlay(&mut self) {
+        self.push(0, Priority::Optional, || Note::Overlay);
     }
 
     pub(super) fn last_broker_left(&mut self, group: u32, reason: RemovalReason) {
+        self.end_change();
         self.leaving = Some((group, reason));
     }
 
@@ -158,18 +228,8 @@ impl Journal {
     }
 
     fn end_change(&mut self) {
-        if let Some((_, change)) = self.change.take() {
-            self.push(Note::Changed(Box::new(change)));
-        }
-    }
-
-    /// Notes beyond `limit_bytes` are dropped until they are taken.
-    pub(crate) fn enable(&mut self, limit_bytes: usize) {
-        self.limit_bytes = limit_bytes;
-    }
-
-    pub(crate) fn take_notes(&mut self) -> Notes {
-        take(&mut self.notes)
+        let change = self.change.take().map(|(_, change)| Note::Group(change));
+        self.notes.list.extend(change);
     }
 
     /// Called before a command is applied.
@@ -189,13 +249,17 @@ impl Journal {
             }
             Command::DeleteTopic { topic, .. } => match snapshot.topic_id(topic) {
                 Some(_) => self.activity = Activity::Deleting,
-                None => self.push(Note::AbsentDeleted(Name::from(&**topic))),
+                None => self.push(topic.len(), Priority::Optional, || {
+                    Note::AbsentDeleted(Name::from(&**topic))
+                }),
             },
             Command::Unregister(who) => {
                 if let (Some(name), Some(addr)) = (&who.broker_name, &who.broker_addr) {
-                    self.push(Note::Unregistered {
-                        broker_name: Name::from(&**name),
-                        addr: Name::from(&**addr),
+                    self.push(name.len() + addr.len(), Priority::Optional, || {
+                        Note::Unregistered {
+                            broker_name: Name::from(&**name),
+                            addr: Name::from(&**addr),
+                        }
                     });
                 }
             }
@@ -216,61 +280,80 @@ impl Journal {
         if self.limit_bytes == 0 {
             return;
         }
-        let name_of = |id| snapshot.topics.names.name(id).map(Name::from);
+        let Some(mut change) = self.take_change(group, snapshot) else {
+            return;
+        };
         let (had, has) = (old.topics(), new.topics());
-        if (self.activity == Activity::Registering(group) || self.activity == Activity::Editing)
-            && let changed = had & has & !same_queues(old, new)
-            && (changed != 0 || had != has)
-            && let Some(change) = self.change_of(group, snapshot)
-        {
-            let describe = |id| {
-                Some(ChangedTopic {
-                    name: name_of(id)?,
+        let edited = (had | has) & !same_queues(old, new);
+        if self.reserve(EDIT_BYTES, Priority::Topics) {
+            change.edited.push((page, edited));
+        }
+        if self.activity == Activity::Registering(group) || self.activity == Activity::Editing {
+            let mut describe = |id| {
+                let name = snapshot.topic_name(id)?;
+                let fits = self.reserve(2 * NAME_BYTES + name.len(), Priority::Optional);
+                fits.then(|| ChangedTopic {
+                    name: name.into(),
                     old: old.queues_of(bit_of(id)),
                     new: new.queues_of(bit_of(id)),
                 })
             };
-            change.added.add(page, has & !had, describe);
-            change.removed.add(page, had & !has, describe);
-            change.changed.add(page, changed, describe);
+            change.added.add(page, has & !had, &mut describe);
+            change.removed.add(page, had & !has, &mut describe);
+            change.changed.add(page, had & has & edited, &mut describe);
         }
-        let is_leaving = self.leaving.is_some_and(|(left, _)| left == group);
+        let is_leaving = matches!(change.cause, Cause::BrokerLeft(_));
         let writable = if is_leaving { old.writable() } else { 0 };
-        let is_last = |id: &u32| {
-            let entries = queues.entries_of(*id);
-            entries.all == 1 || entries.writable == 1 && writable & bit_of(*id) != 0
+        for id in ids_of(page, had & !has) {
+            let entries = queues.entries_of(id);
+            if entries.all == 1 {
+                self.add_vanished(&mut change, id, Loss::Route, snapshot);
+            } else if entries.writable == 1 && writable & bit_of(id) != 0 {
+                self.add_vanished(&mut change, id, Loss::Writes, snapshot);
+            }
+        }
+        self.change = Some((group, change));
+    }
+
+    fn add_vanished(&mut self, change: &mut GroupChange, id: u32, loss: Loss, snapshot: &Snapshot) {
+        let name = snapshot.topic_name(id).unwrap_or_default();
+        let is_application = Purpose::by_name(name) == Purpose::Application;
+        let priority = match is_application {
+            true => Priority::Topics,
+            false => Priority::Optional,
         };
-        for id in ids_of(page, had & !has).filter(is_last) {
-            let (Some(topic), Some(found)) = (name_of(id), snapshot.group(group)) else {
-                continue;
-            };
-            let broker_name = found.name.clone();
-            let cause = match (self.leaving, &self.activity) {
-                (Some((left, reason)), _) if left == group => {
-                    Cause::BrokerLeft(broker_name, reason)
-                }
-                (_, Activity::Deleting) => Cause::Deleted,
-                (_, Activity::Registering(..)) => Cause::Unlisted(broker_name),
-                (_, Activity::Editing | Activity::Other) => Cause::NotRepeated(broker_name),
-            };
-            let loss = match queues.entries_of(id).all {
-                1 => Loss::Route,
-                _ => Loss::Writes,
-            };
-            self.push(Note::Vanished(topic, loss, cause));
+        if self.reserve(NAME_BYTES + name.len(), priority) {
+            let name = name.into();
+            change.vanished.push(Vanished { id, name, loss });
+        } else {
+            // The reader does not learn that this id is free.
+            self.notes.dropped = self.notes.dropped.max(Some(Priority::Topics));
+            change.unnamed += usize::from(is_application && loss == Loss::Route);
         }
     }
 
-    fn change_of(&mut self, group: u32, snapshot: &Snapshot) -> Option<&mut TopicChange> {
-        if self.change.as_ref().is_none_or(|(own, _)| *own != group) {
-            self.end_change();
-            let change = TopicChange {
-                broker_name: snapshot.group(group)?.name.clone(),
-                ..TopicChange::default()
-            };
-            self.change = Some((group, change));
+    /// The change of this group by the current command. `None` if it does not fit.
+    fn take_change(&mut self, group: u32, snapshot: &Snapshot) -> Option<Box<GroupChange>> {
+        if let Some((_, change)) = self.change.take_if(|(own, _)| *own == group) {
+            return Some(change);
         }
-        self.change.as_mut().map(|(_, change)| change)
+        self.end_change();
+        let (cause, priority) = match (self.leaving, &self.activity) {
+            (Some((left, reason)), _) if left == group => {
+                (Cause::BrokerLeft(reason), Priority::Brokers)
+            }
+            (_, Activity::Deleting) => (Cause::Deleted, Priority::Topics),
+            (_, Activity::Registering(_)) => (Cause::Unlisted, Priority::Topics),
+            (_, Activity::Editing | Activity::Other) => (Cause::NotRepeated, Priority::Topics),
+        };
+        let broker_name = &snapshot.group(group)?.name;
+        self.reserve(NOTE_BYTES, priority).then(|| {
+            Box::new(GroupChange {
+                broker_name: broker_name.clone(),
+                cause,
+                ..GroupChange::default()
+            })
+        })
     }
 }
 
@@ -286,18 +369,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_beyond_the_limit_are_dropped_and_that_is_recorded() {
-        let mut journal = Journal {
-            limit_bytes: 2 * (NOTE_BYTES + 1),
-            ..Journal::default()
+    fn notes_beyond_the_limit_are_dropped_by_priority_until_others_are_read() {
+        let mut journal = Journal::default();
+        journal.enable(2 * NOTE_BYTES);
+        let fill = |journal: &mut Journal, priority| {
+            (0..5).for_each(|_| journal.push(0, priority, || Note::Overlay));
+            let notes = journal.take_notes();
+            assert_eq!(notes.dropped, Some(priority));
+            notes.list.len()
         };
-        let mut push = || {
-            journal.push(Note::AbsentDeleted("t".into()));
-            (journal.notes.list.len(), journal.notes.is_incomplete)
-        };
-        assert_eq!(
-            [push(), push(), push()],
-            [(1, false), (2, false), (2, true)]
-        );
+        let priorities = [Priority::Optional, Priority::Topics, Priority::Brokers];
+        assert_eq!(priorities.map(|it| fill(&mut journal, it)), [1, 1, 2]);
+        journal.set_queued(0);
+        assert_eq!(fill(&mut journal, Priority::Topics), 2);
     }
 }

@@ -14,7 +14,7 @@ mod expiry;
 mod follow;
 mod grace_period;
 mod groups;
-pub(crate) mod journal;
+pub mod journal;
 mod listing;
 mod omissions;
 mod queues;
@@ -37,7 +37,7 @@ use std::sync::Arc;
 use ahash::RandomState;
 
 use super::collections::index::IdPool;
-use super::command::{Command, Effects, Envelope, Outcome};
+use super::command::{Command, Effects, Envelope, Event, Outcome};
 use super::kv::Kv;
 use super::kv::lease::Leases;
 use super::snapshot::Snapshot;
@@ -95,7 +95,7 @@ pub struct Table {
     recovery: Recovery,
     broker_list: BrokerListWriter,
     overlay: OverlayWriter,
-    pub(crate) journal: Journal,
+    pub journal: Journal,
     /// Groups that lost their lowest broker id in the current command, with the removed member.
     offline: BTreeMap<Name, Member>,
     stalls: Stalls,
@@ -161,6 +161,8 @@ impl Table {
     ) -> Outcome {
         let conn = envelope.origin.conn;
         self.journal.note_command(&envelope.command, &self.next);
+        // For this command, `dirty` tells whether it has changed anything.
+        let was_dirty = std::mem::take(&mut self.dirty);
         let outcome = match envelope.command {
             Command::Register(r) => self.register(now, *r, conn, effects, pace).await,
             Command::Unregister(u) => self.unregister(&u, effects, pace).await,
@@ -183,10 +185,15 @@ impl Table {
                 "this change must be written to a file first".into(),
             ),
         };
+        let has_changed = self.dirty;
+        self.dirty |= was_dirty;
         self.notify_offline(effects);
         self.settle();
         pace.step(COMMAND_UNITS).await;
-        outcome
+        match outcome {
+            Outcome::Done if !has_changed => Outcome::Unchanged,
+            outcome => outcome,
+        }
     }
 
     /// Ends a command.
@@ -211,12 +218,18 @@ impl Table {
 
     /// A new snapshot, if anything has changed since the last one.
     pub fn publish(&mut self) -> Option<Snapshot> {
+        self.next.serial += u64::from(self.dirty);
         std::mem::take(&mut self.dirty).then(|| self.next.clone())
     }
 
     /// The first snapshot to publish.
     pub fn snapshot(&self) -> Snapshot {
         self.next.clone()
+    }
+
+    /// The serial of the last published snapshot.
+    pub(super) fn serial(&self) -> u64 {
+        self.next.serial
     }
 
     pub(crate) fn settings(&self) -> &Arc<Settings> {
@@ -240,6 +253,7 @@ impl Table {
             .update_views(&self.next.settings, &self.next.groups);
         self.overlay.outdate_silence();
         self.next.settings_epoch = self.new_epoch();
+        self.journal.note_overlay();
         self.settle();
         self.dirty = true;
     }
@@ -249,6 +263,7 @@ impl Table {
         self.overlay
             .update_drains(&self.next.kv, &kv, &self.next.groups);
         self.next.kv = kv;
+        self.journal.note_overlay();
         self.settle();
         self.dirty = true;
     }
@@ -264,8 +279,15 @@ impl Table {
         let with_id = |(name, addr): (Name, _)| Some((self.next.group_id(&name)?, addr));
         let by_id = masters.into_iter().filter_map(with_id).collect();
         self.overlay.set_silent(by_id, &self.next.groups);
+        self.journal.note_overlay();
         self.settle();
         self.dirty = true;
+    }
+
+    /// Reports that a broker has joined or left.
+    fn announce(&mut self, event: Event, effects: &mut Effects) {
+        self.journal.note_member(&event);
+        effects.events.push(event);
     }
 
     fn new_epoch(&mut self) -> u64 {

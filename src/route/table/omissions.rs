@@ -160,6 +160,7 @@ impl Table {
             all.clear(group);
         }
         self.omission_bytes -= omissions.bytes();
+        self.journal.note_heard(group, &self.next);
         self.changed();
         Some(omissions)
     }

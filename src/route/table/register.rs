@@ -203,11 +203,8 @@ impl Table {
             false if before.as_ref().is_some_and(is_unknown) => Version::Unknown,
             _ => Version::New,
         };
-        let was_dirty = take(&mut self.dirty);
         self.merge_topics(now, &r, listing, group, version, pace)
             .await;
-        let has_changed_topics = self.dirty;
-        self.dirty |= was_dirty;
 
         let addr = self.member_addr(group, id.broker_id);
         // A registration may have waited on a connection that the broker has already replaced.
@@ -250,11 +247,7 @@ impl Table {
                 .notices
                 .extend(self.lower_id_notice(group, ha_server_addr));
         }
-        let has_changed_broker = !is_same || epoch(self) != epoch_before;
-        let is_change = has_changed_broker || !same_version;
-        if is_change && !has_changed_broker && !has_changed_topics && owner == conn {
-            live.note_mere_version();
-        }
+        let is_change = !is_same || epoch(self) != epoch_before || !same_version;
         let is_first = before
             .as_ref()
             .is_none_or(|before| before.broker_id != id.broker_id);
@@ -386,9 +379,7 @@ impl Table {
             }
         }
         if moved_in && let Some(g) = self.next.group(group) {
-            effects
-                .events
-                .push(Event::BrokerJoined(g.broker_ref(&member)));
+            self.announce(Event::BrokerJoined(g.broker_ref(&member)), effects);
         }
         holder.is_none_or(|h| h.addr.is_empty())
     }

@@ -8,6 +8,7 @@ mod tests;
 
 use std::mem::{replace, take};
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::{CHANGE_UNITS, STEP_UNITS, Table};
 use crate::route::Name;
@@ -36,6 +37,8 @@ pub(super) struct Staged {
     newest: Vec<u32>,
     /// The pages that have rows.
     pages: Vec<u32>,
+    /// The groups that have rows. A group may occur several times.
+    groups: Vec<u32>,
     /// The lists still have records of these groups, so their ids and ranks stay reserved.
     removed_groups: Vec<(Name, u32)>,
 }
@@ -57,6 +60,9 @@ impl Staged {
         let previous = replace(&mut self.newest[page as usize], self.rows.len() as u32 + 1);
         if previous == 0 {
             self.pages.push(page);
+        }
+        if self.groups.last() != Some(&group) {
+            self.groups.push(group);
         }
         let start = self.records.len() as u32;
         self.records.extend_from_slice(records);
@@ -109,6 +115,13 @@ impl Table {
             self.next.size.discarded_bytes += memory::discarded_by_edit(replaced);
             pace.step(PAGE_UNITS + ROW_UNITS * rows.len()).await;
             rows.clear();
+        }
+        for group in staged.groups.drain(..) {
+            if let Some(membership) = self.memberships.get(&group) {
+                self.next.rows.set(group, Arc::new(membership.rows.clone()));
+                self.next.size.discarded_bytes += memory::discarded_by_rows(membership.entries);
+                pace.step(STEP_UNITS).await;
+            }
         }
         staged.pages.clear();
         staged.rows.clear();

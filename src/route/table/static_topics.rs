@@ -101,6 +101,7 @@ impl Table {
             },
         };
         let name = mappings.topic.clone();
+        self.journal.note_mapping(&name);
         let old = mappings.by_broker.get(bname).cloned();
         let added = mapping_entries(&mapping.info);
         let removed = old.as_ref().map_or(0, |old| mapping_entries(&old.info));
@@ -158,6 +159,7 @@ impl Table {
             return;
         };
         let (mut left, gone) = (Mappings::clone(found), gone.clone());
+        self.journal.note_mapping(&left.topic);
         let entries = mapping_entries(&gone.info);
         left.entries -= entries;
         left.by_broker.remove_mut(bname);

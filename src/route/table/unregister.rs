@@ -235,16 +235,14 @@ impl Table {
     }
 
     pub(super) fn report_departure(
-        &self,
+        &mut self,
         group: u32,
         member: &Member,
         why: RemovalReason,
         effects: &mut Effects,
     ) {
         if let Some(group) = self.next.group(group) {
-            effects
-                .events
-                .push(Event::BrokerLeft(group.broker_ref(member), why));
+            self.announce(Event::BrokerLeft(group.broker_ref(member), why), effects);
         }
     }
 }

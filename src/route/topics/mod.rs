@@ -3,8 +3,9 @@
 pub mod entry;
 mod names;
 pub(super) mod page;
-pub(super) mod records;
-pub(super) mod set;
+pub(crate) mod records;
+pub(super) mod rows;
+pub(crate) mod set;
 
 use super::collections::sparse_array::Tree;
 use entry::QueueEntry;

@@ -28,6 +28,16 @@ impl Page {
         self.lists.iter().flatten()
     }
 
+    /// The records, as far as they belong to these topics.
+    pub(in crate::route) fn records_of(&self, wanted: Mask) -> impl Iterator<Item = Record> {
+        let tiers = self.lists.iter().zip(self.topics);
+        let lists = tiers.filter(move |(_, topics)| topics & wanted != 0);
+        only(
+            lists.flat_map(|(list, _)| list).flat_map(Records::iter),
+            wanted,
+        )
+    }
+
     /// The old and the new version of each list that `old` does not share.
     pub(in crate::route) fn changed_lists<'a>(
         &'a self,
@@ -93,10 +103,7 @@ impl Page {
             if wanted[tier] == self.topics[tier] {
                 return self.lists[tier].clone();
             }
-            let sources = self.lists.iter().zip(self.topics);
-            let sources = sources.filter(|(_, topics)| topics & wanted[tier] != 0);
-            let records = sources.flat_map(|(list, _)| list).flat_map(Records::iter);
-            sorted_list(only(records, wanted[tier]).collect(), &rank)
+            sorted_list(self.records_of(wanted[tier]).collect(), &rank)
         });
         self.topics = wanted;
     }

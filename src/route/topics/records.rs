@@ -15,24 +15,24 @@ use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 /// Some topics of a page, one bit for each.
-pub(in crate::route) type Mask = u16;
+pub(crate) type Mask = u16;
 
-pub(in crate::route) const PAGE_TOPICS: u32 = Mask::BITS;
+pub(crate) const PAGE_TOPICS: u32 = Mask::BITS;
 
 /// A list up to this length has no pieces.
 const SHORT: usize = 128;
 const CACHE_LINE_BYTES: usize = 64;
 
-pub(in crate::route) fn page_of(topic: u32) -> u32 {
+pub(crate) fn page_of(topic: u32) -> u32 {
     topic / PAGE_TOPICS
 }
 
-pub(in crate::route) fn bit_of(topic: u32) -> Mask {
+pub(crate) fn bit_of(topic: u32) -> Mask {
     1 << (topic % PAGE_TOPICS)
 }
 
 /// The ids of some topics of a page, ascending.
-pub(in crate::route) fn ids_of(page: u32, mut topics: Mask) -> impl Iterator<Item = u32> + Clone {
+pub(crate) fn ids_of(page: u32, mut topics: Mask) -> impl Iterator<Item = u32> + Clone {
     std::iter::from_fn(move || {
         let lowest = (topics != 0).then(|| topics.trailing_zeros())?;
         topics &= topics - 1;

@@ -10,22 +10,22 @@ use super::records::{Mask, bit_of, ids_of, page_of};
 const CHUNK_PAGES: u32 = 1024;
 
 /// By chunk and by page. No chunk and no mask is empty.
-#[derive(Clone, Debug, Default)]
-pub(in crate::route) struct TopicSet(BTreeMap<u32, Arc<BTreeMap<u32, Mask>>>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TopicSet(BTreeMap<u32, Arc<BTreeMap<u32, Mask>>>);
 
 impl TopicSet {
-    pub(in crate::route) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(in crate::route) fn of_page(&self, page: u32) -> Mask {
+    pub(crate) fn of_page(&self, page: u32) -> Mask {
         let chunk = self.0.get(&(page / CHUNK_PAGES));
         chunk
             .and_then(|chunk| chunk.get(&page))
             .map_or(0, |topics| *topics)
     }
 
-    pub(in crate::route) fn insert(&mut self, page: u32, topics: Mask) {
+    pub(crate) fn insert(&mut self, page: u32, topics: Mask) {
         if topics != 0 {
             let chunk = Arc::make_mut(self.0.entry(page / CHUNK_PAGES).or_default());
             *chunk.entry(page).or_default() |= topics;
@@ -33,7 +33,7 @@ impl TopicSet {
     }
 
     /// Adds the topics of `other`, at the cost of the smaller set.
-    pub(in crate::route) fn absorb(&mut self, mut other: Self) {
+    pub(crate) fn absorb(&mut self, mut other: Self) {
         if other.page_count() > self.page_count() {
             std::mem::swap(self, &mut other);
         }
@@ -42,7 +42,7 @@ impl TopicSet {
             .for_each(|(page, topics)| self.insert(page, topics));
     }
 
-    pub(in crate::route) fn remove(&mut self, page: u32, topics: Mask) {
+    pub(crate) fn remove(&mut self, page: u32, topics: Mask) {
         let had = self.of_page(page);
         if had & topics == 0 {
             return;
@@ -57,17 +57,17 @@ impl TopicSet {
         }
     }
 
-    pub(in crate::route) fn page_count(&self) -> usize {
+    pub(crate) fn page_count(&self) -> usize {
         self.0.values().map(|chunk| chunk.len()).sum()
     }
 
     /// By ascending page.
-    pub(in crate::route) fn pages(&self) -> impl Iterator<Item = (u32, Mask)> {
+    pub(crate) fn pages(&self) -> impl Iterator<Item = (u32, Mask)> {
         let pages = self.0.values().flat_map(|chunk| chunk.iter());
         pages.map(|(page, topics)| (*page, *topics))
     }
 
-    pub(in crate::route) fn ids(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = u32> {
         self.pages().flat_map(|(page, topics)| ids_of(page, topics))
     }
 }

@@ -229,9 +229,15 @@ impl Writer {
         self.table.has_brokers()
     }
 
-    /// The notes of the journal since the last call.
-    pub(crate) fn take_notes(&mut self) -> Notes {
-        self.table.journal.take_notes()
+    /// The notes of the journal since the last call, and the serial of the snapshot that they lead to. Call this
+    /// after [`Self::next_action`].
+    pub(crate) fn take_notes(&mut self) -> (Notes, u64) {
+        (self.table.journal.take_notes(), self.table.serial())
+    }
+
+    /// See [`Journal::set_queued`](super::table::journal::Journal::set_queued).
+    pub(crate) fn set_queued_notes(&mut self, bytes: usize) {
+        self.table.journal.set_queued(bytes);
     }
 
     /// Ends the current batch, and returns what the caller must do next.

@@ -46,8 +46,9 @@ pub(crate) async fn stage_kv(
         let base = staged.value.as_ref().unwrap_or(current);
         match base.changed(&change, limits) {
             Ok(new) => {
+                let outcome = new.as_ref().map_or(Outcome::Unchanged, |_| Outcome::Done);
                 staged.value = new.or(staged.value);
-                staged.waiting.push((origin, Outcome::Done));
+                staged.waiting.push((origin, outcome));
             }
             Err(reason) => {
                 let outcome = Outcome::Failed(SYSTEM_ERROR, reason.into());
@@ -106,6 +107,7 @@ pub(crate) async fn stage_settings(
                 remarks.extend(update.remark);
                 remarks.extend(losses(base, &update.settings));
                 let outcome = match remarks.is_empty() {
+                    true if update.persist.is_empty() => Outcome::Unchanged,
                     true => Outcome::Done,
                     false => Outcome::DoneWithRemark(remarks.join("; ")),
                 };

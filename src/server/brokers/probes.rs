@@ -14,10 +14,10 @@ use tokio::task::{JoinHandle, spawn_local, unconstrained};
 use tokio::time::sleep;
 
 use super::dial::{Dialer, Stream, within};
+use crate::diagnosis::phrases::few;
 use crate::route::Name;
 use crate::route::silence::{Findings, ProbeResult, Watch};
 use crate::route::table::stall::STALL_MS;
-use crate::server::log::phrases::few;
 use crate::server::shared::Shared;
 use crate::wire::codes::version;
 use crate::wire::frame::{self, FrameLimits};

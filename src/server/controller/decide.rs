@@ -12,7 +12,7 @@ use super::notices::Notifier;
 use super::queue::Waiting;
 use super::replica::{CommitError, Replica};
 use crate::controller::{Cleans, Decision, Election, PAUSE_MS, Response, SCAN_MS, TICK_MS};
-use crate::server::log::phrases::few;
+use crate::diagnosis::phrases::few;
 use crate::wire::codes::response::SYSTEM_ERROR;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);

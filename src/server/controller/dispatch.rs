@@ -19,7 +19,6 @@ use super::replica::Replica;
 use super::{calls, frames, report};
 use crate::controller::{Heartbeat, Request, Response, Routing};
 use crate::route::command::{Change, Command, Envelope, Origin, Outcome};
-use crate::server::health::controller::Summary;
 use crate::server::shared::controller::{CONTROLLER_CORE, SettingsUpdate};
 use crate::session::access::SIGNATURE;
 use crate::session::access::authentication::Denial;
@@ -206,11 +205,7 @@ fn leader(node: &Node, outbox: &Outbox) -> Response {
 fn status(node: &Node) -> Response {
     let status = node.status();
     let groups = report::groups(node, &status);
-    let summary = Summary::new(
-        &node.shared,
-        report::describe(node, status, &groups),
-        &groups,
-    );
+    let summary = (node.shared).summarize(report::describe(node, status, &groups), &groups);
     text(serde_json::to_vec(&summary).unwrap_or_default())
 }
 

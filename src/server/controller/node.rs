@@ -198,14 +198,12 @@ impl Node {
             return;
         };
         if response.code != response::SUCCESS {
-            if !self
-                .refusal_lines
-                .admits(self.now_ms(), &self.shared.limits)
-            {
-                return;
-            }
             let code = || format!("code {}", response.code);
             audited.record.refusal = Some(response.remark.clone().unwrap_or_else(code));
+            let text_bytes = audited.record.text_bytes();
+            if !(self.refusal_lines).admits(text_bytes, self.now_ms(), &self.shared.limits) {
+                return;
+            }
         }
         let name = request_name(audited.record.request);
         events::audited_as(name, Some(caller.outbox.client), *audited);
@@ -219,7 +217,11 @@ impl Node {
         tls_error: Option<&rustls::Error>,
     ) {
         let is_by_peer = matches!(reason, EndReason::Closed | EndReason::Broken);
-        if is_by_peer || !self.close_lines.admits(self.now_ms(), &self.shared.limits) {
+        if is_by_peer
+            || !self
+                .close_lines
+                .admits(0, self.now_ms(), &self.shared.limits)
+        {
             return;
         }
         match reason {

@@ -10,9 +10,9 @@ use super::node::Node;
 use super::replica::{ELECTING, Replica, State, Status, Voting};
 use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble, Wait};
-use crate::server::health::controller::{store_problem, unheard_problem};
-use crate::server::log::phrases::few;
-use crate::server::shared::controller::{Detour, NodeReport, PeerReport, Report};
+use crate::diagnosis::controller::report::{Detour, NodeReport, PeerReport, Report};
+use crate::diagnosis::controller::{store_problem, unheard_problem};
+use crate::diagnosis::phrases::few;
 use crate::server::tls::controller_isolation;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -20,11 +20,12 @@ use super::node::Node;
 use super::notices::Notifier;
 use super::replica::{Replica, ReplicaOptions, TIME_UNIT};
 use super::{calls, decide, port, report};
+use crate::diagnosis::controller::report::{NodeReport, NodeState, Report};
 use crate::rt::{self, Panicked};
 use crate::server::outgoing::ClientTls;
 use crate::server::process::threads;
 use crate::server::shared::SharedRef;
-use crate::server::shared::controller::{ControllerRef, NodeReport, NodeState, Report};
+use crate::server::shared::controller::ControllerRef;
 use crate::server::warn_on_console;
 use crate::settings::limits::memory::CONTROLLER_SOCKET_BYTES;
 

@@ -1,23 +1,11 @@
-//! Whether this server is ready and has headroom, and which brokers and topics the cluster has lost.
+//! Whether this server is ready and has headroom, and the threads that run the [diagnosis](crate::diagnosis).
 
-pub(crate) mod absent;
-pub(super) mod assessment;
-pub(crate) mod checks;
-pub(super) mod conflicts;
-pub(crate) mod controller;
-pub(super) mod departures;
-pub(super) mod doubts;
-pub(super) mod lockdown;
 pub(super) mod memory;
-pub(super) mod outage;
+pub(super) mod own_checks;
 pub(super) mod periodic_log;
 pub(crate) mod readiness;
+mod record_file;
 pub(super) mod recorder;
-pub(super) mod rejected;
-pub(crate) mod report;
-mod route_log;
 pub(super) mod shedding;
-pub(crate) mod system_topics;
 pub(super) mod usage;
 pub(super) mod watchdog;
-pub(crate) mod writable;

@@ -3,9 +3,10 @@
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
+use crate::diagnosis::controller::report::NodeState;
 use crate::route::liveness::REGISTRATION_PERIOD_MS;
 use crate::server::shared::Shared;
-use crate::server::shared::controller::{ControllerRef, NodeState};
+use crate::server::shared::controller::ControllerRef;
 use crate::settings::Settings;
 
 /// How long `namesrv health` waits for a response.

@@ -9,11 +9,12 @@ use strum::{EnumIter, IntoEnumIterator as _};
 use super::json::{BrokerRow, Window, broker_row, in_pieces};
 use super::slots::Slot;
 use crate::collect::CollectTree as _;
+use crate::diagnosis::history;
+use crate::diagnosis::present::Present;
+use crate::diagnosis::record::brokers::AbsentBroker;
 use crate::route::kv::drain::Drain;
 use crate::route::read::overview::Broker;
 use crate::route::snapshot::Snapshot;
-use crate::server::health::absent::brokers::AbsentBroker;
-use crate::server::health::recorder::Present;
 use crate::server::shared::SharedRef;
 use crate::session::client_stats::Program;
 use crate::wire::model::MASTER_ID;
@@ -30,7 +31,7 @@ pub(super) struct Query {
     /// Adds the number of rows for each value of `health`.
     counts: bool,
     /// A whole broker name.
-    name: Option<String>,
+    pub(super) name: Option<String>,
 }
 
 /// From worst to best. Those before `Missing` only select rows.
@@ -122,10 +123,19 @@ impl Health {
     }
 }
 
-pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Response {
+/// `incidents` are those of the broker name in the query.
+pub(super) fn list(
+    shared: SharedRef,
+    present: Present,
+    incidents: Option<Vec<history::Row>>,
+    query: Query,
+) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(Slot::of(&shared), async move |pieces| {
-        let (snapshot, now_ms) = (&*present.snapshot, present.now.mono_ms);
+        let snapshot = &*present.snapshot;
+        if let Some(incidents) = &incidents {
+            pieces.add_field("incidents", incidents)?;
+        }
         let is_found = |name: &str, addr: &str, cluster: &str| {
             query.name.as_ref().is_none_or(|wanted| wanted == name)
                 && window.finds(&[name, addr, cluster])
@@ -133,10 +143,10 @@ pub(super) fn list(shared: SharedRef, present: Present, query: Query) -> Respons
         let live = snapshot.brokers(&Pace::default()).await.into_iter();
         let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
         let mut items: Vec<_> = live
-            .map(|b| (health(snapshot, &b, now_ms), Item::Live(b)))
+            .map(|b| (health(&present, &b), Item::Live(b)))
             .collect();
         if query.health.is_some() || query.counts {
-            let absent = present.absent.brokers.ledger.iter();
+            let absent = present.open.brokers.ledger.iter();
             let absent = absent.filter(|b| is_found(&b.name, &b.addr, &b.cluster));
             items.extend(absent.map(|broker| match broker.is_missing() {
                 true => (Health::Missing, Item::Absent(broker)),
@@ -183,12 +193,14 @@ fn row<'a>(
     }
 }
 
-fn health(snapshot: &Snapshot, broker: &Broker<'_>, now_ms: u64) -> Health {
+fn health(present: &Present, broker: &Broker<'_>) -> Health {
     if !broker.group.has_master() {
         Health::NoMaster
-    } else if broker.member.id == MASTER_ID && snapshot.has_silent_master(&broker.group.name) {
+    } else if broker.member.id == MASTER_ID
+        && present.snapshot.has_silent_master(&broker.group.name)
+    {
         Health::Silent
-    } else if broker.live.is_late(now_ms) {
+    } else if present.is_late(broker.live) {
         Health::Late
     } else if broker.live.is_unconfirmed() {
         Health::Unconfirmed

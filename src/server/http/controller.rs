@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::json::{self, Window};
 use super::slots::Slot;
 use crate::controller::{BrokerId, GroupReport, Health};
-use crate::server::health::controller::{GroupHealth, Summary};
+use crate::diagnosis::controller::GroupHealth;
+use crate::diagnosis::controller::report::Report;
 use crate::server::shared::SharedRef;
-use crate::server::shared::controller::Report;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -58,12 +58,17 @@ fn no_controller() -> Response {
 }
 
 pub(super) async fn summary(State(shared): State<SharedRef>) -> Response {
-    Summary::of(&shared).map_or_else(no_controller, |(summary, _)| json::json(&summary))
+    shared
+        .controller_summary()
+        .map_or_else(no_controller, |(summary, _)| json::json(&summary))
 }
 
 /// The probe for rollouts. Unlike `/readyz`, it fails until the group can spare another node.
 pub(super) async fn voting(State(shared): State<SharedRef>) -> Response {
-    match Summary::of(&shared).map(|(summary, _)| summary.not_voting()) {
+    match shared
+        .controller_summary()
+        .map(|(summary, _)| summary.not_voting())
+    {
         None => no_controller(),
         Some(None) => "voting\n".into_response(),
         Some(Some(reason)) => (

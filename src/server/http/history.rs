@@ -3,16 +3,17 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
-use strum::EnumCount as _;
 
-use crate::server::health::assessment::{LATE_US, RecentLoad};
-use crate::server::log::recent::{self, EVENTS_OF_KIND, Kind, LogEvent};
+use crate::diagnosis::lines::Line;
+use crate::diagnosis::why::SentAction;
+use crate::server::health::own_checks::LATE_US;
+use crate::server::log::recent::{self, EVENTS_OF_KIND, LogEvent, QUEUED_KINDS};
 use crate::server::shared::Shared;
-use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, request_counts};
+use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, RecentLoad, request_counts};
 use crate::session::tally::ListKind;
 
 /// Time between two samples.
@@ -29,7 +30,7 @@ const MIN_LATE_INTERVALS: usize = 4;
 #[derive(Default)]
 pub(super) struct History {
     samples: VecDeque<Sample>,
-    events: [VecDeque<LogEvent>; Kind::COUNT],
+    events: [VecDeque<LogEvent>; QUEUED_KINDS],
 }
 
 /// The counters at one moment.
@@ -50,7 +51,7 @@ struct Sample {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Report {
     #[serde(flatten)]
-    pub(super) recent_load: RecentLoad,
+    recent_load: RecentLoad,
     events: Vec<LogEvent>,
     /// From the oldest sample to the newest.
     load: Vec<Load>,
@@ -93,6 +94,7 @@ impl History {
             }
         }
         push(&mut self.samples, sample, SAMPLES);
+        shared.recent_load.store(Arc::new(self.recent_load()));
         self.collect_events();
     }
 
@@ -102,13 +104,22 @@ impl History {
         }
     }
 
-    /// The last events, newest first.
-    pub(super) fn events(&mut self) -> Vec<LogEvent> {
+    /// The last events with the lines about `incidents`, newest first.
+    fn events(&mut self, mut incidents: Vec<Line>) -> Vec<LogEvent> {
         self.collect_events();
-        let all = self.events.iter().flatten();
-        let mut events: Vec<_> = all.rev().cloned().collect();
+        let incidents = incidents.split_off(incidents.len().saturating_sub(EVENTS_OF_KIND));
+        let incidents = incidents.into_iter().map(LogEvent::from);
+        let all = self.events.iter().flatten().cloned().chain(incidents);
+        let mut events: Vec<_> = all.rev().collect();
         events.sort_by_key(|event| Reverse(event.time));
         events
+    }
+
+    /// Newest first.
+    pub(super) fn actions(&mut self) -> Vec<SentAction> {
+        self.collect_events();
+        let events = self.events.iter().flatten().rev();
+        events.filter_map(|it| it.sent_action.clone()).collect()
     }
 
     fn full_list_mbit_per_second(&self) -> Option<u64> {
@@ -126,16 +137,20 @@ impl History {
         share.filter(|_| late.count() >= MIN_LATE_INTERVALS)
     }
 
-    pub(super) fn report(&mut self) -> Report {
-        let events = self.events();
-        let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
+    fn recent_load(&self) -> RecentLoad {
         let busy = |sample: Option<&Sample>| sample.map_or(0, |sample| sample.busy);
+        RecentLoad {
+            busy: busy(self.samples.back()) - busy(self.samples.front()),
+            full_list_mbit_per_second: self.full_list_mbit_per_second().unwrap_or(0),
+            lasting_late_share: self.lasting_late_share(),
+        }
+    }
+
+    pub(super) fn report(&mut self, incidents: Vec<Line>) -> Report {
+        let events = self.events(incidents);
+        let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
         Report {
-            recent_load: RecentLoad {
-                busy: busy(self.samples.back()) - busy(self.samples.front()),
-                full_list_mbit_per_second: self.full_list_mbit_per_second().unwrap_or(0),
-                lasting_late_share: self.lasting_late_share(),
-            },
+            recent_load: self.recent_load(),
             events,
             load: pairs.map(|(from, to)| load(from, to)).collect(),
         }

@@ -18,10 +18,7 @@ use super::evict::evictable;
 use super::slots::Slot;
 use crate::collect::CollectTree as _;
 use crate::load::tuning::SLOW_CONSUMER_MS;
-use crate::route::JsonFormat;
 use crate::route::read::overview::Broker;
-use crate::route::read::route::{RouteQuery, write_entries};
-use crate::route::snapshot::Snapshot;
 use crate::server::shared::SharedRef;
 use crate::session::client_stats::Listed;
 use crate::settings::Settings;
@@ -165,19 +162,6 @@ fn seconds(ms: i64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// The body that current clients get for a route request (105).
-pub(super) fn route(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -> Option<Vec<u8>> {
-    let query = RouteQuery {
-        format: JsonFormat::Standard,
-        zone,
-        order_conf: snapshot.settings.order_message_enable,
-    };
-    let mut body = Vec::new();
-    let entries = snapshot.entries(snapshot.topic_id(topic)?);
-    write_entries(snapshot, topic, &entries, query, &mut body);
-    Some(body)
-}
-
 /// The key-value tables, by namespace and key.
 pub(super) async fn kv(State(shared): State<SharedRef>, Query(window): Query<Window>) -> Response {
     let snapshot = shared.published.load_full();
@@ -230,7 +214,7 @@ pub(super) fn in_pieces(
     let (sender, mut receiver) = mpsc::channel(1);
     let mut pieces = Pieces {
         buffer: Vec::new(),
-        counts: String::new(),
+        fields: String::new(),
         sender,
         slot,
     };
@@ -259,8 +243,8 @@ pub(super) fn in_pieces(
 /// A page that is being written.
 pub(super) struct Pieces {
     buffer: Vec<u8>,
-    /// The field from [`Self::add_counts`].
-    counts: String,
+    /// The fields before the rows, each with its comma.
+    fields: String,
     sender: mpsc::Sender<Bytes>,
     slot: Slot,
 }
@@ -276,8 +260,12 @@ impl Pieces {
             let rows = count(&filter);
             (filter, rows)
         });
-        let counts = serde_json::to_string(&counts.collect_tree::<BTreeMap<_, _>>()).ok()?;
-        self.counts = format!("\"counts\":{counts},");
+        self.add_field("counts", &counts.collect_tree::<BTreeMap<_, _>>())
+    }
+
+    /// Adds a field to the next table.
+    pub(super) fn add_field(&mut self, name: &str, value: &impl Serialize) -> Option<()> {
+        self.fields += &format!("\"{name}\":{},", serde_json::to_string(value).ok()?);
         Some(())
     }
 
@@ -323,7 +311,7 @@ impl Pieces {
         items: impl ExactSizeIterator<Item = T>,
         to_row: impl FnMut(T) -> R,
     ) -> Option<()> {
-        let start = format!("{}\"total\":{},\"{name}\":[", self.counts, items.len());
+        let start = format!("{}\"total\":{},\"{name}\":[", self.fields, items.len());
         self.buffer.extend_from_slice(start.as_bytes());
         let limit = window.limit.unwrap_or(ROWS);
         let rows = items.skip(window.offset).take(limit).map(to_row);

@@ -13,16 +13,16 @@ use prometheus::proto::{
 };
 use prometheus::{Encoder, TextEncoder};
 
+use crate::diagnosis::checks::finding::Findings;
+use crate::diagnosis::checks::table::{OF_SERVERS, TOPIC_LOST, TOPIC_UNWRITABLE};
+use crate::diagnosis::conflicts;
+use crate::diagnosis::present::Present;
+use crate::diagnosis::rules::assessment::Assessment;
 use crate::load::budgets::BudgetUse;
 use crate::load::overload::Resource;
 use crate::route::command::RemovalReason;
 use crate::route::liveness::Source;
 use crate::route::read::overview::ClusterSize;
-use crate::server::health::assessment::{Assessment, RecentLoad};
-use crate::server::health::checks::finding::Findings;
-use crate::server::health::checks::table::{OF_SERVERS, TOPIC_LOST, TOPIC_UNWRITABLE};
-use crate::server::health::conflicts;
-use crate::server::health::recorder::Present;
 use crate::server::health::{readiness, usage};
 use crate::server::log::removal_word;
 use crate::server::process::escape::escape_label;
@@ -33,20 +33,22 @@ use crate::server::shared::counters::{
 use crate::server::shared::{Shared, SharedRef};
 use crate::server::tls::validity::is_renewal_due;
 use crate::session::tally::{ListKind, RegistrationResult};
+use crate::wire::pace::Pace;
 use families::Family;
 
 /// Lowest bucket bound of Java's brokers.
 const JAVA_FIRST_BOUND_US: u64 = 1_000;
 
 /// The whole page.
-pub(super) async fn text(shared: SharedRef, present: Present, load: RecentLoad) -> Vec<u8> {
-    let assessment = Assessment::of(&shared, &present, load).await;
+pub(super) async fn text(shared: SharedRef, present: Present) -> Vec<u8> {
+    let assessment = Assessment::of(&present).await;
+    let sizes = present.snapshot.cluster_sizes(&Pace::default()).await;
     let mut page = Page::default();
     if !present.snapshot.settings.controller.is_alone {
         page.requests(&shared);
         page.broker_lists(&shared);
         page.connections(&shared);
-        page.tables(&shared, &present, &assessment);
+        page.tables(&shared, &present, &sizes);
         page.outage(&assessment);
         page.changes(&shared);
         page.queues(&shared);
@@ -139,8 +141,8 @@ impl Page {
         self.numbers(&families::HEALTH_CHECK, samples);
     }
 
-    fn tables(&mut self, shared: &Shared, present: &Present, assessment: &Assessment<'_>) {
-        let (snapshot, sizes) = (&present.snapshot, &assessment.sizes);
+    fn tables(&mut self, shared: &Shared, present: &Present, sizes: &BTreeMap<&str, ClusterSize>) {
+        let snapshot = &present.snapshot;
         let mut by_cluster = |family, number: fn(&ClusterSize) -> usize| {
             let sizes = sizes.iter();
             self.gauge_by(
@@ -161,7 +163,7 @@ impl Page {
         }
         let drained = snapshot.kv.drained_brokers().count();
         self.single(&families::DRAINED_BROKER_GROUPS, drained as f64);
-        let mut peers = conflicts::name_peers(&assessment.outage.conflicts);
+        let mut peers = conflicts::name_peers(&present.conflicts);
         // Brokers on one host may differ only in their connections.
         peers.sort_unstable();
         peers.dedup();

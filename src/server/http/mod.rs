@@ -13,4 +13,3 @@ pub(super) mod server;
 mod slots;
 mod status;
 mod topics;
-mod why;

@@ -12,18 +12,20 @@ use tokio::task::spawn_local;
 
 use super::evict::evictable;
 use super::history::{History, lock};
-use super::{status, why};
+use super::status;
 use crate::collect::CollectTree as _;
+use crate::diagnosis::checks::table::RELOAD_REFUSED;
+use crate::diagnosis::controller::GroupHealth;
+use crate::diagnosis::incident::Kind;
+use crate::diagnosis::present::Present;
+use crate::diagnosis::record::brokers::AbsentBroker;
+use crate::diagnosis::report::{ReportQuery, ReportResponse, ServerStatus, StatusReport};
+use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::{history, phrases, why};
 use crate::route::read::inventory::Shortfall;
 use crate::route::read::overview::Broker;
-use crate::server::health::absent::brokers::AbsentBroker;
-use crate::server::health::assessment::Assessment;
-use crate::server::health::checks::table::RELOAD_REFUSED;
-use crate::server::health::controller::GroupHealth;
 use crate::server::health::readiness;
-use crate::server::health::recorder::{Present, Recorder};
-use crate::server::health::report::{ReportQuery, ReportResponse, ServerStatus, StatusReport};
-use crate::server::log::phrases;
+use crate::server::health::recorder::Recorder;
 use crate::server::shared::{Shared, SharedRef};
 use crate::session::admin::report::FORGET;
 use crate::settings::accounts::Role;
@@ -88,26 +90,40 @@ impl Reporter {
     }
 
     async fn why(&self, query: &why::Query) -> Result<Bytes, String> {
-        query.validate(&self.shared)?;
-        let (mut present, mut events) = (self.recorder.present(), lock(&self.history).events());
-        if self.is_public() {
-            present.absent.redact_deleter(&query.topic);
-            for action in events
-                .iter_mut()
-                .filter_map(|event| event.sent_action.as_mut())
-            {
-                action.sender = "An administrator".to_owned();
-            }
-        }
-        report_body(&why::explain(&self.shared, &present, query, &events).await)
+        query.validate(self.shared.limits.name_bytes)?;
+        let (present, sources) = self.sources_of(&query.topic, self.is_public());
+        report_body(&why::explain(&present, query, sources).await)
+    }
+
+    /// What `why` needs to explain a topic.
+    pub(super) fn sources_of(
+        &self,
+        topic: &str,
+        hides_senders: bool,
+    ) -> (Present, why::Sources<'_>) {
+        let read = |record: &_| history::of_subject(record, Kind::Topic, topic);
+        let (present, incidents) = self.recorder.present_with(read);
+        let sources = why::Sources {
+            incidents,
+            actions: lock(&self.history).actions(),
+            clients: self.shared.client_stats(),
+            hides_senders,
+        };
+        (present, sources)
     }
 
     async fn status(&self, has_lists: bool) -> serde_json::Result<StatusReport> {
+        let peers_at_risk = self.recorder.survey().await;
         let (shared, present, pace) = (&*self.shared, self.recorder.present(), Pace::default());
-        let history = lock(&self.history).report();
-        let mut assessment = Assessment::of(shared, &present, history.recent_load).await;
+        let history = lock(&self.history).report(Vec::new());
+        let mut assessment = Assessment::of(&present).await;
         let (findings, snapshot) = (&mut assessment.findings, &present.snapshot);
-        if let Some(controller) = &assessment.controller {
+        let controller = present
+            .facts
+            .controller
+            .as_ref()
+            .map(|(summary, _)| summary);
+        if let Some(controller) = controller {
             // The command derives these from the summaries of all controllers.
             let derived = controller.checks.0.clone();
             findings.0.retain(|it| !derived.contains(it));
@@ -121,7 +137,8 @@ impl Reporter {
         {
             finding.text = "The last reload was refused. The server's log says why.".to_owned();
         }
-        let page = serde_json::to_value(status::status(shared, &present, &assessment, history))?;
+        let page = status::status(shared, &present, &assessment, peers_at_risk, history).await;
+        let page = serde_json::to_value(page)?;
         let mut server = ServerStatus::deserialize(&page)?;
         server.is_ready = Some(readiness::not_ready(shared).is_none());
         server.clients = Some(client_connections(shared));
@@ -132,7 +149,7 @@ impl Reporter {
         let digests = digests.map(|(name, digest)| (name.to_owned(), digest.0));
         let mut report = StatusReport {
             server,
-            controller: assessment.controller.take(),
+            controller: controller.cloned(),
             topic_digests: Default::default(),
             application_digests: digests.collect_tree(),
             has_master_probes: snapshot.settings.silent_broker_ms.is_some(),

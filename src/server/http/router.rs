@@ -17,8 +17,11 @@ use super::evict::evictable;
 use super::history::lock;
 use super::reports::Reporter;
 use super::slots::Slot;
-use super::{brokers, clients, controller, json, metrics, status, topics, why};
-use crate::server::health::assessment::Assessment;
+use super::{brokers, clients, controller, json, metrics, status, topics};
+use crate::diagnosis::incident::Kind;
+use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::writable::route_body;
+use crate::diagnosis::{history, why};
 use crate::server::health::readiness;
 use crate::server::shared::SharedRef;
 
@@ -126,9 +129,9 @@ async fn readyz(State(shared): Server) -> Response {
 }
 
 async fn show_metrics(State(reporter): State<Reporter>) -> Response {
-    let load = lock(&reporter.history).report().recent_load;
     local(async move {
-        let text = metrics::text(reporter.shared, reporter.recorder.present(), load).await;
+        reporter.recorder.survey().await;
+        let text = metrics::text(reporter.shared, reporter.recorder.present()).await;
         ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response()
     })
     .await
@@ -154,11 +157,21 @@ fn local(
 }
 
 async fn show_status(State(reporter): State<Reporter>) -> Response {
-    let (shared, present) = (reporter.shared, reporter.recorder.present());
-    let report = lock(&reporter.history).report();
     local(async move {
-        let assessment = Assessment::of(&shared, &present, report.recent_load).await;
-        json::json(&status::status(&shared, &present, &assessment, report))
+        let peers_at_risk = reporter.recorder.survey().await;
+        let (present, incidents) = reporter.recorder.present_with(history::latest_lines);
+        let report = lock(&reporter.history).report(incidents);
+        let assessment = Assessment::of(&present).await;
+        json::json(
+            &status::status(
+                &reporter.shared,
+                &present,
+                &assessment,
+                peers_at_risk,
+                report,
+            )
+            .await,
+        )
     })
     .await
 }
@@ -167,7 +180,15 @@ async fn list_brokers(
     State(reporter): State<Reporter>,
     Query(query): Query<brokers::Query>,
 ) -> Response {
-    brokers::list(reporter.shared, reporter.recorder.present(), query)
+    let read = |record: &_| {
+        Some(history::of_subject(
+            record,
+            Kind::BrokerName,
+            query.name.as_ref()?,
+        ))
+    };
+    let (present, incidents) = reporter.recorder.present_with(read);
+    brokers::list(reporter.shared, present, incidents, query)
 }
 
 async fn list_topics(
@@ -182,13 +203,12 @@ async fn list_topics(
 }
 
 async fn explain(State(reporter): State<Reporter>, Query(query): Query<why::Query>) -> Response {
-    if let Err(reason) = query.validate(&reporter.shared) {
+    if let Err(reason) = query.validate(reporter.shared.limits.name_bytes) {
         return (StatusCode::BAD_REQUEST, reason + "\n").into_response();
     }
     json::in_pieces(Slot::of(&reporter.shared), async move |pieces| {
-        let present = reporter.recorder.present();
-        let events = lock(&reporter.history).events();
-        pieces.object(&why::explain(&reporter.shared, &present, &query, &events).await)
+        let (present, sources) = reporter.sources_of(&query.topic, false);
+        pieces.object(&why::explain(&present, &query, sources).await)
     })
 }
 
@@ -199,7 +219,7 @@ struct RouteQuery {
 }
 
 async fn route(State(shared): Server, Query(query): Query<RouteQuery>) -> Response {
-    match json::route(&shared.published.load_full(), &query.topic, None) {
+    match route_body(&shared.published.load_full(), &query.topic, None) {
         Some(body) => ([(CONTENT_TYPE, "application/json")], body).into_response(),
         None => (
             StatusCode::NOT_FOUND,

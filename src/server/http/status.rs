@@ -8,15 +8,14 @@ use serde::Serialize;
 use super::brokers::{self, AbsentRow};
 use super::history::Report;
 use crate::collect::CollectTree as _;
-use crate::server::health::assessment::Assessment;
-use crate::server::health::checks::finding::Findings;
-use crate::server::health::checks::table::{
-    BROKER_MISSING, Severity, TOPIC_LOST, TOPIC_UNWRITABLE,
-};
-use crate::server::health::controller::Summary;
-use crate::server::health::lockdown::PeersAtRisk;
-use crate::server::health::recorder::Present;
+use crate::diagnosis::checks::finding::Findings;
+use crate::diagnosis::checks::table::{BROKER_MISSING, Severity, TOPIC_LOST, TOPIC_UNWRITABLE};
+use crate::diagnosis::controller::Summary;
+use crate::diagnosis::present::Present;
+use crate::diagnosis::rules::assessment::Assessment;
+use crate::diagnosis::rules::lockdown::PeersAtRisk;
 use crate::server::shared::Shared;
+use crate::wire::pace::Pace;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -41,7 +40,7 @@ pub(super) struct Status<'a> {
     saving_problem: Option<String>,
     unconfirmed_brokers: usize,
     rejected_brokers: usize,
-    peers_at_risk: &'a PeersAtRisk,
+    peers_at_risk: PeersAtRisk,
     brokers: usize,
     broker_names: usize,
     topics: usize,
@@ -51,32 +50,32 @@ pub(super) struct Status<'a> {
     memory_bytes: usize,
     memory_limit_bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    controller: &'a Option<Summary>,
+    controller: Option<&'a Summary>,
     /// Whether the process is `namesrv controller`, which has no routes.
     is_controller_alone: bool,
     #[serde(flatten)]
     report: Report,
 }
 
-pub(super) fn status<'a>(
+pub(super) async fn status<'a>(
     shared: &Shared,
     present: &'a Present,
     assessment: &'a Assessment<'a>,
+    peers_at_risk: PeersAtRisk,
     report: Report,
 ) -> Status<'a> {
     let snapshot = &present.snapshot;
-    let Assessment {
-        findings,
-        outage,
-        sizes,
-        controller,
-        peers_at_risk,
-        ..
-    } = assessment;
+    let (findings, outage) = (&assessment.findings, &assessment.outage);
+    let controller = present
+        .facts
+        .controller
+        .as_ref()
+        .map(|(summary, _)| summary);
+    let sizes = snapshot.cluster_sizes(&Pace::default()).await;
     let (topics, broker_names, brokers) = snapshot.counts();
     let settings = &snapshot.settings;
     let is_controller_alone = snapshot.settings.controller.is_alone;
-    let address = match controller.as_ref().filter(|_| is_controller_alone) {
+    let address = match controller.filter(|_| is_controller_alone) {
         Some(summary) => summary.node.address.clone(),
         None => format!("{}:{}", settings.bind_address, settings.listen_port),
     };

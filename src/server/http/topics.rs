@@ -8,11 +8,13 @@ use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{Window, in_pieces};
 use super::slots::Slot;
+use crate::diagnosis::present::Present;
+use crate::diagnosis::record::open::{AbsentTopic, hash_of};
+use crate::diagnosis::why::Absence;
+use crate::diagnosis::writable::route_of;
 use crate::route::snapshot::Snapshot;
-use crate::route::snapshot::group::Group;
-use crate::server::health::absent::topics::AbsentTopic;
-use crate::server::health::recorder::Present;
-use crate::server::health::writable::{failing_topics, route_of};
+use crate::route::topics::records::{bit_of, page_of};
+use crate::route::topics::set::TopicSet;
 use crate::wire::model::{PERM_READ, PERM_WRITE};
 use crate::wire::pace::Pace;
 
@@ -27,7 +29,7 @@ pub(super) struct Query {
     health: Option<Health>,
     /// Adds the number of rows for each value of `health`.
     counts: bool,
-    /// A broker name that has queues of the topic, or had its last ones.
+    /// A broker name that has queues of the topic, or had them when it left.
     broker: Option<String>,
 }
 
@@ -61,21 +63,9 @@ struct Row<'a> {
     absence: Option<Absence<'a>>,
 }
 
-/// When and how a topic lost its route.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Absence<'a> {
-    /// Milliseconds since 1970.
-    time: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_broker_name: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    deleted_by: Option<&'a str>,
-}
-
 enum Item<'a> {
     Routed(&'a str, u32),
-    Absent(&'a AbsentTopic),
+    Absent(AbsentTopic<'a>),
 }
 
 impl Health {
@@ -88,43 +78,44 @@ impl Health {
     }
 }
 
-impl<'a> Absence<'a> {
-    pub(super) fn of(topic: &'a AbsentTopic) -> Self {
-        Self {
-            time: topic.time,
-            last_broker_name: topic.broker_name(),
-            deleted_by: topic.deleted_by(),
-        }
-    }
-}
-
 pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(slot, async move |pieces| {
         let (snapshot, pace) = (&*present.snapshot, Pace::default());
         let mut routed = snapshot.sorted_topic_ids(&pace).await;
         routed.retain(|(name, _)| window.finds(&[name]));
+        let left = query
+            .broker
+            .as_deref()
+            .and_then(|it| present.open.left_topics.get(it));
+        let left = HashSet::<_>::from_iter(left.iter().flat_map(|it| it.topics()));
+        let has_left = |topic: &str| !left.is_empty() && left.contains(&hash_of(topic));
         if let Some(broker) = &query.broker {
-            let own = topics_of(snapshot, broker, &pace).await;
-            routed.retain(|(_, id)| own.contains(id));
+            let mut own = TopicSet::default();
+            for (page, topics, _) in snapshot
+                .group_id(broker)
+                .iter()
+                .flat_map(|id| snapshot.rows_of(*id))
+            {
+                own.insert(page, topics);
+            }
+            routed.retain(|(name, id)| {
+                own.of_page(page_of(*id)) & bit_of(*id) != 0 || has_left(name)
+            });
         }
-        let unwritable = failing_topics(&present.snapshot, &present.absent, &pace)
-            .await
-            .unwritable;
-        let unwritable = HashSet::<&str>::from_iter(unwritable);
-        let item = |(name, id)| match unwritable.contains(name) {
+        let item = |(name, id)| match present.faults.is_unwritable(id) {
             true => (Health::Unwritable, Item::Routed(name, id)),
             false => (Health::Ok, Item::Routed(name, id)),
         };
         let mut items: Vec<_> = routed.into_iter().map(item).collect();
         if query.health.is_some() || query.counts {
-            let absent = present.absent.topics.iter().filter(|topic| {
+            let absent = present.open.absent_topics().filter(|topic| {
                 let broker = query.broker.as_deref();
-                (broker.is_none() || broker == topic.broker_name())
-                    && window.finds(&[&topic.name])
-                    && snapshot.topic_id(&topic.name).is_none()
+                (broker.is_none() || broker == topic.broker_name() || has_left(topic.name))
+                    && window.finds(&[topic.name])
+                    && snapshot.topic_id(topic.name).is_none()
             });
-            items.extend(absent.map(|topic| match present.is_lost(topic) {
+            items.extend(absent.map(|topic| match topic.is_lost {
                 true => (Health::Lost, Item::Absent(topic)),
                 false => (Health::Removed, Item::Absent(topic)),
             }));
@@ -146,14 +137,6 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
     })
 }
 
-async fn topics_of(snapshot: &Snapshot, broker_name: &str, pace: &Pace) -> HashSet<u32> {
-    let mut ids = HashSet::new();
-    let is_own = |group: &Group, _: &_| *group.name == *broker_name;
-    let visit = |id, _, is_own: bool| ids.extend(is_own.then_some(id));
-    snapshot.visit_topics(is_own, visit, pace).await;
-    ids
-}
-
 fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
     let empty = |topic, absence| Row {
         topic,
@@ -167,7 +150,7 @@ fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
     };
     let (mut row, id) = match *item {
         Item::Routed(name, id) => (empty(name, None), id),
-        Item::Absent(topic) => return empty(&topic.name, Some(Absence::of(topic))),
+        Item::Absent(topic) => return empty(topic.name, Some(Absence::of(topic))),
     };
     for (group, shape) in snapshot.resolved(snapshot.entries(id)) {
         row.brokers += 1;

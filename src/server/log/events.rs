@@ -15,9 +15,11 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::file::LogFile;
-use super::recent::{self, LOG_ONLY, LogEvent, SentAction};
-use super::{filter, journal_queue, phrases};
+use super::recent::{self, LOG_ONLY, LogEvent};
+use super::{filter, journal_queue};
 use crate::connection::EndReason;
+use crate::diagnosis::phrases;
+use crate::diagnosis::why::SentAction;
 use crate::route::command::{Accepted, BrokerRef, Event, RemovalReason};
 use crate::route::kv::Kv;
 use crate::route::snapshot::Snapshot;
@@ -227,7 +229,17 @@ fn shown(peer: Option<SocketAddr>) -> String {
     peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string())
 }
 
-/// Logs a request that has changed something, or was refused.
+/// Tells the record who has deleted a topic. The deletion of a lost topic changes only the record.
+pub(crate) fn note_deleter(peer: Option<SocketAddr>, audited: &Audited) {
+    if let (Some(AdminAction::DeleteTopic(topic)), None) =
+        (&audited.action, &audited.record.refusal)
+    {
+        let sender = phrases::sender(&shown(peer), audited.record.account.as_deref());
+        journal_queue::add_deleter(topic.clone(), sender);
+    }
+}
+
+/// Logs a request that could change something, or was refused.
 pub(crate) fn audited(peer: Option<SocketAddr>, audited: Audited) {
     let mut names = request::ALL.iter();
     let name = names.find(|(known, _)| *known == audited.record.request);
@@ -253,9 +265,6 @@ pub(crate) fn audited_as(request: &str, peer: Option<SocketAddr>, audited: Audit
         (None, None) => info!(peer, account, request, subject, "{CHANGE_MADE}"),
         (None, Some(action)) => {
             let sender = phrases::sender(&peer, account.as_deref());
-            if let AdminAction::DeleteTopic(topic) = &action {
-                journal_queue::add_deleter(topic.clone(), sender.clone());
-            }
             let mut fields = vec![("peer", peer.clone()), ("subject", subject.clone())];
             fields.extend(account.clone().map(|account| ("account", account)));
             let message = if let Some((broker, change, message)) = drain_change(&action) {
@@ -271,7 +280,11 @@ pub(crate) fn audited_as(request: &str, peer: Option<SocketAddr>, audited: Audit
             };
             // A log line cannot carry the typed action, so the status page gets its event directly.
             let mut event = LogEvent::new(Utc::now().timestamp_millis(), message, fields);
-            event.sent_action = Some(SentAction { action, sender });
+            event.sent_action = Some(SentAction {
+                action,
+                sender,
+                time: event.time,
+            });
             recent::add(event);
         }
     }

@@ -15,10 +15,11 @@ use tracing_subscriber::{Layer, Registry, fmt};
 
 use super::{debug, recent};
 use crate::server::process::log_queue::{LOG_QUEUE, OptionalLines};
-use crate::settings::limits::Limits;
 
 /// Added lines that each thread may write for each statement in the source.
 const LINES_PER_SECOND: usize = 100;
+/// The same for the lines that any peer can cause.
+const PEER_LINES_PER_SECOND: usize = 10;
 /// The crates that have log statements.
 const CRATES: [&str; 3] = ["namesrv", "openraft", "glommio"];
 
@@ -73,7 +74,7 @@ fn is_standard(metadata: &Metadata<'_>) -> bool {
 fn is_within_rate_limit(metadata: &Metadata<'_>) -> bool {
     let (now, target) = (Utc::now(), metadata.target());
     let limit = match target {
-        debug::CONNECTION | debug::REQUEST => Limits::default().logged_refusals_per_second,
+        debug::CONNECTION | debug::REQUEST => PEER_LINES_PER_SECOND,
         _ => LINES_PER_SECOND,
     };
     let count = COUNTS.try_with(|counts| {

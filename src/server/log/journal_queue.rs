@@ -1,126 +1,93 @@
 //! Carries the notes of the writer, and the senders of deletions, to the
-//! [recorder](crate::server::health::recorder). Adding never blocks: an item
-//! beyond the limit is dropped, and the loss is recorded.
+//! [recorder](crate::server::health::recorder). Adding never blocks. The writer's journal keeps the limit.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chrono::Utc;
 use crossbeam::queue::SegQueue;
 
+use crate::diagnosis::monitor::Item;
 use crate::route::Name;
 use crate::route::table::Table;
-use crate::route::table::journal::{Note, Notes};
+use crate::route::table::journal::{Notes, Priority};
 
-/// Maximum memory of the waiting items, and of each list in the record of absent brokers and topics.
-const LIMIT_BYTES: usize = 16 << 20;
-/// If the memory of the tables has a limit, each of these gets at most this fraction of it.
+/// The limit of the waiting notes.
+const MAX_BYTES: usize = 16 << 20;
+/// If the memory of the tables has a limit, the notes get at most this fraction of it.
 const SHARE_OF_TABLES: usize = 16;
 
-static QUEUE: JournalQueue = JournalQueue::new();
+static ITEMS: SegQueue<Queued> = SegQueue::new();
+static BYTES: AtomicUsize = AtomicUsize::new(0);
+static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(MAX_BYTES);
 
-pub(crate) enum Item {
-    Notes(Vec<Note>),
-    /// The sender of a topic deletion (216). It follows the notes of that request.
-    Deleter {
-        topic: Name,
-        sender: String,
-    },
+struct Queued {
+    /// Milliseconds since 1970.
+    time: i64,
+    item: Item,
+    bytes: usize,
+    /// That of the first snapshot with these changes.
+    serial: u64,
 }
 
-struct JournalQueue {
-    /// Each item with its time (milliseconds since 1970) and its size in bytes.
-    items: SegQueue<(i64, Item, usize)>,
-    bytes: AtomicUsize,
-    /// 0 if nobody takes the items.
-    limit_bytes: AtomicUsize,
-    has_dropped: AtomicBool,
+#[derive(Default)]
+pub(crate) struct Reader {
+    /// Taken from the queue, but ahead of its snapshot.
+    next: Option<Queued>,
 }
 
 /// Turns on the journal of `table`.
 pub(crate) fn open(table: &mut Table) {
     let tables_bytes = table.snapshot().size.limit_bytes.unwrap_or(usize::MAX);
-    let limit_bytes = LIMIT_BYTES.min(tables_bytes / SHARE_OF_TABLES);
-    QUEUE.limit_bytes.store(limit_bytes, Ordering::Relaxed);
+    let limit_bytes = MAX_BYTES.min(tables_bytes / SHARE_OF_TABLES);
+    LIMIT_BYTES.store(limit_bytes, Ordering::Relaxed);
     table.journal.enable(limit_bytes);
 }
 
 pub(crate) fn limit_bytes() -> usize {
-    QUEUE.limit_bytes.load(Ordering::Relaxed)
+    LIMIT_BYTES.load(Ordering::Relaxed)
 }
 
-pub(crate) fn is_half_full() -> bool {
-    QUEUE.bytes.load(Ordering::Relaxed) > limit_bytes() / 2
+pub(crate) fn queued_bytes() -> usize {
+    BYTES.load(Ordering::Relaxed)
 }
 
-pub(crate) fn add_notes(notes: Notes) {
-    if notes.is_incomplete {
-        QUEUE.has_dropped.store(true, Ordering::Relaxed);
-    }
-    if !notes.list.is_empty() {
-        QUEUE.add(Item::Notes(notes.list), notes.bytes);
+/// Must precede the publication of the snapshot with this serial.
+pub(crate) fn add_notes((notes, serial): (Notes, u64)) {
+    if !notes.list.is_empty() || notes.dropped >= Some(Priority::Topics) {
+        add(notes.bytes, Item::Notes(notes), serial);
     }
 }
 
 pub(super) fn add_deleter(topic: Name, sender: String) {
-    let bytes = size_of::<Item>() + topic.len() + sender.len();
-    QUEUE.add(Item::Deleter { topic, sender }, bytes);
+    let bytes = size_of::<Queued>() + topic.len() + sender.len();
+    if queued_bytes() + bytes <= limit_bytes() / 2 {
+        add(bytes, Item::Deleter { topic, sender }, 0);
+    }
 }
 
-/// The items that wait now, oldest first, with their times.
-pub(crate) fn take() -> impl Iterator<Item = (i64, Item)> {
-    (0..QUEUE.items.len()).map_while(|_| QUEUE.pop())
+fn add(bytes: usize, item: Item, serial: u64) {
+    BYTES.fetch_add(bytes, Ordering::Relaxed);
+    let time = Utc::now().timestamp_millis();
+    ITEMS.push(Queued {
+        time,
+        item,
+        bytes,
+        serial,
+    });
 }
 
-/// Whether anything was dropped since the last call.
-pub(crate) fn take_loss() -> bool {
-    QUEUE.has_dropped.swap(false, Ordering::Relaxed)
-}
-
-impl JournalQueue {
-    const fn new() -> Self {
-        Self {
-            items: SegQueue::new(),
-            bytes: AtomicUsize::new(0),
-            limit_bytes: AtomicUsize::new(0),
-            has_dropped: AtomicBool::new(false),
+impl Reader {
+    /// The items whose changes the snapshot with this serial has, oldest first, with their times.
+    pub(crate) fn take_until(&mut self, serial: u64) -> Vec<(i64, Item)> {
+        let mut items = Vec::new();
+        for _ in 0..=ITEMS.len() {
+            self.next = self.next.take().or_else(|| ITEMS.pop());
+            let Some(queued) = self.next.take_if(|it| it.serial <= serial) else {
+                break;
+            };
+            BYTES.fetch_sub(queued.bytes, Ordering::Relaxed);
+            items.push((queued.time, queued.item));
         }
-    }
-
-    fn add(&self, item: Item, bytes: usize) {
-        let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes <= self.limit_bytes.load(Ordering::Relaxed) {
-            return self
-                .items
-                .push((Utc::now().timestamp_millis(), item, bytes));
-        }
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.has_dropped.store(true, Ordering::Relaxed);
-    }
-
-    fn pop(&self) -> Option<(i64, Item)> {
-        let (time, item, bytes) = self.items.pop()?;
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        Some((time, item))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn items_beyond_the_limit_are_dropped_until_others_are_taken() {
-        let queue = JournalQueue::new();
-        queue.limit_bytes.store(100, Ordering::Relaxed);
-        let add = || queue.add(Item::Notes(Vec::new()), 50);
-        let state = || (queue.items.len(), queue.has_dropped.load(Ordering::Relaxed));
-        add();
-        add();
-        assert_eq!(state(), (2, false));
-        add();
-        assert_eq!(state(), (2, true));
-        queue.pop();
-        add();
-        assert_eq!(state(), (2, true));
+        items
     }
 }

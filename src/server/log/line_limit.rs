@@ -4,16 +4,23 @@ use std::cell::Cell;
 
 use crate::settings::limits::Limits;
 
-/// The last second that had lines of one kind, and their number.
+/// What a line takes beside the text from the peer.
+const FRAME_BYTES: usize = 160;
+
+/// The last second that had lines of one kind, and their size.
 #[derive(Default)]
 pub(crate) struct LineLimit(Cell<(u64, usize)>);
 
 impl LineLimit {
-    /// Counts a line, and returns whether the log takes it.
-    pub(crate) fn admits(&self, now_ms: u64, limits: &Limits) -> bool {
-        let (second, (last, lines)) = (now_ms / 1000, self.0.get());
-        let lines = if second == last { lines } else { 0 };
-        self.0.set((second, lines + 1));
-        lines < limits.logged_refusals_per_second
+    /// Returns whether the log takes a line with so many bytes from the peer.
+    pub(crate) fn admits(&self, text_bytes: usize, now_ms: u64, limits: &Limits) -> bool {
+        let (second, (last, spent_bytes)) = (now_ms / 1000, self.0.get());
+        // A long line takes from the following seconds.
+        let refill_bytes = (second - last.min(second)) as usize * limits.logged_bytes_per_second;
+        let spent_bytes = spent_bytes.saturating_sub(refill_bytes);
+        let is_admitted = spent_bytes < limits.logged_bytes_per_second;
+        let bytes = usize::from(is_admitted) * (FRAME_BYTES + text_bytes);
+        self.0.set((second, spent_bytes + bytes));
+        is_admitted
     }
 }

@@ -4,9 +4,9 @@ pub(super) mod debug;
 pub(super) mod events;
 pub(super) mod file;
 mod filter;
+pub(super) mod history;
 pub(super) mod journal_queue;
 pub(super) mod line_limit;
-pub(crate) mod phrases;
 pub(super) mod recent;
 
 use super::shared::Shared;
@@ -23,15 +23,9 @@ pub(super) fn removal_word(reason: RemovalReason) -> &'static str {
 }
 
 /// Reports a change of the tables in the log, the metrics and the status page.
-pub(super) fn table_changed(shared: &Shared, event: Event) {
-    events::log_event(&event);
-    if let Event::BrokerLeft(_, leave) = &event {
+pub(super) fn table_changed(shared: &Shared, event: &Event) {
+    events::log_event(event);
+    if let Event::BrokerLeft(_, leave) = event {
         shared.counters.brokers_removed.add(removal_word(*leave));
-    }
-    let is_membership = matches!(event, Event::BrokerJoined(_) | Event::BrokerLeft(..));
-    // A slow disk can keep the recorder from emptying this queue.
-    if is_membership && shared.membership.len() < shared.membership_limit() {
-        let time = shared.clock.now().wall_ms;
-        shared.membership.push((time, event));
     }
 }

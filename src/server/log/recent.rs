@@ -7,15 +7,16 @@ use std::sync::LazyLock;
 use chrono::Utc;
 use crossbeam::queue::ArrayQueue;
 use serde::Serialize;
-use strum::EnumCount;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use crate::collect::CollectTree as _;
+use crate::diagnosis::lines::{Class, Line};
+use crate::diagnosis::phrases::NAMES;
+use crate::diagnosis::why::SentAction;
 use crate::route::Name;
-use crate::session::tally::AdminAction;
 
 /// Target of log lines that the status page does not show: they list existing entries, or repeat
 /// another event.
@@ -23,24 +24,25 @@ pub(crate) const LOG_ONLY: &str = "log_only";
 
 /// Events for the HTTP thread, which collects them every few seconds. If there are too many of a kind,
 /// its oldest are dropped.
-static LOGGED: LazyLock<[ArrayQueue<LogEvent>; Kind::COUNT]> =
+static LOGGED: LazyLock<[ArrayQueue<LogEvent>; QUEUED_KINDS]> =
     LazyLock::new(|| std::array::from_fn(|_| ArrayQueue::new(EVENTS_OF_KIND)));
 
 pub(crate) const EVENTS_OF_KIND: usize = 200;
+pub(crate) const QUEUED_KINDS: usize = Kind::Outage as usize;
 
 /// Events of one kind never push out those of another.
-#[derive(Clone, Copy, Debug, Default, Serialize, EnumCount)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
     #[default]
     Ordinary,
     Warning,
-    /// Producers could not write to topics, or can again.
-    Outage,
     /// The queues of an application's topics have changed.
     Change,
     /// New topics, and changes of those that RocketMQ manages.
     Routine,
+    /// An incident has opened or closed. These events have no queue, because the record has them.
+    Outage,
 }
 
 /// One line of the log.
@@ -62,12 +64,21 @@ pub(crate) struct LogEvent {
     pub(crate) sent_action: Option<SentAction>,
 }
 
-/// An administrator's action that has succeeded.
-#[derive(Clone, Debug)]
-pub(crate) struct SentAction {
-    pub(crate) action: AdminAction,
-    /// Address and account, as [`sender`](super::phrases::sender) writes them.
-    pub(crate) sender: String,
+impl From<Line> for LogEvent {
+    fn from(line: Line) -> Self {
+        let kind = match line.class {
+            Class::Incident => Kind::Outage,
+            Class::Change => Kind::Change,
+            Class::Addition | Class::Routine => Kind::Routine,
+        };
+        let event = Self::new(line.time, line.message, line.fields(NAMES));
+        Self {
+            kind,
+            topics: line.topics,
+            brokers: line.brokers,
+            ..event
+        }
+    }
 }
 
 impl LogEvent {

@@ -44,12 +44,3 @@ pub(crate) fn printable(text: &str) -> String {
     }
     escaped
 }
-
-/// Makes one word of a suggested command, so that a shell runs no part of a name.
-pub(crate) fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_.:/=".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
-}

@@ -59,6 +59,11 @@ impl LogQueue {
         self.dropped.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn is_half_full(&self) -> bool {
+        Some(2 * self.sender.len()) >= self.sender.capacity()
+            || 2 * self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES
+    }
+
     /// A sentence for the status page, if lines were dropped recently.
     pub(crate) fn loss_warning(&self) -> Option<String> {
         let count = self.dropped_lines();
@@ -151,9 +156,7 @@ pub(crate) struct OptionalLines<'a>(pub(crate) &'a LogQueue);
 impl OptionalLines<'_> {
     pub(crate) fn add(&self, line: &[u8]) {
         let mut queue = self.0;
-        let is_half_full = Some(2 * queue.sender.len()) >= queue.sender.capacity()
-            || 2 * queue.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES;
-        match is_half_full {
+        match queue.is_half_full() {
             true => queue.count_drop(),
             false => drop(queue.write_all(&line[..line.len().min(OPTIONAL_LINE_BYTES)])),
         }

@@ -4,7 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Identity, Request};
-use crate::server::health::controller::Summary;
+use crate::diagnosis::controller::Summary;
 use crate::server::process::threads::on_each;
 use crate::session::controller::STATUS;
 use crate::settings::controller::{Members, Peer};

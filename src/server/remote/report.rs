@@ -5,8 +5,8 @@ use std::io;
 use serde::de::DeserializeOwned;
 
 use super::client::{Client, Request};
-use crate::server::health::absent::Forgotten;
-use crate::server::health::report::{ReportQuery, ReportResponse};
+use crate::diagnosis::record::Forgotten;
+use crate::diagnosis::report::{ReportQuery, ReportResponse};
 use crate::session::admin::report::{FORGET, MAX_QUERY_BYTES, REPORT};
 use crate::wire::codes::request;
 

@@ -262,8 +262,12 @@ impl ConnectionTask {
                 continue;
             }
             self.core.shared.review_audit(self.client, &mut audited);
-            if audited.record.refusal.is_none()
-                || self.core.may_log(LimitedLine::Refusal, self.now.mono_ms)
+            events::note_deleter(self.peer(), &audited);
+            let text_bytes = audited.record.text_bytes();
+            if audited.has_changed()
+                || self
+                    .core
+                    .may_log(LimitedLine::Refusal, text_bytes, self.now.mono_ms)
             {
                 events::audited(self.peer(), audited);
             } else {
@@ -560,7 +564,11 @@ impl ConnectionTask {
                 | EndReason::StalledFrame
                 | EndReason::Memory
         );
-        if is_limited && !self.core.may_log(LimitedLine::Connection, self.now.mono_ms) {
+        if is_limited
+            && !self
+                .core
+                .may_log(LimitedLine::Connection, 0, self.now.mono_ms)
+        {
             return self.core.shared.counters.refused.add("log_line");
         }
         let tls_error = match &self.transport {

@@ -39,7 +39,7 @@ type Handle = Cache<Arc<arc_swap::ArcSwap<Snapshot>>, Arc<Snapshot>>;
 /// Kinds of log lines that any peer can trigger. Each kind has its own rate limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LimitedLine {
-    /// A request was refused.
+    /// A request was refused, or has changed nothing.
     Refusal,
     /// A connection was closed or refused.
     Connection,
@@ -154,8 +154,8 @@ impl Core {
     }
 
     /// Whether the rate limit allows another log line of this kind.
-    pub(crate) fn may_log(&self, kind: LimitedLine, now_ms: u64) -> bool {
-        self.line_limits[kind as usize].admits(now_ms, &self.shared.limits)
+    pub(crate) fn may_log(&self, kind: LimitedLine, text_bytes: usize, now_ms: u64) -> bool {
+        self.line_limits[kind as usize].admits(text_bytes, now_ms, &self.shared.limits)
     }
 
     /// Reserves a handshake slot. If none is free, evicts this core's oldest handshaking connection, so that

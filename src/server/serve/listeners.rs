@@ -166,7 +166,7 @@ impl Core {
     pub(super) fn report_refusal(&self, peer: Option<SocketAddr>) {
         let shared = &self.shared;
         shared.counters.refused.add("connection");
-        if self.may_log(LimitedLine::Connection, shared.clock.mono_ms()) {
+        if self.may_log(LimitedLine::Connection, 0, shared.clock.mono_ms()) {
             events::connection_refused(
                 peer,
                 shared.connection_limit(),

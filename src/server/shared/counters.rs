@@ -205,6 +205,18 @@ fn index(kind: Answered) -> usize {
     position(request::ALL, kind.request) * RESPONSES + response
 }
 
+/// The load of the last minutes.
+#[derive(Clone, Copy, Default, serde::Serialize)]
+pub(crate) struct RecentLoad {
+    /// Requests that were refused for overload.
+    pub(crate) busy: u64,
+    #[serde(skip)]
+    pub(crate) full_list_mbit_per_second: u64,
+    /// The share of late probes in the last two minutes. `None` unless the lag has lasted or recurred.
+    #[serde(skip)]
+    pub(crate) lasting_late_share: Option<f64>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

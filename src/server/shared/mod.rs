@@ -31,7 +31,7 @@ use crossbeam::utils::CachePadded;
 use super::process::clock::Clock;
 use super::process::progress::ProgressCounter;
 use crate::load::Load;
-use crate::route::command::{Event, Origin, Outcome};
+use crate::route::command::{Origin, Outcome};
 use crate::route::snapshot::Snapshot;
 use crate::rt::SocketMemory;
 use crate::session::client_stats::{ClientStats, Report, SharedClientStats};
@@ -42,7 +42,7 @@ use crate::settings::limits::Limits;
 use crate::transport::ServerConfigs;
 use certificates::CertificateStatus;
 use controller::ControllerRef;
-use counters::{CoreNumbers, Histogram, Latencies, NamedCounters};
+use counters::{CoreNumbers, Histogram, Latencies, NamedCounters, RecentLoad};
 use lifecycle::Lifecycle;
 use mailbox::Mailbox;
 use pending_restart::PendingRestart;
@@ -88,8 +88,8 @@ pub(crate) struct Shared {
     pub(super) probes: Probes,
     pub(super) lifecycle: Lifecycle,
     pub(super) counters: Counters,
-    /// Brokers that joined and left, with the time, for the status page.
-    pub(super) membership: SegQueue<(i64, Event)>,
+    /// The HTTP thread samples it.
+    pub(super) recent_load: ArcSwap<RecentLoad>,
     pub(super) controller: Option<ControllerRef>,
 }
 
@@ -230,11 +230,6 @@ impl Shared {
     pub(super) fn fit_to_memory(&self, ample: usize, limit_bytes_each: usize) -> usize {
         let fit = |limit_bytes: usize| ample.min(limit_bytes / limit_bytes_each);
         self.first_limit_bytes.map_or(ample, fit)
-    }
-
-    /// The most events that may wait in [`Self::membership`].
-    pub(super) fn membership_limit(&self) -> usize {
-        self.fit_to_memory(self.limits.brokers, 8 * 1024)
     }
 }
 

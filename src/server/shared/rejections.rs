@@ -8,6 +8,7 @@ use crossbeam::queue::ArrayQueue;
 
 use super::Shared;
 use crate::connection::EndReason;
+use crate::diagnosis::rejected::Rejection;
 use crate::session::access::needed_role;
 use crate::session::tally::{Audited, ClaimedBroker, Ground};
 use crate::transport::Failure;
@@ -16,13 +17,6 @@ use crate::transport::Failure;
 const CAPACITY: usize = 256;
 /// Brokers register at least once a minute, so one that is still rejected stays listed.
 const RETENTION_MS: u64 = 75_000;
-
-#[derive(Clone)]
-pub(crate) struct Rejection {
-    pub(crate) mono_ms: u64,
-    pub(crate) reason: String,
-    pub(crate) ground: Ground,
-}
 
 /// Two logs, so that the failed handshakes of many clients displace no broker.
 #[derive(Default)]

@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicU64;
 
 use ahash::RandomState;
 use arc_swap::{ArcSwap, ArcSwapOption};
-use crossbeam::queue::SegQueue;
 
 use super::checks::Plan;
 use crate::load::Load;
@@ -88,7 +87,7 @@ pub(super) fn share(
         first_limit_bytes: plan.limit_bytes,
         lifecycle: Lifecycle::default(),
         counters: Counters::default(),
-        membership: SegQueue::new(),
+        recent_load: ArcSwap::default(),
         keys: DigestKeys::new(random_words()?),
         hasher,
         limits: limits.clone(),

@@ -66,6 +66,7 @@ impl WriterTask {
             let idle_ms = self.idle_ms(next_tick);
             let woken = self.wait(idle_ms).await;
             let (now, has_stalled) = self.read_clock(idle_ms);
+            self.writer.set_queued_notes(journal_queue::queued_bytes());
             self.follow_memory_limit(&mut followed_limit).await;
             if let Woken::Message(Message::Command((at_us, _))) = &woken
                 && now.mono_ms > at_us / 1000 + STALL_MS
@@ -270,10 +271,7 @@ impl WriterTask {
     async fn perform_actions(&mut self) {
         let (pace, before) = (Pace::default(), self.shared.published.load_full());
         while let Some(action) = in_slices(self.writer.next_action(&pace)).await {
-            // Notes follow the snapshot that they describe, and precede the responses.
-            if !matches!(action, Action::Publish(_)) {
-                journal_queue::add_notes(self.writer.take_notes());
-            }
+            journal_queue::add_notes(self.writer.take_notes());
             match action {
                 Action::Publish(new) => {
                     for broker in new
@@ -338,7 +336,7 @@ impl WriterTask {
     async fn perform(&mut self, effects: Effects) {
         for (index, event) in effects.events.into_iter().enumerate() {
             yield_between_slices(index).await;
-            table_changed(&self.shared, event);
+            table_changed(&self.shared, &event);
         }
         for conn in effects.close {
             let core = &self.shared.cores[core_of(conn, self.shared.cores.len())];

@@ -17,9 +17,9 @@ use super::ClientStats;
 use super::identity::release_name;
 use super::report::{Program, topic_key, topic_of};
 use crate::collect::CollectTree as _;
-use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
+use crate::route::topics::set::TopicSet;
 use crate::wire::codes::version::V5_0_0;
 use crate::wire::fastjson;
 use crate::wire::pace::Pace;
@@ -91,16 +91,18 @@ impl OldClients {
         }
         let mut read = Vec::new();
         if !by_topic.is_empty() {
-            let visit = |_, topic, is_on_broker: bool| {
-                if is_on_broker
-                    && let Some(clients) = by_topic.get(&topic_key(snapshot, topic))
-                    && snapshot.purpose_of(topic) == Purpose::Application
-                {
-                    read.push(clients);
+            let mut topics = TopicSet::default();
+            for (id, _) in snapshot.groups().filter(|(_, group)| is_wanted(group)) {
+                for (page, own, _) in snapshot.rows_of(id) {
+                    topics.insert(page, own & !snapshot.lacking_in_page(id, page));
+                    pace.step(ENTRY_UNITS).await;
                 }
-            };
-            let is_wanted = |group: &Group, _: &_| is_wanted(group);
-            snapshot.visit_topics(is_wanted, visit, pace).await;
+            }
+            for topic in topics.ids().filter_map(|id| snapshot.topic_name(id)) {
+                let clients = by_topic.get(&topic_key(snapshot, topic));
+                read.extend(clients.filter(|_| snapshot.is_application(topic)));
+                pace.step(ENTRY_UNITS).await;
+            }
         }
         let mut found = Self::default();
         for client in read.into_iter().flatten() {

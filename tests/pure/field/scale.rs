@@ -513,7 +513,10 @@ impl Writer {
             .table
             .apply(Now::default(), envelope, &mut self.effects, &pace);
         let (outcome, steps) = counted(work);
-        assert!(matches!(outcome, Outcome::Done | Outcome::Registered(_)));
+        assert!(matches!(
+            outcome,
+            Outcome::Done | Outcome::Unchanged | Outcome::Registered(_)
+        ));
         steps
     }
 }

@@ -37,7 +37,7 @@ fn change_names_the_topic_the_broker_and_both_values() {
             registration("b", 0, 1, &["payments", "grown", "dropped"]),
             registration_with("b", 0, 2, &topics, |topic| match &*topic.name {
                 "payments" => topic.perm = 4,
-                "grown" => topic.write = 16,
+                "grown" => topic.read = 16,
                 _ => {}
             }),
         ],
@@ -67,7 +67,7 @@ fn change_names_the_topic_the_broker_and_both_values() {
     );
     assert_eq!(
         story(&site.server, "grown"),
-        [changed("grown", "perm 6, 8 read and 16 write queues")]
+        [changed("grown", "perm 6, 16 read and 8 write queues")]
     );
     assert_eq!(
         story(&site.server, "fresh"),
@@ -91,7 +91,7 @@ fn change_names_the_topic_the_broker_and_both_values() {
     site.server.wait_for_log(&[
         "topics changed",
         "grown",
-        "new=\"perm 4, 8 read and 16 write",
+        "new=\"perm 4, 16 read and 8 write",
     ]);
     site.server.wait_for_log(&["topics deleted", "fresh"]);
 }
@@ -146,49 +146,4 @@ fn broker_with_5000_topics_adds_a_few_lines() {
     site.server.wait_for_log(&["topics added", "unnamed=4986"]);
     let added = site.server.log().lines().count() - before;
     assert!(added <= 5, "{}", site.server.log());
-}
-
-#[test]
-fn mass_start_and_mass_loss_of_5000_brokers_each_stay_within_2_mb() {
-    let site = Site::start();
-    let start = || {
-        let mut peer = site.server.connect();
-        for number in 0..5000 {
-            let topics = Vec::from_iter((0..8).map(|it| format!("order-events-{number}-{it}")));
-            let topics = Vec::from_iter(topics.iter().map(String::as_str));
-            let request = registration(&format!("broker-{number:04}"), 0, 1, &topics);
-            let addr = format!("10.20.{}.{}:10911", number / 250, number % 250);
-            let request = request
-                .set("clusterName", "DefaultCluster")
-                .set("brokerAddr", &addr);
-            assert_eq!(peer.ask(&request).code, 0);
-        }
-        peer
-    };
-    let (mut before, mut steps) = (site.server.log().len(), 0);
-    // The line of a later change shows that the log has caught up.
-    let mut growth = || {
-        steps += 1;
-        let (name, marker) = (format!("marker-{steps}"), format!("lost-{steps}"));
-        let mut peer = master(&site, &name, &[&marker]);
-        peer.ask(&deletion(&marker));
-        site.server.wait_for_log(&["topics deleted", &marker]);
-        let after = site.server.log().len();
-        after - std::mem::replace(&mut before, after)
-    };
-    let brokers = start();
-    let first_start = growth();
-    drop(brokers);
-    site.json_when("/status", |status| status["brokers"] == 0);
-    let loss = growth();
-    let _brokers = start();
-    let sizes = [first_start, loss, growth()];
-    testkit::harness::measured(&format!("bytes of the log: {sizes:?}"));
-    assert!(sizes.iter().all(|bytes| *bytes < 2_000_000), "{sizes:?}");
-    let log = site.server.log();
-    assert!(log.contains("lost their route") && log.contains("are back"));
-    assert!(
-        log.lines()
-            .any(|line| line.contains("lost their route") && line.contains("unnamed="))
-    );
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rustix::net::sockopt::set_socket_linger;
 
 use testkit::harness::{Home, Server, TEST_TIMEOUT, wait_until};
+use testkit::peer::Peer;
 use testkit::registration::registration;
 use testkit::request::{Body, RegisterForm, Request, TopicSpec, topic};
 use testkit::requests::{BROKER, put_kv, update_settings};
@@ -107,6 +108,7 @@ fn setting_that_needs_a_restart_says_so() {
 #[test]
 fn second_server_leaves_the_log_of_the_first_alone() {
     let server = Server::start();
+    server.wait_for_log(&["NOT_READY"]);
     let before = server.log();
     let port = server.address.port().to_string();
     let log = server.home.path("namesrv.log");
@@ -227,10 +229,10 @@ fn log_that_was_deleted_or_replaced_is_opened_again() {
 
 /// With `enableSplitRegistration`, each part of each round has a new data version.
 #[test]
-fn split_registration_has_a_line_only_if_it_changes_more_than_the_version() {
+fn registration_has_a_line_only_if_its_sender_is_new() {
     let server = Server::start();
-    let (mut peer, mut admin, mut version) = (server.connect(), server.connect(), 0);
-    let mut lines_of_round = |perm_in_second_part: i32| {
+    let mut version = 0;
+    let mut lines_of_round = |peer: &mut Peer, perm_in_second_part: i32| {
         let count = || server.log().matches("REGISTER_BROKER").count();
         let before = count();
         for (names, perm) in [
@@ -250,8 +252,7 @@ fn split_registration_has_a_line_only_if_it_changes_more_than_the_version() {
         server.wait_for_log(&[&format!("key=after-{version}.")]);
         count() - before
     };
-    assert_eq!([6, 6, 4, 4].map(&mut lines_of_round), [3, 0, 1, 0]);
-    admin.ask(&Request::new(205).with("brokerName", "ba"));
-    // The second part is read-only anyway, so the wipe has changed only the other two.
-    assert_eq!([4, 4].map(lines_of_round), [2, 0]);
+    for peer in &mut [server.connect(), server.connect()] {
+        assert_eq!([6, 6, 4].map(|perm| lines_of_round(peer, perm)), [1, 0, 0]);
+    }
 }

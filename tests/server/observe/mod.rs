@@ -10,6 +10,7 @@ mod debug_log;
 mod health;
 mod history;
 mod http;
+mod incidents;
 mod lag;
 mod log;
 mod metrics;

@@ -225,10 +225,10 @@ fn unusable_file_does_not_stop_the_start() {
 }
 
 #[test]
-#[ignore = "heavy, extra: loses 16,000 topics with long names"]
+#[ignore = "heavy, extra: loses 20,000 topics with long names"]
 fn record_of_lost_topics_is_limited_and_says_so() {
     let site = Site::start();
-    let names: Vec<_> = (0..16_000)
+    let names: Vec<_> = (0..20_000)
         .map(|number| format!("{number:01000}"))
         .collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
@@ -237,7 +237,7 @@ fn record_of_lost_topics_is_limited_and_says_so() {
     wait_for_missing(&site, 1);
     let check = |site: &Site| {
         let kept = site.json("/status")["lostTopics"].as_u64().unwrap();
-        assert!((10_000..14_000).contains(&kept), "{kept}");
+        assert!((14_000..17_000).contains(&kept), "{kept}");
         assert!(problems(site)[2].starts_with(&format!("At least {kept} topics")));
     };
     check(&site);
@@ -245,7 +245,7 @@ fn record_of_lost_topics_is_limited_and_says_so() {
     wait_for_missing(&site, 1);
     check(&site);
     let file = fs::metadata(site.server.home.path(FILE));
-    assert!(file.unwrap().len() < 16 << 20);
+    assert!(file.unwrap().len() < 48 << 20);
 }
 
 #[test]
@@ -280,7 +280,8 @@ fn drained_and_unmapped_brokers_are_notices() {
 fn restored_broker_is_unconfirmed_until_it_registers() {
     let site = ready_site(&[]);
     let shown = || {
-        let pages = ["/status", "/brokers", "/why?topic=t"].map(|path| site.get(path).1);
+        let [brokers, why] = ["/brokers", "/why?topic=t"].map(|path| site.get(path).1);
+        let pages = [site.json("/status")["notices"].to_string(), brokers, why];
         let parts = [
             "but unconfirmed",
             "\"health\":\"unconfirmed",

@@ -164,7 +164,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     refresh(&browser);
     expect(
         &browser,
-        &["Topics have no writable queue", "has no master"],
+        &["TOPIC_UNWRITABLE, open for", "has no master"],
     );
     let time = browser.wait_for("#view .events time", &[]);
     assert!(

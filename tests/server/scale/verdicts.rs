@@ -98,22 +98,27 @@ fn stop(peer: &mut Peer, name: &str) {
 }
 
 #[test]
-#[ignore = "heavy, extra: loses 14,000 topics with long names"]
+#[ignore = "heavy, extra: loses 33,000 topics with long names"]
 fn topics_that_were_lost_around_a_larger_outage_stay_lost() {
     let site = Site::start();
-    let many = long_names("many", 14_000);
+    let many = ["a", "b", "c"].map(|name| (name, long_names(name, 11_000)));
     // Its entry is as large as the others, so it cannot use their leftover space.
     let late = long_names("late-topic", 2);
-    let mut peers = [
-        ("early", master(&site.server, "early", &["only".to_owned()])),
-        ("large", master(&site.server, "large", &many)),
-        ("late", master(&site.server, "late", &late)),
-    ];
-    for (name, peer) in &mut peers {
-        stop(peer, name);
+    let (only, others) = (
+        ["only".to_owned()],
+        many.iter().map(|(name, it)| (*name, &it[..])),
+    );
+    for (name, topics) in [("early", &only[..])]
+        .into_iter()
+        .chain(others)
+        .chain([("late", &late[..])])
+    {
+        stop(&mut master(&site.server, name, topics), name);
         assert_ne!(losses(&site), "");
     }
-    let _back = master(&site.server, "large", &many);
+    let _back = many
+        .each_ref()
+        .map(|(name, topics)| master(&site.server, name, topics));
     let gap = "The record of lost topics was full when 1 broker name left, so it may lack their topics: late.";
     let check = |site: &Site| {
         let losses = losses(site);
@@ -130,14 +135,13 @@ fn topics_that_were_lost_around_a_larger_outage_stay_lost() {
     assert_eq!(losses(&site), "");
 }
 
-/// Retry topics leave no gap of their own, but their notes crowd out those of later topics.
 #[test]
 #[ignore = "heavy, extra: loses 16,000 topics with long names"]
-fn topic_whose_note_was_dropped_stays_lost() {
+fn notes_of_retry_topics_crowd_out_no_topic_of_an_application() {
     let site = Site::start();
     let topics = [long_names("%RETRY%", 16_000), long_names("application", 1)].concat();
     stop(&mut master(&site.server, "b", &topics), "b");
-    site.json_when("/status", |_| losses(&site).ends_with("their topics: b."));
+    assert!(losses(&site).starts_with("1 topic has lost its route: application"));
     let _back = master(&site.server, "b", &topics[16_000..]);
     assert_eq!(losses(&site), "");
 }

@@ -73,8 +73,10 @@ fn frozen_broker_is_a_problem_once_it_is_late() {
     for (id, role) in [(0, "master"), (1, "slave")] {
         let (peer, request) = (&mut peers[id as usize], registration("bb", id, 1, &["own"]));
         peer.ask(&request.clone().with("heartbeatTimeoutMillis", "50"));
-        scene.expect(1, &["BROKER_LATE"]);
-        assert_why_has(&scene, "own", &["BROKER_LATE"]);
+        // A late master also has a finding about the topic that only it can serve.
+        let codes = &["BROKER_LATE"; 2][id as usize..];
+        scene.expect(1, codes);
+        assert_why_has(&scene, "own", codes);
         assert_why_has(&scene, "t", &[]);
         let why = scene.run("why own");
         assert_output(

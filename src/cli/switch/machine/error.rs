@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::model::{Reader, Replica};
 use crate::cli::drain::wait::seconds;
 use crate::cli::drain::{MAX_LISTED_NAMES, abbreviate};
-use crate::server::log::phrases::{count, few, list};
+use crate::diagnosis::phrases::{count, few, list};
 
 /// The result of a switch, which determines the exit code. Variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,8 +15,8 @@ use super::task::{Phases, Round};
 use super::{checks, guards};
 use crate::cli::drain::survey::Survey;
 use crate::cli::drain::wait::seconds;
+use crate::diagnosis::phrases::shell_word;
 use crate::route::kv::drain::Drain;
-use crate::server::process::escape::shell_word;
 
 /// Rate limit for checking that the group's topics are still writable on other groups. For example, if
 /// clients poll their routes every 30 s, the check runs every 5 s. Each check is expensive, because it reads

@@ -7,7 +7,7 @@ use super::hold::{Claim, Goal, Hold, Outcome};
 use super::options::{MAX_READ_AGE, Options};
 use super::task::{Round, Task};
 use crate::cli::drain::wait::seconds;
-use crate::server::process::escape::shell_word;
+use crate::diagnosis::phrases::shell_word;
 
 pub(super) struct Holds {
     group: String,

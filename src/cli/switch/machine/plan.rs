@@ -16,8 +16,8 @@ use crate::cli::drain::owner::Drains;
 use crate::cli::drain::survey::Survey;
 use crate::cli::drain::{abbreviate, erlang_clients, old_clients};
 use crate::collect::CollectTree as _;
+use crate::diagnosis::writable::{erlang_warning, fallback_warning};
 use crate::route::kv::drain::Drain;
-use crate::server::health::writable::{erlang_warning, fallback_warning};
 
 pub(super) struct Plan {
     pub(super) group: String,

@@ -79,7 +79,7 @@ fn full_tables_refuse_only_growth() {
     let refused = apply(&mut table, 0, put("new"), Now::default());
     assert!(matches!(refused, Outcome::Failed(1, remark) if remark == OUT_OF_MEMORY));
     let repeated = apply(&mut table, 0, put("topic-1-1"), Now::default());
-    assert!(matches!(repeated, Outcome::Done));
+    assert!(matches!(repeated, Outcome::Unchanged));
     assert_eq!(table.kv_limits().kv_total_bytes, 0);
     for broker in 0..10 {
         assert!(register(&mut table, broker));

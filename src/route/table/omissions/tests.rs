@@ -98,7 +98,7 @@ impl Scene {
     }
 
     fn shortfalls(&self) -> String {
-        let found = run_to_end(self.table.next.shortfalls(&Pace::default()));
+        let found = run_to_end(self.table.next.shortfalls(0..1, &Pace::default()));
         let lines = found
             .iter()
             .map(|it| format!("{} lacks {}", it.broker.member.id, it.topics.join(" ")));
@@ -260,7 +260,7 @@ fn omissions_and_their_list_are_limited() {
     let listed_bytes = scene.register(10, MASTER, ALL).len();
     assert!((MAX_SHORTFALL_BYTES / 2..MAX_SHORTFALL_BYTES).contains(&listed_bytes));
     let (snapshot, pace) = (&scene.table.next, Pace::default());
-    let shortfall = run_to_end(snapshot.shortfalls(&pace)).remove(0);
+    let shortfall = run_to_end(snapshot.shortfalls(0..1, &pace)).remove(0);
     assert_eq!(shortfall.count, long_names.len());
     let is_lacking = |name: &str| snapshot.lacks(&shortfall.broker, name).is_some();
     assert!(long_names.iter().all(|name| is_lacking(name)) && !is_lacking("t"));
@@ -309,11 +309,11 @@ fn deleted_topics_of_consumer_groups_keep_their_routes_and_do_not_fill_the_recor
         scene.register(10, MASTER, "b TBW102 u v w x y"),
         "0 lacks t"
     );
-    let (snapshot, pace) = (&scene.table.next, Pace::default());
+    let snapshot = &scene.table.next;
     assert_eq!(snapshot.queues_of("%RETRY%g_7").count(), 1);
     // Such a route does not show that its master has a topic, for example a writable one.
-    let without = snapshot.masters_without(|_| false, |topic, _| topic.starts_with('%'), &pace);
-    assert_eq!(run_to_end(without), ["b"]);
+    let topics = std::collections::BTreeSet::from_iter(snapshot.topics_of_master(0, |_| true));
+    assert!(topics.contains("u") && !topics.iter().any(|it| it.starts_with('%')));
 }
 
 #[test]

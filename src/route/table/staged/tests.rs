@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::route::Now;
 use crate::route::command::{Command, Effects, Registration};
-use crate::route::table::journal::Note;
+use crate::route::table::journal::{Loss, Note};
 use crate::route::table::testing::{envelope, master, table_with};
 use crate::settings::limits::Limits;
 use crate::wire::model::QueueShape;
@@ -71,6 +71,15 @@ fn commit(table: &mut Table) {
     run_to_end(table.commit(&Pace::default()));
 }
 
+fn vanished(table: &mut Table) -> Vec<(Name, Loss)> {
+    let notes = table.journal.take_notes().list.into_iter();
+    let lists = notes.filter_map(|note| match note {
+        Note::Group(change) => Some(change.vanished),
+        _ => None,
+    });
+    lists.flatten().map(|it| (it.name, it.loss)).collect()
+}
+
 fn journaled_table() -> Table {
     let mut table = table_with(&Limits::default());
     table.journal.enable(usize::MAX);
@@ -121,7 +130,13 @@ proptest! {
             commit(&mut batched);
             prop_assert_eq!(routes(&batched), routes(&single));
             prop_assert!(routes(&batched).values().all(|route| route.is_sorted()));
-            prop_assert_eq!(batched.journal.take_notes().list, single.journal.take_notes().list);
+            prop_assert_eq!(vanished(&mut batched), vanished(&mut single));
+            for (id, group) in batched.next.groups() {
+                let rows = batched.next.rows_of(id).map(|row| row.1.count_ones() as usize);
+                let routes = routes(&batched);
+                let own = routes.values().flatten().filter(|it| *it.0 == *group.name);
+                prop_assert_eq!(rows.sum::<usize>(), own.count());
+            }
             for (id, name) in batched.next.topics.names.iter() {
                 let writable = routes(&batched)[name].iter().filter(|it| it.1 & 2 != 0).count();
                 prop_assert_eq!(batched.queues.entries_of(id).writable as usize, writable);
@@ -140,10 +155,9 @@ fn a_topic_vanishes_with_its_last_writable_group_even_within_a_batch() {
         );
     }
     stage(&mut table, &Step::Close(1));
-    assert_eq!(table.journal.take_notes().list, []);
+    assert_eq!(vanished(&mut table), []);
     stage(&mut table, &Step::Close(2));
-    let notes = table.journal.take_notes().list;
-    assert!(matches!(&notes[..], [Note::Vanished(topic, ..)] if &**topic == "t0"));
+    assert_eq!(vanished(&mut table), [("t0".into(), Loss::Writes)]);
 }
 
 #[test]

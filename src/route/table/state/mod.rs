@@ -7,4 +7,3 @@ pub(super) mod mappings;
 mod name_order;
 pub(super) mod queues;
 pub(super) mod recovery;
-pub(super) mod rows;

@@ -1,6 +1,6 @@
 //! What a replica reports: its status, and why a read or a change failed.
 
-pub(crate) use crate::server::shared::controller::{NodeState as State, PeerRole as Role};
+pub(crate) use crate::diagnosis::controller::report::{NodeState as State, PeerRole as Role};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Status {

@@ -1,6 +1,6 @@
 /* The lists, and the views of one broker, topic or client. Each returns its elements, and a list fills in the
    `counts` of its filters. */
-import { eventsOfBroker, eventsOfTopic } from "./events.js";
+import { eventsOfBroker, eventsOfTopic, incidentList } from "./events.js";
 import { clock, count, duration, get, link, make, number, rate, role } from "./parts.js";
 
 const ago = seconds => seconds < 1 ? "now" : `${duration(seconds)} ago`;
@@ -91,6 +91,7 @@ async function broker({ part: name, search }, pager) {
   return [
     heading("Broker", name),
     table(pager, "brokers", MEMBER_COLUMNS, members, "No broker of this name has been here within a day", isMissing),
+    incidentList(members.incidents),
     make("h3", {}, "Topics"),
     table(pager, "topics", TOPIC_COLUMNS, own, "None", isBrokenTopic),
     eventsOfBroker(name),
@@ -168,6 +169,7 @@ async function topic({ part: name, search: zone }, pager) {
     make("div", { class: why.verdict === "ok" ? "answer" : "answer wrong" }, make("b", {}, why.summary),
       reasons.length > 0 && make("ul", {}, reasons.map(reason => make("li", {}, reason)))),
     why.lastBrokerName != null && make("p", {}, "Its last broker was ", link("broker", why.lastBrokerName), `, ${since(why.time)} ago.`),
+    incidentList(why.incidents),
     why.brokers > 0 && [make("h3", {}, "Queues"), table(pager, "why", QUEUE_COLUMNS, { ...why, total: why.brokers })],
     make("h3", {}, "Clients that ask for its route"),
     table(pager, "readers", readerColumns, readers, "None within ten minutes"),

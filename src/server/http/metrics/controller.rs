@@ -4,16 +4,16 @@ use std::sync::atomic::Ordering;
 
 use super::{Page, families};
 use crate::controller::GroupReport;
-use crate::server::health::controller::Summary;
+use crate::diagnosis::controller::report::NodeState;
 use crate::server::shared::Shared;
-use crate::server::shared::controller::NodeState;
 
 /// Groups with series of their own, the first by name.
 const GROUPS_WITH_SERIES: usize = 5000;
 
 impl Page {
     pub(super) fn controller(&mut self, shared: &Shared) {
-        let (Some(controller), Some((summary, report))) = (&shared.controller, Summary::of(shared))
+        let (Some(controller), Some((summary, report))) =
+            (&shared.controller, shared.controller_summary())
         else {
             return;
         };

@@ -112,7 +112,7 @@ impl Server {
             return false;
         };
         run_to_end(writer.apply(envelope, now, Phase::Serving, &Pace::default()));
-        matches!(self.flush(), Some(Outcome::Done))
+        matches!(self.flush(), Some(Outcome::Done | Outcome::Unchanged))
     }
 
     fn flush(&mut self) -> Option<Outcome> {

@@ -1,0 +1,4 @@
+//! The table of health checks, and their results. The module `rules` decides them.
+
+pub(crate) mod finding;
+pub(crate) mod table;

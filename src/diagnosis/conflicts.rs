@@ -1,0 +1,169 @@
+//! Describes conflicts between live brokers, for the status page, `why` and the metrics.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use super::checks::finding::{Failing, Finding, Findings};
+use super::checks::table::{BROKER_CONFLICT, MASTER_DEPOSED};
+use crate::route::snapshot::collisions::{Claim, Conflict, ConflictKind};
+use crate::settings::host::ip_address;
+
+/// Further conflicts are only counted, which bounds a page and the series of a metric.
+const MAX_NAMED: usize = 10;
+
+/// A conflict, with the hosts from which its brokers connect.
+pub(crate) struct LocatedConflict {
+    pub(crate) claims: [Claim; 2],
+    kind: ConflictKind,
+    hosts: [Option<IpAddr>; 2],
+}
+
+impl LocatedConflict {
+    /// Whether one broker has two connections, because its `namesrvAddr` names this server twice. A broker on
+    /// the server's host may connect from both the loopback address and the address that it announces.
+    fn is_one_process(&self) -> bool {
+        let announced = self.claims[0]
+            .addr
+            .rsplit_once(':')
+            .and_then(|(host, _)| ip_address(host));
+        let is_own = |host: Option<IpAddr>| host == announced || host.is_some_and(is_localhost);
+        let [first, second] = self.hosts;
+        self.kind == ConflictKind::Mirrored && (first == second || is_own(first) && is_own(second))
+    }
+
+    pub(super) fn deposed_master(&self) -> Option<&Claim> {
+        (self.kind == ConflictKind::DeposedMaster).then_some(&self.claims[0])
+    }
+
+    /// The successor of a deposed master is not at fault.
+    fn subjects(&self) -> impl Iterator<Item = Failing> {
+        let count = if self.deposed_master().is_some() {
+            1
+        } else {
+            2
+        };
+        let claims = self.claims.iter().take(count);
+        claims.map(|it| Failing::name(it.broker_name.clone(), "").at(&it.addr, None))
+    }
+
+    fn peers(&self) -> [String; 2] {
+        [0, 1].map(|index| {
+            let Claim {
+                broker_name,
+                broker_id,
+                addr,
+                ..
+            } = &self.claims[index];
+            let origin = self.hosts[index].map(|host| format!(", connected from {host}"));
+            format!(
+                "{broker_name} (id {broker_id} at {addr}{})",
+                origin.unwrap_or_default()
+            )
+        })
+    }
+
+    fn finding(&self) -> Finding {
+        let ([a, b], [first, second]) = (&self.claims, self.peers());
+        if self.kind == ConflictKind::DeposedMaster {
+            let text = format!(
+                "The deposed master {first} still registers as master, so it cannot reach the controllers. \
+                 Its successor is {second}."
+            );
+            return Finding::new(MASTER_DEPOSED, text);
+        }
+        let problem = if (&a.broker_name, a.broker_id) == (&b.broker_name, b.broker_id) {
+            "have the same name and id, so routes show only one of them at a time. Give each its own \
+             brokerName or brokerId"
+        } else {
+            "announce the same address, so clients may reach the wrong one. Give each its own brokerIP1 \
+             or listenPort"
+        };
+        let mut finding = Finding::new(
+            BROKER_CONFLICT,
+            format!("The live brokers {first} and {second} {problem}."),
+        );
+        if self.kind == ConflictKind::Mirrored {
+            finding.remedy += " If they are one broker on two networks, name this server only once in its namesrvAddr.";
+        }
+        finding
+    }
+}
+
+fn is_localhost(host: IpAddr) -> bool {
+    host == Ipv4Addr::LOCALHOST || host == Ipv6Addr::LOCALHOST
+}
+
+/// `host_of` returns the address of a connection's peer.
+pub(super) fn locate(
+    conflicts: Vec<Conflict>,
+    mut host_of: impl FnMut(u64) -> Option<IpAddr>,
+) -> Vec<LocatedConflict> {
+    let located = conflicts
+        .into_iter()
+        .map(|Conflict { claims, kind }| LocatedConflict {
+            hosts: claims.each_ref().map(|claim| host_of(claim.conn)),
+            claims,
+            kind,
+        });
+    located.filter(|it| !it.is_one_process()).collect()
+}
+
+/// Names both brokers of each of the first conflicts.
+pub(crate) fn name_peers(conflicts: &[LocatedConflict]) -> Vec<[String; 2]> {
+    conflicts
+        .iter()
+        .take(MAX_NAMED)
+        .map(LocatedConflict::peers)
+        .collect()
+}
+
+pub(super) fn check(conflicts: &[&LocatedConflict], findings: &mut Findings) {
+    let (named, others) = conflicts.split_at(conflicts.len().min(MAX_NAMED));
+    for conflict in named {
+        findings.0.push(conflict.finding().of(conflict.subjects()));
+    }
+    if !others.is_empty() {
+        let text = format!("{} pairs of brokers conflict in all.", conflicts.len());
+        let subjects = others.iter().flat_map(|it| it.subjects());
+        findings
+            .0
+            .push(Finding::new(BROKER_CONFLICT, text).of(subjects));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn conflict(kind: ConflictKind, hosts: [&str; 2]) -> LocatedConflict {
+        let claim = |conn| Claim {
+            broker_name: "b".into(),
+            broker_id: 0,
+            addr: "10.0.0.1:1".into(),
+            conn,
+        };
+        LocatedConflict {
+            claims: [1, 2].map(claim),
+            kind,
+            hosts: hosts.map(|host| host.parse().ok()),
+        }
+    }
+
+    #[test]
+    fn mirrored_connections_from_one_host_are_one_broker() {
+        for (kind, hosts, is_one) in [
+            (ConflictKind::Mirrored, ["10.0.0.9", "10.0.0.9"], true),
+            (ConflictKind::Mirrored, ["127.0.0.1", "10.0.0.1"], true),
+            (ConflictKind::Mirrored, ["10.0.0.1", "10.0.0.2"], false),
+            (ConflictKind::TwoBrokers, ["10.0.0.9", "10.0.0.9"], false),
+        ] {
+            assert_eq!(conflict(kind, hosts).is_one_process(), is_one, "{hosts:?}");
+        }
+    }
+
+    #[test]
+    fn deposed_master_is_not_advised_to_change_its_name() {
+        let Finding { code, text, .. } = conflict(ConflictKind::DeposedMaster, ["", ""]).finding();
+        assert_eq!(code, "MASTER_DEPOSED");
+        assert!(text.contains("cannot reach the controllers") && !text.contains("brokerName"));
+    }
+}

@@ -1,0 +1,156 @@
+//! The topics with a route that fail a check. This takes two bytes for a page of 16 topics and a fault, so the
+//! present stays exact when the record of incidents is full.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::checks::table::{self as check, Check};
+use crate::route::snapshot::{Snapshot, WALK_UNITS};
+use crate::route::topics::records::{Mask, bit_of, ids_of, page_of};
+use crate::wire::pace::Pace;
+
+/// In the order of the findings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fault {
+    Unwritable,
+    /// The same for a topic that RocketMQ creates, and that clients write to.
+    BuiltInUnwritable,
+    /// Producers of an ordered or static topic also choose queues that fail.
+    PartlyWritable,
+    /// Its writable queues are all on masters that do not respond to probes.
+    Silent,
+    /// The same, but some of these masters are late instead.
+    Late,
+    /// Its own configuration allows no writes.
+    ReadOnly,
+    /// It is readable, but has writable queues that no consumer reads.
+    Unread,
+    WriteOnly,
+}
+
+/// By [`Fault`].
+pub(super) type PageFaults = [Mask; Fault::ALL.len()];
+
+/// By page. Clones share the entries.
+#[derive(Clone, Default)]
+pub(crate) struct TopicFaults(Arc<BTreeMap<u32, PageFaults>>);
+
+impl Fault {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Unwritable,
+        Self::BuiltInUnwritable,
+        Self::PartlyWritable,
+        Self::Silent,
+        Self::Late,
+        Self::ReadOnly,
+        Self::Unread,
+        Self::WriteOnly,
+    ];
+
+    /// The check, the key in the `lists` of a report, and what follows the number of topics, for one and for several.
+    pub(super) fn describe(self) -> (&'static Check, &'static str, [&'static str; 2]) {
+        match self {
+            Self::Unwritable | Self::BuiltInUnwritable => (
+                check::TOPIC_UNWRITABLE,
+                "unwritableTopics",
+                [
+                    "topic has no writable queue",
+                    "topics have no writable queue",
+                ],
+            ),
+            Self::PartlyWritable => (
+                check::TOPIC_PARTLY_WRITABLE,
+                "partlyWritableTopics",
+                [
+                    "ordered or static topic has queues to which sends fail",
+                    "ordered or static topics have queues to which sends fail",
+                ],
+            ),
+            Self::Silent => (
+                check::MASTER_SILENT,
+                "topicsOnSilentMasters",
+                [
+                    "topic has writable queues only on silent masters",
+                    "topics have writable queues only on silent masters",
+                ],
+            ),
+            Self::Late => (
+                check::BROKER_LATE,
+                "topicsOnLateMasters",
+                [
+                    "topic has writable queues only on overdue masters",
+                    "topics have writable queues only on overdue masters",
+                ],
+            ),
+            Self::ReadOnly => (
+                check::TOPIC_READ_ONLY,
+                "readOnlyTopics",
+                ["topic is read-only", "topics are read-only"],
+            ),
+            Self::Unread => (
+                check::QUEUES_UNREAD,
+                "topicsWithUnreadQueues",
+                [
+                    "topic gets messages that no consumer reads",
+                    "topics get messages that no consumer reads",
+                ],
+            ),
+            Self::WriteOnly => (
+                check::TOPIC_WRITE_ONLY,
+                "writeOnlyTopics",
+                ["topic is write-only", "topics are write-only"],
+            ),
+        }
+    }
+
+    pub(super) fn code(self) -> &'static str {
+        self.describe().0.code
+    }
+
+    /// Whether producers cannot write to the topic at all.
+    pub(super) fn is_outage(self) -> bool {
+        !matches!(self, Self::PartlyWritable | Self::Unread | Self::WriteOnly)
+    }
+}
+
+impl TopicFaults {
+    pub(super) fn of_page(&self, page: u32) -> PageFaults {
+        self.0.get(&page).copied().unwrap_or_default()
+    }
+
+    pub(super) fn set_page(&mut self, page: u32, faults: PageFaults) {
+        if faults == self.of_page(page) {
+            return;
+        }
+        match faults == PageFaults::default() {
+            true => Arc::make_mut(&mut self.0).remove(&page),
+            false => Arc::make_mut(&mut self.0).insert(page, faults),
+        };
+    }
+
+    pub(crate) fn has(&self, fault: Fault, topic: u32) -> bool {
+        self.of_page(page_of(topic))[fault as usize] & bit_of(topic) != 0
+    }
+
+    /// Whether the topic fails `TOPIC_UNWRITABLE`.
+    pub(crate) fn is_unwritable(&self, topic: u32) -> bool {
+        self.has(Fault::Unwritable, topic) || self.has(Fault::BuiltInUnwritable, topic)
+    }
+
+    /// Sorted.
+    pub(super) async fn topics<'a>(
+        &self,
+        fault: Fault,
+        snapshot: &'a Snapshot,
+        pace: &Pace,
+    ) -> Vec<&'a str> {
+        let mut names = Vec::new();
+        for (page, faults) in self.0.iter() {
+            let ids = ids_of(*page, faults[fault as usize]);
+            names.extend(ids.filter_map(|id| snapshot.topic_name(id)));
+            pace.step(WALK_UNITS).await;
+        }
+        names.sort_unstable();
+        names
+    }
+}

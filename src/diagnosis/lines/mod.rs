@@ -1,0 +1,118 @@
+//! The lines of the log about incidents and about changed topics.
+
+pub(super) mod changes;
+pub(super) mod incidents;
+
+use std::borrow::Cow;
+use std::mem::take;
+
+use super::phrases::{is_plain, list, quoted};
+use crate::route::Name;
+
+/// A longer list of names continues in another line.
+const LINE_BYTES: usize = 2000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    #[default]
+    Incident,
+    /// The queues of an application's topics have changed, or were removed.
+    Change,
+    Addition,
+    /// RocketMQ manages these topics itself.
+    Routine,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Line {
+    /// Milliseconds since 1970.
+    pub(crate) time: i64,
+    pub(crate) message: &'static str,
+    pub(crate) class: Class,
+    pub(crate) topics: Vec<Name>,
+    /// Further topics, whose names are left out.
+    pub(crate) unnamed: usize,
+    pub(crate) brokers: Vec<Name>,
+    /// Further broker names, which are left out.
+    pub(crate) more_brokers: usize,
+    /// Empty, or one for each of `brokers`.
+    pub(crate) addrs: Vec<Name>,
+    /// The other fields, with their names.
+    pub(crate) details: Vec<(&'static str, Cow<'static, str>)>,
+}
+
+impl Line {
+    /// Lines of about [`LINE_BYTES`] at most.
+    pub(crate) fn into_parts(mut self) -> Vec<Self> {
+        self.topics.sort_unstable();
+        let topics = take(&mut self.topics);
+        if !topics.is_empty() {
+            let unnamed = take(&mut self.unnamed);
+            let mut parts = Vec::from_iter(runs(&topics).map(|run| Self {
+                topics: run.to_vec(),
+                ..self.clone()
+            }));
+            parts
+                .last_mut()
+                .iter_mut()
+                .for_each(|it| it.unnamed = unnamed);
+            return parts;
+        }
+        let brokers = take(&mut self.brokers);
+        let mut addrs = take(&mut self.addrs).into_iter();
+        let parts = Vec::from_iter(runs(&brokers).map(|run| Self {
+            brokers: run.to_vec(),
+            addrs: addrs.by_ref().take(run.len()).collect(),
+            ..self.clone()
+        }));
+        if parts.is_empty() { vec![self] } else { parts }
+    }
+
+    /// All fields, with at most `named` names in each list.
+    pub(crate) fn fields(&self, named: usize) -> Vec<(&'static str, String)> {
+        let names = |names: &[Name], more: usize| {
+            let first = names.iter().take(named).map(|name| quoted(name));
+            (!names.is_empty()).then(|| list(first, names.len() + more))
+        };
+        let addrs = self.addrs.iter().take(named);
+        let lists = [
+            ("topics", names(&self.topics, 0)),
+            (
+                "unnamed",
+                (self.unnamed > 0).then(|| self.unnamed.to_string()),
+            ),
+            ("broker", names(&self.brokers, self.more_brokers)),
+            (
+                "addr",
+                (!self.addrs.is_empty()).then(|| list(addrs, self.addrs.len())),
+            ),
+        ];
+        let lists = lists
+            .into_iter()
+            .filter_map(|(name, text)| Some((name, text?)));
+        let details = self
+            .details
+            .iter()
+            .map(|(name, text)| (*name, text.to_string()));
+        lists.chain(details).collect()
+    }
+}
+
+/// Cuts `names` into runs of about [`LINE_BYTES`].
+fn runs(names: &[Name]) -> impl Iterator<Item = &[Name]> {
+    let mut bytes = 0;
+    names.split_inclusive(move |name| {
+        bytes += name_bytes(name);
+        let is_full = bytes > LINE_BYTES;
+        bytes *= usize::from(!is_full);
+        is_full
+    })
+}
+
+/// The most that a name takes in a list of the log, which escapes it a second time.
+fn name_bytes(name: &str) -> usize {
+    match is_plain(name) {
+        true => name.len() + 2,
+        false => format!("{:?}", quoted(name)).len(),
+    }
+}

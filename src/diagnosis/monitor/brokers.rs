@@ -1,0 +1,306 @@
+//! Runs the checks of the broker names that have changed, and of the server, and records their incidents.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::mem::take;
+
+use crate::collect::CollectTree as _;
+use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
+use crate::diagnosis::checks::table::{self, BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED};
+use crate::diagnosis::incident::{Cause, Departure, Ending, FLAPPING, Incident, Kind};
+use crate::diagnosis::present::{Present, Scope};
+use crate::diagnosis::record::Record;
+use crate::diagnosis::rules::assessment::{Assessment, server_findings};
+use crate::diagnosis::rules::doubts::outdated_names;
+use crate::diagnosis::rules::outage::Outage;
+use crate::route::Name;
+use crate::route::command::Event;
+use crate::route::table::journal;
+use crate::wire::pace::run_to_end;
+
+/// When something has happened to a broker name, in milliseconds since 1970.
+#[derive(Clone, Copy)]
+pub(super) struct Change {
+    pub(super) time: i64,
+    /// Earlier than `time` if a broker has expired: its last sign of life.
+    pub(super) since: i64,
+    pub(super) has_edits: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Names {
+    changed: BTreeMap<Name, Change>,
+    /// The names in the lists that other threads keep, each with its list. The notes say nothing of these.
+    listed: HashSet<(Name, String)>,
+}
+
+impl Change {
+    pub(super) fn at(time: i64) -> Self {
+        Self {
+            time,
+            since: time,
+            has_edits: false,
+        }
+    }
+
+    pub(super) fn edit(time: i64, cause: journal::Cause) -> Self {
+        let since = match cause {
+            journal::Cause::BrokerLeft(reason) => Departure::of(reason, time).1,
+            _ => time,
+        };
+        Self {
+            time,
+            since,
+            has_edits: true,
+        }
+    }
+}
+
+impl Names {
+    pub(super) fn mark(&mut self, name: &Name, change: Change) {
+        let known = self.changed.entry(name.clone()).or_insert(change);
+        // The notes of one batch have the same time, and an expiry dates all of them.
+        known.since = match change.time == known.time {
+            true => known.since.min(change.since),
+            false => known.since.max(change.since),
+        };
+        known.time = known.time.max(change.time);
+        known.has_edits |= change.has_edits;
+    }
+
+    /// Keeps the time of a change that is already known.
+    pub(super) fn mark_unchanged(&mut self, name: &Name, time: i64) {
+        self.changed
+            .entry(name.clone())
+            .or_insert_with(|| Change::at(time));
+    }
+
+    pub(super) fn changed(&self) -> impl Iterator<Item = (&Name, Change)> {
+        self.changed.iter().map(|(name, change)| (name, *change))
+    }
+
+    pub(super) fn follow_member(
+        &mut self,
+        time: i64,
+        event: Event,
+        last_round: i64,
+        record: &mut Record,
+    ) {
+        match &event {
+            Event::BrokerJoined(broker) => {
+                self.mark(&broker.broker_name, Change::at(time));
+                record_short_absence(&broker.broker_name, last_round, record);
+            }
+            Event::BrokerLeft(broker, reason) => {
+                let since = Departure::of(*reason, time).1;
+                self.mark(
+                    &broker.broker_name,
+                    Change {
+                        since,
+                        ..Change::at(time)
+                    },
+                );
+            }
+            _ => {}
+        }
+        record.follow_member(time, event);
+    }
+
+    /// Marks the names that have entered or left a list. Returns the findings of the server.
+    pub(super) fn follow_lists(
+        &mut self,
+        present: &mut Present,
+        record: &Record,
+        overlay_time: i64,
+    ) -> Findings {
+        present.open.coverage = record.open.coverage;
+        let findings = server_findings(present);
+        let (snapshot, probes) = (&present.snapshot, &present.facts.probes);
+        let mut listed = HashSet::new();
+        let mut add = |list: &str, names: &mut dyn Iterator<Item = &Name>| {
+            listed.extend(names.map(|name| (name.clone(), list.to_owned())));
+        };
+        add(OVERLAY, &mut snapshot.silent_masters().into_iter());
+        add("leases", &mut snapshot.kv.expired_leases().iter());
+        add("spared", &mut probes.spared.iter().chain(&probes.cut_off));
+        add(
+            "unprobed",
+            &mut probes.unwatched.iter().chain(&probes.rarely_probed),
+        );
+        add("outdated", &mut outdated_names(present));
+        add(
+            "rejected",
+            &mut Vec::from_iter(present.rejected.names().map(Name::from)).iter(),
+        );
+        for conflict in &present.conflicts {
+            let list = if conflict.deposed_master().is_some() {
+                "deposed"
+            } else {
+                "conflicts"
+            };
+            add(list, &mut conflict.claims.iter().map(|it| &it.broker_name));
+        }
+        for finding in &findings.0 {
+            for Failing {
+                broker_name, why, ..
+            } in &finding.subjects
+            {
+                listed.insert((broker_name.clone(), format!("{} {why}", finding.code)));
+            }
+        }
+        let old = take(&mut self.listed);
+        for (name, list) in listed.symmetric_difference(&old) {
+            let is_overlay = list == OVERLAY || list.starts_with(BROKER_DRAINED.code);
+            let time = if is_overlay {
+                overlay_time
+            } else {
+                present.now.wall_ms
+            };
+            self.mark(name, Change::at(time));
+        }
+        self.listed = listed;
+        findings
+    }
+
+    pub(super) fn examine(
+        &mut self,
+        present: &mut Present,
+        of_server: &Findings,
+        record: &mut Record,
+    ) {
+        let now = present.now.wall_ms;
+        // A drain has incidents of its names, and none for the advice that follows it.
+        let own = of_server
+            .0
+            .iter()
+            .filter(|it| it.subjects.is_empty() && it.code != BROKER_DRAINED.code);
+        let own = own.filter_map(|it| {
+            Some(Incident::new(
+                table::find(&it.code)?.code,
+                Cause::Text(it.text.clone().into()),
+                now,
+            ))
+        });
+        reconcile(
+            record,
+            (Kind::Server, &Name::default()),
+            own.collect(),
+            (now, false),
+        );
+        let changed = take(&mut self.changed);
+        if changed.is_empty() {
+            return;
+        }
+        present.open = record.open.clone();
+        let names: BTreeSet<_> = changed.keys().map(|name| &**name).collect_tree();
+        let outage = run_to_end(Outage::of(present, Scope::Names(&names)));
+        let findings = Assessment::with(present, outage, Scope::Names(&names)).findings;
+        // While the clone lives, each change of the record would copy it.
+        present.open = Default::default();
+        let mut failing = BTreeMap::<&Name, Vec<Incident>>::new();
+        for finding in findings.0.iter().chain(&of_server.0) {
+            for subject in &finding.subjects {
+                if let Some(change) = changed.get(&subject.broker_name) {
+                    let incidents = failing.entry(&subject.broker_name).or_default();
+                    incidents.extend(incident_of(finding, subject, change.since));
+                }
+            }
+        }
+        for (name, change) in &changed {
+            let group = present.snapshot.group_named(name);
+            // Only a master brings topics back.
+            if group.is_some_and(|it| it.has_master()) {
+                record.remove_left_topics(name);
+                let end = Ending::Recovered(None).at(change.time);
+                record.close((Kind::BrokerName, name), |it| it.fate().is_some(), &end);
+            }
+            let wanted = failing.remove(name).unwrap_or_default();
+            reconcile(
+                record,
+                (Kind::BrokerName, name),
+                wanted,
+                (change.time, group.is_none()),
+            );
+        }
+    }
+}
+
+/// The list of the silent masters.
+const OVERLAY: &str = "silent";
+
+fn incident_of(finding: &Finding, subject: &Failing, since: i64) -> Option<Incident> {
+    let check = table::find(&finding.code)?;
+    let why = match &subject.why {
+        why if !why.is_empty() => why.clone(),
+        _ if finding.subjects.len() == 1 => finding.text.clone().into(),
+        _ => check.condition.into(),
+    };
+    Some(Incident {
+        addr: subject.addr.clone(),
+        ..Incident::new(check.code, Cause::Text(why), subject.since.unwrap_or(since))
+    })
+}
+
+/// Makes `wanted` the open incidents of a subject. `is_gone` tells that it has no broker left.
+fn reconcile(
+    record: &mut Record,
+    (kind, name): (Kind, &Name),
+    wanted: Vec<Incident>,
+    (time, is_gone): (i64, bool),
+) {
+    let is_same = |a: &Incident, b: &Incident| {
+        (&a.code, &a.addr) == (&b.code, &b.addr) && !a.stands_for_topics()
+    };
+    let is_open = |record: &Record, new: &Incident| {
+        record
+            .open
+            .incidents(kind, name)
+            .iter()
+            .any(|it| is_same(it, new))
+    };
+    let is_over = |it: &Incident| {
+        it.code != FLAPPING && !it.stands_for_topics() && !wanted.iter().any(|new| is_same(it, new))
+    };
+    let new = Vec::from_iter(wanted.iter().filter(|it| !is_open(record, it)));
+    let is_superseded = |it: &Incident| {
+        new.iter()
+            .any(|new| is_gone || it.addr.is_some() && it.addr == new.addr)
+    };
+    record.close(
+        (kind, name),
+        |it| is_over(it) && is_superseded(it),
+        &Ending::Superseded.at(time),
+    );
+    record.close((kind, name), is_over, &Ending::Recovered(None).at(time));
+    for incident in new {
+        if !is_open(record, incident) && !record.open(kind, name, incident.clone()) {
+            record.open.coverage.brokers_dropped = Some(time);
+        }
+    }
+}
+
+/// Opens the incidents of brokers that have left since the last round. One of them may return before the next.
+fn record_short_absence(name: &Name, last_round: i64, record: &mut Record) {
+    let recent = record
+        .open
+        .brokers
+        .named(name)
+        .filter(|it| it.time >= last_round);
+    let incidents = Vec::from_iter(recent.map(|broker| {
+        let check = if broker.is_missing() {
+            BROKER_MISSING
+        } else {
+            BROKER_STOPPED
+        };
+        let cause = Cause::Text(broker.departure.phrase().into());
+        Incident {
+            addr: Some(broker.addr.clone()),
+            ..Incident::new(check.code, cause, broker.last_heard())
+        }
+    }));
+    for incident in incidents {
+        let mut open = record.open.incidents(Kind::BrokerName, name).iter();
+        if !open.any(|it| (&it.code, &it.addr) == (&incident.code, &incident.addr)) {
+            record.open(Kind::BrokerName, name, incident);
+        }
+    }
+}

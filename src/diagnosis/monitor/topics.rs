@@ -1,0 +1,388 @@
+//! Examines the topics that a change concerns, and records their incidents.
+
+use std::collections::{BTreeMap, HashMap};
+use std::mem::{replace, take};
+
+use smallvec::SmallVec;
+
+use super::verdict::{GroupFilter, Queues, Service, Topic};
+use super::watches::{Marks, Watches};
+use crate::diagnosis::faults::{Fault, PageFaults, TopicFaults};
+use crate::diagnosis::incident::{Cause, Ending, FLAPPING, Fate, Incident, Kind};
+use crate::diagnosis::record::Record;
+use crate::diagnosis::record::open::RETENTION_MS;
+use crate::route::Name;
+use crate::route::read::purpose::Purpose;
+use crate::route::snapshot::Snapshot;
+use crate::route::topics::records::{Mask, PAGE_TOPICS, bit_of, ids_of, page_of};
+use crate::route::topics::set::TopicSet;
+
+/// [`Topics::examine_some`] returns after about so many topics and queue entries, which take about 100 µs.
+const SLICE_ITEMS: usize = 2000;
+/// The resolution of [`Page::served_until`].
+const TICK_MS: i64 = 100;
+
+pub(super) struct Topics {
+    pub(super) faults: TopicFaults,
+    pages: Vec<Page>,
+    marked_pages: Vec<u32>,
+    /// Why topics have lost their last writable queues since they were last examined, by id.
+    newly_bereft: HashMap<u32, Cause>,
+    /// The topics whose writable queues have left with a broker. Its return changes their fault.
+    bereft: TopicSet,
+    /// The topics whose incidents did not fit, by broker name and fault.
+    counted: BTreeMap<(Name, &'static str), Counted>,
+    /// Whether `counted` may differ from the record.
+    has_new_counts: bool,
+    /// When the last marked change happened.
+    last_time: i64,
+    /// The time from which [`Page::served_until`] counts.
+    epoch: i64,
+    /// The server does not know which groups have served before this time, so it dates no outage back beyond it.
+    pub(super) known_since: i64,
+}
+
+#[derive(Clone, Default)]
+struct Page {
+    marked: Mask,
+    /// When the last change of a marked topic happened.
+    time: i64,
+    /// The number of groups that take a topic's messages.
+    serving: [u16; PAGE_TOPICS as usize],
+    /// Shows that one of them has stopped although their number has stayed, as when a list of ordered queues changes.
+    serving_groups: [GroupFilter; PAGE_TOPICS as usize],
+    /// When a group last stopped taking them. An outage that is found later, as by silence, began no earlier.
+    served_until: [u32; PAGE_TOPICS as usize],
+}
+
+struct Counted {
+    topics: TopicSet,
+    /// That of the last topic.
+    incident: Incident,
+}
+
+impl Marks for Topics {
+    fn mark(&mut self, page: u32, topics: Mask, time: i64) {
+        if topics == 0 {
+            return;
+        }
+        if self.pages.len() <= page as usize {
+            // Doubling would leave up to half of the memory unused.
+            let missing = (page as usize + 1).next_multiple_of(1024) - self.pages.len();
+            self.pages.reserve_exact(missing);
+            self.pages
+                .resize(self.pages.len() + missing, Page::default());
+        }
+        let state = &mut self.pages[page as usize];
+        if state.marked == 0 {
+            self.marked_pages.push(page);
+            state.time = time;
+        }
+        state.marked |= topics;
+        state.time = state.time.max(time);
+        self.last_time = self.last_time.max(time);
+    }
+
+    fn mark_bereft(&mut self, time: i64) {
+        for (page, topics) in take(&mut self.bereft).pages() {
+            self.mark(page, topics, time);
+        }
+    }
+}
+
+impl Topics {
+    pub(super) fn new(now: i64) -> Self {
+        Self {
+            faults: TopicFaults::default(),
+            pages: Vec::new(),
+            marked_pages: Vec::new(),
+            newly_bereft: HashMap::new(),
+            bereft: TopicSet::default(),
+            counted: BTreeMap::new(),
+            has_new_counts: false,
+            last_time: now,
+            epoch: now - RETENTION_MS,
+            known_since: now,
+        }
+    }
+
+    /// Forgets the faults of all topics, because their ids may have changed unnoticed.
+    pub(super) fn restart(&mut self, record: &Record) {
+        (self.faults, self.has_new_counts) = (TopicFaults::default(), true);
+        self.counted.clear();
+        for subject in record.open.of_kind(Kind::BrokerName).iter() {
+            for incident in subject.incidents.iter().filter(|it| it.stands_for_topics()) {
+                if let Some(fault) = Fault::ALL.iter().find(|it| it.code() == incident.code) {
+                    let (topics, incident) = (TopicSet::default(), incident.clone());
+                    self.counted.insert(
+                        (subject.name.clone(), fault.code()),
+                        Counted { topics, incident },
+                    );
+                }
+            }
+        }
+    }
+
+    pub(super) fn mark_named(&mut self, topic: &str, snapshot: &Snapshot, time: i64) {
+        if let Some(id) = snapshot.topic_id(topic) {
+            self.mark(page_of(id), bit_of(id), time);
+        }
+    }
+
+    pub(super) fn note_bereft(&mut self, id: u32, cause: Cause) {
+        self.newly_bereft.insert(id, cause);
+    }
+
+    /// Frees the id of a topic that has lost its route. Returns when a group last stopped taking its messages.
+    pub(super) fn remove(&mut self, id: u32) -> i64 {
+        let page = page_of(id);
+        self.newly_bereft.remove(&id);
+        self.set_faults(
+            page,
+            self.faults.of_page(page).map(|topics| topics & !bit_of(id)),
+        );
+        let Some(state) = self.pages.get_mut(page as usize) else {
+            return self.known_since;
+        };
+        let slot = (id % PAGE_TOPICS) as usize;
+        (state.serving[slot], state.serving_groups[slot]) = (0, 0);
+        (self.epoch + TICK_MS * i64::from(take(&mut state.served_until[slot])))
+            .max(self.known_since)
+    }
+
+    fn set_faults(&mut self, page: u32, faults: PageFaults) {
+        self.has_new_counts |= !self.counted.is_empty() && faults != self.faults.of_page(page);
+        self.faults.set_page(page, faults);
+    }
+
+    /// Returns whether all marked topics are examined.
+    pub(super) fn examine_some(
+        &mut self,
+        snapshot: &Snapshot,
+        watches: &Watches,
+        record: &mut Record,
+    ) -> bool {
+        let mut items = 0;
+        while let Some(page) = self.marked_pages.pop() {
+            items += self.examine_page(page, snapshot, watches, record);
+            if items >= SLICE_ITEMS {
+                return false;
+            }
+        }
+        self.newly_bereft = HashMap::new();
+        if take(&mut self.has_new_counts) {
+            self.record_counts(snapshot, record);
+        }
+        true
+    }
+
+    /// Returns the work.
+    fn examine_page(
+        &mut self,
+        page: u32,
+        snapshot: &Snapshot,
+        watches: &Watches,
+        record: &mut Record,
+    ) -> usize {
+        let marked = take(&mut self.pages[page as usize].marked);
+        let named = ids_of(page, marked).filter_map(|id| Some((id, snapshot.topic_name(id)?)));
+        let with_producers = named
+            .clone()
+            .filter(|(_, name)| Purpose::by_name(name).has_producers());
+        let wanted = with_producers.fold(0, |all, (id, _)| all | bit_of(id));
+        let queues = snapshot.entries_in_page(page, wanted);
+        let queues = Vec::from_iter(queues.filter_map(|(group, topics, shape)| {
+            Some(Queues::new(
+                (page, topics),
+                shape,
+                group,
+                watches.get(group)?,
+            ))
+        }));
+        let old = self.faults.of_page(page);
+        let mut new = old.map(|topics| topics & !marked);
+        for (id, name) in named {
+            if wanted & bit_of(id) == 0 {
+                close_others(
+                    record,
+                    name,
+                    |_| false,
+                    Ending::Recovered(None),
+                    self.pages[page as usize].time,
+                );
+                continue;
+            }
+            let topic = Topic::new(id, name, &queues, snapshot);
+            for fault in self.examine((id, name), &topic, old, snapshot, record) {
+                new[fault as usize] |= bit_of(id);
+            }
+        }
+        self.set_faults(page, new);
+        queues.len() + 8 * marked.count_ones() as usize
+    }
+
+    /// Returns the topic's faults.
+    fn examine(
+        &mut self,
+        (id, name): (u32, &str),
+        topic: &Topic<'_>,
+        old: PageFaults,
+        snapshot: &Snapshot,
+        record: &mut Record,
+    ) -> SmallVec<Fault, 3> {
+        let had = |fault: Fault| old[fault as usize] & bit_of(id) != 0;
+        let service = topic.service();
+        let (time, served_until) = self.note_service(id, &service);
+        let open = record.open.incidents(Kind::Topic, name);
+        let outage = open.iter().find(|it| it.is_outage());
+        let bereft = self
+            .newly_bereft
+            .remove(&id)
+            .or_else(|| outage.map(|it| it.cause.clone()));
+        let bereft = bereft.filter(|cause| {
+            matches!(cause, Cause::Gone(Fate::BrokerLeft(broker, _), _) if snapshot.group_named(broker).is_none())
+                && !topic.has_writable_queues()
+        });
+        let faults = topic.faults(&service, bereft.is_some(), snapshot);
+        if faults.is_empty() && open.is_empty() {
+            return faults;
+        }
+        let goes_on = |fault: Fault, it: &Incident| {
+            it.code == fault.code()
+                && (!fault.is_outage()
+                    || bereft
+                        .as_ref()
+                        .map_or_else(|| topic.still_has(&it.cause), |cause| *cause == it.cause))
+        };
+        let has_incident = |fault: Fault| open.iter().any(|it| it.code == fault.code());
+        // A topic that is only counted stays so, or it would be named in a line that lacks its beginning.
+        let new = faults.iter().copied().filter(|fault| {
+            !open.iter().any(|it| goes_on(*fault, it)) && (has_incident(*fault) || !had(*fault))
+        });
+        let new = Vec::from_iter(new);
+        let is_kept = |it: &Incident| {
+            faults
+                .iter()
+                .any(|fault| it.code == fault.code() || fault.is_outage() && it.is_outage())
+        };
+        let server = service.newest.map(|watch| watch.name.clone());
+        close_others(record, name, is_kept, Ending::Recovered(server), time);
+        self.bereft
+            .insert(page_of(id), bit_of(id) * Mask::from(bereft.is_some()));
+        for fault in new {
+            let cause = bereft.clone().filter(|_| fault.is_outage());
+            let cause = cause.unwrap_or_else(|| topic.cause_of(fault));
+            let (name, code) = (Name::from(name), fault.code());
+            let incident = match fault.is_outage() {
+                true => Incident {
+                    may_be_older: served_until == self.known_since,
+                    ..Incident::outage(code, cause, served_until)
+                },
+                false => Incident::new(code, cause, time),
+            };
+            let fits = match fault.is_outage() {
+                true => record.continue_outage(&name, incident.clone(), time),
+                false => record.open(Kind::Topic, &name, incident.clone()),
+            };
+            if !fits {
+                self.count(id, code, incident);
+            }
+        }
+        faults
+    }
+
+    /// Returns the time of the topic's change, and when its outage would have begun.
+    fn note_service(&mut self, id: u32, service: &Service<'_>) -> (i64, i64) {
+        let (state, slot) = (
+            &mut self.pages[page_of(id) as usize],
+            (id % PAGE_TOPICS) as usize,
+        );
+        let before = usize::from(state.serving[slot]);
+        state.serving[slot] = service.serving.try_into().unwrap_or(u16::MAX);
+        let groups_before = replace(&mut state.serving_groups[slot], service.serving_groups);
+        let has_just_stopped = before > service.serving + service.newly_stopped
+            || groups_before & !(service.serving_groups | service.newly_stopped_groups) != 0;
+        let known =
+            (self.epoch + TICK_MS * i64::from(state.served_until[slot])).max(self.known_since);
+        // Only a group that is newly known to have stopped can date an outage back.
+        let is_backdated = service.newly_stopped > 0 && !has_just_stopped;
+        let until = (service.stopped)
+            .filter(|_| is_backdated)
+            .unwrap_or(state.time)
+            .max(known);
+        if service.serving < before || has_just_stopped {
+            state.served_until[slot] = ((until - self.epoch) / TICK_MS).try_into().unwrap_or(0);
+        }
+        (state.time, until)
+    }
+
+    fn count(&mut self, id: u32, code: &'static str, mut incident: Incident) {
+        let broker_name = incident.cause.broker_name().cloned().unwrap_or_default();
+        incident.cause = Cause::Text(incident.cause.text().into_owned().into());
+        let counted = self
+            .counted
+            .entry((broker_name, code))
+            .or_insert_with(|| Counted {
+                topics: TopicSet::default(),
+                incident: incident.clone(),
+            });
+        counted.topics.insert(page_of(id), bit_of(id));
+        counted.incident = incident;
+        self.has_new_counts = true;
+    }
+
+    fn record_counts(&mut self, snapshot: &Snapshot, record: &mut Record) {
+        self.counted.retain(|(name, code), counted| {
+            let mut count = 0;
+            for (page, topics) in counted.topics.clone().pages() {
+                let faults = Fault::ALL.iter().zip(self.faults.of_page(page));
+                let failing = faults
+                    .filter(|(it, _)| it.code() == *code)
+                    .fold(0, |all, (_, it)| all | it);
+                counted.topics.remove(page, topics & !failing);
+                count += (topics & failing).count_ones() as usize;
+            }
+            if count > 0 {
+                record.count_topics(
+                    name,
+                    Incident {
+                        count,
+                        ..counted.incident.clone()
+                    },
+                );
+            } else {
+                let is_serving = snapshot.group_named(name).is_some_and(|it| it.has_master());
+                let how = if is_serving {
+                    Ending::Recovered(None)
+                } else {
+                    Ending::Superseded
+                };
+                let is_meant = |it: &Incident| it.code == *code && it.stands_for_topics();
+                record.close((Kind::BrokerName, name), is_meant, &how.at(self.last_time));
+            }
+            count > 0
+        });
+    }
+}
+
+/// Closes the incidents of a topic that `is_kept` does not accept.
+pub(super) fn close_others(
+    record: &mut Record,
+    topic: &str,
+    is_kept: impl Fn(&Incident) -> bool,
+    how: Ending,
+    time: i64,
+) {
+    if let Some(name) = record
+        .open
+        .of_kind(Kind::Topic)
+        .get(topic)
+        .map(|it| it.name.clone())
+    {
+        record.close(
+            (Kind::Topic, &name),
+            |it| it.code != FLAPPING && !is_kept(it),
+            &how.at(time),
+        );
+    }
+}

@@ -1,0 +1,141 @@
+//! Everything that the health checks read.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::checks::finding::Findings;
+use super::conflicts::LocatedConflict;
+use super::controller::Summary;
+use super::controller::report::Report;
+use super::faults::TopicFaults;
+use super::incident::Departure;
+use super::record::brokers::AbsentBroker;
+use super::record::open::Open;
+use super::rejected::{RejectedBrokers, Rejections};
+use crate::controller::MemberReport;
+use crate::route::Now;
+use crate::route::silence::{self, OVERDUE_MS};
+use crate::route::snapshot::group::Group;
+use crate::route::snapshot::{LiveEntry, Snapshot};
+use crate::wire::model::MASTER_ID;
+
+/// What the server knows beside its tables.
+#[derive(Default)]
+pub(crate) struct Facts {
+    pub(crate) up_ms: u64,
+    pub(crate) not_ready: Option<&'static str>,
+    /// The failed checks of its resources, its files and its clients.
+    pub(crate) own: Findings,
+    /// A warning for each limit of the tables that is nearly reached.
+    pub(crate) full_tables: Vec<String>,
+    pub(crate) probes: Arc<silence::Findings>,
+    pub(crate) controller: Option<(Summary, Arc<Report>)>,
+    pub(crate) rejections: Rejections,
+}
+
+pub(crate) struct Present {
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) now: Now,
+    pub(crate) facts: Facts,
+    pub(crate) open: Open,
+    pub(crate) faults: TopicFaults,
+    pub(crate) rejected: RejectedBrokers,
+    pub(crate) conflicts: Vec<LocatedConflict>,
+    /// The last report of the embedded controller while it had a leader and kept up.
+    pub(super) controller: Option<Arc<Report>>,
+}
+
+/// The broker names that a check examines.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    All,
+    Names(&'a BTreeSet<&'a str>),
+}
+
+impl Scope<'_> {
+    pub(super) fn has(self, name: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Names(names) => names.contains(name),
+        }
+    }
+
+    /// With their ids.
+    pub(super) fn groups(self, snapshot: &Snapshot) -> Vec<(u32, &Group)> {
+        let Self::Names(names) = self else {
+            return snapshot.groups().collect();
+        };
+        let ids = names.iter().filter_map(|name| snapshot.group_id(name));
+        Vec::from_iter(ids.filter_map(|id| Some((id, &**snapshot.group(id)?))))
+    }
+
+    /// By name.
+    pub(super) fn absent_brokers(self, open: &Open) -> Vec<&AbsentBroker> {
+        match self {
+            Self::All => open.brokers.ledger.iter().collect(),
+            Self::Names(names) => {
+                Vec::from_iter(names.iter().flat_map(|it| open.brokers.named(it)))
+            }
+        }
+    }
+}
+
+impl Present {
+    /// A restored broker could not register while this server was down.
+    pub(crate) fn is_late(&self, entry: &LiveEntry) -> bool {
+        let has_had_time = self.facts.up_ms > OVERDUE_MS || !entry.is_unconfirmed();
+        has_had_time && entry.is_late(self.now.mono_ms)
+    }
+
+    pub(super) fn is_overdue(&self, entry: &LiveEntry) -> bool {
+        entry.live.silent_ms(self.now.mono_ms).min(self.facts.up_ms) > OVERDUE_MS
+    }
+
+    /// The broker's last sign of life, in milliseconds since 1970.
+    pub(super) fn last_heard(&self, entry: &LiveEntry) -> i64 {
+        self.now.wall_ms - entry.live.silent_ms(self.now.mono_ms) as i64
+    }
+
+    pub(super) fn wall_time(&self, mono_ms: u64) -> i64 {
+        self.now.wall_ms - self.now.mono_ms.saturating_sub(mono_ms) as i64
+    }
+
+    /// The broker as the embedded controller knows it.
+    pub(crate) fn controller_member(&self, name: &str, addr: &str) -> Option<&MemberReport> {
+        self.controller.as_ref()?.member_at(name, addr)
+    }
+
+    /// The broker's own id. The record has a replaced master under the id of its successor.
+    pub(crate) fn id_of(&self, broker: &AbsentBroker) -> i64 {
+        match self.controller_member(&broker.name, &broker.addr) {
+            Some(member) if broker.id != MASTER_ID => member.id,
+            _ if broker.departure == Departure::Replaced => MASTER_ID,
+            _ => broker.id,
+        }
+    }
+
+    /// Names a broker in a sentence.
+    pub(crate) fn label(&self, broker: &AbsentBroker) -> String {
+        let AbsentBroker { name, addr, .. } = broker;
+        match (self.id_of(broker), broker.departure) {
+            (MASTER_ID, Departure::Replaced) => format!("{name} (former master at {addr})"),
+            (id, Departure::Replaced) => format!("{name} (former master, id {id} at {addr})"),
+            (MASTER_ID, _) => format!("{name} (master)"),
+            (id, _) => format!("{name} (slave {id} at {addr})"),
+        }
+    }
+
+    /// The argument of `namesrv forget` for this broker. It takes a name only if all its brokers are gone.
+    pub(crate) fn forget_argument<'a>(&self, broker: &'a AbsentBroker) -> &'a str {
+        match self.snapshot.group_named(&broker.name) {
+            Some(_) => &broker.addr,
+            None => &broker.name,
+        }
+    }
+
+    /// Why the broker was removed.
+    pub(crate) fn departure_phrase(&self, broker: &AbsentBroker) -> &'static str {
+        self.rejected
+            .departure_phrase(&broker.name, Some(&broker.addr), broker.departure)
+    }
+}

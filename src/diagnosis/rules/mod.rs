@@ -1,0 +1,9 @@
+//! The rules of the health checks of brokers and of the server. The monitor runs them on the broker names that have
+//! changed, and a request on all. The rule of a topic's checks is in `monitor/verdict.rs`.
+
+pub(crate) mod assessment;
+pub(super) mod departures;
+pub(crate) mod doubts;
+pub(crate) mod lockdown;
+pub(crate) mod outage;
+pub(crate) mod routes;

@@ -1,0 +1,12 @@
+//! The monitor with real tables, and without threads or clocks.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod changes;
+mod costs;
+mod file;
+mod limits;
+mod oracle;
+mod outages;
+pub(crate) mod server;
+mod world;
