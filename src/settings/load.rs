@@ -9,11 +9,11 @@
 //! line, the TLS file. As in `TlsHelper`, the TLS file sets only `tls.` keys, and neither mode nor
 //! enable.
 
+mod overrides;
 mod reading;
 mod slipped;
 mod together;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
@@ -21,11 +21,11 @@ use std::path::Path;
 use super::controller::Program;
 use super::keys::{self, Effect, Group, Kind, Syntax};
 use super::properties::{self, Line};
+use super::protection::tls::Side;
 use super::protection::{self, is_protective};
-use super::text::{NOT_UTF8, is_blank, list_items};
+use super::text::{NOT_UTF8, begins_foreign_comment, is_blank, list_items};
 use super::values::TlsMode;
 use super::{ENABLE_CONTROLLER, Settings, Surroundings};
-use crate::collect::CollectTree as _;
 
 pub(super) use together::Conflicts;
 
@@ -96,6 +96,9 @@ pub(crate) struct Loaded {
     pub(crate) settings: Settings,
     pub(crate) problems: Vec<Finding>,
     pub(crate) warnings: Vec<Finding>,
+    /// Problems of outgoing TLS, which every command has. They are in `problems` too if the server opens
+    /// connections.
+    pub(crate) command_problems: Vec<Finding>,
 }
 
 /// Reads all sources. If a path can be read in two ways, `exists` decides.
@@ -118,7 +121,7 @@ pub(crate) fn load(
     let tls = loaded.last_of_each(tls);
 
     let mut surroundings = surroundings.clone();
-    for entry in &given {
+    for entry in &given.counting {
         if let Some(Kind::Surrounding(set)) = keys::find(&entry.key).map(|key| &key.kind) {
             set(&mut surroundings, keys::trim(&entry.value));
         }
@@ -134,7 +137,8 @@ pub(crate) fn load(
     if let Some(path) = path {
         path.clone_into(&mut loaded.settings.config_store_path);
     }
-    let (defaults, values): (Vec<_>, Vec<_>) = given.iter().partition(|g| sets_default(&g.key));
+    let (defaults, values): (Vec<_>, Vec<_>) =
+        given.counting.iter().partition(|g| sets_default(&g.key));
     // Whether a controller runs decides whether its keys are checked.
     let is_of_controller =
         |entry: &&SourceEntry| keys::find(&entry.key).is_some_and(keys::Key::is_of_controller);
@@ -146,8 +150,14 @@ pub(crate) fn load(
         // While nothing sets `NettyClientConfig.useTLS`, it follows the server's mode.
         loaded.settings.use_tls = true;
     }
-    for entry in &tls {
+    for entry in &tls.counting {
         loaded.apply_tls(entry);
+    }
+    for entries in [&given, &tls] {
+        loaded.refuse_weaker_repeats(entries);
+        for entry in &entries.counting {
+            loaded.compare_with_java(entry);
+        }
     }
     let mut conflicts = Conflicts::of(&loaded.settings);
     conflicts
@@ -160,6 +170,10 @@ pub(crate) fn load(
     loaded
         .warnings
         .extend(conflicts.warnings.into_iter().map(general));
+    let undermined = loaded.settings.undermined_tls(&[Side::Outgoing]);
+    loaded
+        .command_problems
+        .extend(undermined.into_iter().map(general));
     loaded
 }
 
@@ -171,6 +185,8 @@ struct SourceEntry {
     value: String,
     /// The value with the blanks and the comment behind it.
     whole: String,
+    /// False if bytes of the value are lost, because they are not UTF-8.
+    is_readable: bool,
 }
 
 impl SourceEntry {
@@ -180,6 +196,7 @@ impl SourceEntry {
             key: key.to_owned(),
             value: value.to_owned(),
             whole: value.to_owned(),
+            is_readable: true,
         }
     }
 
@@ -192,11 +209,6 @@ impl SourceEntry {
         let is_same = keys::trim(&self.whole) == self.value;
         if is_same { &self.whole } else { &self.value }.clone()
     }
-}
-
-/// Whether a line with this key is a comment in the syntax of other files. Java takes it for an entry.
-fn begins_foreign_comment(key: &str) -> bool {
-    key.starts_with([';', '＃']) || key.starts_with("//")
 }
 
 impl Loaded {
@@ -253,8 +265,10 @@ impl Loaded {
             self.refuse(origin, cause.to_owned());
         }
         let mut reading = reading::choose(&line, exists);
-        if !reading.is_readable && !begins_foreign_comment(&line.key) {
+        if line.is_garbled && !begins_foreign_comment(&line.key) {
             self.refuse(origin, NOT_UTF8.to_owned());
+        }
+        if !reading.is_readable {
             reading.warning = None;
         }
         if keys::find(&line.key).is_some()
@@ -270,6 +284,8 @@ impl Loaded {
         SourceEntry {
             origin,
             value: reading.value.to_owned(),
+            // A garbled line is refused already.
+            is_readable: reading.is_readable || line.is_garbled,
             key: line.key,
             whole: line.value,
         }
@@ -307,31 +323,6 @@ impl Loaded {
         }
     }
 
-    /// Keeps the last entry of each key, and warns about the others. Unknown keys all stay, because
-    /// each of their lines may be meant to protect.
-    fn last_of_each(&mut self, given: Vec<SourceEntry>) -> Vec<SourceEntry> {
-        let last: BTreeMap<String, usize> = given
-            .iter()
-            .enumerate()
-            .map(|(index, entry)| (entry.key.clone(), index))
-            .collect_tree();
-        let origins: Vec<Origin> = given.iter().map(|entry| entry.origin).collect();
-        let mut counting = Vec::with_capacity(last.len());
-        for (index, entry) in given.into_iter().enumerate() {
-            match last.get(&entry.key) {
-                Some(&later) if later > index && keys::find(&entry.key).is_some() => {
-                    let (key, later) = (entry.key, origins[later]);
-                    self.warn(
-                        entry.origin,
-                        format!("{key} is ignored, because {later} sets it again"),
-                    );
-                }
-                _ => counting.push(entry),
-            }
-        }
-        counting
-    }
-
     /// Stores one value from the file or the command line.
     fn apply(&mut self, given: &SourceEntry) {
         let from_file = matches!(given.origin, Origin::File(_));
@@ -358,51 +349,13 @@ impl Loaded {
         }
     }
 
-    /// Stores one value from the TLS file.
-    fn apply_tls(&mut self, given: &SourceEntry) {
-        const ELSEWHERE: [&str; 3] = ["tls.server.mode", "tls.enable", "tls.config.file"];
-        let Some(key) = keys::find(&given.key) else {
-            return self.unknown(given);
-        };
-        if key.name.starts_with("tls.") && !ELSEWHERE.contains(&key.name) {
-            let before = self.settings.clone();
-            self.set(key, given);
-            if before.is_written(key.name)
-                && !protection::losses(&before, &self.settings).is_empty()
-            {
-                self.refuse(given.origin, format!(
-                    "{} overrides the more protective value {} of the -c file or the command line; remove one of both",
-                    key.name, key.shown_value(&before)));
-            }
-            return;
-        }
-        let mut meant = self.settings.clone();
-        let is_valid = key.set(&mut meant, &given.value).is_some();
-        // Brokers and clients often share this file, and `tls.enable` is about their connections.
-        meant.use_tls = self.settings.use_tls;
-        let would_protect = match key.name {
-            "tls.server.mode" => {
-                self.settings.tls.mode != TlsMode::Enforcing
-                    && given.value.eq_ignore_ascii_case("enforcing")
-            }
-            name => {
-                is_protective(name) && !is_valid
-                    || !protection::losses(&meant, &self.settings).is_empty()
-            }
-        };
-        if would_protect {
-            self.refuse(given.origin, format!(
-                "{} has no effect in this file, as in Java; move it to the -c file, or remove it", key.name));
-        } else {
-            self.misplaced(given);
-        }
-    }
-
     fn set(&mut self, key: &'static keys::Key, given: &SourceEntry) {
         let before = key.value(&self.settings);
         let is_unused = key.is_of_controller() && !self.settings.controller.is_enabled();
         let is_inert = key.effect == Effect::Never || is_unused;
-        if key.set(&mut self.settings, &given.value).is_none() {
+        if !given.is_readable && !is_inert {
+            self.refuse(given.origin, NOT_UTF8.to_owned());
+        } else if key.set(&mut self.settings, &given.value).is_none() {
             let problem = bad_value(key, &given.value);
             if is_inert {
                 self.warn(

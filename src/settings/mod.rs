@@ -75,7 +75,7 @@ pub struct Surroundings {
 /// All settings. Names are Java's, with a unit if Java's name has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `rocketmqHome`: kept and shown, but not used.
+    /// `rocketmqHome`: only searched for Java's start script.
     pub rocketmq_home: Option<String>,
     /// `kvConfigPath`: file of the KV tables.
     pub kv_config_path: String,
@@ -262,6 +262,15 @@ impl Settings {
     #[inline]
     pub(crate) fn authenticates_reads(&self) -> bool {
         self.require_signature.include(Role::Client) || !self.accounts.is_empty()
+    }
+
+    /// Whether a server with these settings connects to brokers, NameServers or controllers.
+    pub(crate) fn opens_connections(&self) -> bool {
+        self.notify_min_broker_id_changed
+            || self.silent_broker_ms.is_some()
+            || self.cluster_test
+            || self.controller.is_enabled()
+            || !self.warm_from.0.is_empty()
     }
 
     /// Host and port of the status page; `None` if it is off.

@@ -82,6 +82,13 @@ pub fn read(text: &[u8]) -> Result<Vec<Entry>, Vec<BadEscape>> {
     }
 }
 
+/// Whether a file has only blanks and comments.
+#[cfg(feature = "server")]
+pub(crate) fn has_no_entry(file: &[u8]) -> bool {
+    let is_comment = |line: &Line| text::begins_foreign_comment(&line.key);
+    (read_file(file).iter()).all(|line| line.as_ref().is_ok_and(is_comment))
+}
+
 /// The part of a text that a new value of `key` replaces.
 struct Replacement {
     key: String,

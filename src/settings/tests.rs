@@ -457,7 +457,7 @@ fn the_tls_file_overrides_its_keys_and_no_others() {
             "TLS file, line 5: tls.enable has no effect in this file",
             "TLS file, line 6: listenPort has no effect in this file",
             "TLS file, line 7: unknown key x",
-            "connections without TLS are accepted too: tls.server.mode=enforcing refuses them",
+            "connections without TLS are accepted too: set tls.server.mode=enforcing",
         ]
     );
 }

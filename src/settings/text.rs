@@ -2,7 +2,8 @@
 //! read through [`decode`].
 //!
 //! A file is UTF-8, unless a byte order mark says that it is UTF-16. Nothing is guessed. Bytes that are
-//! not UTF-8 pass through, so that comments can have them. Each reader refuses them elsewhere.
+//! not UTF-8 pass through, so that comments and unused values can have them. Each reader refuses them
+//! elsewhere.
 
 use std::borrow::Cow;
 
@@ -109,6 +110,11 @@ pub(super) fn begins_comment(rest: &[u8]) -> bool {
     ["#", "＃", "//", "! "]
         .iter()
         .any(|mark| rest.starts_with(mark.as_bytes()))
+}
+
+/// Whether a line with this key is a comment in the syntax of other files. Java takes it for an entry.
+pub(super) fn begins_foreign_comment(key: &str) -> bool {
+    key.starts_with([';', '＃']) || key.starts_with("//")
 }
 
 /// The items of a list. Commas, semicolons, their Chinese forms and blanks all separate items.

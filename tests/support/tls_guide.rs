@@ -48,9 +48,9 @@ pub fn follow(folder: &Path) -> PathBuf {
              -days 365 -out ca.pem"
         ),
     );
-    // The blanks are the guide's.
+    // The blanks are the guide's. Those behind its `require` would stop the start.
     let mut text = String::from(
-        "tls.test.mode.enable=false    \ntls.server.need.client.auth=require   \n\
+        "tls.test.mode.enable=false    \ntls.server.need.client.auth=require\n\
          tls.server.authClient=true\ntls.client.authServer=true\n",
     );
     for side in ["server", "client"] {

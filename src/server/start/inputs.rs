@@ -9,7 +9,7 @@ use std::path::Path;
 
 use nix::unistd::{Uid, User};
 
-use super::java_options;
+use super::java_options::{self, Unapplied};
 use crate::server::files::config;
 use crate::server::tls::Tls;
 use crate::settings::accounts::{Accounts, SignedRequests};
@@ -17,7 +17,7 @@ use crate::settings::controller::Program;
 use crate::settings::keys::secrets;
 use crate::settings::load::{Finding, Sources, load};
 use crate::settings::values::TlsMode;
-use crate::settings::{Settings, Surroundings, text};
+use crate::settings::{Settings, Surroundings, properties, text};
 
 /// The sources of settings that the command line gives.
 #[derive(Clone)]
@@ -34,6 +34,8 @@ pub(crate) struct Review {
     pub(super) settings: Settings,
     pub(super) warnings: Vec<String>,
     pub(crate) problems: Vec<String>,
+    /// Further problems for a command that connects to a server.
+    command_problems: Vec<String>,
     /// The problem with the file that `tls.config.file` names explicitly.
     absent_tls_file: Option<Absent>,
 }
@@ -63,8 +65,8 @@ impl Inputs {
         review
             .problems
             .extend(review.settings.undermined_accounts());
-        for option in java_options::unapplied(&review.settings, &self.defines) {
-            match option.is_lost_protection {
+        for option in self.unapplied_options(&review.settings) {
+            match option.stops_server {
                 true => review.problems.push(option.message),
                 false => review.warnings.push(option.message),
             }
@@ -77,6 +79,10 @@ impl Inputs {
             .extend(review.settings.status_page_warning());
         review.warnings.extend(config::warnings(&review.settings));
         review
+    }
+
+    fn unapplied_options(&self, settings: &Settings) -> Vec<Unapplied> {
+        java_options::unapplied(settings, self.file.as_deref(), &self.defines)
     }
 
     /// Reads only the settings. The user of `health` and `-p` may have no permission for more.
@@ -98,7 +104,7 @@ impl Inputs {
         let describe = |finding: &Finding| finding.in_files(path, &tls_path);
         let mut problems: Vec<_> = loaded.problems.iter().map(describe).collect();
         let absent = match &tls_file {
-            Ok(content) => is_empty(content).then_some(Absent::Empty),
+            Ok(content) => properties::has_no_entry(content).then_some(Absent::Empty),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Some(Absent::Missing),
             Err(error) => {
                 problems.push(format!(
@@ -110,6 +116,7 @@ impl Inputs {
         Review {
             warnings: loaded.warnings.iter().map(describe).collect(),
             problems,
+            command_problems: loaded.command_problems.iter().map(describe).collect(),
             // A link at the default path names a file too.
             absent_tls_file: absent.filter(|_| {
                 loaded.settings.is_written("tls.config.file") || Path::new(&tls_path).is_symlink()
@@ -129,11 +136,11 @@ impl Review {
 
     /// Reads everything that a command needs for its connections. Java's options for servers do not concern it.
     pub(crate) fn for_command(self, inputs: &Inputs) -> Result<Settings, Vec<String>> {
-        const VERIFYING: [&str; 2] = ["tls.client.authServer", "tls.client.trustCertPath"];
         let mut review = self.with_credentials();
-        let options = java_options::unapplied(&review.settings, &inputs.defines).into_iter();
-        let lost = options.filter(|it| it.is_lost_protection && VERIFYING.contains(&it.key));
-        review.problems.extend(lost.map(|it| it.message));
+        review.problems.append(&mut review.command_problems);
+        let options = inputs.unapplied_options(&review.settings).into_iter();
+        let lost = options.filter(|option| option.stops_commands);
+        review.problems.extend(lost.map(|option| option.message));
         review.into_settings()
     }
 
@@ -147,16 +154,22 @@ impl Review {
     /// Adds the accounts, and insists on a TLS file that is named.
     fn with_credentials(mut self) -> Self {
         self.read_accounts();
-        let name = format!("tls.config.file {:?}", self.settings.tls.config_file);
-        let uses_tls = self.settings.tls.mode != TlsMode::Disabled || self.settings.use_tls;
-        match self.absent_tls_file {
-            Some(Absent::Missing) if uses_tls => self.problems.push(format!(
-                "{name} does not exist, so its certificates and its checks of clients would be \
-                 missing; provide the file, or remove the key"
-            )),
-            Some(Absent::Missing) => self.warnings.push(format!("{name} does not exist")),
-            Some(Absent::Empty) => self.warnings.push(format!("{name} is empty")),
-            None => {}
+        let state = match self.absent_tls_file {
+            Some(Absent::Missing) => "does not exist",
+            Some(Absent::Empty) => "is empty or has only comments",
+            None => return self,
+        };
+        let finding = format!(
+            "tls.config.file {:?} {state}",
+            self.settings.tls.config_file
+        );
+        if self.settings.tls.mode == TlsMode::Disabled && !self.settings.use_tls {
+            self.warnings.push(finding);
+        } else {
+            self.problems.push(format!(
+                "{finding}, so its certificates and its checks of peers would be missing; provide the \
+                 file, or remove the key"
+            ));
         }
         self
     }
@@ -233,7 +246,7 @@ impl Review {
 
     fn check_certificates(&mut self) {
         let tls = &self.settings.tls;
-        let needs_files = tls.mode != TlsMode::Disabled && !tls.test_mode;
+        let needs_files = self.settings.serves_own_certificate();
         if needs_files && (tls.key_path.is_none() || tls.cert_path.is_none()) {
             // The settings have this problem already.
             return;

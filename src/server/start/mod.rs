@@ -6,6 +6,7 @@ mod boot;
 mod checks;
 mod cpus;
 mod inputs;
+mod java_data;
 mod java_options;
 mod jraft;
 #[cfg(test)]

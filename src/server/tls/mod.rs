@@ -62,7 +62,7 @@ impl Tls {
         let suites = allowed.clone().unwrap_or_else(|_| Suites::all());
         let server = server_config(&settings.tls, &files.server, &suites);
         let client = match client_config(settings, &files.client, &suites) {
-            Err(problems) if !opens_connections(settings) => {
+            Err(problems) if !settings.opens_connections() => {
                 let reason = problems.join("; ");
                 warnings.push(format!(
                     "notifyMinBrokerIdChanged, namesrv.silentBrokerMillis, clusterTest and \
@@ -94,14 +94,6 @@ impl Tls {
         let client = self.client.as_ref().map(|client| client.load_full());
         self_test::rejection(settings, self.server.as_deref(), client)
     }
-}
-
-fn opens_connections(settings: &Settings) -> bool {
-    settings.notify_min_broker_id_changed
-        || settings.silent_broker_ms.is_some()
-        || settings.cluster_test
-        || settings.controller.is_enabled()
-        || !settings.warm_from.0.is_empty()
 }
 
 /// For connections that this program opens itself; `None` when they are plain.
@@ -170,7 +162,7 @@ impl Files {
                 chain: read("tls.server.certPath", &server.cert_path),
                 key: read("tls.server.keyPath", &server.key_path),
                 trusted_cas: read("tls.server.trustCertPath", &server.trust_cert_path),
-                is_used: server.mode != TlsMode::Disabled && !server.test_mode,
+                is_used: settings.serves_own_certificate(),
                 verifies_peers: server.auth_client,
             },
             client: PemFiles {

@@ -127,7 +127,7 @@ const DAY_MS: i64 = 86_400_000;
 pub static KEYS: &[Key] = &[
     // NamesrvConfig
     key("rocketmqHome", Namesrv, Kind::Optional(field!(rocketmq_home)), Never,
-        "kept and shown, but not used"),
+        "only searched for Java's runserver.sh"),
     key("kvConfigPath", Namesrv, Kind::NonEmpty(field!(kv_config_path)), AtRestart,
         "file of the KV tables"),
     key("configStorePath", Namesrv, Kind::NonEmpty(field!(config_store_path)), AtRestart,

@@ -10,7 +10,7 @@ use crate::settings::text::is_blank;
 pub(super) struct Reading<'a> {
     pub(super) value: &'a str,
     pub(super) warning: Option<String>,
-    /// False if the line is not UTF-8, unless it names a path under which Java has stored data.
+    /// False if the value is not UTF-8, unless it names a path under which Java has stored data.
     pub(super) is_readable: bool,
 }
 
@@ -18,7 +18,7 @@ pub(super) fn choose<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Read
     let (value, warning) = match Syntax::of(&line.key) {
         Syntax::Path if line.key == "namesrv.log" && line.bare == "stderr" => (&line.bare, None),
         Syntax::Path => return choose_path(line, exists),
-        Syntax::Strict => (&line.bare, warn_of_java(line)),
+        Syntax::Strict => (&line.bare, None),
         Syntax::Free => {
             let warning =
                 "includes what looks like a comment; if it is one, put it on a line of its own";
@@ -31,7 +31,7 @@ pub(super) fn choose<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Read
     Reading {
         value,
         warning,
-        is_readable: line.is_utf8,
+        is_readable: line.is_value_utf8,
     }
 }
 
@@ -53,7 +53,7 @@ fn choose_path<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Reading<'a
         // The `#` is in the name of a folder.
         (&*line.trimmed, None)
     } else if java != meant && uses_java {
-        let remedy = match line.is_utf8 {
+        let remedy = match line.is_value_utf8 {
             true => format!("to use {meant:?}, move it there"),
             false => {
                 "the line is not UTF-8, so move the data before you save it as UTF-8".to_owned()
@@ -84,23 +84,6 @@ fn choose_path<'a>(line: &'a Line, exists: &dyn Fn(&Path) -> bool) -> Reading<'a
     Reading {
         value,
         warning,
-        is_readable: line.is_utf8 || uses_java,
+        is_readable: line.is_value_utf8 || uses_java,
     }
-}
-
-/// Java does not trim the values of `tls.` keys, and takes an unknown word as "off". RocketMQ's TLS
-/// guide has such a line, so clients without a certificate may have worked until now.
-fn warn_of_java(line: &Line) -> Option<String> {
-    let off = match (&*line.key, &*line.bare.to_ascii_lowercase()) {
-        ("tls.server.need.client.auth", "require" | "optional") => "none",
-        ("tls.server.authClient" | "tls.client.authServer", "true") => "false",
-        _ => return None,
-    };
-    (line.value != line.bare).then(|| {
-        format!(
-            "ends with blanks or a comment, so Java reads it as {off}. This server reads it as {}: \
-             remove what follows the value, or write {off}",
-            line.bare
-        )
-    })
 }

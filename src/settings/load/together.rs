@@ -1,7 +1,7 @@
 //! Checks that concern several keys.
 
-use crate::settings::values::{ClientAuth, TlsMode};
-use crate::settings::{Settings, Tls};
+use crate::settings::Settings;
+use crate::settings::protection::tls::Side;
 
 #[derive(Default)]
 pub(in crate::settings) struct Conflicts {
@@ -23,24 +23,19 @@ impl Conflicts {
     }
 
     fn check_tls(&mut self, settings: &Settings) {
-        let tls = &settings.tls;
-        let undermined = settings.undermined_tls();
-        let is_as_written = undermined.is_empty();
+        let sides: &[Side] = match settings.opens_connections() {
+            true => &[Side::Incoming, Side::Outgoing],
+            false => &[Side::Incoming],
+        };
+        let undermined = settings.undermined_tls(sides);
+        if undermined.is_empty() {
+            self.warnings.extend(settings.tls_warnings());
+        }
         self.problems.extend(undermined);
-        if is_as_written && settings.use_tls && tls.test_mode && settings.client_tls.auth_server {
-            self.warnings.push(
-                "tls.client.authServer is ignored: set tls.test.mode.enable=false".to_owned(),
-            );
-        }
-        if tls.mode == TlsMode::Disabled {
+        if !settings.serves_own_certificate() {
             return;
         }
-        if is_as_written {
-            self.warn_of_weak_tls(tls);
-        }
-        if tls.test_mode {
-            return;
-        }
+        let tls = &settings.tls;
         for (key, path) in [
             ("tls.server.keyPath", &tls.key_path),
             ("tls.server.certPath", &tls.cert_path),
@@ -70,43 +65,5 @@ impl Conflicts {
                  one, or set namesrv.adminAddress=off"
             ));
         }
-    }
-
-    fn warn_of_weak_tls(&mut self, tls: &Tls) {
-        let has_files = tls.key_path.is_some() || tls.cert_path.is_some();
-        let requires = tls.need_client_auth == ClientAuth::Require;
-        let asks_clients = tls.auth_client || tls.need_client_auth != ClientAuth::None;
-        let weak = [
-            (
-                tls.test_mode && has_files,
-                "tls.server.keyPath and tls.server.certPath are ignored: set \
-                 tls.test.mode.enable=false",
-            ),
-            (
-                tls.test_mode && tls.mode == TlsMode::Enforcing,
-                "TLS uses a certificate that no client can verify: set tls.test.mode.enable=false, \
-                 tls.server.keyPath and tls.server.certPath",
-            ),
-            (
-                tls.test_mode && asks_clients,
-                "no client is asked for a certificate: set tls.test.mode.enable=false",
-            ),
-            (
-                !tls.test_mode && tls.mode == TlsMode::Permissive,
-                "connections without TLS are accepted too: tls.server.mode=enforcing refuses them",
-            ),
-            (
-                !tls.test_mode && requires && !tls.auth_client,
-                "any certificate of a client is accepted: set tls.server.authClient=true and \
-                 tls.server.trustCertPath",
-            ),
-            (
-                !tls.test_mode && tls.auth_client && !requires,
-                "clients without a certificate are accepted: set \
-                 tls.server.need.client.auth=require",
-            ),
-        ];
-        let weak = weak.into_iter().filter(|(is_weak, _)| *is_weak);
-        self.warnings.extend(weak.map(|(_, why)| why.to_owned()));
     }
 }

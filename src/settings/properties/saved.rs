@@ -22,8 +22,10 @@ pub(in crate::settings) struct Line {
     pub(in crate::settings) java_value: String,
     /// A backslash at the end of the comment has joined the next line to it.
     pub(in crate::settings) does_comment_continue: bool,
-    /// Whether the key and the value are UTF-8. Other bytes have become U+FFFD, except in `java_value`.
-    pub(in crate::settings) is_utf8: bool,
+    /// Bytes that are not UTF-8 have become U+FFFD, except in `java_value`.
+    pub(in crate::settings) is_value_utf8: bool,
+    /// Bytes that are not UTF-8 hide which key this is, or where its value ends.
+    pub(in crate::settings) is_garbled: bool,
 }
 
 /// Reads all entries of a file, and reports those that cannot be read.
@@ -52,6 +54,11 @@ fn read_line(text: &[u8], logical: &Logical) -> Option<Line> {
         true => bare,
         false => value,
     };
+    let is_value_utf8 = str::from_utf8(used_value).is_ok();
+    // In GBK, Big5 and Shift JIS, the second byte of a character can be a backslash.
+    let may_join_lines = text[logical.bytes.clone()]
+        .array_windows()
+        .any(|bytes| matches!(bytes, [0x80..=0xff, b'\\', b'\r' | b'\n']));
     Some(Line {
         number: logical.line,
         key: name,
@@ -60,7 +67,8 @@ fn read_line(text: &[u8], logical: &Logical) -> Option<Line> {
         bare: read_trimmed(bare)?,
         java_value: unescape(&Dialect::Java.string(java_value))?,
         does_comment_continue: !text[logical.bytes.clone()].ends_with(comment),
-        is_utf8: str::from_utf8(key).is_ok() && str::from_utf8(used_value).is_ok(),
+        is_value_utf8,
+        is_garbled: str::from_utf8(key).is_err() || !is_value_utf8 && may_join_lines,
     })
 }
 

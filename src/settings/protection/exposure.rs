@@ -1,10 +1,11 @@
 //! Describes who may do what at each port, and which configured protection is not in force.
 
+use super::undermined;
 use crate::settings::Settings;
 use crate::settings::accounts::{Role, SignedRequests};
 use crate::settings::controller::is_loopback;
 use crate::settings::keys::exemptions::Exemptions;
-use crate::settings::values::{AddressRanges, ClientAuth, TlsMode};
+use crate::settings::values::{AddressRanges, TlsMode};
 
 const NAMESERVER_ACTIONS: [(Role, &str); 3] = [
     (Role::Client, "read routes and key-value tables"),
@@ -85,18 +86,11 @@ impl Settings {
         match self.tls.mode {
             TlsMode::Disabled => "without TLS",
             TlsMode::Permissive => "with or without TLS",
-            TlsMode::Enforcing if self.requires_certificates() && self.tls.auth_client => {
+            TlsMode::Enforcing if self.admits_only_trusted_clients() => {
                 "only with TLS and a client certificate of a trusted CA"
             }
             TlsMode::Enforcing => "only with TLS",
         }
-    }
-
-    fn requires_certificates(&self) -> bool {
-        let tls = &self.tls;
-        tls.mode != TlsMode::Disabled
-            && !tls.test_mode
-            && tls.need_client_auth == ClientAuth::Require
     }
 
     fn principals(&self, role: Role, is_view: bool) -> String {
@@ -125,15 +119,19 @@ impl Settings {
         format!("{who}{from}{exempt}")
     }
 
+    /// Only for a server, because a command has accounts merely to sign with them.
+    pub(crate) fn undermined_accounts(&self) -> Option<String> {
+        const KEY: &str = "namesrv.requireSignature";
+        let protection = "namesrv.accounts names who may send requests";
+        (self.accounts_path.is_some() && !self.is_written(KEY))
+            .then(|| undermined(self, protection, KEY, "changes (or all)"))
+    }
+
     /// The protection that is configured but has no effect. A lockdown passes through these states, so
     /// they are not warnings.
-    pub(crate) fn inactive_protection(&self) -> impl Iterator<Item = &'static str> {
-        let (tls, client, exemptions) = (&self.tls, &self.client_tls, &self.exemptions);
+    pub(crate) fn inactive_protection(&self) -> impl Iterator<Item = String> {
+        let exemptions = &self.exemptions;
         let is_optional = |role| !self.require_signature.include(role);
-        let has_server_tls = tls.mode != TlsMode::Disabled && !tls.test_mode;
-        let has_client_tls = self.use_tls && !tls.test_mode;
-        let requires_client_ca =
-            tls.mode == TlsMode::Enforcing && self.requires_certificates() && tls.auth_client;
         let cases = [
             (
                 self.accounts_path.is_some() && is_optional(Role::Admin),
@@ -152,30 +150,11 @@ impl Settings {
                 !exemptions.brokers.0.is_empty() && is_optional(Role::Broker),
                 "namesrv.unsignedBrokers needs namesrv.requireSignature",
             ),
-            (
-                tls.cert_path.is_some() && !has_server_tls,
-                "tls.server.certPath needs tls.test.mode.enable=false, and a tls.server.mode other than disabled",
-            ),
-            (
-                (tls.trust_cert_path.is_some()
-                    || tls.auth_client
-                    || tls.need_client_auth != ClientAuth::None)
-                    && !requires_client_ca,
-                "client certificates keep others out only with tls.server.mode=enforcing, \
-                 tls.test.mode.enable=false, tls.server.need.client.auth=require and tls.server.authClient=true",
-            ),
-            (
-                (client.cert_path.is_some() || client.auth_server) && !has_client_tls,
-                "the tls.client keys need useTLS=true and tls.test.mode.enable=false",
-            ),
-            (
-                client.trust_cert_path.is_some() && !client.auth_server,
-                "tls.client.trustCertPath needs tls.client.authServer=true",
-            ),
         ];
         cases
             .into_iter()
-            .filter_map(|(applies, text)| applies.then_some(text))
+            .filter_map(|(applies, text)| applies.then(|| text.to_owned()))
+            .chain(self.inactive_tls())
     }
 
     /// Warns if the status page shows to the network what the access rules withhold.

@@ -222,6 +222,54 @@ fn protection_that_the_tls_file_cannot_give_stops_the_start() {
 }
 
 #[test]
+fn a_repeated_key_may_only_add_protection() {
+    for (key, value) in PROTECTIVE {
+        let default = keys::find(key).unwrap().default(&surroundings()).unwrap();
+        let twice = |first: &str, second: &str| {
+            from_file(&format!(
+                "{key}={first}\n{key}={second}\n{}",
+                lines_beside(key)
+            ))
+        };
+        let refusal = format!("line 2: {key} overrides the more protective value of line 1");
+        assert!(
+            twice(value, &default).unwrap_err()[0].starts_with(&refusal),
+            "{key}"
+        );
+        assert!(twice(value, value).is_ok(), "{key}");
+        // The default of this list has other names.
+        assert!(
+            twice(&default, value).is_ok() || *key == "configBlackList",
+            "{key}"
+        );
+        assert!(
+            from_defines(&[(key, value), (key, &default)]).is_ok(),
+            "{key}"
+        );
+    }
+    let controller = "enableControllerInNamesrv=true";
+    for (key, first, second, more, is_weaker) in [
+        ("namesrv.adminAllow", "10.0.0.1", "10.0.0.2", "", true),
+        ("namesrv.adminAllow", "10.0.0.0/8", "10.0.0.2", "", false),
+        ("namesrv.adminAllow", "10.0.0.1/8", "", "", true),
+        ("namesrv.adminAllow", "${ADMINS}", "10.0.0.2", "", false),
+        ("tls.enable", "true", "false", "", true),
+        ("tls.server.need.client.auth", "optional", "none", "", true),
+        (
+            "namesrv.controllerSecretFile",
+            "secrets",
+            "",
+            controller,
+            true,
+        ),
+    ] {
+        let file = format!("{key}={first}\n{key}={second}\n{more}");
+        let problems = format!("{:?}", load_beside(file.as_bytes(), &[]).problems);
+        assert_eq!(problems.contains("overrides"), is_weaker, "{file}");
+    }
+}
+
+#[test]
 fn the_black_list_takes_any_separator() {
     let settings =
         loaded("configBlackList=\"listenPort, clusterTest；enableTopicList\" # bindAddress");

@@ -32,12 +32,13 @@ fn problems(file: &[u8], existing: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn a_key_or_value_that_is_not_utf8_is_refused_with_its_line() {
+fn a_key_or_used_value_that_is_not_utf8_is_refused_with_its_line() {
     let lines: [&[u8]; 7] = [
         b"productEnvName=\xd6\xd0\xd0\xc4",
         b"productEnvName=a # \xd6\xd0",
         b"tls.server.keyPassword=caf\xe9",
-        b"other=a\\\n  \xe9",
+        // The second byte of this GBK character is a backslash.
+        b"other=\x81\\\nclusterTest=true",
         b"\xd6\xd0=1",
         b"\xa1\xa1listenPort=7",
         b"listenPort=7\xa0",
@@ -51,6 +52,28 @@ fn a_key_or_value_that_is_not_utf8_is_refused_with_its_line() {
             line.escape_ascii()
         );
     }
+}
+
+#[test]
+fn a_value_without_effect_need_not_be_utf8() {
+    let of_controller = b"controllerDLegerGroup=\xd6\xd0";
+    let lines: [&[u8]; _] = [
+        b"other=a\\\n  \xe9",
+        b"rocketmqHome=\xd6\xd0",
+        b"serverWorkerThreads=8\xa1\xa1",
+        b"configStorePath=/\xd6\xd0",
+        of_controller,
+    ];
+    for line in lines {
+        let found = load_beside(&[line, b"\nlistenPort=7"].concat(), &[]);
+        assert!(found.problems.is_empty(), "{found:?}");
+        assert_eq!(found.settings.listen_port, 7);
+    }
+    let used = [of_controller, &b"\nenableControllerInNamesrv=true"[..]].concat();
+    assert_eq!(
+        problems(&used, &[])[0],
+        "line 1: this is not UTF-8; save the file as UTF-8"
+    );
 }
 
 #[test]
@@ -180,9 +203,9 @@ fn a_path_keeps_the_meaning_that_it_has_in_java_if_that_file_exists() {
 }
 
 #[test]
-fn require_with_blanks_requires_and_warns_that_java_did_not() {
+fn require_with_blanks_is_only_a_warning_outside_the_tls_file() {
     let (settings, warnings) =
-        from_file("tls.server.need.client.auth=require  \ntls.server.mode=disabled").unwrap();
+        from_file("tls.server.need.client.auth=require  \ntls.test.mode.enable=true").unwrap();
     assert_eq!(settings.tls.need_client_auth, ClientAuth::Require);
     assert!(
         warnings[0].contains("Java reads it as none"),

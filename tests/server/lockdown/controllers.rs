@@ -4,7 +4,9 @@ use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::{ACCOUNTS, NO_PERMISSION, PAGE, append_settings, assert_has, check, reload};
+use super::{
+    ACCOUNTS, NO_PERMISSION, PAGE, append_settings, assert_has, check, reload, replace_settings,
+};
 use crate::controller::protection::{NONCE, borrowed, mutual_tls, peer_message};
 use crate::controller::{
     Member, Node, body_text, connect_from, free_addresses, home_of, leader_of,
@@ -44,7 +46,7 @@ fn controllers_that_reject_each_other_name_tls() {
         let nodes = [0, 1].map(|at| {
             let home = home_of(at, &addresses, &settings);
             assert!(!check(&home).stdout.contains("would reject"));
-            append_settings(&home, mistake);
+            replace_settings(&home, mistake);
             let checked = check(&home);
             assert_has(
                 &checked.stdout,
@@ -299,7 +301,7 @@ fn controller_that_enforces_tls_too_early_is_named_on_both_sides() {
         });
     };
     let restart = |node: Node, line| {
-        append_settings(&node.server.home, line);
+        replace_settings(&node.server.home, line);
         // The old log has the address of the old status page.
         fs::remove_file(node.server.home.path("namesrv.log")).unwrap();
         Node::in_home(node.server.kill())

@@ -7,18 +7,19 @@ use crate::secure::Authority;
 use testkit::harness::{Ended, Home, Server};
 use testkit::requests::route;
 
-const CERTIFICATE: &str = "tls.server.certPath=own.pem\ntls.server.keyPath=own.key\n";
-const FILES: &str = "tls.test.mode.enable=false\n";
-const TRUST: &str = "tls.server.trustCertPath=ca.pem\n";
-const REQUIRE: &str = "tls.server.need.client.auth=require\n";
-const VERIFY: &str = "tls.server.authClient=true\n";
-const ENFORCE: &str = "tls.server.mode=enforcing\n";
-const TRUST_SERVERS: &str = "tls.client.trustCertPath=ca.pem\n";
+pub(super) const CERTIFICATE: &str = "tls.server.certPath=own.pem\ntls.server.keyPath=own.key\n";
+pub(super) const FILES: &str = "tls.test.mode.enable=false\n";
+pub(super) const TRUST: &str = "tls.server.trustCertPath=ca.pem\n";
+pub(super) const REQUIRE: &str = "tls.server.need.client.auth=require\n";
+pub(super) const VERIFY: &str = "tls.server.authClient=true\n";
+pub(super) const ENFORCE: &str = "tls.server.mode=enforcing\n";
+pub(super) const TRUST_SERVERS: &str = "tls.client.trustCertPath=ca.pem\n";
 const VERIFY_SERVERS: &str = "tls.client.authServer=true\n";
-const USE_TLS: &str = "useTLS=true\n";
-const NO_TLS_HERE: &str = "tls.server.mode=disabled\n";
+pub(super) const USE_TLS: &str = "useTLS=true\n";
+pub(super) const NO_TLS_HERE: &str = "tls.server.mode=disabled\n";
+const NOTIFY: &str = "notifyMinBrokerIdChanged=true\n";
 
-fn home_with(lines: &[&str]) -> Home {
+pub(super) fn home_with(lines: &[&str]) -> Home {
     let (home, authority) = (Home::new(), Authority::new());
     authority.write(&home, "ca.pem");
     let own = authority.sign();
@@ -30,7 +31,7 @@ fn home_with(lines: &[&str]) -> Home {
     home
 }
 
-fn status(home: &Home, server: &Server) -> Ended {
+pub(super) fn status(home: &Home, server: &Server) -> Ended {
     home.run(&[
         "status",
         "-c",
@@ -48,9 +49,9 @@ fn default_that_switches_a_protection_off_must_be_written_out() {
         (&[CERTIFICATE, FILES, TRUST, REQUIRE, ENFORCE], "tls.server.authClient", ["false", "true"]),
         (&[CERTIFICATE, FILES, TRUST, VERIFY, ENFORCE], "tls.server.need.client.auth", ["none", "require"]),
         (&[CERTIFICATE, FILES, TRUST, REQUIRE, VERIFY], "tls.server.mode", ["permissive", "enforcing"]),
-        (&[NO_TLS_HERE, FILES, TRUST_SERVERS, USE_TLS], "tls.client.authServer", ["false", "true"]),
-        (&[NO_TLS_HERE, TRUST_SERVERS, VERIFY_SERVERS, USE_TLS], "tls.test.mode.enable", ["true", "false"]),
-        (&[NO_TLS_HERE, FILES, TRUST_SERVERS, VERIFY_SERVERS], "useTLS", ["false", "true"]),
+        (&[NO_TLS_HERE, NOTIFY, FILES, TRUST_SERVERS, USE_TLS], "tls.client.authServer", ["false", "true"]),
+        (&[NO_TLS_HERE, NOTIFY, TRUST_SERVERS, VERIFY_SERVERS, USE_TLS], "tls.test.mode.enable", ["true", "false"]),
+        (&[NO_TLS_HERE, NOTIFY, FILES, TRUST_SERVERS, VERIFY_SERVERS], "useTLS", ["false", "true"]),
         (&["namesrv.accounts=accounts"], "namesrv.requireSignature", ["none", "changes"]),
     ];
     for (lines, key, values) in cases {

@@ -7,6 +7,7 @@ mod controllers;
 mod defaults;
 mod doors;
 mod reloads;
+mod tls_file;
 
 use std::fs;
 
@@ -36,6 +37,16 @@ fn site_with_accounts(settings: &[(&str, &str)]) -> Site {
 fn append_settings(home: &Home, lines: &str) {
     let text = home.read("namesrv.properties") + lines + "\n";
     fs::write(home.path("namesrv.properties"), text).unwrap();
+}
+
+/// Like [`append_settings`], but removes the earlier lines of these keys.
+fn replace_settings(home: &Home, lines: &str) {
+    let key = |line: &str| line.split('=').next().map(str::to_owned);
+    let old = home.read("namesrv.properties");
+    let kept =
+        (old.split_inclusive('\n')).filter(|old| lines.lines().all(|new| key(new) != key(old)));
+    fs::write(home.path("namesrv.properties"), String::from_iter(kept)).unwrap();
+    append_settings(home, lines);
 }
 
 /// Sends SIGHUP, and waits until a change is in force.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{ACCOUNTS, append_settings, assert_has, reload, site_with_accounts};
+use super::{ACCOUNTS, assert_has, reload, replace_settings, site_with_accounts};
 use testkit::requests::{BROKER, signed};
 
 #[test]
@@ -27,7 +27,7 @@ fn rules_that_will_reject_a_connected_broker_are_a_problem_at_once() {
         ("127.0.0.0/11", ACCOUNTS, None),
     ] {
         fs::write(home.path("accounts"), accounts).unwrap();
-        append_settings(
+        replace_settings(
             home,
             &format!("namesrv.brokerAllow={allowed}\nnamesrv.requireSignature=changes"),
         );
@@ -57,7 +57,7 @@ fn secret_that_will_reject_a_connected_controller_is_a_problem() {
     assert!(!is_reported());
     // A stopped peer sends no message that could be rejected.
     nodes[1].server.signal("STOP");
-    append_settings(
+    replace_settings(
         &nodes[0].server.home,
         "namesrv.controllerSecret=5f0c1d9be27a4c3386d1",
     );

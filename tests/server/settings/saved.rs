@@ -89,6 +89,19 @@ fn a_request_keeps_the_encoding_of_the_file() {
 }
 
 #[test]
+fn values_without_effect_may_be_in_gbk_and_a_request_keeps_them() {
+    let file = |value: &[u8]| {
+        let unused = b"brokerName=\xd6\xd0\xd0\xc4\nrocketmqHome=/opt/\xcf\xfb\xcf\xa2\n\
+                       socksProxyConfig=\xb4\xfa\xc0\xed\norderMessageEnable=";
+        [unused, value, b"\n"].concat()
+    };
+    let server = start(home_with(file(b"false")));
+    let update = update_settings("orderMessageEnable=true");
+    assert_eq!(server.connect().ask(&update), Answer::success());
+    assert_eq!(fs::read(server.home.path(FILE)).unwrap(), file(b"true"));
+}
+
+#[test]
 fn the_tls_file_is_read_like_the_settings() {
     let home = home_with("tls.config.file=tls.properties\ntls.server.mode=disabled");
     fs::write(

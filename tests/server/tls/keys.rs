@@ -166,7 +166,6 @@ fn files_of_the_guide_are_served() {
         ("tls.config.file", file.to_str().unwrap()),
     ]);
     let server = Server::in_home(home);
-    server.wait_for_log(&["WARN", "tls.server.need.client.auth", "Java", "none"]);
     let password = format!("pass:{PASSWORD}");
     for version in ["-tls1_2", "-tls1_3"] {
         assert_eq!(ask_by_openssl(&server, &[version]), None);

@@ -309,7 +309,7 @@ fn flags_of_the_release_are_accepted() {
 #[test]
 fn keys_of_the_release_are_accepted() {
     let (home, keys) = (Home::new(), include_str!("keys.properties"));
-    fs::write(home.path("tls.properties"), "").unwrap();
+    fs::write(home.path("tls.properties"), "tls.protocols=TLSv1.3").unwrap();
     fs::write(home.path("all.properties"), keys).unwrap();
     let ended = home.run(&["--check", "-c", "all.properties", "-Dno.such.key=1"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
