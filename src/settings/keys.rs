@@ -136,9 +136,9 @@ impl Syntax {
         match name {
             "namesrv.controllerSecretFile" => Self::Path,
             _ if find(name).is_none() || is_secret(name) => Self::Free,
-            "productEnvName" | "rocketmqHome" | "rocketmq.home.dir" => Self::Free,
+            "productEnvName" => Self::Free,
             "user.home" | "tls.config.file" | "namesrv.accounts" | "namesrv.log" => Self::Path,
-            "namesrv.views" => Self::Path,
+            "namesrv.views" | "rocketmqHome" | "rocketmq.home.dir" => Self::Path,
             _ if name.ends_with("Path") => Self::Path,
             _ => Self::Strict,
         }

@@ -141,7 +141,7 @@ fn home_around(file: &Path) -> Option<PathBuf> {
 /// The `-D` options of a shell script, outside its comments. One may begin inside a word, as in
 /// `JAVA_OPT="-Dkey=value"`.
 fn script_options(script: &str) -> impl Iterator<Item = &str> {
-    let words = script.lines().flat_map(|line| {
+    let words = script.split(['\n', '\r']).flat_map(|line| {
         line.split_whitespace()
             .take_while(|word| !word.starts_with('#'))
     });

@@ -97,6 +97,7 @@ fn protections_in_javas_start_script_stop_the_start() {
             b"# \xc3\xdc\xc2\xeb\r\nJAVA_OPT='-Dtls.server.keyPassword=hidden1'\r\n",
             &["tls.server.keyPassword"],
         ),
+        (b"#!/bin/sh\rJAVA_OPT=-Dtls.server.mode=enforcing\r", &["tls.server.mode"]),
         (
             br#"JAVA_OPT="${JAVA_OPT} -Xms256m -Xmx256m -Djava.ext.dirs=lib -DorderMessageEnable=true"
                 #JAVA_OPT="${JAVA_OPT} -Dtls.server.mode=enforcing"
@@ -136,7 +137,7 @@ fn start_script_is_found_without_the_variable() {
         fs::write(home.path(file), &settings).unwrap();
     }
     for file in ["named", "mq/conf/named"] {
-        let line = format!("rocketmqHome={}", home.path("mq").display());
+        let line = format!("rocketmqHome={:?} # ours", home.path("mq"));
         fs::write(home.path(file), settings.clone() + &line).unwrap();
     }
     symlink(home.path("mq/conf/n"), home.path("link")).unwrap();
