@@ -153,7 +153,8 @@ impl Settings {
         ];
         cases
             .into_iter()
-            .filter_map(|(applies, text)| applies.then(|| text.to_owned()))
+            .filter_map(|(applies, text)| applies.then_some(text))
+            .map(str::to_owned)
             .chain(self.inactive_tls())
     }
 

@@ -237,11 +237,7 @@ fn a_repeated_key_may_only_add_protection() {
             "{key}"
         );
         assert!(twice(value, value).is_ok(), "{key}");
-        // The default of this list has other names.
-        assert!(
-            twice(&default, value).is_ok() || *key == "configBlackList",
-            "{key}"
-        );
+        assert!(twice(&default, value).is_ok(), "{key}");
         assert!(
             from_defines(&[(key, value), (key, &default)]).is_ok(),
             "{key}"

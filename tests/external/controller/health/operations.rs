@@ -1,7 +1,7 @@
 //! Faults with their remedies, and harmless changes. Each begins and ends with a healthy cluster.
 
-use std::mem;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::{fs, mem};
 
 use super::cluster::{Cluster, PAIR};
 use super::verdict::Sends;
@@ -96,6 +96,13 @@ fn wrong_access_rule(cluster: &mut Cluster) {
     let server = cluster.rng.below(3) as usize;
     let reload = |cluster: &Cluster, range: &str| {
         let nodes = &cluster.site.nodes;
+        for node in &nodes.all {
+            // A wider list below the old one would be refused.
+            let old = fs::read_to_string(node.file()).unwrap();
+            let lines = old.split_inclusive('\n');
+            let kept = lines.filter(|line| !line.starts_with("namesrv.brokerAllow="));
+            fs::write(node.file(), String::from_iter(kept)).unwrap();
+        }
         nodes.configure(&format!("namesrv.brokerAllow={range}"));
         nodes.signal(server, "HUP");
     };
