@@ -5,6 +5,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::context::{Checked, Context};
+use super::names;
 use super::output::{DONE, NO_RESPONSE, PROBLEM, print_error, print_line};
 use crate::collect::CollectTree as _;
 use crate::server::log::phrases::{count, few};
@@ -16,28 +17,10 @@ use crate::wire::answers::ClusterInfo;
 /// A server has failed when it has made no progress for this long.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the brokers, and the addresses of NameServers. Only the first argument can have addresses of brokers,
-/// because they look like those of NameServers.
-fn split_arguments<'a>(first: &'a str, more: &'a [String]) -> (Vec<&'a str>, Vec<String>) {
-    let is_name = |word: &&String| !word.is_empty() && !word.contains(':');
-    let (names, servers): (Vec<_>, Vec<_>) = more.iter().partition(is_name);
-    let lists = [first]
-        .into_iter()
-        .chain(names.into_iter().map(String::as_str));
-    let brokers = lists.flat_map(|list| list.split([',', ';'])).map(str::trim);
-    let mut seen = BTreeSet::from([""]);
-    (
-        brokers.filter(|broker| seen.insert(*broker)).collect(),
-        servers.into_iter().cloned().collect(),
-    )
-}
-
 /// Returns the exit code.
 pub(super) fn run(first: &str, more: &[String], context: &Context<'_>) -> Checked<i32> {
-    let (brokers, servers) = split_arguments(first, more);
-    if brokers.is_empty() {
-        return Err(vec![format!("{first:?} names no broker")]);
-    }
+    let (lists, servers) = names::partition(first, more)?;
+    let brokers = names::split(&lists, |_| false);
     let (brokers, servers, identity) = (&*brokers, &context.servers(&servers)?, context.admin()?);
     let connections = on_each(servers, |server| {
         let mut client = Client::connect(server, Instant::now() + TIMEOUT, identity)?;

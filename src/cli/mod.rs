@@ -10,6 +10,7 @@ mod forget;
 mod health;
 mod help;
 mod named;
+mod names;
 mod operations;
 mod output;
 mod probe;

@@ -75,24 +75,29 @@ pub(super) enum Command {
         output: OutputFlag,
     },
 
-    /// Make all queues of a broker read-only, until `undrain`
+    /// Make all queues of brokers read-only, until `undrain`
     ///
     /// Exits with 1 if the command is refused and nothing has changed, with 2 if a NameServer could not be
     /// updated, and with 3 if --wait times out or fails.
-    #[command(after_help = examples(&["drain broker-a --wait ns1:9876 ns2:9876", "drain --list ns1:9876 ns2:9876"]))]
+    #[command(after_help = examples(&["drain broker-a,broker-b --wait ns1:9876 ns2:9876", "drain --list ns1:9876 ns2:9876"]))]
     Drain(DrainOptions),
 
-    /// Let producers send to a drained broker again
+    /// Let producers send to drained brokers again
     ///
-    /// Exits with 1 if no NameServer knows the broker, and with 2 if one could not be updated.
-    #[command(after_help = examples(&["undrain broker-a ns1:9876 ns2:9876"]))]
+    /// Exits with 1 if the command is refused and nothing has changed, and with 2 if a NameServer could not be
+    /// updated.
+    #[command(after_help = examples(&["undrain broker-a,broker-b ns1:9876 ns2:9876"]))]
     Undrain {
-        /// The brokerName of a master and its slaves
+        /// The brokerName of a master and its slaves, or several, separated by commas
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         broker: String,
-        /// Addresses of all NameServers. Defaults to -n, then NAMESRV_ADDR
-        #[arg(value_name = "HOST:PORT")]
-        servers: Vec<String>,
+        /// Further broker names, and the addresses of all NameServers. These default to -n, then NAMESRV_ADDR
+        #[arg(value_name = "BROKER|HOST:PORT")]
+        more: Vec<String>,
+        /// Undrain even if messages of these topics can lose their order. Needed for ordered topics that are
+        /// writable on another broker
+        #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = parse_name)]
+        accept: Vec<String>,
     },
 
     /// Stop reporting retired brokers and their topics as missing
@@ -137,14 +142,14 @@ pub(super) enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct DrainOptions {
-    /// The brokerName of a master and its slaves
+    /// The brokerName of a master and its slaves, or several, separated by commas
     #[arg(value_parser = NonEmptyStringValueParser::new(), required = true)]
     broker: Option<String>,
-    /// Addresses of all NameServers. Defaults to -n, then NAMESRV_ADDR
-    #[arg(value_name = "HOST:PORT")]
-    servers: Vec<String>,
-    /// After draining, wait until the broker gets no messages, holds no delayed ones, and its consumers have
-    /// caught up
+    /// Further broker names, and the addresses of all NameServers. These default to -n, then NAMESRV_ADDR
+    #[arg(value_name = "BROKER|HOST:PORT")]
+    more: Vec<String>,
+    /// After draining, wait until the brokers get no messages, hold no delayed ones or open transactions, and their
+    /// consumers have caught up
     #[arg(long, conflicts_with = "hide")]
     wait: bool,
     /// Timeout for --wait, such as 90s or 10m. The broker stays drained after a timeout
@@ -156,7 +161,7 @@ pub(super) struct DrainOptions {
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "wait")]
     client_poll: Option<Duration>,
     /// Do not wait for this consumer group. May be repeated. SCHEDULE_CONSUMER stands for the retries, delayed
-    /// and timed messages, which are safe to skip if the broker will return with its store
+    /// and timed messages and the open transactions, which are safe to skip if the broker will return with its store
     #[arg(long, value_name = "GROUP", requires = "wait")]
     ignore_group: Vec<String>,
     /// Remove the broker from clients' routes, so that consumers stop reading from it too. This has
@@ -165,7 +170,7 @@ pub(super) struct DrainOptions {
     #[arg(long)]
     hide: bool,
     /// Drain even if sends to these topics can fail or lose their order. Needed for topics that are ordered, or
-    /// writable on no other broker
+    /// writable on no other broker. With --wait, also gives up their messages that no group has read
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = parse_name)]
     accept: Vec<String>,
     /// Override the safety checks. Implies --accept for all topics, and drains even if no NameServer can list
@@ -259,16 +264,20 @@ impl Command {
             Self::Status { status, .. } => status.run(&context()?),
             Self::Drain(drain) => drain.run(&context()?),
             Self::Controller(controller) => controller.run(&context()?),
-            Self::Undrain { broker, servers } => {
+            Self::Undrain {
+                broker,
+                more,
+                accept,
+            } => {
                 let spec = DrainSpec {
                     drained_together: &[],
-                    broker,
+                    brokers: &[],
                     drain: None,
                     force: false,
-                    accepted_topics: &[],
+                    accepted_topics: accept,
                     wait: None,
                 };
-                drain::run(spec, servers, &context()?)
+                drain::run(spec, broker, more, &context()?)
             }
             Self::Why { why, .. } => why::run(why, &context()?),
             Self::Forget { broker, more } => forget::run(broker, more, &context()?),
@@ -293,7 +302,7 @@ impl DrainOptions {
         };
         let spec = DrainSpec {
             drained_together: &[],
-            broker,
+            brokers: &[],
             drain: Some(match self.hide {
                 true => Drain::Hidden,
                 false => Drain::ReadOnly,
@@ -306,7 +315,7 @@ impl DrainOptions {
                 ignored_groups: &self.ignore_group,
             }),
         };
-        drain::run(spec, &self.servers, context)
+        drain::run(spec, broker, &self.more, context)
     }
 }
 

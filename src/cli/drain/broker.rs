@@ -1,14 +1,12 @@
 //! Queries a broker for its queue offsets and consumer offsets. Sends the same requests as mqadmin
 //! (see Java's `AdminBrokerProcessor`).
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
-use crate::collect::CollectTree as _;
 use crate::server::remote::client::{Client, Request};
-use crate::wire::answers::{self, ClusterInfo};
+use crate::wire::answers::ClusterInfo;
 use crate::wire::codes::{request, response};
 use crate::wire::json::{self, Member, Value};
 
@@ -18,130 +16,17 @@ const GET_MIN_OFFSET: i32 = 31;
 pub(crate) const GET_ALL_CONSUMER_OFFSET: i32 = 43;
 const GET_TOPIC_STATS_INFO: i32 = 202;
 
-/// Name prefix of the broker's internal consumer groups (`MixAll.isSysConsumerGroup`). The broker
-/// uses them for transaction checks and redelivery. They do not count towards the backlog.
-const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
-
-/// Holds the delayed messages and the retries of push consumers, with one queue for each delay level.
-const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
-
 /// Maps each queue id to the offset range of its stored messages.
-type Queues = BTreeMap<i32, Range<i64>>;
+pub(super) type Queues = BTreeMap<i32, Range<i64>>;
 
-/// The values from `mqadmin brokerStatus` that `drain --wait` needs.
-pub(crate) struct Status {
-    /// End offset of the commit log. It grows whenever the broker stores a message.
-    pub(crate) log_end: u64,
-    /// Whether the broker is still indexing stored messages. Consumers cannot see those messages yet.
-    pub(crate) is_dispatching: bool,
-    /// Number of retries, delayed and timed messages that await delivery. Consumers cannot see those either.
-    pub(crate) delayed_messages: u64,
-}
-
-/// Number of unread messages, by consumer group and topic. Fully consumed topics are included, with 0.
+/// Number of unread messages, by consumer group and topic.
 pub(crate) type Backlog = BTreeMap<String, BTreeMap<String, u64>>;
 
-pub(crate) fn status(broker: &mut Client) -> io::Result<Status> {
-    let table = answers::kv_table(&ask(broker, GET_BROKER_RUNTIME_INFO)?);
-    let table = table.map_err(io::Error::other)?;
-    let number = |key: &str| table.get(key)?.parse::<u64>().ok();
-    // Timed messages first wait in a queue, and then in the timer wheel (`TimerMessageStore`).
-    let timed = ["timerOffsetBehind", "timerCongestNum"].map(|key| number(key).unwrap_or(0));
-    Ok(Status {
-        log_end: number("commitLogMaxOffset").ok_or_else(|| unreadable("its status"))?,
-        is_dispatching: number("dispatchBehindBytes").is_some_and(|bytes| bytes > 0),
-        delayed_messages: sum(timed).saturating_add(scheduled_messages(broker, &table)?),
-    })
-}
-
-/// Counts the messages that wait in the queues of the delay levels.
-///
-/// `status` has an entry such as "7,10" for a level with 7 delivered out of 10 stored messages. A 4.x broker
-/// omits a level until its first delivery, so this reads the queues too.
-fn scheduled_messages(broker: &mut Client, status: &BTreeMap<String, String>) -> io::Result<u64> {
-    let stored = queues(broker, [SCHEDULE_TOPIC].into())?.remove(SCHEDULE_TOPIC);
-    let (mut stored, mut next) = (stored.unwrap_or_default(), BTreeMap::new());
-    for (key, value) in status {
-        let Some(level) = key.strip_prefix("scheduleMessageOffset_") else {
-            continue;
-        };
-        let parse = || {
-            let (delivered, end) = value.split_once(',')?;
-            let queue = level.parse::<i32>().ok()?.checked_sub(1)?;
-            Some((queue, delivered.parse().ok()?, end.parse().ok()?))
-        };
-        let (queue, delivered, end) = parse().ok_or_else(|| unreadable("its delay levels"))?;
-        stored.entry(queue).or_insert(0..end);
-        next.insert(queue, delivered);
-    }
-    Ok(unread(&stored, &next))
-}
-
-/// Counts the unread messages on the broker, by consumer group and topic. Unlike `mqadmin consumerProgress`,
-/// this needs no route, and leaves out expired messages.
-pub(crate) fn backlog(
+pub(super) fn offsets_of_queue(
     broker: &mut Client,
-    has_topic: impl Fn(&str) -> bool,
-) -> io::Result<Backlog> {
-    let offsets = consumer_offsets(&ask(broker, GET_ALL_CONSUMER_OFFSET)?);
-    let mut offsets = offsets.ok_or_else(|| unreadable("its consumer offsets"))?;
-    offsets.retain(|read| !read.group.starts_with(SYSTEM_GROUP_PREFIX));
-    add_unread_retries(&mut offsets, has_topic);
-    let mut stored = queues(
-        broker,
-        offsets.iter().map(|read| &*read.topic).collect_tree(),
-    )?;
-    add_unlisted_queues(broker, &offsets, &mut stored)?;
-    let mut backlog = Backlog::new();
-    for read in &offsets {
-        // Skip deleted topics, for which the broker may still have consumer offsets.
-        if let Some(queues) = stored.get(&*read.topic) {
-            let topics = backlog.entry(read.group.clone()).or_default();
-            topics.insert(read.topic.clone(), unread(queues, &read.next));
-        }
-    }
-    Ok(backlog)
-}
-
-/// Adds the `%RETRY%` topics that have never been consumed to `offsets`. The broker reports no
-/// consumer offset for them, so the backlog would otherwise miss their messages.
-fn add_unread_retries(offsets: &mut Vec<Progress>, has_topic: impl Fn(&str) -> bool) {
-    let retries = |read: &Progress| (format!("%RETRY%{}", read.group), read.group.clone());
-    let mut unread: BTreeSet<_> = offsets.iter().map(retries).collect_tree();
-    for read in &*offsets {
-        unread.remove(&(read.topic.clone(), read.group.clone()));
-    }
-    let unread = unread.into_iter().filter(|(topic, _)| has_topic(topic));
-    offsets.extend(unread.map(|(topic, group)| Progress {
-        topic,
-        group,
-        next: BTreeMap::new(),
-    }));
-}
-
-/// Adds the queues that `GET_TOPIC_STATS_INFO` omits to `stored`, if they have a consumer offset.
-///
-/// Such queues are left over after a topic's queue count is reduced. On a 4.x broker, they may
-/// still be readable.
-fn add_unlisted_queues(
-    broker: &mut Client,
-    offsets: &[Progress],
-    stored: &mut BTreeMap<&str, Queues>,
-) -> io::Result<()> {
-    for read in offsets {
-        let Some(queues) = stored.get_mut(&*read.topic) else {
-            continue;
-        };
-        for id in read.next.keys() {
-            if let Entry::Vacant(unlisted) = queues.entry(*id) {
-                unlisted.insert(offsets_of_queue(broker, &read.topic, *id)?);
-            }
-        }
-    }
-    Ok(())
-}
-
-fn offsets_of_queue(broker: &mut Client, topic: &str, id: i32) -> io::Result<Range<i64>> {
+    topic: &str,
+    id: i32,
+) -> io::Result<Range<i64>> {
     let id = id.to_string();
     let ext = &[("topic", topic), ("queueId", &id)];
     let requests = [GET_MIN_OFFSET, GET_MAX_OFFSET].map(|code| Request { code, ext });
@@ -155,29 +40,9 @@ fn offsets_of_queue(broker: &mut Client, topic: &str, id: i32) -> io::Result<Ran
     Ok(ends[0]..ends[1])
 }
 
-/// Returns the number of stored messages per topic. Omits topics that do not exist.
-pub(crate) fn stored_messages<'a>(
-    broker: &mut Client,
-    topics: BTreeSet<&'a str>,
-) -> io::Result<BTreeMap<&'a str, u64>> {
-    let stored = queues(broker, topics)?.into_iter();
-    let count = |(topic, queues)| (topic, unread(&queues, &BTreeMap::new()));
-    Ok(stored.map(count).collect_tree())
-}
-
-/// Returns the number of messages that each topic has ever received. Omits topics that do not exist.
-pub(crate) fn received_messages(
-    broker: &mut Client,
-    topics: BTreeSet<&str>,
-) -> io::Result<BTreeMap<String, u64>> {
-    let count = |(topic, queues): (&str, Queues)| {
-        let ends = queues.values().map(|it| u64::try_from(it.end).unwrap_or(0));
-        (topic.to_owned(), sum(ends))
-    };
-    Ok(queues(broker, topics)?
-        .into_iter()
-        .map(count)
-        .collect_tree())
+/// Counts the messages that a topic has ever received.
+pub(super) fn received(queues: &Queues) -> u64 {
+    sum(queues.values().map(|it| u64::try_from(it.end).unwrap_or(0)))
 }
 
 pub(crate) fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
@@ -185,7 +50,7 @@ pub(crate) fn sum(counts: impl IntoIterator<Item = u64>) -> u64 {
 }
 
 /// Counts unread messages. A queue without a consumer offset is entirely unread.
-fn unread(queues: &Queues, next: &BTreeMap<i32, i64>) -> u64 {
+pub(super) fn unread(queues: &Queues, next: &BTreeMap<i32, i64>) -> u64 {
     sum(queues.iter().map(|(id, stored)| {
         let first = next
             .get(id)
@@ -209,10 +74,11 @@ pub(crate) fn read_client_view(server: &mut Client) -> io::Result<ClusterInfo> {
     ClusterInfo::parse(&ask(server, request::GET_BROKER_CLUSTER_INFO)?).map_err(io::Error::other)
 }
 
-fn queues<'a>(
+/// Omits topics that do not exist.
+pub(super) fn queues(
     broker: &mut Client,
-    topics: BTreeSet<&'a str>,
-) -> io::Result<BTreeMap<&'a str, Queues>> {
+    topics: BTreeSet<&str>,
+) -> io::Result<BTreeMap<String, Queues>> {
     let ext: Vec<_> = topics.into_iter().map(|topic| [("topic", topic)]).collect();
     let code = GET_TOPIC_STATS_INFO;
     let requests: Vec<_> = ext.iter().map(|ext| Request { code, ext }).collect();
@@ -222,7 +88,7 @@ fn queues<'a>(
             let topic = ext[at][0].1;
             let queues = topic_stats(response.success()?);
             let what = || unreadable(&format!("the offsets of {topic}"));
-            stored.insert(topic, queues.ok_or_else(what)?);
+            stored.insert(topic.to_owned(), queues.ok_or_else(what)?);
         }
         Ok(())
     })?;
@@ -236,6 +102,7 @@ pub(crate) fn unreadable(what: &str) -> io::Error {
 }
 
 /// The offsets of one consumer group in one topic.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Progress {
     pub(crate) topic: String,
     pub(crate) group: String,
@@ -277,6 +144,23 @@ pub(crate) fn consumer_offsets(body: &str) -> Option<Vec<Progress>> {
         })
     };
     table(body, "offsetTable", progress)
+}
+
+/// Parses the offsets in light message queues (LMQ), each of which is a topic with one queue. Only a broker with
+/// `enableLmq` has them, as `{"lmqOffsetTable":{"TOPIC@GROUP":17}}` (`LmqConsumerOffsetManager`).
+pub(super) fn light_queue_offsets(body: &str) -> Option<Vec<Progress>> {
+    const TABLE: &str = "lmqOffsetTable";
+    if !body.contains(&format!("\"{TABLE}\"")) {
+        return Some(Vec::new());
+    }
+    table(body, TABLE, |member| {
+        let (topic, group) = member.key.split_once('@')?;
+        Some(Progress {
+            topic: topic.to_owned(),
+            group: group.to_owned(),
+            next: [(0, json::int64(&member.value).ok()??)].into(),
+        })
+    })
 }
 
 /// Parses the offset range of each queue from a topic's statistics:

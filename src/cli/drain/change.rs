@@ -1,8 +1,9 @@
-//! Drains or undrains a broker on one NameServer.
+//! Drains or undrains brokers on one NameServer.
 //!
 //! The safety check is optimistic. Each command reads the drains again after its write, and repeats its survey if
 //! there are new ones. A server orders all writes, so the last of several concurrent commands sees all the others.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Instant;
 
@@ -46,80 +47,110 @@ impl<'a> Change<'a> {
     }
 
     fn update_survey(&mut self, drains: StoredDrains) -> io::Result<()> {
-        if drains != self.survey.stored_drains {
-            let survey = Survey::read_assuming(self.spec, &mut self.client, drains, None);
+        if self.spec.drain.is_none() {
+            // Nothing may delay or fail an undrain, so it keeps its first survey.
+            self.survey.stored_drains = drains;
+        } else if drains != self.survey.stored_drains {
+            let survey = Survey::read_assuming(self.spec, &mut self.client, drains);
             self.client.stall_timeout = Some(RESPONSE_TIMEOUT);
             self.survey = survey?;
         }
         Ok(())
     }
 
-    /// Returns a status text such as "is no longer drained".
+    /// Whether a switch has drained one of the brokers, or the server cannot tell.
+    pub(super) fn may_belong_to_switch(&mut self) -> bool {
+        let has_owner = |it: Drains| {
+            self.spec
+                .brokers
+                .iter()
+                .any(|name| it.owners.contains_key(name))
+        };
+        Drains::read(&mut self.client).map_or(true, has_owner)
+    }
+
+    /// Returns a status text for each broker, such as "is no longer drained".
     ///
-    /// If `controller switch` had drained the broker, also deletes that command's `Owner` record. This keeps a
+    /// If `controller switch` had drained a broker, also deletes that command's `Owner` record. This keeps a
     /// switch from undoing the operator's change.
-    pub(super) fn apply(&mut self) -> io::Result<String> {
-        let (client, DrainSpec { broker, drain, .. }) = (&mut self.client, self.spec);
-        let mut replaced = "";
-        let mut values = vec![(NAMESPACE, drain.map(Drain::value))];
-        if owner::read_records(client)?.contains_key(broker) {
-            values.push((lease::NAMESPACE, None));
-            if owner::read_expired(client)?.contains(broker) {
-                replaced = " (a switch had left it read-only, with an expired lease)";
+    pub(super) fn apply(&mut self) -> io::Result<Vec<String>> {
+        let (client, DrainSpec { brokers, drain, .. }) = (&mut self.client, self.spec);
+        let (records, mut entries) = (owner::read_records(client)?, Vec::new());
+        for broker in brokers {
+            entries.push((NAMESPACE, &**broker, drain.map(Drain::value)));
+            if records.contains_key(broker) {
+                entries.push((lease::NAMESPACE, broker, None));
             }
         }
+        let expired = match brokers.iter().any(|it| records.contains_key(it)) {
+            true => owner::read_expired(client)?,
+            false => BTreeSet::new(),
+        };
         self.before = drain.map(|_| Drains::read(client)).transpose()?;
-        owner::write(client, broker, &values)?;
-        let state = match drain {
-            Some(drain) => self.verify().map(|()| describe(drain))?,
-            None if self.survey.stored_drains.contains_key(broker) => "is no longer drained",
-            None => "was not drained",
+        owner::write_entries(client, &entries)?;
+        if drain.is_some() {
+            self.verify()?;
+        }
+        let status = |broker: &String| {
+            let state = match drain {
+                Some(drain) => describe(drain),
+                None if self.survey.stored_drains.contains_key(broker) => "is no longer drained",
+                None => "was not drained",
+            };
+            let note = match self.survey.cluster.brokers.contains_key(broker) {
+                true => "",
+                false => " (it is not registered there)",
+            };
+            let replaced = match expired.contains(broker) {
+                true => " (a switch had left it read-only, with an expired lease)",
+                false => "",
+            };
+            [state, note, replaced].concat()
         };
-        let note = match self.survey.cluster.brokers.contains_key(broker) {
-            true => "",
-            false => " (it is not registered there)",
-        };
-        Ok([state, note, replaced].concat())
+        Ok(brokers.iter().map(status).collect())
     }
 
     fn verify(&mut self) -> io::Result<()> {
-        let (broker, mut drains) = (self.spec.broker, read_stored_drains(&mut self.client)?);
-        if drains.remove(broker).as_deref() != self.spec.drain.map(Drain::value) {
-            return Err(io::Error::other(
-                "another command has changed this drain meanwhile",
-            ));
-        }
-        // The survey finds no risk in a broker that is drained already, so that must have held until the write.
-        let was_drained =
-            (self.before.as_ref()).is_some_and(|it| it.stored_drains.contains_key(broker));
-        if was_drained && let Some(mode) = self.survey.stored_drains.get(broker) {
-            drains.insert(broker.to_owned(), mode.clone());
+        let mut drains = read_stored_drains(&mut self.client)?;
+        for broker in self.spec.brokers {
+            if drains.remove(broker).as_deref() != self.spec.drain.map(Drain::value) {
+                return Err(io::Error::other(
+                    "another command has changed this drain meanwhile",
+                ));
+            }
+            // The survey finds no risk in a broker that is drained already, so that must have held until the write.
+            let was_drained =
+                (self.before.as_ref()).is_some_and(|it| it.stored_drains.contains_key(broker));
+            if was_drained && let Some(mode) = self.survey.stored_drains.get(broker) {
+                drains.insert(broker.clone(), mode.clone());
+            }
         }
         self.update_survey(drains)
     }
 
-    /// Restores the broker's earlier drain or its absence, unless another command has changed it since.
+    /// Restores each broker's earlier drain or its absence, unless another command has changed it since.
     pub(super) fn undo(&mut self) -> io::Result<()> {
         let Some(before) = &self.before else {
             return Ok(());
         };
-        let (broker, now) = (self.spec.broker, Drains::read(&mut self.client)?);
-        if now.owners.contains_key(broker) {
-            return Err(io::Error::other("a switch is using it"));
+        let (now, mut result) = (Drains::read(&mut self.client)?, Ok(()));
+        for broker in self.spec.brokers {
+            if now.owners.contains_key(broker) {
+                result = Err(io::Error::other("a switch is using it"));
+            } else if now.effective(broker) == self.spec.drain {
+                // The write has ended the lease of a switch, and no group may stay hidden without one.
+                let owner = before.owners.get(broker);
+                let record = owner.map(|it| it.without_lease(Drain::ReadOnly).text());
+                let values = match record.as_deref() {
+                    None => vec![(NAMESPACE, before.effective(broker).map(Drain::value))],
+                    record => vec![
+                        (NAMESPACE, Some(Drain::ReadOnly.value())),
+                        (lease::NAMESPACE, record),
+                    ],
+                };
+                owner::write(&mut self.client, broker, &values)?;
+            }
         }
-        if now.effective(broker) != self.spec.drain {
-            return Ok(());
-        }
-        // The write has ended the lease of a switch, and no group may stay hidden without one.
-        let owner = before.owners.get(broker);
-        let record = owner.map(|it| it.without_lease(Drain::ReadOnly).text());
-        let values = match record.as_deref() {
-            None => vec![(NAMESPACE, before.effective(broker).map(Drain::value))],
-            record => vec![
-                (NAMESPACE, Some(Drain::ReadOnly.value())),
-                (lease::NAMESPACE, record),
-            ],
-        };
-        owner::write(&mut self.client, broker, &values)
+        result
     }
 }

@@ -39,6 +39,7 @@ pub(crate) fn is_single(
 }
 
 /// The NameServers in a master's `namesrvAddr` that the user may have left out.
+#[derive(Default)]
 pub(crate) struct Unnamed {
     /// These respond, but have not shown the change.
     lacking: BTreeSet<String>,
@@ -55,17 +56,18 @@ enum Finding {
 }
 
 impl Unnamed {
-    /// Like [`Self::find`], after the caller has drained `broker`.
+    /// Like [`Self::find`], after the caller has drained `brokers`.
     pub(crate) fn find_undrained(
         listed: &[String],
         named: &[String],
         identity: &Identity,
-        broker: &str,
+        brokers: &[String],
         drain: Drain,
     ) -> io::Result<Self> {
         Self::find(listed, named, identity, |client| {
-            let found = Drains::read(client)?.effective(broker);
-            Ok(found == Some(drain) || found == Some(Drain::Hidden))
+            let drains = Drains::read(client)?;
+            let mut found = brokers.iter().map(|broker| drains.effective(broker));
+            Ok(found.all(|found| found == Some(drain) || found == Some(Drain::Hidden)))
         })
     }
 
@@ -108,6 +110,11 @@ impl Unnamed {
             };
         }
         Ok(Self { lacking, down })
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.lacking.extend(other.lacking);
+        self.down.extend(other.down);
     }
 
     /// The addresses that respond without the change, as a list for a message.

@@ -78,7 +78,7 @@ pub(crate) fn topics(broker: &mut Client) -> io::Result<Topics> {
 
 /// For a topic that is ordered or has messages. The copied topic of a retired broker is neither, so this
 /// needs no list of topics.
-pub(super) fn purpose_of(cluster: &ClusterInfo, topic: &str) -> Purpose {
+fn purpose_of(cluster: &ClusterInfo, topic: &str) -> Purpose {
     purpose_among(cluster, topic, |_| false)
 }
 

@@ -171,13 +171,24 @@ pub(crate) fn write(
     key: &str,
     values: &[(&str, Option<&str>)],
 ) -> io::Result<()> {
-    let change = |&(namespace, value): &(_, Option<_>)| {
+    let entries = values
+        .iter()
+        .map(|&(namespace, value)| (namespace, key, value));
+    write_entries(client, &Vec::from_iter(entries))
+}
+
+/// Like [`write`], with (namespace, key, new value) triples. Many of them take several socket writes.
+pub(super) fn write_entries(
+    client: &mut Client,
+    entries: &[(&str, &str, Option<&str>)],
+) -> io::Result<()> {
+    let change = |&(namespace, key, value): &(_, _, Option<_>)| {
         let mut ext = vec![("namespace", namespace), ("key", key)];
         ext.extend(value.map(|value| ("value", value)));
         let code = value.map_or(request::DELETE_KV_CONFIG, |_| request::PUT_KV_CONFIG);
         (code, ext)
     };
-    let changes: Vec<_> = values.iter().map(change).collect();
+    let changes: Vec<_> = entries.iter().map(change).collect();
     let requests = changes
         .iter()
         .map(|(code, ext)| Request { code: *code, ext });

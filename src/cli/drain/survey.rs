@@ -1,5 +1,5 @@
-//! Predicts how draining a broker group would affect each topic, based on one NameServer's routes. Draining
-//! makes the group read-only in routes, or removes it from them.
+//! Predicts how draining broker groups would affect each topic, based on one NameServer's routes. Draining
+//! makes a group read-only in routes, or removes it from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,24 +32,29 @@ pub(crate) type StoredDrains = BTreeMap<String, String>;
 /// Topic names, sorted by purpose so that application topics are printed first.
 pub(crate) type TopicSet = BTreeSet<(Purpose, String)>;
 
+/// Pairs of a broker name or a zone, and a topic.
+pub(crate) type PlacedTopics = BTreeSet<(String, String)>;
+
 /// A NameServer's state before a drain or undrain, with the predicted effect of the drain on its topics.
 #[derive(Clone)]
 pub(crate) struct Survey {
     pub(crate) cluster: ClusterInfo,
     pub(crate) stored_drains: StoredDrains,
-    /// The topics that the drain affects. `None` for an undrain, or if the server cannot list them.
+    /// The topics that the drain affects. `None` if the server cannot list them.
     pub(crate) topics: Option<Topics>,
 }
 
 /// The topics that a drain affects.
 #[derive(Clone, Default)]
 pub(crate) struct Topics {
-    /// All topics with queues on the broker.
+    /// All topics with queues on the brokers.
     pub(crate) held: TopicSet,
     /// Topics that would lose their last writable queue.
     pub(crate) stranded: TopicSet,
-    /// Topics that would lose their last writable queue in the broker's zone, but keep one in another zone.
+    /// Topics that would lose their last writable queue in a broker's zone, but keep one in another zone.
     pub(crate) stranded_in_zone: TopicSet,
+    /// The zones in which those topics would lose it.
+    pub(crate) stranded_zones: PlacedTopics,
     /// Broker groups that could take over writes for the topics above, but whose master is unresponsive.
     pub(crate) silent_alternatives: BTreeSet<String>,
     /// Broker groups that could take over writes for the topics above, unless their master lacks these topics.
@@ -59,9 +64,13 @@ pub(crate) struct Topics {
     pub(crate) drained_alternatives: BTreeSet<String>,
     /// Topics whose producers would keep sending to the drained group. They ignore queue permissions, and
     /// choose queues from `orderTopicConf` or a static mapping.
-    pub(crate) undrainable: TopicSet,
-    /// Topics with producers that the broker has registered as ordered.
-    pub(crate) ordered: TopicSet,
+    pub(crate) undrainable: PlacedTopics,
+    /// Topics with producers that a broker has registered as ordered.
+    pub(crate) ordered: PlacedTopics,
+    /// For an undrain: the ordered topics that are writable elsewhere, so that their keys would move back.
+    pub(crate) returning_keys: BTreeSet<String>,
+    /// For an undrain: whether it gives a topic its first writable queue, cluster-wide or in a zone.
+    pub(crate) ends_outage: bool,
     /// Pairs of a topic and its writable broker groups. Draining all of these groups at once would leave the
     /// topic with no writable queue.
     pub(crate) batch_conflicts: BTreeSet<(String, BTreeSet<String>)>,
@@ -75,15 +84,15 @@ impl Topics {
     /// Exempts the topics in `names` from the safety checks (`--accept`). Returns the topics
     /// that would have failed a check.
     fn accept(&mut self, names: &[String]) -> Vec<String> {
-        let risks = [
-            &mut self.stranded,
-            &mut self.stranded_in_zone,
-            &mut self.undrainable,
-        ];
-        let accepted = risks
-            .into_iter()
-            .flat_map(|topics| topics.extract_if(.., |(_, name)| names.contains(name)));
-        let accepted = accepted.map(|(_, name)| name).collect();
+        let mut accepted = Vec::new();
+        for topics in [&mut self.stranded, &mut self.stranded_in_zone] {
+            let found = topics.extract_if(.., |(_, name)| names.contains(name));
+            accepted.extend(found.map(|(_, name)| name));
+        }
+        for topics in [&mut self.stranded_zones, &mut self.undrainable] {
+            let found = topics.extract_if(.., |(_, name)| names.contains(name));
+            accepted.extend(found.map(|(_, name)| name));
+        }
         (self.batch_conflicts).retain(|(name, _)| !names.contains(name));
         if self.stranded.is_empty() && self.stranded_in_zone.is_empty() {
             self.silent_alternatives.clear();
@@ -107,41 +116,63 @@ pub(crate) fn accept(
 }
 
 impl Survey {
-    pub(crate) fn read(spec: DrainSpec<'_>, server: &str, identity: &Identity) -> io::Result<Self> {
+    /// Connects to `server`, and reads all but the topics. [`Self::add_topics`] follows once the names are known.
+    pub(super) fn begin(
+        drain: Option<Drain>,
+        server: &str,
+        identity: &Identity,
+    ) -> io::Result<(Self, Client)> {
         let mut client = Client::connect(server, Instant::now() + RESPONSE_TIMEOUT, identity)?;
         // Refuse to drain on Java's NameServer, which ignores the KV entry that marks a group as drained.
         // Still allow `undrain` to delete that entry. It would take effect after a migration to namesrv.
-        if spec.drain.is_some() {
+        if drain.is_some() {
             require_drains(&mut client)?;
         }
         let stored_drains = read_stored_drains(&mut client)?;
-        Self::read_assuming(spec, &mut client, stored_drains, Some(Progress::new()))
+        Ok((Self::read_brokers(&mut client, stored_drains)?, client))
     }
 
-    /// Like [`Self::read`], but the caller supplies the list of drained groups.
+    /// Reads a whole survey, for which the caller supplies the list of drained groups.
     pub(in crate::cli) fn read_assuming(
         spec: DrainSpec<'_>,
         client: &mut Client,
         stored_drains: StoredDrains,
-        progress: Option<Progress>,
     ) -> io::Result<Self> {
+        Self::read_brokers(client, stored_drains)?.add_topics(spec, client, None)
+    }
+
+    fn read_brokers(client: &mut Client, stored_drains: StoredDrains) -> io::Result<Self> {
         client.stall_timeout = Some(RESPONSE_TIMEOUT);
-        let mut survey = Self {
+        Ok(Self {
             cluster: read_info(client)?,
             stored_drains,
             topics: None,
-        };
-        client.stall_timeout = Some(STALL_TIMEOUT);
-        if spec.drain.is_some() {
-            survey.topics = match survey.read_topics(client, spec, progress) {
-                Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
-                topics => topics?,
-            };
-        }
-        Ok(survey)
+        })
     }
 
-    pub(crate) fn zone_of(&self, broker: &str) -> Option<&str> {
+    /// Unreadable topics never fail an undrain, and do not delay it for long.
+    pub(super) fn add_topics(
+        mut self,
+        spec: DrainSpec<'_>,
+        client: &mut Client,
+        progress: Option<Progress>,
+    ) -> io::Result<Self> {
+        client.stall_timeout = Some(spec.drain.map_or(RESPONSE_TIMEOUT, |_| STALL_TIMEOUT));
+        self.topics = match self.read_topics(client, spec, progress) {
+            Err(error) if spec.drain.is_none() || error.kind() == io::ErrorKind::FileTooLarge => {
+                None
+            }
+            topics => topics?,
+        };
+        Ok(self)
+    }
+
+    /// Whether the server has this broker name in its list, or among its drains.
+    pub(super) fn knows(&self, broker: &str) -> bool {
+        self.cluster.brokers.contains_key(broker) || self.stored_drains.contains_key(broker)
+    }
+
+    fn zone_of(&self, broker: &str) -> Option<&str> {
         self.cluster.brokers.get(broker)?.zone_name.as_deref()
     }
 
@@ -151,14 +182,19 @@ impl Survey {
         spec: DrainSpec<'_>,
         mut progress: Option<Progress>,
     ) -> io::Result<Option<Topics>> {
-        let Some(mut risks) = read_risks(client, spec.broker)? else {
+        let Some((mut risks, ordered)) = read_risks(client, spec.brokers)? else {
             return Ok(None);
         };
+        if spec.drain.is_none() && ordered.is_empty() {
+            return Ok(Some(Topics::default()));
+        }
         let names = std::mem::take(&mut risks.affected_topics);
-        // Ignore whether the drained group's own master is unresponsive or unchecked. Only the other groups'
+        // Ignore whether the drained groups' own masters are unresponsive or unchecked. Only the other groups'
         // masters matter, because they take over the traffic.
-        risks.silent_masters.remove(spec.broker);
-        risks.unchecked_masters.remove(spec.broker);
+        for broker in spec.brokers {
+            risks.silent_masters.remove(broker);
+            risks.unchecked_masters.remove(broker);
+        }
         let (mut topics, mut done) = (Topics::default(), 0);
         client.ask_routes(&names, |topic, response| {
             done += 1;
@@ -170,15 +206,23 @@ impl Survey {
                 let conf = order_in_route(response.body).map_err(io::Error::other)?;
                 let route = self.route(topic, &data, conf.as_deref(), &risks);
                 let purpose = purpose_among(&self.cluster, topic, |name| names.contains(name));
-                self.assess_topic(spec, (purpose, topic), &route, &risks, &mut topics);
+                let mut after = route.clone();
+                for holder in after.holders.iter_mut().filter(|it| spec.names(it.name)) {
+                    holder.drain = spec.drain;
+                    topics.held.insert((purpose, topic.to_owned()));
+                    let place = (holder.name.to_owned(), topic.to_owned());
+                    if purpose.has_producers() && ordered.contains(&place) {
+                        topics.ordered.insert(place);
+                    }
+                }
+                let (topic, routes) = ((purpose, topic), [&route, &after]);
+                match spec.drain {
+                    Some(_) => self.assess_drain(spec, topic, routes, &risks, &mut topics),
+                    None => self.assess_undrain(spec, topic, routes, &mut topics),
+                }
             }
             Ok(())
         })?;
-        let held = topics.held.iter();
-        let ordered = held.filter(|(purpose, name)| {
-            purpose.has_producers() && risks.ordered_topics.contains(name)
-        });
-        topics.ordered = ordered.cloned().collect_tree();
         topics.old_clients = risks.old_clients;
         topics.erlang_clients = risks.erlang_clients;
         Ok(Some(topics))
@@ -221,33 +265,29 @@ impl Survey {
 
     /// Compares the queues that producers of `topic` can use before and after the drain, and adds the topic
     /// to the matching sets in `topics`.
-    fn assess_topic(
+    fn assess_drain(
         &self,
         spec: DrainSpec<'_>,
         (purpose, topic): (Purpose, &str),
-        before: &Route<'_>,
+        [before, after]: [&Route<'_>; 2],
         risks: &DrainRisks,
         topics: &mut Topics,
     ) {
-        let entry = || (purpose, topic.to_owned());
-        let mut after = before.clone();
-        if let Some(holder) = after.holders.iter_mut().find(|h| h.name == spec.broker) {
-            holder.drain = spec.drain;
-            topics.held.insert(entry());
-        }
         let choice = before.choice(None);
-        let is_chosen = choice.at(spec.broker).chosen > 0;
-        if is_chosen && choice.rule != Rule::Permissions {
-            topics.undrainable.insert(entry());
+        let chosen = Vec::from_iter(spec.brokers.iter().filter(|it| choice.at(it).chosen > 0));
+        if choice.rule != Rule::Permissions {
+            let places = chosen.iter().map(|it| (it.to_string(), topic.to_owned()));
+            topics.undrainable.extend(places);
         }
         let is_stranded = |zone| {
             before.choice(zone).writable_queues() > 0 && after.choice(zone).writable_queues() == 0
         };
-        if !is_chosen || !purpose.has_producers() {
+        if chosen.is_empty() || !purpose.has_producers() {
             return;
         }
+        let mut zones = self.zones_of(chosen);
         if !spec.drained_together.is_empty() {
-            for zone in BTreeSet::from([None, self.zone_of(spec.broker)]) {
+            for zone in zones.iter().copied().map(Some).chain([None]) {
                 let targets = before.choice(zone).targets.into_iter();
                 let writable = targets.filter(|(_, target)| target.writable > 0);
                 let names: BTreeSet<_> = writable.map(|(name, _)| name.to_owned()).collect_tree();
@@ -261,14 +301,15 @@ impl Survey {
             }
         }
         if is_stranded(None) {
-            topics.stranded.insert(entry());
-        } else if self
-            .zone_of(spec.broker)
-            .is_some_and(|zone| is_stranded(Some(zone)))
-        {
-            topics.stranded_in_zone.insert(entry());
+            topics.stranded.insert((purpose, topic.to_owned()));
         } else {
-            return;
+            zones.retain(|zone| is_stranded(Some(zone)));
+            if zones.is_empty() {
+                return;
+            }
+            topics.stranded_in_zone.insert((purpose, topic.to_owned()));
+            let places = zones.iter().map(|it| (it.to_string(), topic.to_owned()));
+            topics.stranded_zones.extend(places);
         }
         let drained = before
             .holders
@@ -285,6 +326,34 @@ impl Survey {
         topics
             .silent_alternatives
             .extend(silent.map(|holder| holder.name.to_owned()));
+    }
+
+    /// Like [`Self::assess_drain`], for an undrain.
+    fn assess_undrain(
+        &self,
+        spec: DrainSpec<'_>,
+        (purpose, topic): (Purpose, &str),
+        [before, after]: [&Route<'_>; 2],
+        topics: &mut Topics,
+    ) {
+        let (old, new) = (before.choice(None), after.choice(None));
+        let is_returning = |name: &&String| new.at(name).writable > old.at(name).writable;
+        let returning = Vec::from_iter(spec.brokers.iter().filter(is_returning));
+        if returning.is_empty() || !purpose.has_producers() {
+            return;
+        }
+        let is_ordered =
+            |name: &&String| (topics.ordered).contains(&(name.to_string(), topic.to_owned()));
+        if old.writable_queues() > 0 && returning.iter().any(is_ordered) {
+            topics.returning_keys.insert(topic.to_owned());
+        }
+        let mut zones = self.zones_of(returning).into_iter().map(Some).chain([None]);
+        topics.ends_outage |= zones.any(|zone| before.choice(zone).writable_queues() == 0);
+    }
+
+    fn zones_of(&self, brokers: Vec<&String>) -> BTreeSet<&str> {
+        let zones = brokers.into_iter().filter_map(|name| self.zone_of(name));
+        zones.collect_tree()
     }
 }
 
@@ -319,16 +388,46 @@ struct DrainRisks {
     affected_topics: BTreeSet<String>,
 }
 
-/// Asks the NameServer for the risks of draining `broker`. Returns `None` if it hides its topics.
-fn read_risks(client: &mut Client, broker: &str) -> io::Result<Option<DrainRisks>> {
-    let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
-    let ext = &[(OLD_CLIENTS_OF, broker)];
-    let mut body = None::<DrainRisks>;
-    client.ask_all(&[Request { code, ext }], |_, response| {
-        if response.remark != remark::DISABLED {
-            body = Some(serde_json::from_str(response.success()?)?);
+impl DrainRisks {
+    /// Adds the risks of another broker, without its ordered topics. Takes the larger number of hosts, because a
+    /// sum could count one host twice.
+    fn merge(&mut self, other: Self) {
+        for (release, hosts) in other.old_clients {
+            let most = self.old_clients.entry(release).or_default();
+            *most = hosts.max(*most);
         }
-        Ok(())
-    })?;
-    Ok(body)
+        self.erlang_clients = self.erlang_clients.max(other.erlang_clients);
+        self.silent_masters.extend(other.silent_masters);
+        for (broker, topics) in other.lacking_topics {
+            self.lacking_topics
+                .entry(broker)
+                .or_default()
+                .extend(topics);
+        }
+        self.unchecked_masters.extend(other.unchecked_masters);
+        self.affected_topics.extend(other.affected_topics);
+    }
+}
+
+/// Asks the NameServer for the risks of draining `brokers`, and for the ordered topics of each. Returns `None` if it
+/// hides its topics.
+fn read_risks(
+    client: &mut Client,
+    brokers: &[String],
+) -> io::Result<Option<(DrainRisks, PlacedTopics)>> {
+    let (mut all, mut ordered) = (DrainRisks::default(), PlacedTopics::new());
+    for broker in brokers {
+        let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
+        let ext = &[(OLD_CLIENTS_OF, &**broker)];
+        let risks = client.ask_one(Request { code, ext }, |response| match response.remark {
+            remark::DISABLED => Ok(None::<DrainRisks>),
+            _ => Ok(Some(serde_json::from_str(response.success()?)?)),
+        })?;
+        let Some(risks) = risks else {
+            return Ok(None);
+        };
+        ordered.extend((risks.ordered_topics.iter()).map(|it| (broker.clone(), it.clone())));
+        all.merge(risks);
+    }
+    Ok(Some((all, ordered)))
 }

@@ -188,7 +188,7 @@ fn ordered_topics_of_the_broker_must_each_be_accepted() {
         for line in [&format!("drain ba {option}"), "drain ba"] {
             assert_ended(&run(line, &[&server]), 0, &["ordered topics: fifo, flag."]);
         }
-        assert_ended(&run("undrain ba", &[&server]), 0, &[]);
+        assert_ended(&run("undrain ba --accept fifo,flag", &[&server]), 0, &[]);
     }
 }
 

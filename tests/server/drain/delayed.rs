@@ -1,10 +1,15 @@
-//! `drain --wait`, while the broker holds retries, delayed or timed messages.
+//! `drain --wait`, while the broker holds retries, delayed or timed messages, or open transactions.
 
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use super::assert_ended;
-use super::scene::{IDLE, STATS, Scene, State};
+use serde_json::{Value, json};
+
+use super::scene::{IDLE, STATS, Scene, State, TOPICS, respond};
+use super::{assert_ended, run};
+use crate::views::register;
 use testkit::harness::Server;
+use testkit::mock::{listen, response};
+use testkit::requests::Broker;
 
 const HOLDING: State = State {
     status: &[("scheduleMessageOffset_3", "4,6"), ("timerCongestNum", "1")],
@@ -77,4 +82,112 @@ fn unreadable_delay_level_never_counts_as_empty() {
         ..IDLE
     });
     assert_ended(&scene.wait("--client-poll 1ms"), 3, &["its delay levels"]);
+}
+
+#[test]
+fn transactions_are_awaited_until_the_brokers_check_has_passed_them() {
+    let scene = Scene::new(Server::start(), |round| State {
+        prepared: 3,
+        offsets: match round / 2 {
+            0 => IDLE.offsets,
+            1 => {
+                r#""orders@billing":{0:30,1:5},"RMQ_SYS_TRANS_HALF_TOPIC@CID_RMQ_SYS_TRANS":{0:2}"#
+            }
+            _ => {
+                r#""orders@billing":{0:30,1:5},"RMQ_SYS_TRANS_HALF_TOPIC@CID_RMQ_SYS_TRANS":{0:3},
+                "RMQ_SYS_TRANS_OP_HALF_TOPIC@CID_RMQ_SYS_TRANS":{0:0}"#
+            }
+        },
+        ..IDLE
+    });
+    let counts = [
+        "holds 3 transactions that may be open",
+        "holds 1 transaction ",
+    ];
+    assert_ended(&scene.wait("--client-poll 1ms"), 0, &counts);
+    assert_eq!(scene.rounds.load(SeqCst), 6);
+}
+
+#[test]
+fn checkpoint_of_a_pop_is_awaited_but_not_the_acknowledgements_behind_it() {
+    /// Queue 0 has a checkpoint at 20, and queue 1 one at 0.
+    fn revive_topic(code: i64, ext: &Value) -> Option<String> {
+        let index: u64 = ext["index"]
+            .as_str()
+            .filter(|_| code == 321)?
+            .parse()
+            .unwrap();
+        let mut entries = vec![json!({"tagsCode": 96393})];
+        match ext["queueId"].as_str() {
+            Some("0") if index <= 20 => entries.push(json!({"tagsCode": 3176})),
+            Some("1") if index == 0 => {
+                entries.push(json!({"tagsCode": -1, "extendDataJson": r#"{"tagsCode":3176}"#}));
+            }
+            _ => {}
+        }
+        Some(json!({"queueData": entries}).to_string())
+    }
+    let scene = Scene::new(Server::start(), |round| State {
+        topics: &["rmq_sys_REVIVE_LOG_c"],
+        offsets: match round / 2 {
+            0 => "",
+            1 => r#""rmq_sys_REVIVE_LOG_c@CID_RMQ_SYS_REVIVE_GROUP":{0:19,1:0}"#,
+            _ => r#""rmq_sys_REVIVE_LOG_c@CID_RMQ_SYS_REVIVE_GROUP":{0:20,1:0}"#,
+        },
+        bodies: revive_topic,
+        ..IDLE
+    });
+    let ended = scene.wait("--force --client-poll 1ms --timeout 10s");
+    assert_ended(&ended, 0, &["holds 2 retries", "holds 1 retry"]);
+}
+
+#[test]
+fn deliveries_do_not_prolong_the_wait_for_a_restart_but_sends_do() {
+    // Changes in each round: of the messages in `orders`, the timed ones, and the prepared ones.
+    for (stored, timed, prepared, code) in [(1, -1, 0, 0), (1, 0, 0, 3), (0, 1, 0, 3), (0, 0, 1, 3)]
+    {
+        let (server, rounds) = (Server::start(), AtomicU64::new(0));
+        let master = listen(move |request, _| {
+            let step = u64::from(request["code"] == 43);
+            let round = rounds.fetch_add(step, SeqCst) + step;
+            let state = State {
+                log_end: round,
+                prepared: round * prepared,
+                offsets: r#""orders@billing":{0:1000,1:5}"#,
+                ..IDLE
+            };
+            let counts = json!({"timingCount": {
+                "orders": {"count": 1000 + timed * round.cast_signed()},
+                "rmq_sys_REVIVE_LOG_c": {"count": round},
+            }});
+            let stats = STATS.replace("30", &(30 + stored * round).to_string());
+            Some(match request["code"].as_i64()? {
+                61 => response(request, 0, counts.to_string()),
+                202 if request["extFields"]["topic"] == "orders" => response(request, 0, stats),
+                _ => respond(request, &state),
+            })
+        });
+        let addr = &master.to_string();
+        let _broker = register(server.connect(), Broker { name: "ba", addr }, &TOPICS);
+        let timeout = if code == 0 { "10s" } else { "150ms" };
+        let line = format!(
+            "drain ba --force --wait --ignore-group SCHEDULE_CONSUMER --client-poll 1ms --timeout {timeout}"
+        );
+        assert_ended(&run(&line, &[&server]), code, &[]);
+    }
+}
+
+#[test]
+fn only_messages_that_no_request_shows_get_a_warning() {
+    let plain = Scene::new(Server::start(), |_| IDLE).wait("--client-poll 1ms");
+    assert!(!plain.stdout.contains("cannot see"), "{plain:?}");
+    let scene = Scene::new(Server::start(), |_| State {
+        bodies: |code, _| {
+            (code == 26)
+                .then(|| "popConsumerKVServiceEnable=true\ntransRocksDBEnable=true\n".to_owned())
+        },
+        ..IDLE
+    });
+    let warnings = ["cannot see popped messages", "cannot see open transactions"];
+    assert_ended(&scene.wait("--client-poll 1ms"), 0, &warnings);
 }

@@ -5,7 +5,10 @@ mod concurrent;
 mod delayed;
 mod leases;
 mod scene;
+mod several;
+mod undrain;
 mod unnamed;
+mod unread;
 mod wait;
 
 use std::fs;
@@ -222,7 +225,8 @@ fn typing_errors_change_nothing() {
     assert_ended(&run("drain bA", &[&server]), 1, &["did you mean ba?"]);
     assert_ended(&run("undrain bA", &[&server]), 1, &["did you mean ba?"]);
     assert_ended(&run("drian ba", &[&server]), 2, &["did you mean 'drain'?"]);
-    assert_ended(&run("drain ba localhost", &[]), 255, &["write host:port"]);
+    assert_ended(&run("drain ba localhost:", &[]), 255, &["write host:port"]);
+    assert_ended(&run("drain ba localhost", &[]), 255, &["as host:port"]);
     assert_ended(&run("drain ba", &[]), 255, &["name all NameServers"]);
     assert_ended(&run("drain  --force", &[&server]), 2, &["<BROKER>"]);
     let trial = run("--check drain ba --force", &[&server]);

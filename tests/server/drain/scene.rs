@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use serde_json::{Value, json};
 
 use super::run;
+use crate::silent::typed;
 use crate::views::register;
 use testkit::harness::{Ended, Server};
 use testkit::mock::{accept_at, response_with, serve};
 use testkit::peer::Peer;
 use testkit::requests::{Broker, SECOND_BROKER};
 
-const TOPICS: [&str; 4] = ["orders", "unread", "empty", "%RETRY%flaky"];
+pub(super) const TOPICS: [&str; 4] = ["orders", "unread", "empty", "%RETRY%flaky"];
 /// Queue 0 has the messages 10 to 29, and queue 1 has 0 to 4.
 pub(super) const STATS: &str = r#"{"offsetTable":{{"brokerName":"ba","queueId":1,"topic":"t"}:{"lastUpdateTimestamp":9,"maxOffset":5,"minOffset":0},{"brokerName":"ba","queueId":0,"topic":"t"}:{"lastUpdateTimestamp":9,"maxOffset":30,"minOffset":10}},"topicPutTps":0.0}"#;
 pub(super) const CAUGHT_UP: &str = r#""orders@billing":{0:30,1:5}"#;
@@ -25,6 +26,10 @@ pub(super) struct State {
     /// Members of `offsetTable`.
     pub(super) offsets: &'static str,
     pub(super) stats: &'static str,
+    /// The topics that the master lists.
+    pub(super) topics: &'static [&'static str],
+    /// The end of the queue of prepared transactional messages.
+    pub(super) prepared: u64,
     /// The value of `namesrvAddr`.
     pub(super) servers: &'static str,
     /// Further entries of the runtime information.
@@ -37,6 +42,8 @@ pub(super) const IDLE: State = State {
     log_end: 1000,
     offsets: CAUGHT_UP,
     stats: STATS,
+    topics: &TOPICS,
+    prepared: 0,
     servers: "",
     status: &[],
     bodies: |_, _| None,
@@ -83,6 +90,13 @@ impl Scene {
         self
     }
 
+    pub(super) fn register_ordered(&mut self, topic: &str) {
+        let topics = typed(&TOPICS.map(|name| (name, name == topic, "NORMAL")));
+        let (name, addr) = ("ba", &*self.addr);
+        let request = Broker { name, addr }.register_body(topics);
+        assert_eq!(self.brokers[0].ask(&request).code, 0);
+    }
+
     /// Accepts the topics that no group of the scene reads.
     pub(super) fn wait(&self, options: &str) -> Ended {
         let command = format!("drain ba --wait --accept unread,%RETRY%flaky {options}");
@@ -108,7 +122,13 @@ pub(super) fn respond(request: &Value, state: &State) -> Vec<u8> {
     let code = request["code"].as_i64().unwrap();
     let (code, body) = match (code, topic) {
         _ if let Some(body) = (state.bodies)(code, &request["extFields"]) => (0, body),
-        (21, _) => (0, r#"{"topicConfigTable":{}}"#.to_owned()),
+        (21, _) => {
+            let topics = state.topics.iter().map(|topic| (*topic, json!({})));
+            (
+                0,
+                json!({"topicConfigTable": Value::from_iter(topics)}).to_string(),
+            )
+        }
         (203, _) => (206, String::new()),
         (28, _) => (0, table.to_string()),
         (43, _) => (0, format!("{{\"offsetTable\":{{{}}}}}", state.offsets)),
@@ -119,7 +139,12 @@ pub(super) fn respond(request: &Value, state: &State) -> Vec<u8> {
         (202, _) => (0, state.stats.to_owned()),
         _ => (3, String::new()),
     };
-    // A queue that is not listed has the messages 1 to 8.
-    let ext = json!({"offset": if request["code"] == 30 { "9" } else { "1" }});
+    let offset = match (request["code"] == 30, topic) {
+        (is_end, Some("RMQ_SYS_TRANS_HALF_TOPIC")) => state.prepared * u64::from(is_end),
+        // A queue that is not listed has the messages 1 to 8.
+        (true, _) => 9,
+        (false, _) => 1,
+    };
+    let ext = json!({"offset": offset.to_string()});
     response_with(request, json!({"code": code, "extFields": ext}), body)
 }

@@ -33,7 +33,7 @@ fn wait_ends_when_the_log_stands_still_and_each_group_has_caught_up() {
         "new messages have arrived",
         "1 consumer group has caught up: billing\n",
         "warning: no consumer group has read these topics: %RETRY%flaky (25), unread (25)\n",
-        "open transactions",
+        "without an offset on the broker",
     ];
     assert_ended(&scene.wait("--client-poll 1ms"), 0, &lines);
     assert_eq!(scene.rounds.load(SeqCst), 5);
@@ -162,7 +162,7 @@ fn wait_needs_every_server_and_sound_options() {
 }
 
 /// The body of `GET_CONSUMER_CONNECTION_LIST`.
-fn connected(kind: &str, topic: &str, members: &[&str]) -> String {
+pub(super) fn connected(kind: &str, topic: &str, members: &[&str]) -> String {
     let members = Vec::from_iter(members.iter().map(|id| json!({"clientId": id})));
     json!({"connectionSet": members, "consumeType": kind, "subscriptionTable": {topic: {}}})
         .to_string()
@@ -283,27 +283,31 @@ fn ordered_topics_that_only_the_master_knows_are_refused_before_the_drain() {
 
 #[test]
 fn details_that_the_master_withholds_do_not_end_the_wait() {
-    let scene = Scene::new(Server::start(), |_| State {
-        bodies: |code, ext| {
-            let is_withheld = code == 21 || code == 202 && ext["topic"] == "SELF_TEST_TOPIC";
-            is_withheld.then(String::new)
+    let scene = Scene::new(Server::start(), |round| State {
+        offsets: if round == 0 {
+            r#""orders@billing":{0:0}"#
+        } else {
+            CAUGHT_UP
         },
+        bodies: |code, _| (code == 203).then(String::new),
         ..IDLE
     });
-    assert_ended(
-        &scene
-            .with_topic("SELF_TEST_TOPIC")
-            .wait("--client-poll 1ms"),
-        0,
-        &[
-            "some details cannot be read",
-            "cannot be asked for its ordered topics",
-        ],
-    );
+    let lines = ["some details cannot be read", "has caught up: billing"];
+    assert_ended(&scene.wait("--client-poll 1ms"), 0, &lines);
+}
+
+#[test]
+fn master_that_withholds_its_topics_never_counts_as_empty() {
+    let scene = Scene::new(Server::start(), |_| State {
+        bodies: |code, _| (code == 21).then(String::new),
+        ..IDLE
+    });
+    let lines = ["ordered topics may be missed", "gave up", "its topics"];
+    assert_ended(&scene.wait("--client-poll 1ms"), 3, &lines);
 }
 
 /// Each member's id is the topic that it subscribes to. All groups exist, except `deleted`.
-fn subscriptions(code: i64, ext: &Value) -> Option<String> {
+pub(super) fn subscriptions(code: i64, ext: &Value) -> Option<String> {
     if code == 201 {
         let groups = json!({
             "broadcasting": {}, "offline": {}, "slow": {}, "mixed": {}, "unknown": {},
@@ -345,7 +349,11 @@ fn offset_of_a_dropped_topic_is_skipped_once_it_stands_still() {
         "no longer subscribes: group single has 9 messages left: orders (9)",
         "no longer subscribes: group agreed",
     ];
-    assert_ended(&scene.wait("--client-poll 1ms --timeout 10s"), 0, &lines);
+    assert_ended(
+        &scene.wait("--client-poll 1ms --timeout 10s --accept orders"),
+        0,
+        &lines,
+    );
     assert_eq!(scene.rounds.load(SeqCst), 3);
 }
 
@@ -376,7 +384,7 @@ fn broadcast_that_nobody_reads_any_more_is_skipped() {
         bodies: subscriptions,
         ..IDLE
     });
-    let ended = scene.wait("--client-poll 1ms --timeout 10s");
+    let ended = scene.wait("--client-poll 1ms --timeout 10s --accept orders");
     for group in ["deleted", "moved", "slow", "mixed"] {
         let line = format!("reads this by broadcast: group {group}@broadcast has 25 messages");
         assert_ended(&ended, 0, &[&line]);
@@ -407,7 +415,7 @@ fn offsets_that_somebody_may_still_read_are_awaited() {
         ..IDLE
     });
     assert_ended(
-        &scene.wait("--client-poll 1ms"),
+        &scene.wait("--client-poll 1ms --accept orders"),
         0,
         &["has caught up: billing"],
     );

@@ -6,6 +6,7 @@ mod controllers;
 mod servers;
 
 use std::net::IpAddr;
+use std::slice;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -86,10 +87,10 @@ impl Driver {
                 stored_drains,
             } => self.ask(server, |client| {
                 Survey::read_assuming(
-                    self.options.drain_spec(group, drained_together),
+                    self.options
+                        .drain_spec(slice::from_ref(group), drained_together),
                     client,
                     stored_drains.clone(),
-                    None,
                 )
             }),
             Request::Proxies(server, groups) => self.ask(server, |client| {
@@ -108,9 +109,15 @@ impl Driver {
                 drain,
             } => {
                 let named = &self.options.servers;
-                Unnamed::find_undrained(listed, named, &self.identity, group, *drain)
-                    .map(Into::into)
-                    .map_err(|error| Error::UnnamedServers(error.to_string()))
+                Unnamed::find_undrained(
+                    listed,
+                    named,
+                    &self.identity,
+                    slice::from_ref(group),
+                    *drain,
+                )
+                .map(Into::into)
+                .map_err(|error| Error::UnnamedServers(error.to_string()))
             }
             Request::SetDrain {
                 server,

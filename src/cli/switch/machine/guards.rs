@@ -9,9 +9,10 @@ use super::model::{
 use super::options::Options;
 use super::request::Request;
 use super::task::Round;
+use crate::cli::drain::checks::{stranded, union};
 use crate::cli::drain::metadata::ordered_topics;
 use crate::cli::drain::survey::{self, Survey};
-use crate::cli::drain::{abbreviate, proxies, stranded, union};
+use crate::cli::drain::{abbreviate, proxies};
 use crate::collect::CollectTree as _;
 use crate::wire::answers::ClusterInfo;
 use crate::wire::codes::version::V5_0_0;
@@ -57,7 +58,7 @@ pub(super) fn topic_risk(
     }
     let surveys: Vec<_> = surveys.iter().collect();
     let state = "have no other group that is writable and not silent, so their sends fail during the switch";
-    let mut risks = stranded(options.drain_spec(group, &[]), &surveys, state);
+    let mut risks = stranded(&surveys, state);
     let undrainable = union(&surveys, |topics| &topics.undrainable);
     fixed.extend(undrainable.into_iter().map(|(_, topic)| topic));
     if !fixed.is_empty() {

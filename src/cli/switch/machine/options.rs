@@ -120,11 +120,11 @@ impl Options {
     /// topics at risk, because the switch also refuses those whose producers ignore a read-only drain.
     pub(crate) fn drain_spec<'a>(
         &'a self,
-        broker: &'a str,
+        brokers: &'a [String],
         drained_together: &'a [String],
     ) -> DrainSpec<'a> {
         DrainSpec {
-            broker,
+            brokers,
             drain: Some(Drain::ReadOnly),
             force: self.force,
             accepted_topics: &self.accepted_topics,
