@@ -6,6 +6,7 @@
 
 pub(super) mod choice;
 pub(super) mod hidden;
+pub(super) mod leftovers;
 pub(super) mod wait;
 
 use std::net::SocketAddr;

@@ -257,6 +257,18 @@ fn drain_waits_under_load_and_no_send_fails() {
 }
 
 #[test]
+#[ignore = "java, extra: two checks of transactions take minutes"]
+fn drain_retires_two_groups_with_open_transactions() {
+    with_own_thread(V5_5_1, drain::leftovers::retire_two);
+}
+
+#[test]
+#[ignore = "java, extra: timed messages and pops take minutes"]
+fn drain_tells_deliveries_from_sends_and_awaits_pops() {
+    with_own_thread(V5_5_1, drain::leftovers::restart_one);
+}
+
+#[test]
 #[ignore = "manual: needs Java and half a minute; CHOICE_SEED=2 makes other routes"]
 fn why_names_the_queues_that_a_real_producer_chooses() {
     with_ours(|_, peers, directory| drain::choice::run(newest(peers), directory));
