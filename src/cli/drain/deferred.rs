@@ -15,6 +15,8 @@ use crate::wire::{answers, json};
 const GET_TIMER_METRICS: i32 = 61;
 const QUERY_CONSUME_QUEUE: i32 = 321;
 
+/// The entry of a broker's status that counts the messages in its timer wheel.
+const WHEEL_KEY: &str = "timerCongestNum";
 /// Holds the delayed messages and the retries of push consumers, with one queue for each delay level.
 const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Holds the prepared messages of transactions, in one queue.
@@ -49,7 +51,7 @@ impl Status {
             log_end: number("commitLogMaxOffset").ok_or_else(|| unreadable("its status"))?,
             is_dispatching: number("dispatchBehindBytes").is_some_and(|bytes| bytes > 0),
             before_wheel: number("timerOffsetBehind").unwrap_or(0),
-            in_wheel: number("timerCongestNum").unwrap_or(0),
+            in_wheel: number(WHEEL_KEY).unwrap_or(0),
             table,
         })
     }
@@ -78,9 +80,13 @@ pub(super) fn scheduled_messages(broker: &mut Client, status: &Status) -> io::Re
     Ok(unread(&stored, &next))
 }
 
-/// Counts the messages in the timer wheel, without the checkpoints and acknowledgements of pop consumers.
-/// Returns `None` if the broker cannot tell them apart.
-pub(super) fn timed_messages(broker: &mut Client) -> io::Result<Option<u64>> {
+/// Counts the messages in the timer wheel, without the checkpoints and acknowledgements of pop consumers if the
+/// broker can tell them apart.
+pub(super) fn timed_messages(broker: &mut Client, status: &Status) -> io::Result<u64> {
+    // A 4.x broker has no timer, and may leave an unknown request without a response.
+    if !status.table.contains_key(WHEEL_KEY) {
+        return Ok(0);
+    }
     let code = GET_TIMER_METRICS;
     broker.ask_one(Request { code, ext: &[] }, |response| {
         let counts = response.success().ok().and_then(|body| {
@@ -91,7 +97,8 @@ pub(super) fn timed_messages(broker: &mut Client) -> io::Result<Option<u64>> {
             })
         });
         // A count can drift below zero. The caller only looks for changes, so the sum may wrap.
-        Ok(counts.map(|counts| counts.into_iter().fold(0, u64::wrapping_add)))
+        let total = counts.map(|counts| counts.into_iter().fold(0, u64::wrapping_add));
+        Ok(total.unwrap_or(status.in_wheel))
     })
 }
 

@@ -270,7 +270,7 @@ fn remember(earlier: &History, reading: &Reading) -> (History, bool) {
     let history = History {
         addr: reading.addr.clone(),
         log_end: Some(Steady::next(earlier_log, reading.log_end, now)),
-        // The number never falls, so two equal ones also cover the rounds between them that have none.
+        // A send changes the number for good, so two equal ones also cover the rounds between them.
         arrivals: match reading.arrivals {
             Some(arrivals) => Some(Steady::next(earlier_arrivals, arrivals, now)),
             None => earlier_arrivals.cloned(),

@@ -72,7 +72,7 @@ pub(super) fn read(master: &mut Master, rules: &Rules<'_>) -> io::Result<MasterS
     }
     let mut arrivals = None;
     if rules.keeps_store() && !status.is_dispatching && status.before_wheel == 0 {
-        let timed = deferred::timed_messages(client)?.unwrap_or(status.in_wheel);
+        let timed = deferred::timed_messages(client, &status)?;
         let received = sum(stored.values().map(broker::received));
         // The counts fit together only if the broker has stored nothing between them.
         if Status::read(client)?.log_end == status.log_end {
