@@ -257,6 +257,12 @@ fn drain_waits_under_load_and_no_send_fails() {
 }
 
 #[test]
+#[ignore = "manual: needs Java and two minutes"]
+fn drain_waits_for_a_broker_of_4_9_4() {
+    with_own_thread(V4_9_4, drain::wait::run);
+}
+
+#[test]
 #[ignore = "java, extra: two checks of transactions take minutes"]
 fn drain_retires_two_groups_with_open_transactions() {
     with_own_thread(V5_5_1, drain::leftovers::retire_two);

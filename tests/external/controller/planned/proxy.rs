@@ -87,7 +87,7 @@ fn proxy_counts_only_while_it_runs() {
 #[test]
 #[ignore = "manual: needs Java and minutes"]
 fn drain_finds_ordered_growing_and_dropped_topics() {
-    const WAIT: &str = "--wait --client-poll 3s --timeout 12s";
+    const WAIT: &str = "--wait --accept v4 --client-poll 3s --timeout 12s";
     let [dropped, kept] = TOPICS;
     with_small_cluster(V5_3_3, &[], |cluster, directory| {
         create_topic(cluster, "fifo", "+message.type=FIFO");
@@ -115,6 +115,9 @@ fn drain_finds_ordered_growing_and_dropped_topics() {
 
         client.ask("leave old", LIMIT);
         let ended = cluster.drain("--wait --client-poll 3s --timeout 2m");
+        let unread = format!("has read these topics: {dropped} (8)");
+        assert!(ended.code == Some(3) && ended.stderr.contains(&unread));
+        let ended = cluster.drain("--wait --accept v4 --client-poll 3s --timeout 2m");
         let skipped =
             format!("no longer subscribes: group mixed has 8 messages left: {dropped} (8)");
         assert!(ended.code == Some(0) && ended.stdout.contains(&skipped));
