@@ -162,10 +162,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     );
     site.server.wait_for_log(&["no writable queue", "stuck"]);
     refresh(&browser);
-    expect(
-        &browser,
-        &["TOPIC_UNWRITABLE, open for", "has no master"],
-    );
+    expect(&browser, &["TOPIC_UNWRITABLE, open for", "has no master"]);
     let time = browser.wait_for("#view .events time", &[]);
     assert!(
         time.starts_with("20") && time.contains(char::is_alphabetic),
