@@ -1,4 +1,4 @@
-//! Opens connections to brokers.
+//! Opens connections to brokers, and to other controllers.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
@@ -17,12 +17,12 @@ use tokio_rustls::TlsConnector;
 use crate::server::outgoing::{ClientTls, late, normalize_address};
 use crate::settings::Settings;
 
-pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// With or without TLS.
-pub(super) type Stream = Box<dyn Duplex>;
+pub(crate) type Stream = Box<dyn Duplex>;
 
 pub(crate) struct Dialer {
     pub(super) tls: Option<ClientTls>,
@@ -51,24 +51,15 @@ impl Dialer {
         address: &str,
         is_stale: impl FnOnce(&[IpAddr]) -> bool,
     ) -> io::Result<Stream> {
-        let mut result = Err(io::Error::other("its host name has no address"));
-        for target in within(self.timeout, self.resolve(address, is_stale)).await? {
-            result = within(self.timeout, TcpStream::connect(target)).await;
-            if result.is_ok() {
-                break;
-            }
-        }
-        let stream = result?;
-        stream.set_nodelay(true)?;
-        // If a firewall forgets the connection, it must fail soon enough for a new one to be tried.
-        // Some sandboxes lack this option.
-        let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(self.timeout));
-        let Some(tls) = &self.tls else {
-            return Ok(Box::new(stream));
+        let targets = within(self.timeout, self.resolve(address, is_stale)).await?;
+        let connect = |target| async move {
+            let stream = TcpStream::connect(target).await?;
+            // If a firewall forgets the connection, it must fail soon enough for a new one to be tried.
+            // Some sandboxes lack this option.
+            let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(self.timeout));
+            Ok(stream)
         };
-        let name = ServerName::from(stream.peer_addr()?.ip());
-        let handshake = TlsConnector::from(tls.load_full()).connect(name, stream);
-        Ok(Box::new(within(self.timeout, Box::pin(handshake)).await?))
+        dial(targets, connect, self.tls.as_ref(), self.timeout).await
     }
 
     async fn resolve(
@@ -88,6 +79,30 @@ impl Dialer {
             false => Ok(targets),
         }
     }
+}
+
+/// Connects to the first of `targets` that accepts. Each target and the handshake get the whole timeout.
+pub(crate) async fn dial<F: Future<Output = io::Result<TcpStream>>>(
+    targets: impl IntoIterator<Item = SocketAddr>,
+    connect: impl Fn(SocketAddr) -> F,
+    tls: Option<&ClientTls>,
+    timeout: Duration,
+) -> io::Result<Stream> {
+    let mut result = Err(io::Error::other("its host name has no address"));
+    for target in targets {
+        result = within(timeout, connect(target)).await;
+        if result.is_ok() {
+            break;
+        }
+    }
+    let stream = result?;
+    stream.set_nodelay(true)?;
+    let Some(tls) = tls else {
+        return Ok(Box::new(stream));
+    };
+    let name = ServerName::from(stream.peer_addr()?.ip());
+    let handshake = TlsConnector::from(tls.load_full()).connect(name, stream);
+    Ok(Box::new(within(timeout, Box::pin(handshake)).await?))
 }
 
 pub(super) async fn within<T>(

@@ -5,17 +5,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
-use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
+use tokio_rustls::LazyConfigAcceptor;
 
 use super::replica::Security;
 use super::socket::Socket;
 use super::tls_mismatch::refuse_plain;
 use crate::connection::EndReason;
+use crate::server::brokers::dial::dial;
 use crate::server::outgoing::{ClientTls, name_tls};
 use crate::server::shared::{Shared, SharedRef};
 use crate::settings::Tls;
@@ -212,23 +212,9 @@ pub(super) async fn connect(
     sources: &[IpAddr],
     tls: Option<&ClientTls>,
 ) -> io::Result<(Reader, Writer)> {
-    let mut result = Err(io::Error::other("its host name has no address"));
-    for target in targets {
-        result = connect_to(target, sources).await;
-        if result.is_ok() {
-            break;
-        }
-    }
-    let stream = result?;
-    stream.set_nodelay(true)?;
-    let Some(tls) = tls else {
-        return Ok(split(stream));
-    };
-    let name = ServerName::from(stream.peer_addr()?.ip());
-    let connector = TlsConnector::from(tls.load_full());
-    Ok(split(
-        connector.connect(name, stream).await.map_err(name_tls)?,
-    ))
+    let connect = |target| connect_to(target, sources);
+    let stream = dial(targets, connect, tls, Duration::MAX).await;
+    stream.map(split).map_err(name_tls)
 }
 
 async fn connect_to(target: SocketAddr, sources: &[IpAddr]) -> io::Result<TcpStream> {
