@@ -55,7 +55,7 @@ pub(super) fn check_code(header: &Header<'_>) -> Result<(), Denial> {
     match header.ext.get(COMMAND) == Some(&command(header.code)) {
         true => Ok(()),
         false => Err(Denial::unverified(
-            "the signature does not cover the code of this request; use a namesrv command that is newer than 0.11.0",
+            "the signature does not cover the code of this request",
         )),
     }
 }
