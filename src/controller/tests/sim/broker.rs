@@ -1,21 +1,24 @@
 //! A broker in controller mode, with Java's steps and timers.
 
+mod faults;
 mod replication;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::controller::{BrokerId, Connection, Heartbeat, PAUSE_MS, Request, Response, TICK_MS};
+use crate::wire::codes::controller::response::INVALID_REPLICAS;
 use testkit::rng::Rng;
 
 use super::super::node::field;
-use super::super::node::{TIMEOUT_MS, beat, claim_with, elect, get_group, next_id, register};
+use super::super::node::{beat, claim_with, elect, get_group, next_id, register};
 use super::commit_log::CommitLog;
 use super::node::{Input, Node, Ticket};
 
 const MAX_NODES: usize = 5;
 pub(super) const HEARTBEAT_MS: u64 = 1000;
 const POLL_MS: u64 = 5000;
+const START_RETRY_MS: u64 = 5000;
 /// A running broker asks for the leader this often.
 const LOOKUP_MS: u64 = 10_000;
 const REQUEST_TIMEOUT_MS: u64 = 3000;
@@ -85,10 +88,14 @@ struct Memory {
     /// The last epoch that had a master, and that master. A broker keeps its role while the group has none.
     role: Option<(i32, BrokerId)>,
     set: (i32, BTreeSet<BrokerId>),
+    /// A master waits for the members of a refused set too, until it learns a newer one.
+    refused_set: BTreeSet<BrokerId>,
     pending: Option<Pending>,
     /// The last time at which a request had waited for [`PAUSE_MS`].
     waited_at: u64,
     next_heartbeat_at: u64,
+    /// The next heartbeat comes this much earlier if the broker completes its start before.
+    heartbeat_delay_ms: u64,
     next_request_at: u64,
     /// The request that follows from the last response.
     next_request: Option<Request>,
@@ -160,6 +167,11 @@ pub(super) struct Broker {
     /// The broker is dead or frozen until this time.
     pub(super) down_until: u64,
     pub(super) killed_at: u64,
+    pub(super) tail_lost_at: Option<u64>,
+    /// Until this time, it takes part in an incident, and gets no other fault.
+    pub(super) spared_until: u64,
+    /// An operator has cleaned its id, and stops it at this time.
+    pub(super) retires_at: Option<u64>,
     pub(super) lags_until: u64,
     /// Like a broker that was given a leader's address which it cannot reach.
     pub(super) sends_no_requests_until: u64,
@@ -212,6 +224,9 @@ impl Broker {
             memory: Memory::default(),
             down_until: 0,
             killed_at: 0,
+            tail_lost_at: None,
+            spared_until: 0,
+            retires_at: None,
             lags_until: 0,
             sends_no_requests_until: 0,
             resumed_at: None,
@@ -224,6 +239,11 @@ impl Broker {
         }
     }
 
+    /// Its id, unless an operator has cleaned that.
+    pub(super) fn member_id(&self) -> Option<BrokerId> {
+        self.id.filter(|_| self.retires_at.is_none())
+    }
+
     /// The epoch in which this broker believes that it is the master.
     pub(super) fn epoch_as_master(&self) -> Option<i32> {
         let is_master = self.id.is_some() && self.memory.master == self.id;
@@ -234,55 +254,6 @@ impl Broker {
     pub(super) fn resolved_host(&self, now: u64) -> IpAddr {
         let stale = self.stale_host.filter(|(_, until)| now < *until);
         stale.map_or(self.host, |(host, _)| host)
-    }
-
-    /// All links drop their packets until the repair. The broker can connect again `reconnect_ms` later.
-    pub(super) fn interrupt_links(&mut self, now: u64, repair_at: u64, reconnect_ms: u64) {
-        for link in &mut self.links {
-            (link.drops_requests_until, link.retransmits_until) = (repair_at, repair_at);
-            link.drops_responses_until = repair_at + reconnect_ms;
-            link.passes_notices_until = 0;
-        }
-        self.links_changed_at = now;
-    }
-
-    pub(super) fn discard_unsent_heartbeats(&mut self) {
-        (self.unsent).retain(|(_, input)| matches!(input, Input::Closed(_)));
-    }
-
-    /// The broker returns with an empty disk.
-    pub(super) fn replace(&mut self, now: u64, until: u64, nodes: &mut [Node]) {
-        self.kill(now, until, nodes);
-        let unheard = self.id.filter(|_| self.was_starting);
-        self.unheard_ids.extend(unheard.map(|id| (id, now)));
-        (self.id, self.log, self.copied) = (None, CommitLog::default(), None);
-    }
-
-    pub(super) fn freeze(&mut self, now: u64, until: u64) {
-        (self.down_since, self.down_until) = (now, until);
-        self.was_starting = self.beating_since.is_none();
-        (self.beating_since, self.has_closed) = (None, false);
-        self.links
-            .iter_mut()
-            .for_each(|link| link.heard_since = None);
-    }
-
-    pub(super) fn kill(&mut self, now: u64, until: u64, nodes: &mut [Node]) {
-        let was_beating = self.beating_since.is_some();
-        // A node that has just lost the broker, or to which the relay has yet to begin, waits for the timeout.
-        let settles_from = self.links_changed_at.max(self.beating_since.unwrap_or(now));
-        let has_settled = self.links_changed_at == 0 || settles_from + TIMEOUT_MS <= now;
-        // So does a follower that has just kept the broker waiting for the leader's response.
-        self.note_wait(now);
-        let was_kept_waiting =
-            self.links_changed_at > 0 && now <= self.memory.waited_at + REQUEST_TIMEOUT_MS;
-        // So does any node after a pause, in which the broker may have given up on its connections.
-        let has_paused = (self.resumed_at).is_some_and(|at| now <= at + REQUEST_TIMEOUT_MS);
-        self.freeze(now, until);
-        self.killed_at = now;
-        self.has_closed = was_beating && has_settled && !was_kept_waiting && !has_paused;
-        (0..nodes.len()).for_each(|node| self.close(now, node, nodes));
-        self.memory = Memory::default();
     }
 
     pub(super) fn close(&mut self, now: u64, node: usize, nodes: &mut [Node]) {
@@ -376,7 +347,10 @@ impl Broker {
                 .inbox
                 .push_back(Input::Request(ticket, request.clone()));
         }
-        self.memory.next_request_at = now + rng.below(POLL_MS);
+        self.memory.next_request_at = match request {
+            Request::Elect { .. } if self.memory.role.is_none() => now + START_RETRY_MS,
+            _ => now + rng.below(POLL_MS),
+        };
         self.memory.pending = Some(Pending {
             number: self.serial,
             node,
@@ -475,12 +449,20 @@ impl Broker {
     }
 
     fn send_heartbeats(&mut self, now: u64, nodes: &mut [Node]) {
-        self.memory.next_heartbeat_at = now + self.heartbeat_ms;
+        // A starting broker sends a heartbeat only with each request for an election.
+        let is_starting = self.memory.role.is_none();
+        let pause_ms = if is_starting {
+            START_RETRY_MS
+        } else {
+            self.heartbeat_ms
+        };
+        self.memory.next_heartbeat_at = now + pause_ms;
+        self.memory.heartbeat_delay_ms = pause_ms - self.heartbeat_ms;
         if self.beating_since.is_none() && self.killed_at < self.down_since {
             self.resumed_at = Some(now);
         }
         self.beating_since.get_or_insert(now);
-        let position = (self.log.epoch(), self.log.end());
+        let position = (self.log.reported_epoch(), self.log.end());
         if self.reported.0 != position {
             self.reported = (position, now);
         }
@@ -534,11 +516,13 @@ impl Broker {
         if memory.master != Some(id) || set == memory.set.1 || self.serial.is_multiple_of(3) {
             return get_group(group);
         }
+        // A master adds a slave to the set that it knows, so it must first get rid of the slaves that are gone.
+        let kept = &(&set & &memory.set.1) | &[id].into();
         Request::ChangeSet {
             group: group.into(),
             master: id,
             master_epoch: memory.master_epoch,
-            sync_state_set: set,
+            sync_state_set: if kept == memory.set.1 { set } else { kept },
             sync_state_set_epoch: memory.set.0,
         }
     }
@@ -555,7 +539,11 @@ impl Broker {
             .pending
             .take_if(|pending| pending.number == number)?;
         match &pending.request {
+            Request::ChangeSet { sync_state_set, .. } if response.code == INVALID_REPLICAS => {
+                self.memory.refused_set.clone_from(sync_state_set);
+            }
             _ if response.code != 0 => {}
+            Request::ChangeSet { .. } => self.memory.next_request_at = now,
             Request::NextId { .. } => {
                 let id = field(response, "nextBrokerId").unwrap().parse().unwrap();
                 let check_code = format!("{};{now}", self.address);
@@ -579,9 +567,12 @@ impl Broker {
         if let Some((epoch, master)) = news.master.filter(|(e, _)| *e > memory.master_epoch) {
             (memory.master_epoch, memory.master) = (epoch, master);
             memory.role = master.map(|id| (epoch, id)).or(memory.role);
+            if memory.role.is_some() {
+                memory.next_heartbeat_at -= std::mem::take(&mut memory.heartbeat_delay_ms);
+            }
         }
         if let Some(set) = news.set.filter(|(epoch, _)| *epoch > memory.set.0) {
-            memory.set = set;
+            (memory.set, memory.refused_set) = (set, BTreeSet::new());
         }
     }
 }

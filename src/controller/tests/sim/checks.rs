@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::controller::clock::BLACKOUT_MS;
-use crate::controller::groups::Group;
+use crate::controller::groups::{Group, RETIRED_IDS};
 use crate::controller::{BrokerId, Event, Groups, Request};
 
 use super::super::node::TIMEOUT_MS;
 use super::broker::{Broker, News, Pending};
+use super::incidents::COPY_ADDRESS;
 use super::messages::Losses;
 use super::node::{Log, Proposal, SLOW_ROUND_TRIP_MS, SLOW_SYNC_MS, apply};
 use super::partitions::Partitions;
@@ -43,6 +44,9 @@ pub(super) struct Totals {
     pub(super) demotions: u64,
     pub(super) cleaned_ids: usize,
     pub(super) removed_groups: u64,
+    pub(super) power_losses: u64,
+    pub(super) copied_stores: u64,
+    pub(super) retired_slaves: u64,
 }
 
 type Epoch = (String, i32);
@@ -61,7 +65,8 @@ pub(super) struct Checks {
     pub(super) losses: BTreeMap<(u64, String), Losses>,
     applied: usize,
     logged_masters: BTreeMap<Epoch, Option<BrokerId>>,
-    logged_sets: BTreeMap<Epoch, BTreeSet<BrokerId>>,
+    /// As in Java, a clean takes its ids out of the set without a new epoch.
+    logged_sets: BTreeMap<Epoch, Vec<BTreeSet<BrokerId>>>,
     announced_masters: BTreeMap<Epoch, Option<BrokerId>>,
     /// When a broker first received each master epoch and each epoch of the set.
     announced_at: [BTreeMap<Epoch, u64>; 2],
@@ -72,7 +77,7 @@ pub(super) struct Checks {
 pub(super) fn find<'a>(brokers: &'a [Broker], group: &str, id: BrokerId) -> Option<&'a Broker> {
     brokers
         .iter()
-        .find(|b| b.group == group && b.id == Some(id))
+        .find(|b| b.group == group && b.member_id() == Some(id))
 }
 
 /// The time until which an election may wait for a member that has fallen silent, and may have the longest log.
@@ -125,11 +130,19 @@ impl Checks {
                 self.check_election(event, entry, brokers, totals);
                 totals.set_changes += u64::from(matches!(event, Event::SetChanged { .. }));
                 let name = event.group().to_owned();
-                if let Event::Cleaned { ids, .. } = event {
+                if let Event::Cleaned { ids, .. } = event
+                    && name != RETIRED_IDS
+                {
                     self.check_clean(now, &name, ids, brokers, totals);
                 }
+                if matches!(event, Event::AddressChanged { address, .. } if address == COPY_ADDRESS)
+                {
+                    self.fail(now, &format!("two brokers have one id after {event:?}"));
+                }
                 self.groups.apply(event);
-                if matches!(event, Event::Cleaned { ids, .. } if ids.is_empty()) {
+                if name == RETIRED_IDS
+                    || matches!(event, Event::Cleaned { ids, .. } if ids.is_empty())
+                {
                     continue;
                 }
                 let Some(group) = self.groups.get(&name) else {
@@ -139,11 +152,11 @@ impl Checks {
                 let set = group.sync_state_set.clone();
                 let set_epoch = (name.clone(), group.sync_state_set_epoch);
                 let master_epoch = (name.clone(), group.master_epoch);
-                let is_same = *self
-                    .logged_sets
-                    .entry(set_epoch)
-                    .or_insert_with(|| set.clone())
-                    == set
+                let sets = self.logged_sets.entry(set_epoch).or_default();
+                if sets.is_empty() || matches!(event, Event::Cleaned { .. }) {
+                    sets.push(set.clone());
+                }
+                let is_same = sets.last() == Some(&set)
                     && *self
                         .logged_masters
                         .entry(master_epoch)
@@ -266,7 +279,7 @@ impl Checks {
             }
         }
         if let Some((epoch, set)) = &news.set
-            && self.logged_sets.get(&(name.to_owned(), *epoch)) != Some(set)
+            && (self.logged_sets.get(&(name.to_owned(), *epoch))).is_none_or(|it| !it.contains(set))
         {
             self.fail(now, &format!("set {epoch} of {name} is not in the log"));
         }

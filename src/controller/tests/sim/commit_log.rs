@@ -4,6 +4,8 @@
 struct Segment {
     epoch: i32,
     end: i64,
+    /// The start in the broker's epoch file, unless the epoch is missing there.
+    stored_start: Option<i64>,
 }
 
 /// Each epoch has one master, so two logs that have an offset in the same epoch have the same message there.
@@ -15,16 +17,34 @@ impl CommitLog {
         self.0.last().map_or(-1, |segment| segment.epoch)
     }
 
+    /// The epoch of the heartbeats, which is the last one in the epoch file.
+    pub(super) fn reported_epoch(&self) -> i32 {
+        let stored = self.0.iter().rfind(|it| it.stored_start.is_some());
+        stored.map_or(-1, |segment| segment.epoch)
+    }
+
     pub(super) fn end(&self) -> i64 {
         self.0.last().map_or(0, |segment| segment.end)
     }
 
+    /// A broker stores only an epoch that begins after its last stored one (`EpochFileCache.appendEntry`).
     pub(super) fn append(&mut self, epoch: i32, length: i64) {
-        let end = self.end() + length;
+        let (start, end) = (self.end(), self.end() + length);
+        let last_start = self.0.iter().rev().find_map(|it| it.stored_start);
         match self.0.last_mut() {
             Some(last) if last.epoch >= epoch => last.end = end,
-            _ => self.0.push(Segment { epoch, end }),
+            _ => self.0.push(Segment {
+                epoch,
+                end,
+                stored_start: Some(start).filter(|start| Some(*start) > last_start),
+            }),
         }
+    }
+
+    /// The epoch file stays as it is, so its last epoch can begin after the end of the log.
+    pub(super) fn lose_tail(&mut self, length: i64) {
+        let end = (self.end() - length).max(0);
+        self.0.iter_mut().for_each(|it| it.end = it.end.min(end));
     }
 
     /// A slave cuts off what its master lacks. It may learn an epoch only with that epoch's first message.

@@ -4,6 +4,7 @@
 //! and against the frames that each node has read, and not against the records of the rules.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::super::node::TIMEOUT_MS;
 use super::broker::Broker;
@@ -22,6 +23,7 @@ const RELAY_DELAY_MS: i64 = 4000;
 const MAX_LAG_MS: u64 = 21_500;
 const MAX_DESIGNATED_LAG_MS: u64 = 2500;
 const REMEMBERED_HEARTBEATS: usize = 32;
+const SHRUNK: &str = "elects a broker whose log has shrunk";
 
 /// The frames of one broker that a node has read since its start. The times are on the node's clock, which pauses
 /// with the node.
@@ -32,7 +34,9 @@ pub(super) struct Evidence {
     /// When the last heartbeat was read, on the world's clock.
     read_at: u64,
     group: &'static str,
-    epoch: i32,
+    id: BrokerId,
+    /// The last reported epoch, and the highest offset that was reported with it.
+    peak: (i32, i64),
     connection: Option<Connection>,
     /// When a heartbeat last ended a silence.
     returned_at: Option<u64>,
@@ -55,7 +59,10 @@ impl Evidence {
         self.group = beat.group;
         self.heartbeats.truncate(REMEMBERED_HEARTBEATS - 1);
         self.heartbeats.push_front((at.node, beat.max_offset));
-        (self.read_at, self.epoch, self.connection) = (at.world, beat.epoch, Some(on));
+        if (self.id, self.peak.0) != (beat.id, beat.epoch) || self.peak.1 < beat.max_offset {
+            self.peak = (beat.epoch, beat.max_offset);
+        }
+        (self.read_at, self.id, self.connection) = (at.world, beat.id, Some(on));
         (self.seems_killed, self.registered_at) = (false, None);
     }
 
@@ -69,7 +76,8 @@ impl Evidence {
     }
 
     pub(super) fn has_grown_in_silence_of(&self, master: &Self, at: Times) -> bool {
-        let grew_after = self.grew_after().filter(|it| at.node < it + SILENCE_MS);
+        let grew_after = self.growth().map(|it| it.start);
+        let grew_after = grew_after.filter(|it| at.node < it + SILENCE_MS);
         self.group == master.group
             && grew_after.is_some_and(|it| master.is_silent_for(SILENCE_MS, it))
     }
@@ -89,11 +97,11 @@ impl Evidence {
         (is_living && !self.is_silent_for(duration_ms, now)).then_some(*offset)
     }
 
-    /// The time of the last heartbeat after which the broker's log has grown.
-    fn grew_after(&self) -> Option<u64> {
+    /// The times of the last two heartbeats between which the broker's log has grown.
+    fn growth(&self) -> Option<Range<u64>> {
         let mut pairs = self.heartbeats.iter().zip(self.heartbeats.iter().skip(1));
-        let (_, (at, _)) = pairs.find(|((_, later), (_, earlier))| later > earlier)?;
-        Some(*at)
+        let (later, earlier) = pairs.find(|((_, later), (_, earlier))| later > earlier)?;
+        Some(earlier.0..later.0)
     }
 }
 
@@ -125,13 +133,15 @@ impl Choice<'_> {
         let others =
             others.filter(|it| it.group == self.winner.group && it.index != self.winner.index);
         others
-            .filter_map(|other| Some((other.id?, self.loss_of(other)?)))
+            .filter_map(|other| Some((other.member_id()?, self.loss_of(other)?)))
             .collect()
     }
 
     fn loss_of(&self, other: &Broker) -> Option<&'static str> {
         let kept = self.winner.log.common_end(&other.log);
-        if self.is_designated {
+        if self.has_shrunk_below(other) {
+            return Some(SHRUNK);
+        } else if self.is_designated {
             let lags = self.has_lagged_behind(other, kept, MAX_DESIGNATED_LAG_MS);
             return lags.then_some("designates a slave that lags");
         }
@@ -148,6 +158,17 @@ impl Choice<'_> {
         } else {
             None
         }
+    }
+
+    /// Whether the leader has heard that the winner has lost its tail, and that the other broker had more.
+    fn has_shrunk_below(&self, other: &Broker) -> bool {
+        let [of_winner, of_other] = [self.winner, other].map(|it| self.leader.evidence_of(it));
+        let (epoch, end) = (self.winner.log.reported_epoch(), self.winner.log.end());
+        let has_shrunk = (self.winner.tail_lost_at).is_some_and(|at| at < of_winner.read_at)
+            && of_winner.peak.0 == epoch
+            && of_winner.peak.1 > end;
+        let heard = of_other.heartbeats.front();
+        has_shrunk && heard.is_some_and(|(_, offset)| end < other.log.end().min(*offset))
     }
 
     /// The end of a living broker's log, as far as the leader could know it.
@@ -184,10 +205,8 @@ impl Choice<'_> {
         };
         !self.nodes.iter().any(has_closed)
             && slaves.any(|slave| {
-                let evidence = self.leader.evidence_of(slave);
-                let grew_after = evidence.grew_after();
-                evidence.epoch == master.log.epoch()
-                    && grew_after.is_some_and(|at| now < at + SILENCE_MS)
+                let growth = self.leader.evidence_of(slave).growth();
+                growth.is_some_and(|it| now < it.end + SILENCE_MS)
             })
     }
 
@@ -272,7 +291,7 @@ impl Checks {
         wronged.iter().for_each(|text| self.fail(now, text));
     }
 
-    /// Only the members of the sync-state set count. An unclean election may take a slave that lags.
+    /// Only the members of the sync-state set count. An unclean election may take one that lags or has shrunk.
     pub(super) fn check_messages(
         &mut self,
         at: u64,
@@ -284,7 +303,7 @@ impl Checks {
             .iter()
             .filter(|(id, _)| group.sync_state_set.contains(id))
         {
-            if !(self.allows_unclean && loss.contains("lag")) {
+            if !(self.allows_unclean && (loss.contains("lag") || *loss == SHRUNK)) {
                 self.fail(at, &format!("{name} {loss}: {winner} instead of {id}"));
             }
         }

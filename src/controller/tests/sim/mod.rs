@@ -9,6 +9,7 @@ mod broker;
 mod calls;
 mod checks;
 mod commit_log;
+mod incidents;
 mod messages;
 mod node;
 mod operator;
@@ -42,7 +43,7 @@ fn run_seeds(faults: Faults) -> Totals {
     let (seeds, totals) = run_each_seed(faults, 12);
     println!("{totals:?}");
     assert!(
-        totals.failovers > seeds && totals.set_changes > seeds,
+        totals.failovers > seeds && totals.set_changes > seeds && totals.power_losses > 0,
         "{totals:?}"
     );
     totals
@@ -70,6 +71,10 @@ fn seeds_resolve_every_partial_partition() {
 fn seeds_keep_the_leader_whichever_brokers_die() {
     let totals = run_seeds(Faults::OnlyBrokers);
     assert_eq!(totals.forwarded_requests, 0);
+    assert!(
+        totals.copied_stores > 0 && totals.retired_slaves > 0,
+        "{totals:?}"
+    );
 }
 
 #[test]
@@ -156,4 +161,36 @@ fn lag_that_only_a_follower_can_see_keeps_the_slave_from_winning() {
 #[test]
 fn close_at_a_follower_that_hears_nobody_is_no_kill() {
     assert_eq!(play(Scene::RelayingFollowerIsDeaf), 0.0);
+}
+
+#[test]
+fn busy_master_stays_although_no_broker_has_stored_its_epoch() {
+    assert_eq!(play(Scene::MasterOfUnstoredEpochLosesControllers), 1.0);
+}
+
+#[test]
+fn master_stays_when_its_slave_returns_just_after_its_timeout() {
+    assert_eq!(play(Scene::SlaveReturnsAtMastersTimeout), 0.0);
+}
+
+#[test]
+fn copies_of_running_brokers_get_no_id() {
+    assert_eq!(play(Scene::CopiesStart), 0.0);
+}
+
+#[test]
+fn master_stops_waiting_for_a_cleaned_slave_of_its_set() {
+    assert_eq!(play(Scene::CleanedSlaveStops), 0.0);
+}
+
+#[test]
+fn master_stops_waiting_for_a_cleaned_slave_that_has_caught_up() {
+    assert_eq!(play(Scene::CleanedSlaveCatchesUp), 0.0);
+}
+
+#[test]
+fn master_that_has_lost_its_tail_waits_for_its_slave() {
+    for scene in [Scene::MasterLosesTail, Scene::BothLoseTails] {
+        assert_eq!(play(scene), 0.0, "{scene:?}");
+    }
 }

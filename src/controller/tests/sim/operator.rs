@@ -2,15 +2,19 @@
 
 use testkit::rng::Rng;
 
+use super::super::node::clean;
 use super::broker::Broker;
 use super::node::{Log, Node, Proposal};
+use super::scenes::Stage;
 use super::world::GROUPS;
+use crate::controller::groups::FIRST_ID;
 use crate::controller::{Batch, Event, Groups, Limits};
 
 /// The groups get a new disk in turn. No broker is down while its group gets eight.
 const DISK_INTERVAL_MS: u64 = 3000;
 const NAME_CACHE_MS: u64 = 30_000;
-/// The brokers of a group stop at this time. They return with empty disks after the group was removed.
+const RECREATED: &str = GROUPS[1].0;
+/// The brokers of that group stop at this time. They return with empty disks after the group was removed.
 const STOP_MS: u64 = 170_000;
 const CLEAN_MS: u64 = STOP_MS + 12_000;
 const RETURN_MS: u64 = CLEAN_MS + 3000;
@@ -21,38 +25,60 @@ pub(super) fn lower_limits(limits: &mut Limits) {
     limits.heartbeat_senders = 20;
 }
 
-pub(super) fn step(
-    now: u64,
-    groups: &Groups,
-    log: &mut Log,
-    nodes: &mut [Node],
-    brokers: &mut [Broker],
-    rng: &mut Rng,
-) {
-    let recreated = GROUPS[1].0;
-    if now == STOP_MS {
-        for broker in brokers.iter_mut().filter(|it| it.group == recreated) {
-            broker.replace(now, RETURN_MS, nodes);
+pub(super) struct Operator {
+    /// A leader of 0.12.0 removes the group, so its ids begin again.
+    forgets_ids: bool,
+    /// The index of a broker of the removed group. The host of that group's first broker boots again later.
+    lost_host: Option<usize>,
+}
+
+impl Operator {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            forgets_ids: seed.is_multiple_of(2),
+            lost_host: None,
         }
-        // This follower keeps the epochs of the old group, and hears the brokers of the new one.
-        let follower = (log.leader.unwrap() + 1) % nodes.len();
-        nodes[follower].cut_off_until = RETURN_MS + 30_000;
-    } else if now == CLEAN_MS {
-        let (group, ids) = (recreated.to_owned(), [].into());
-        let batch = Batch {
-            base_version: groups.version(),
-            events: vec![Event::Cleaned { group, ids }],
-        };
-        log.entries.push(Proposal {
-            bytes: batch.to_bytes(),
-            decided_at: now,
-            was_deaf: false,
-        });
-    } else if now.is_multiple_of(DISK_INTERVAL_MS) {
-        let name = GROUPS[(now / DISK_INTERVAL_MS) as usize % GROUPS.len()].0;
-        replace_a_slave(now, name, groups, nodes, brokers, rng);
-    } else if rng.below(1000) < 4 {
-        swap_addresses(now, nodes, brokers, rng);
+    }
+
+    pub(super) fn step(&mut self, stage: &mut Stage<'_>, log: &mut Log, rng: &mut Rng) {
+        let now = stage.now;
+        if now == STOP_MS {
+            for broker in stage.brokers.iter_mut().filter(|it| it.group == RECREATED) {
+                broker.replace(now, RETURN_MS, stage.nodes);
+                self.lost_host = Some(broker.index);
+            }
+            // This follower keeps the epochs of the old group, and hears the brokers of the new one.
+            let follower = (stage.leader + 1) % stage.nodes.len();
+            stage.nodes[follower].cut_off_until = RETURN_MS + 30_000;
+        } else if now == CLEAN_MS && self.forgets_ids {
+            self.lost_host = None;
+            log.entries.push(removal_by_0_12_0(now, stage.groups));
+        } else if let Some(broker) = self.lost_host.filter(|_| now == CLEAN_MS) {
+            stage.send(broker, clean(RECREATED, &[], true));
+        } else if now.is_multiple_of(DISK_INTERVAL_MS) {
+            let name = GROUPS[(now / DISK_INTERVAL_MS) as usize % GROUPS.len()].0;
+            replace_a_slave(now, name, stage.groups, stage.nodes, stage.brokers, rng);
+        } else if let Some(broker) = self.lost_host
+            && now > RETURN_MS
+            && now.is_multiple_of(5000)
+        {
+            stage.register_copy(broker, FIRST_ID);
+        } else if rng.below(1000) < 4 {
+            swap_addresses(now, stage.nodes, stage.brokers, rng);
+        }
+    }
+}
+
+fn removal_by_0_12_0(now: u64, groups: &Groups) -> Proposal {
+    let (group, ids) = (RECREATED.to_owned(), [].into());
+    let batch = Batch {
+        base_version: groups.version(),
+        events: vec![Event::Cleaned { group, ids }],
+    };
+    Proposal {
+        bytes: batch.to_bytes(),
+        decided_at: now,
+        was_deaf: false,
     }
 }
 
@@ -71,7 +97,9 @@ fn replace_a_slave(
     let is_steady = |it: &&mut Broker| it.beating_since.is_some_and(|since| since + 3000 < now);
     if masters.iter().any(is_steady) {
         let index = rng.below(slaves.len() as u64) as usize;
-        slaves[index].replace(now, now + rng.below(2000), nodes);
+        if now >= slaves[index].spared_until {
+            slaves[index].replace(now, now + rng.below(2000), nodes);
+        }
     }
 }
 
@@ -80,7 +108,8 @@ fn replace_a_slave(
 fn swap_addresses(now: u64, nodes: &mut [Node], brokers: &mut [Broker], rng: &mut Rng) {
     let pair = [(); 2].map(|()| rng.below(brokers.len() as u64) as usize);
     if let Ok([a, b]) = brokers.get_disjoint_mut(pair)
-        && now >= a.down_until.max(b.down_until)
+        && a.is_exposed(now)
+        && b.is_exposed(now)
     {
         a.kill(now, now + rng.between(2000, 15_000), nodes);
         b.kill(now, now + rng.between(2000, 15_000), nodes);

@@ -183,7 +183,7 @@ impl Checks {
         }
     }
 
-    /// A master that keeps reaching one node can change its sync-state set in time.
+    /// A master that keeps reaching one node can change its sync-state set in time, and stops waiting for a cleaned id.
     pub(super) fn check_sets(&mut self, now: u64, calm: &Calm, brokers: &[Broker]) {
         for (name, group) in self.groups.clone().iter() {
             let before = self.partitions.wanted_sets.remove(name);
@@ -194,7 +194,8 @@ impl Checks {
                 continue;
             };
             let wanted = master.wanted_set(now, &group.sync_state_set, brokers);
-            if wanted == group.sync_state_set {
+            let is_gone = |id| !group.members.contains_key(&id) && !wanted.contains(&id);
+            if wanted == group.sync_state_set && !master.awaited_ids().any(is_gone) {
                 continue;
             }
             let wanted_since = before

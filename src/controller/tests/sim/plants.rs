@@ -39,6 +39,8 @@ pub(super) enum Plant {
     TrustsLateResets,
     ForgetsLag,
     InventsLag,
+    DatesGrowthBeforeGap,
+    ForgetsLostTails,
 }
 
 impl Node {
@@ -52,7 +54,20 @@ impl Node {
                 }
             }
             Plant::ForgetsStarts => watch.starting.clear(),
-            Plant::IgnoresGrowth => watch.senders.iter_mut().for_each(|it| it.grew_after = None),
+            Plant::IgnoresGrowth => {
+                for sender in &mut watch.senders {
+                    (sender.grew_after, sender.presumed_growth_at) = (None, None);
+                }
+            }
+            Plant::DatesGrowthBeforeGap => {
+                for sender in &mut watch.senders {
+                    sender.presumed_growth_at = sender.grew_after;
+                }
+            }
+            Plant::ForgetsLostTails => watch
+                .senders
+                .iter_mut()
+                .for_each(|it| it.lost_position = None),
             Plant::ClosesSilentGroups if !watch.senders.iter().any(|it| it.is_alive(clock)) => {
                 watch
                     .senders
@@ -120,6 +135,9 @@ const FINDS: &[(Plant, Faults, u64, &str)] = &[
     (Plant::ForgetsLag, Faults::Scene(Scene::DesignatedSlaveLagsBehindFirewall), 0, "designates a slave that lags"),
     (Plant::ForgetsLag, Faults::Scene(Scene::MasterDiesBehindFirewall), 0, "has long lagged"),
     (Plant::InventsLag, Faults::OnlyBrokers, 0, "counts as lagging"),
+    (Plant::DatesGrowthBeforeGap, Faults::Scene(Scene::SlaveReturnsAtMastersTimeout), 0, "signs of life"),
+    (Plant::ForgetsLostTails, Faults::Scene(Scene::MasterLosesTail), 0, "has shrunk"),
+    (Plant::ForgetsLostTails, Faults::OnlyBrokers, 0, "has shrunk"),
 ];
 
 /// The search for a new seed ends here.

@@ -5,7 +5,7 @@ use testkit::rng::Rng;
 use super::super::node::designate;
 use super::broker::Broker;
 use super::node::{Input, Node, Ticket};
-use crate::controller::{Connection, Groups};
+use crate::controller::{Connection, Groups, Request};
 
 /// Every group has all its members in sync by then.
 pub(super) const START_MS: u64 = 40_000;
@@ -43,6 +43,20 @@ pub(super) enum Scene {
     DesignatedSlaveLagsBehindFirewall,
     /// The master reaches only one follower, which hears nobody until the master has given up on it.
     RelayingFollowerIsDeaf,
+    /// The master changes before the first message, so no broker stores the new epoch. Then like `MasterLosesControllers`.
+    MasterOfUnstoredEpochLosesControllers,
+    /// The master loses all controllers, and so does its slave for 8 seconds, until about the master's timeout.
+    SlaveReturnsAtMastersTimeout,
+    /// Copies of both brokers start again and again.
+    CopiesStart,
+    /// A slave of the set is cleaned, and then stopped.
+    CleanedSlaveStops,
+    /// A slave outside the set is cleaned, catches up, and is then stopped.
+    CleanedSlaveCatchesUp,
+    /// Both brokers lose power. The master loses its tail, and returns 30 seconds before its slave.
+    MasterLosesTail,
+    /// The same, but the slave loses a longer tail.
+    BothLoseTails,
 }
 
 /// The processes of a run.
@@ -65,6 +79,21 @@ pub(super) struct Cast {
 }
 
 impl Scene {
+    /// From this time on, the deadlines of the checks apply.
+    pub(super) fn calm_since(self) -> u64 {
+        match self {
+            Self::CopiesStart | Self::CleanedSlaveStops | Self::CleanedSlaveCatchesUp => START_MS,
+            _ => REPAIR_MS,
+        }
+    }
+
+    pub(super) fn first_message_at(self) -> u64 {
+        match self {
+            Self::MasterOfUnstoredEpochLosesControllers => START_MS + 25_000,
+            _ => 0,
+        }
+    }
+
     pub(super) fn cast(self, stage: &Stage<'_>, rng: &mut Rng) -> Cast {
         let name = match self {
             Self::LongestLogAtFollower
@@ -170,6 +199,28 @@ impl Scene {
                 stage.brokers[slave].lags_until = REPAIR_MS;
                 stage.brokers[master].sends_no_requests_until = REPAIR_MS;
             }
+            (Self::MasterOfUnstoredEpochLosesControllers, 0) => {
+                stage.brokers[master].kill(now, now + 3000, stage.nodes);
+            }
+            (Self::MasterOfUnstoredEpochLosesControllers, 30_000) => {
+                stage.cut_off(slave, None, REPAIR_MS);
+            }
+            (Self::SlaveReturnsAtMastersTimeout, 0) => stage.cut_off(master, None, REPAIR_MS),
+            (Self::SlaveReturnsAtMastersTimeout, 2000) => stage.cut_off(slave, None, now + 8000),
+            (Self::CopiesStart, _) if elapsed_ms.is_multiple_of(5000) => {
+                for broker in [master, slave] {
+                    stage.register_copy(broker, stage.brokers[broker].id.unwrap());
+                }
+            }
+            (Self::CleanedSlaveCatchesUp, 0) => stage.brokers[slave].lags_until = now + 30_000,
+            (Self::CleanedSlaveStops, 0) | (Self::CleanedSlaveCatchesUp, 29_000) => {
+                stage.clean_slave(slave, now + 12_000);
+            }
+            (Self::MasterLosesTail | Self::BothLoseTails, 0) => {
+                let tail = if self == Self::BothLoseTails { 5000 } else { 0 };
+                stage.brokers[master].lose_power(now, now + 15_000, 3000);
+                stage.brokers[slave].lose_power(now, now + 45_000, tail);
+            }
             _ => {}
         }
     }
@@ -196,15 +247,18 @@ impl Stage<'_> {
         self.nodes[node].paused_until = until;
     }
 
-    /// No broker waits for the response.
-    fn designate(&mut self, broker: usize) {
+    fn designate(&mut self, index: usize) {
+        let broker = &self.brokers[index];
+        self.send(index, designate(broker.group, broker.id.unwrap()));
+    }
+
+    /// Sends the leader a request about the group of this broker. No broker waits for the response.
+    pub(super) fn send(&mut self, broker: usize, request: Request) {
         let ticket = Ticket {
             broker,
             number: u64::MAX,
             connection: Connection::default(),
         };
-        let broker = &self.brokers[broker];
-        let request = designate(broker.group, broker.id.unwrap());
         (self.nodes[self.leader].inbox).push_back(Input::Request(ticket, request));
     }
 }

@@ -9,10 +9,11 @@ use super::broker::{Broker, HEARTBEAT_MS, News};
 use super::calls::Message;
 use super::checks::{Calm, Checks, Totals};
 use super::node::{Log, Node, Output, SLOW_ROUND_TRIP_MS};
+use super::operator::{self, Operator};
 use super::partitions::Partitions;
 use super::plants::Plant;
+use super::polls;
 use super::scenes::{self, Cast, Scene, Stage};
-use super::{operator, polls};
 
 pub(super) const GROUPS: [(&str, usize); 3] = [("a", 3), ("b", 2), ("c", 3)];
 const FAULTS_END_MS: u64 = 240_000;
@@ -22,7 +23,7 @@ const MAX_FAULT_MS: u64 = 25_000;
 /// The default of `haMaxTimeSlaveNotCatchup`.
 const MAX_LAG_MS: u64 = 15_000;
 
-/// The faults of a run. Brokers fail at random in all but the scenes.
+/// The faults of a run. Brokers fail, and groups lose power, at random in all but the scenes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Faults {
     Controllers,
@@ -43,6 +44,7 @@ pub(super) struct World {
     /// Producers send all the time. Otherwise they pause for every other half minute.
     is_busy: bool,
     cast: Option<Cast>,
+    operator: Operator,
     rng: Rng,
     now: u64,
     log: Log,
@@ -105,6 +107,7 @@ impl World {
             max_report_delay_ms: if rng.percent(50) { 0 } else { 1500 },
             is_busy: is_scene || rng.percent(50),
             cast: None,
+            operator: Operator::new(seed),
             rng,
             now: 0,
             log: Log {
@@ -121,10 +124,9 @@ impl World {
                 Faults::OnlyBrokers | Faults::Operator | Faults::Scene(_) => 0,
             },
             next_leader_at: 0,
-            calm_since: if is_scene {
-                scenes::REPAIR_MS
-            } else {
-                start_faults_ms + 10_000
+            calm_since: match faults {
+                Faults::Scene(scene) => scene.calm_since(),
+                _ => start_faults_ms + 10_000,
             },
         }
     }
@@ -137,24 +139,15 @@ impl World {
         };
         while self.now < end_ms && self.checks.violations.len() < 20 {
             self.now += TICK_MS;
-            if let Faults::Scene(scene) = self.faults {
-                self.play(scene);
-            } else if self.now < FAULTS_END_MS {
-                self.disturb_controllers();
-                self.disturb_a_link();
-                self.disturb_a_broker();
+            if self.now < FAULTS_END_MS {
+                if !matches!(self.faults, Faults::Scene(_)) {
+                    self.disturb_controllers();
+                    self.disturb_a_link();
+                    self.disturb_a_broker();
+                }
+                self.play(totals);
             }
-            if self.faults == Faults::Operator && self.now < FAULTS_END_MS {
-                let (log, nodes, brokers) = (&mut self.log, &mut self.nodes, &mut self.brokers);
-                operator::step(
-                    self.now,
-                    &self.checks.groups,
-                    log,
-                    nodes,
-                    brokers,
-                    &mut self.rng,
-                );
-            }
+            self.stop_cleaned_slaves();
             self.step_log();
             self.step_brokers();
             self.step_nodes(totals);
@@ -194,19 +187,47 @@ impl World {
         }
     }
 
-    fn play(&mut self, scene: Scene) {
-        let Some(leader) = self.log.leader.filter(|_| self.now >= scenes::START_MS) else {
+    /// Plays the scene, or the incidents and the operator's work of a random run.
+    fn play(&mut self, totals: &mut Totals) {
+        let (Some(leader), now, rng) = (self.log.leader, self.now, &mut self.rng) else {
             return;
         };
         let mut stage = Stage {
-            now: self.now,
+            now,
             leader,
             groups: &self.checks.groups,
             nodes: &mut self.nodes,
             brokers: &mut self.brokers,
         };
-        let cast = (self.cast).get_or_insert_with(|| scene.cast(&stage, &mut self.rng));
-        scene.step(cast, &mut stage);
+        if let Faults::Scene(scene) = self.faults {
+            if now >= scenes::START_MS {
+                let cast = self.cast.get_or_insert_with(|| scene.cast(&stage, rng));
+                scene.step(cast, &mut stage);
+            }
+            return;
+        }
+        if self.faults == Faults::Operator {
+            self.operator.step(&mut stage, &mut self.log, rng);
+        }
+        // A request that waits for long could meet a broker that has died or become the master meanwhile.
+        let decides_at_once = matches!(self.faults, Faults::Operator | Faults::OnlyBrokers);
+        match rng.below(2000) {
+            0..2 => stage.cut_power_at_random(rng, totals),
+            2..8 if decides_at_once => stage.operate_at_random(rng, totals),
+            _ => {}
+        }
+    }
+
+    /// The host of such a slave returns with an empty disk. In a scene, that takes longer than a change of the set may.
+    fn stop_cleaned_slaves(&mut self) {
+        let is_due = |it: &&mut Broker| it.retires_at.is_some_and(|at| at <= self.now);
+        for broker in self.brokers.iter_mut().filter(is_due) {
+            let down_ms = match self.faults {
+                Faults::Scene(_) => 40_000,
+                _ => self.rng.below(MAX_FAULT_MS),
+            };
+            broker.replace(self.now, self.now + down_ms, &mut self.nodes);
+        }
     }
 
     fn fault_end(&mut self) -> u64 {
@@ -223,7 +244,8 @@ impl World {
     }
 
     fn disturb_a_link(&mut self) {
-        if self.faults != Faults::Links || self.rng.below(1000) >= 6 {
+        let has_incident = self.brokers.iter().any(|it| self.now < it.spared_until);
+        if self.faults != Faults::Links || has_incident || self.rng.below(1000) >= 6 {
             return;
         }
         let until = (self.now + self.rng.below(150_000)).min(FAULTS_END_MS + MAX_FAULT_MS);
@@ -388,13 +410,13 @@ impl World {
         };
         let broker = &mut self.brokers[index];
         match self.rng.below(5) {
-            _ if now < broker.down_until => {}
+            _ if !broker.is_exposed(now) => {}
             0 => broker.lags_until = until,
             1 => broker.freeze(now, until),
             // A rack with two brokers of the group loses power.
             2 => {
                 broker.freeze(now, until + MAX_FAULT_MS);
-                if now >= self.brokers[any].down_until {
+                if self.brokers[any].is_exposed(now) {
                     self.brokers[any].freeze(now, until + MAX_FAULT_MS);
                 }
             }
@@ -414,7 +436,10 @@ impl World {
 
     fn step_brokers(&mut self) {
         let now = self.now;
-        let is_idle = !self.is_busy && now % 60_000 >= 30_000;
+        let is_idle = match self.faults {
+            Faults::Scene(scene) => now < scene.first_message_at(),
+            _ => !self.is_busy && now % 60_000 >= 30_000,
+        };
         let length = if is_idle { 0 } else { TICK_MS as i64 };
         Broker::replicate(&mut self.brokers, now, length);
         for index in 0..self.brokers.len() {

@@ -43,6 +43,11 @@ impl Broker {
         slaves.chain([self]).filter_map(|it| it.id).collect()
     }
 
+    /// With `allAckInSyncStateSet=true`, each send to this master waits for these brokers.
+    pub(in crate::controller::tests::sim) fn awaited_ids(&self) -> impl Iterator<Item = BrokerId> {
+        self.memory.set.1.union(&self.memory.refused_set).copied()
+    }
+
     /// Each master appends `length` to its log, and each slave that can copies from its master.
     pub(in crate::controller::tests::sim) fn replicate(
         brokers: &mut [Self],
