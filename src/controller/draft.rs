@@ -1,19 +1,21 @@
 //! Decides requests one after another, on a copy of the state that has the events so far.
 
 mod capacity;
+mod identity;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::clock::Clock;
 use super::election::{Ballot, Election};
 use super::event::{Batch, BrokerId, Event};
-use super::groups::{FIRST_ID, Group, Groups, HOLD_PREFIX};
+use super::groups::{FIRST_ID, Group, Groups};
 use super::hold::{self, StoredHold};
 use super::liveness::Liveness;
 use super::options::Options;
 use super::report::Trouble;
 use super::request::Request;
 use super::response::{self, Notice, Response};
+use super::retired_ids::RetiredIds;
 use super::watch::Health;
 use crate::collect::CollectTree as _;
 use crate::wire::codes::controller::response as code;
@@ -32,12 +34,6 @@ pub(crate) struct Decision {
 
 /// The dead ids that a batch cleans to stay within the limits, by broker name.
 pub(crate) type Cleans = BTreeMap<String, BTreeSet<BrokerId>>;
-
-/// The remedies for a broker whose registration names an unknown id. The broker writes them to its log.
-const CLEANED_ID: &str = "if that id was cleaned, stop the broker, delete the file brokerIdentity \
-    in its store, and start it again";
-const REMOVED_GROUP: &str = "if the group was cleaned, stop its brokers, delete the files brokerIdentity and \
-    epochFileCheckpoint in their stores, and start the last master first; otherwise check controllerStorePath";
 
 /// An error is a refusal. It is sent like any other response.
 type Outcome = Result<Response, Response>;
@@ -76,16 +72,6 @@ impl<'a> Draft<'a> {
             lacks_dead_ids: false,
             cleans: Cleans::new(),
             decision,
-        }
-    }
-
-    /// A member of the sync-state set that registers may have the longest log, so no election of this decision may
-    /// pass it over.
-    pub(super) fn note_start(&mut self, request: &Request) {
-        if let Request::Register { group, id, .. } = request
-            && (self.groups.get(group)).is_some_and(|it| it.sync_state_set.contains(id))
-        {
-            self.liveness.note_start(group, *id, self.clock);
         }
     }
 
@@ -252,111 +238,6 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn check_length(&self, text: &str, code: i32) -> Result<(), Response> {
-        let limit = self.options.limits.name_bytes;
-        if text.len() > limit {
-            return refuse(code, format!("a name or address exceeds {limit} bytes"));
-        }
-        Ok(())
-    }
-
-    fn next_id(&self, name: &str) -> Outcome {
-        let group = self.trusted(name, code::BROKER_ID_INVALID)?;
-        let id = group.map_or(FIRST_ID, Group::next_id);
-        Ok(Response::success().with("nextBrokerId", &id))
-    }
-
-    fn claim(&mut self, cluster: &str, name: &str, id: BrokerId, check_code: &str) -> Outcome {
-        const CODE: i32 = code::BROKER_ID_INVALID;
-        if name.starts_with(HOLD_PREFIX) {
-            return refuse(
-                CODE,
-                format!("a broker name must not begin with {HOLD_PREFIX}"),
-            );
-        }
-        let group = self.trusted(name, CODE)?;
-        match group.and_then(|group| group.members.get(&id)) {
-            Some(member) if member.check_code == check_code => return Ok(Response::success()),
-            Some(_) => return refuse(CODE, format!("another broker of {name} has id {id}")),
-            None if group.is_none() && id != FIRST_ID => {
-                return refuse(CODE, format!("the first id of {name} must be {FIRST_ID}"));
-            }
-            None if !(FIRST_ID..BrokerId::MAX).contains(&id) => {
-                return refuse(CODE, format!("the id {id} is out of range"));
-            }
-            None => {}
-        }
-        for text in [cluster, name, check_code] {
-            self.check_length(text, CODE)?;
-        }
-        self.reserve_member(name, id)?;
-        self.push(Event::IdClaimed {
-            group: name.to_owned(),
-            cluster: cluster.to_owned(),
-            id,
-            address: check_code.split(';').next().unwrap_or_default().to_owned(),
-            check_code: check_code.to_owned(),
-        });
-        Ok(Response::success())
-    }
-
-    fn register(&mut self, name: &str, id: BrokerId, address: &str) -> Outcome {
-        const CODE: i32 = code::BROKER_NEED_TO_BE_REGISTERED;
-        // The end of a hold needs a living broker, and a broker sends no heartbeat before it has
-        // registered. It learns no role while the hold lasts.
-        let ballot = match self.find(name).filter(Ballot::are_holders_cleaned) {
-            Some(ballot) => ballot,
-            None if self.trusted(name, CODE)?.is_none() => {
-                return refuse(
-                    CODE,
-                    format!("the controller has no group {name}; {REMOVED_GROUP}"),
-                );
-            }
-            None => self.known(name, CODE)?,
-        };
-        let group = ballot.group;
-        let Some(known_address) = group.address(id) else {
-            return refuse(
-                CODE,
-                format!("{name} has no broker with id {id}; {CLEANED_ID}"),
-            );
-        };
-        let is_restarted_master =
-            group.master == Some(id) && ballot.watch.has_restarted(group, id, self.clock);
-        // The request may be one that a running master has long given up, so it needs the same inquiry as a failover.
-        // For a master that is only overdue, that inquiry begins within a third of its timeout.
-        if is_restarted_master
-            && (ballot.needs_inquiry() || ballot.watch.sender(group, id).is_some())
-            && let Some(doubt) = ballot.doubt_of_peers(id)
-        {
-            return refuse(SYSTEM_BUSY, format!("{doubt}; try again"));
-        }
-        let mut response = match ballot.master_health() {
-            Some(Health::Alive) if !is_restarted_master && ballot.unknown_epoch().is_none() => {
-                with_master(Response::success(), group)
-            }
-            _ => Response::success(),
-        };
-        response.body = response::set_body(&group.sync_state_set, group.sync_state_set_epoch);
-        if known_address != address {
-            self.check_length(address, code::INVALID_REQUEST)?;
-            let cluster = group.cluster.clone();
-            if address.len() > known_address.len() {
-                self.reserve_bytes(name, id, code::INVALID_REQUEST)?;
-            }
-            self.push(Event::AddressChanged {
-                group: name.to_owned(),
-                cluster,
-                id,
-                address: address.to_owned(),
-            });
-        }
-        if is_restarted_master {
-            self.depose_restarted_master(name);
-        }
-        Ok(response)
-    }
-
     fn get_group(&self, name: &str) -> Outcome {
         let group = self.known(name, code::BROKER_METADATA_NOT_EXIST)?.group;
         Ok(Response {
@@ -390,9 +271,6 @@ impl<'a> Draft<'a> {
     ) -> Outcome {
         const FAILED: i32 = code::ALTER_SYNC_STATE_SET_FAILED;
         let group = self.known(name, FAILED)?.group;
-        if *set == group.sync_state_set {
-            return refuse(FAILED, "the sync-state set already has these members");
-        }
         if group.master != Some(master) {
             let remark = format!("broker {master} is not the master of {name}");
             return refuse(code::INVALID_MASTER, remark);
@@ -405,9 +283,14 @@ impl<'a> Draft<'a> {
             let remark = format!("the epoch of the set is {}", group.sync_state_set_epoch);
             return refuse(code::FENCED_SYNC_STATE_SET_EPOCH, remark);
         }
-        // Unlike Java, this accepts a member that sends no heartbeats. After a refusal, the master would wait
-        // for that slave without ever dropping it (`AutoSwitchHAService.getSyncStateSet`).
-        if let Some(id) = set.iter().find(|id| !group.members.contains_key(id)) {
+        // After a refusal, the master waits for each slave of its old set and of the refused one, even for a stopped
+        // slave (`AutoSwitchHAService.getSyncStateSet`). So unlike Java, this accepts the present set, a member that
+        // sends no heartbeats, and cleaned ids. The state's size allows for one cleaned id for each member.
+        let strangers = set.iter().filter(|id| !group.members.contains_key(id));
+        let is_invalid = |(count, id): &(usize, &BrokerId)| {
+            *count >= group.members.len() || !(FIRST_ID..group.next_id()).contains(id)
+        };
+        if let Some((_, id)) = strangers.enumerate().find(is_invalid) {
             let remark = format!("{name} has no broker with id {id}");
             return refuse(code::INVALID_REPLICAS, remark);
         }
@@ -448,6 +331,9 @@ impl<'a> Draft<'a> {
                 && let Some(lag_ms) = ballot.designated_lag_ms(id)
             {
                 return refuse(code::ELECT_MASTER_FAILED, lag_remark(name, id, lag_ms));
+            }
+            if let Some(loss) = id.and_then(|id| ballot.loss_of(id)) {
+                return refuse(code::ELECT_MASTER_FAILED, loss.to_string());
             }
             if id.is_some() || is_designated {
                 let remark = format!("no such broker of {name} is both alive and in sync");
@@ -559,11 +445,16 @@ impl<'a> Draft<'a> {
         if known.is_empty() && !ids.is_empty() {
             return Ok(Response::success());
         }
+        let next_id = self.groups.get(name).map_or(FIRST_ID, Group::next_id);
         self.push(Event::Cleaned {
             group: name.to_owned(),
             ids: known,
         });
         if self.groups.get(name).is_none() {
+            let limit = self.options.limits.removed_groups;
+            for event in RetiredIds::of(&self.groups).kept(name, next_id, limit) {
+                self.push(event);
+            }
             self.end_hold(name);
             self.liveness.forget_dead(name, self.clock);
         }

@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use super::clock::{CONNECT_MS, Clock};
 use super::event::BrokerId;
 use super::groups::{Group, Groups};
-use super::hold::{Holder, StoredHold, is_unknown_epoch};
+use super::hold::StoredHold;
 use super::inquiry::Replies;
 use super::lag::{History, MAX_DESIGNATED_LAG_MS, MAX_LAG_MS, Witness};
 use super::liveness::Liveness;
 use super::options::Options;
-#[cfg(feature = "controller")]
 use super::wait::Wait;
 use super::watch::{Health, Sender, Watch};
 
@@ -80,14 +79,14 @@ impl<'a> Ballot<'a> {
     }
 
     /// Why the other controllers' replies do not confirm that this master, which this node misses, is gone.
-    pub(super) fn doubt_of_peers(&self, master: BrokerId) -> Option<&'static str> {
+    pub(super) fn doubt_of_peers(&self, master: BrokerId) -> Option<Wait> {
         let replies = self.replies(master);
         let sender = self.watch.sender(self.group, master);
         let has_closed = sender.is_some_and(Sender::has_closed_here);
         if replies.is_heard(master) {
-            Some("another controller hears the master")
+            Some(Wait::MasterAtPeer)
         } else if !replies.are_complete(has_closed, self.clock.now) {
-            Some("other controllers have yet to say whether they hear the master")
+            Some(Wait::Replies)
         } else {
             None
         }
@@ -103,21 +102,17 @@ impl<'a> Ballot<'a> {
 
     /// Why the election must wait. It needs a heartbeat that a successor sends after the master's death: a
     /// slave that has died with the master still counts as alive for a while, and must not win.
-    pub(super) fn missing_evidence(&self, master: BrokerId) -> Option<&'static str> {
+    pub(super) fn missing_evidence(&self, master: BrokerId) -> Option<Wait> {
         let death = self.watch.death(self.group, master);
         let death = death.filter(|_| self.group.members.contains_key(&master))?;
-        if let Some(doubt) = self.doubt_of_peers(master) {
-            return Some(doubt);
+        if let Some(wait) = self.lasting_wait().or_else(|| self.doubt_of_peers(master)) {
+            return Some(wait);
         } else if self.awaits_return_to_earlier_leader(master) {
-            return Some("the previous leader has just heard the master");
+            return Some(Wait::MasterAtEarlierLeader);
         } else if !self.clock.hears_returns() {
-            return Some("this node may have missed heartbeats");
+            return Some(Wait::OwnReception);
         } else if self.watch.is_starting(master, self.clock) {
-            return Some("the master has just registered");
-        } else if self.growing_slave().is_some() {
-            return Some("the log of a slave still grows");
-        } else if self.awaited_member(None).is_some() {
-            return Some("a slave that may have the longest log has yet to report it");
+            return Some(Wait::MasterStarts);
         }
         // The next heartbeat of each healthy slave reports its final offset, with which it may no longer lag.
         let slaves = || {
@@ -128,7 +123,39 @@ impl<'a> Ballot<'a> {
         let is_decided = punctual().any(|slave| slave.has_witnessed(death))
             && punctual().all(|slave| slave.has_outlived(death));
         let must_wait = slaves().next().is_some() && !is_decided;
-        must_wait.then_some("the slaves have yet to send their final offsets")
+        must_wait.then_some(Wait::FinalOffsets)
+    }
+
+    /// The part of [`Self::missing_evidence`] that depends on the brokers, and can last long enough for an operator to see.
+    fn lasting_wait(&self) -> Option<Wait> {
+        self.sign_of_master().or_else(|| {
+            let member = self.awaited_member(None)?;
+            Some(match self.is_heard_elsewhere(member) {
+                true => Wait::MemberAtPeer { member },
+                false => Wait::MemberOverdue { member },
+            })
+        })
+    }
+
+    /// What shows that the master runs, although this node misses it.
+    fn sign_of_master(&self) -> Option<Wait> {
+        if self.is_heard_elsewhere(self.group.master?) {
+            return Some(Wait::MasterAtPeer);
+        }
+        self.growing_slave().map(|slave| Wait::LogGrows { slave })
+    }
+
+    /// Whether anything shows that a broker with this id runs. Unlike [`Self::health`], this does not need other
+    /// brokers to prove a death, so it ends within a timeout.
+    pub(super) fn shows_life(&self, id: BrokerId) -> bool {
+        let may_be_connecting =
+            self.watch.sender(self.group, id).is_none() && self.clock.awaits_connections();
+        self.watch.living(self.group, id, self.clock).is_some()
+            || self.is_heard_elsewhere(id)
+            || self.group.master == Some(id) && self.sign_of_master().is_some()
+            || may_be_connecting
+                && self.group.master_epoch > 0
+                && self.watch.first_election.is_none()
     }
 
     /// Whether the master is a member that has not closed its connection. If it is silent, it may only be cut off.
@@ -141,14 +168,12 @@ impl<'a> Ballot<'a> {
     }
 
     /// A slave that still copies from the silent master. After a close, late heartbeats of a slave must not delay the
-    /// failover.
+    /// failover. The slave's epoch says nothing, because brokers do not store every epoch.
     fn growing_slave(&self) -> Option<BrokerId> {
         let master = self.group.master.filter(|_| self.may_master_run())?;
         let master = self.watch.sender(self.group, master);
         let grows = |slave: &&Sender| {
-            slave.is_member_of(self.group)
-                && slave.epoch == self.group.master_epoch
-                && slave.has_grown_in_silence_of(master, self.clock)
+            slave.is_member_of(self.group) && slave.has_grown_in_silence_of(master, self.clock)
         };
         self.watch.senders.iter().find(grows).map(|it| it.id)
     }
@@ -157,9 +182,7 @@ impl<'a> Ballot<'a> {
     /// shows that it lives, although a starting broker sends a heartbeat only every five seconds.
     fn awaited_member(&self, asker: Option<BrokerId>) -> Option<BrokerId> {
         let is_punctual = |it: &&Sender| self.is_punctual(it, asker);
-        let in_set = self
-            .living_slaves()
-            .filter(|it| self.is_in_set(it) && !self.lags(it));
+        let in_set = self.living_slaves().filter(|it| self.is_in_set(it));
         let longest = in_set.filter(is_punctual).map(Sender::position).max();
         let is_awaited = |id: &BrokerId| {
             let sender = self.watch.sender(self.group, *id);
@@ -175,8 +198,9 @@ impl<'a> Ballot<'a> {
             self.watch.is_starting(*id, self.clock)
                 || is_late && (may_be_longer || self.is_heard_elsewhere(*id))
         };
-        let set = self.group.sync_state_set.iter().copied();
-        let mut slaves = set.filter(|id| Some(*id) != self.group.master);
+        let mut slaves = self
+            .members_of_set()
+            .filter(|id| Some(*id) != self.group.master);
         let overdue_winner = || self.best(asker).filter(|it| !is_punctual(it));
         slaves
             .find(is_awaited)
@@ -185,6 +209,16 @@ impl<'a> Ballot<'a> {
 
     fn is_punctual(&self, sender: &Sender, asker: Option<BrokerId>) -> bool {
         sender.is_punctual(self.clock) || asker == Some(sender.id)
+    }
+
+    /// The set can also have a cleaned id, until the master has dropped that slave.
+    fn members_of_set(&self) -> impl Iterator<Item = BrokerId> {
+        let set = self.group.sync_state_set.iter().copied();
+        set.filter(|id| self.group.members.contains_key(id))
+    }
+
+    fn senders_of_set(&self) -> impl Iterator<Item = &Sender> {
+        (self.members_of_set()).filter_map(|id| self.watch.sender(self.group, id))
     }
 
     fn is_in_set(&self, sender: &Sender) -> bool {
@@ -224,9 +258,7 @@ impl<'a> Ballot<'a> {
 
     /// The members of the sync-state set that are no candidates because of their lag.
     pub(super) fn lagging_members(&self) -> impl Iterator<Item = &Sender> {
-        let set = self.group.sync_state_set.iter();
-        set.filter_map(|id| self.watch.sender(self.group, *id))
-            .filter(|it| self.lags(it))
+        self.senders_of_set().filter(|it| self.lags(it))
     }
 
     /// The sync-state set without its lagging members, if it has both kinds.
@@ -239,15 +271,43 @@ impl<'a> Ballot<'a> {
         (!set.is_empty()).then_some(set)
     }
 
+    /// The wait for a member of the set that has reported more than this one, whose log has shrunk. The logs of
+    /// a set are all copies of one master's, so their offsets can be compared.
+    pub(super) fn loss_of(&self, id: BrokerId) -> Option<Wait> {
+        let shrunk = (self.senders_of_set()).find(|it| it.id == id && it.has_shrunk())?;
+        let longest = self.senders_of_set().max_by_key(|it| it.max_offset)?;
+        let has_master = (self.group.master)
+            .is_some_and(|it| it != id && self.watch.living(self.group, it, self.clock).is_some());
+        (longest.max_offset > shrunk.max_offset).then_some(match has_master {
+            true => Wait::SlaveHasShrunk { slave: id },
+            false => Wait::LogHasShrunk {
+                member: id,
+                longer: longest.id,
+            },
+        })
+    }
+
+    /// Whether this broker must not win, because its log has shrunk. Nor may a still shorter log win in its place.
+    fn is_passed_over(&self, sender: &Sender) -> bool {
+        self.living_slaves().any(|it| {
+            (it.id == sender.id || it.max_offset > sender.max_offset)
+                && self.loss_of(it.id).is_some()
+        })
+    }
+
     /// Whether the election of this broker is clean.
     pub(super) fn is_in_sync(&self, id: BrokerId) -> bool {
-        self.group.sync_state_set.contains(&id) && self.lagging_members().all(|it| it.id != id)
+        let sender = self.watch.sender(self.group, id);
+        self.group.sync_state_set.contains(&id)
+            && sender.is_none_or(|it| !self.lags(it) && !self.is_passed_over(it))
     }
 
     fn living_slaves(&self) -> impl Iterator<Item = &Sender> {
         let group = self.group;
         let slaves = group.members.keys().filter(|id| Some(**id) != group.master);
-        slaves.filter_map(|id| self.watch.living(group, *id, self.clock))
+        let living = slaves.filter_map(|id| self.watch.living(group, *id, self.clock));
+        // Both brokers with one id would take the role.
+        living.filter(|it| it.twin(self.clock).is_none())
     }
 
     /// Whether the election is unclean, because no living slave is in sync.
@@ -285,7 +345,9 @@ impl<'a> Ballot<'a> {
     pub(super) fn is_eligible(&self, id: BrokerId) -> bool {
         self.health(id) == Health::Alive
             && (self.allows_unclean
-                || self.group.sync_state_set.contains(&id) && self.designated_lag_ms(id).is_none())
+                || self.group.sync_state_set.contains(&id)
+                    && self.designated_lag_ms(id).is_none()
+                    && self.loss_of(id).is_none())
     }
 
     /// The lag of a living member of the sync-state set, if it is too great for an operator's election.
@@ -315,36 +377,48 @@ impl<'a> Ballot<'a> {
     /// The wait that an operator should know of. A follower lacks the replies of the inquiry, and may not see it.
     #[cfg(feature = "controller")]
     pub(super) fn wait(&self) -> Option<Wait> {
-        let lagging = self.lagging_members().find(|it| it.is_alive(self.clock));
-        let lag = lagging
-            .filter(|_| self.successor().is_none())
-            .map(|it| Wait::SlaveLags {
-                slave: it.id,
-                lag_ms: self.lag_ms(it, it.heard_at),
-            });
-        if let Some(id) = self.group.master {
-            if let Some(master) = self.watch.living(self.group, id, self.clock) {
-                let lacks_role = (1..self.group.master_epoch).contains(&master.epoch)
-                    && !master.has_direct_connection();
-                return lacks_role
-                    .then_some(Wait::MasterLacksRole { master: id })
-                    .or(lag);
-            } else if self.is_heard_elsewhere(id) {
-                return None;
-            } else if let Some(slave) = self.growing_slave() {
-                return Some(Wait::LogGrows { slave });
-            }
+        let has_successor = self.successor().is_some();
+        let unfit_slave = || self.unfit_slave().filter(|_| !has_successor);
+        let master = self.group.master;
+        if let Some(master) = master.and_then(|id| self.watch.living(self.group, id, self.clock)) {
+            return self.missed_role(master).or_else(unfit_slave);
         }
-        let has_timed_out = |id| self.watch.health(self.group, id, self.clock) == Health::Dead;
-        match self.awaited_member(None) {
-            Some(member) if self.is_heard_elsewhere(member) => Some(Wait::MemberAtPeer { member }),
-            Some(member) if self.successor().is_some() => Some(Wait::MemberOverdue { member }),
-            _ => lag.or_else(|| {
-                let is_silent =
-                    self.may_master_run() && self.group.master.is_some_and(has_timed_out);
-                (is_silent && self.successor().is_none()).then_some(Wait::NoSuccessor)
+        match self.lasting_wait() {
+            // The reports of the peers show that, also on a follower.
+            Some(Wait::MasterAtPeer) => None,
+            Some(wait) if has_successor || !matches!(wait, Wait::MemberOverdue { .. }) => {
+                Some(wait)
+            }
+            _ => unfit_slave().or_else(|| {
+                let has_timed_out =
+                    |id| self.watch.health(self.group, id, self.clock) == Health::Dead;
+                let is_silent = self.may_master_run() && master.is_some_and(has_timed_out);
+                (is_silent && !has_successor).then_some(Wait::NoSuccessor)
             }),
         }
+    }
+
+    /// Why a living member of the set is no candidate.
+    #[cfg(feature = "controller")]
+    fn unfit_slave(&self) -> Option<Wait> {
+        let loss = self.living_slaves().find_map(|it| self.loss_of(it.id));
+        loss.or_else(|| {
+            let slave = self.lagging_members().find(|it| it.is_alive(self.clock))?;
+            Some(Wait::SlaveLags {
+                slave: slave.id,
+                lag_ms: self.lag_ms(slave, slave.heard_at),
+            })
+        })
+    }
+
+    /// A broker that has taken its role can report an earlier epoch too, but it adds slaves to its set, or writes.
+    #[cfg(feature = "controller")]
+    fn missed_role(&self, master: &Sender) -> Option<Wait> {
+        let has_acted = self.group.sync_state_set.len() > 1
+            || self.clock.is_within(master.timeout_ms, master.grew_after);
+        let may_lack_role =
+            (1..self.group.master_epoch).contains(&master.epoch) && !master.has_direct_connection();
+        (may_lack_role && !has_acted).then_some(Wait::MasterLacksRole { master: master.id })
     }
 
     pub(super) fn needs_inquiry(&self) -> bool {
@@ -359,47 +433,5 @@ impl<'a> Ballot<'a> {
             && (!self.may_master_run()
                 || self.successor().is_some()
                 || self.set_without_lag().is_some())
-    }
-
-    fn stored_holders(&self) -> impl Iterator<Item = Holder<'_>> {
-        let master = self
-            .group
-            .master
-            .and_then(|id| self.watch.sender(self.group, id));
-        self.hold.holders().filter(move |holder| {
-            let is_refuted = master.is_some_and(|it| it.refuted_holders.contains(&holder.id));
-            // A store can have a hold whose epoch the group has reached since.
-            !is_refuted && is_unknown_epoch(self.group, holder.epoch)
-        })
-    }
-
-    /// The brokers for which the group is held. An id may occur more than once.
-    pub(super) fn holders(&self) -> impl Iterator<Item = Holder<'_>> {
-        self.stored_holders()
-            .chain(self.watch.holders(self.group, self.clock))
-    }
-
-    pub(super) fn unstored_holder(&self) -> Option<Holder<'_>> {
-        let mut heard = self.watch.holders(self.group, self.clock);
-        heard.find(|holder| !self.hold.contains(holder.id))
-    }
-
-    /// Whether the state still has a hold that has ended.
-    pub(super) fn has_stale_hold(&self) -> bool {
-        self.hold.exists() && self.stored_holders().next().is_none()
-    }
-
-    pub(super) fn are_holders_cleaned(&self) -> bool {
-        self.holders().all(|holder| holder.is_cleaned(self.group))
-    }
-
-    /// Unlike [`Self::unknown_epoch`], this includes a stored hold whose end is not committed yet.
-    pub(super) fn is_held(&self) -> bool {
-        self.hold.exists() || self.unknown_epoch().is_some()
-    }
-
-    /// The highest epoch for which the group is held.
-    pub(super) fn unknown_epoch(&self) -> Option<i32> {
-        self.holders().map(|holder| holder.epoch).max()
     }
 }

@@ -14,12 +14,20 @@ use crate::collect::CollectTree as _;
 /// The id of a group's first broker.
 pub(crate) const FIRST_ID: BrokerId = 1;
 
+/// An export fills the gaps below a group's ids if the highest one is at most this. Below a higher one, Java finds
+/// enough free ids.
+const MAX_FILLED_ID: BrokerId = 256;
+
 /// Upper bound for the encoded numbers and lengths of one group or member.
 const NUMBERS_BYTES: usize = 64;
 
 /// The hold of a group is stored as a group with this prefix before its name. So it needs no
 /// format of its own.
 pub(super) const HOLD_PREFIX: &str = "%HOLD%";
+
+/// The reserved group that keeps the next ids of removed groups. It looks like the hold of a name that no group can
+/// have, so 0.12.0 stores it, and neither shows nor exports it.
+pub(super) const RETIRED_IDS: &str = "%HOLD%%HOLD%";
 
 /// All groups by broker name. A clone shares the groups, and a change copies only one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,7 +87,12 @@ impl Groups {
     }
 
     pub(super) fn hold(&self, name: &str) -> Option<&Group> {
-        self.holds.get(name)
+        self.holds.get(name).filter(|_| name != HOLD_PREFIX)
+    }
+
+    /// The group [`RETIRED_IDS`].
+    pub(super) fn retired_ids(&self) -> Option<&Group> {
+        self.holds.get(HOLD_PREFIX)
     }
 
     /// The groups in the order of their names.
@@ -310,12 +323,17 @@ impl Group {
             group: name.to_owned(),
             sync_state_set: self.sync_state_set.clone(),
         };
-        // Each member that was cleaned has raised the next id, so a placeholder stands in for it.
+        // Java's next id is the number of claims plus one, and a broker cannot start while that id is taken. So a
+        // placeholder stands in for each id that was cleaned, or that an earlier group of this name has had.
+        let claims = match self.highest_id {
+            highest @ 0..=MAX_FILLED_ID => self.claims.max(highest as u32),
+            _ => self.claims,
+        };
         let is_free = |id: &_| !self.members.contains_key(id) && !self.sync_state_set.contains(id);
         let placeholders: BTreeSet<_> = (BrokerId::MIN..=self.highest_id)
             .rev()
             .filter(is_free)
-            .take((self.claims as usize).saturating_sub(self.members.len()))
+            .take((claims as usize).saturating_sub(self.members.len()))
             .collect_tree();
 
         let mut events = Vec::new();
@@ -331,7 +349,8 @@ impl Group {
         events.extend(repeat_n(elect(None), other_steps(self.master_epoch)));
         events.extend(self.master.map(|master| elect(Some(master))));
         events.extend(repeat_n(change_set, other_steps(self.sync_state_set_epoch)));
-        if !placeholders.is_empty() {
+        // The clean would remove a group whose set is empty, so such a group keeps its placeholders as dead ids.
+        if !placeholders.is_empty() && !self.sync_state_set.is_empty() {
             events.push(Event::Cleaned {
                 group: name.to_owned(),
                 ids: placeholders,

@@ -5,10 +5,11 @@
 //! Each node remembers the holders that it has heard ([`Sightings`]), and the leader commits them
 //! ([`StoredHold`]). A hold outlasts its holders, because a newer master that has died is as silent as
 //! a stopped stray. It ends when an operator has cleaned all holders, and then either the recorded
-//! master reports the recorded epoch, or the operator designates a master.
+//! master reports no later epoch than the state has, or the operator designates a master.
 
 use std::collections::BTreeMap;
 
+use super::election::Ballot;
 use super::event::{BrokerId, Event};
 use super::groups::{Group, HOLD_PREFIX};
 use super::request::Heartbeat;
@@ -116,10 +117,10 @@ impl<'a> StoredHold<'a> {
         })
     }
 
-    /// The cleaned holders, if the recorded master reports the recorded epoch in this heartbeat.
+    /// The cleaned holders, if this is a heartbeat of the recorded master, with an epoch that the state knows.
     pub(super) fn refuted_by(self, beat: &Heartbeat<'_>, group: &Group) -> Box<[BrokerId]> {
-        let is_recorded_master = (beat.cluster, Some(beat.id), beat.epoch)
-            == (&group.cluster, group.master, group.master_epoch);
+        let is_recorded_master = (beat.cluster, Some(beat.id)) == (&group.cluster, group.master)
+            && (1..=group.master_epoch).contains(&beat.epoch);
         let refuted = self
             .holders()
             .filter(|holder| is_recorded_master && holder.is_cleaned(group));
@@ -148,5 +149,49 @@ pub(super) fn ended(name: &str) -> Event {
     Event::Cleaned {
         group: format!("{HOLD_PREFIX}{name}"),
         ids: [].into(),
+    }
+}
+
+impl Ballot<'_> {
+    fn stored_holders(&self) -> impl Iterator<Item = Holder<'_>> {
+        let master = self
+            .group
+            .master
+            .and_then(|id| self.watch.sender(self.group, id));
+        self.hold.holders().filter(move |holder| {
+            let is_refuted = master.is_some_and(|it| it.refuted_holders.contains(&holder.id));
+            // A store can have a hold whose epoch the group has reached since.
+            !is_refuted && is_unknown_epoch(self.group, holder.epoch)
+        })
+    }
+
+    /// The brokers for which the group is held. An id may occur more than once.
+    pub(super) fn holders(&self) -> impl Iterator<Item = Holder<'_>> {
+        self.stored_holders()
+            .chain(self.watch.holders(self.group, self.clock))
+    }
+
+    pub(super) fn unstored_holder(&self) -> Option<Holder<'_>> {
+        let mut heard = self.watch.holders(self.group, self.clock);
+        heard.find(|holder| !self.hold.contains(holder.id))
+    }
+
+    /// Whether the state still has a hold that has ended.
+    pub(super) fn has_stale_hold(&self) -> bool {
+        self.hold.exists() && self.stored_holders().next().is_none()
+    }
+
+    pub(super) fn are_holders_cleaned(&self) -> bool {
+        self.holders().all(|holder| holder.is_cleaned(self.group))
+    }
+
+    /// Unlike [`Self::unknown_epoch`], this includes a stored hold whose end is not committed yet.
+    pub(super) fn is_held(&self) -> bool {
+        self.hold.exists() || self.unknown_epoch().is_some()
+    }
+
+    /// The highest epoch for which the group is held.
+    pub(super) fn unknown_epoch(&self) -> Option<i32> {
+        self.holders().map(|holder| holder.epoch).max()
     }
 }

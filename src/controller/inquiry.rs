@@ -43,14 +43,7 @@ pub(super) struct Subject {
 pub(crate) struct Reply {
     /// One entry for each subject of the query.
     pub(super) observations: Vec<Observation>,
-    /// A node of 0.11.0 ends its message before this field, and ignores it in ours.
-    #[serde(deserialize_with = "none_at_end")]
     pub(super) offsets: Option<Offsets>,
-}
-
-#[cfg(feature = "controller")]
-fn none_at_end<'de, D: serde::Deserializer<'de>>(rest: D) -> Result<Option<Offsets>, D::Error> {
-    Ok(Option::deserialize(rest).unwrap_or_default())
 }
 
 #[cfg(feature = "controller")]

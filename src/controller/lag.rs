@@ -29,6 +29,14 @@ pub(super) struct Position {
     pub(super) offset: i64,
 }
 
+impl Position {
+    /// Whether the other log lacks something of this one. An earlier epoch alone does not count, because the slave of
+    /// an idle master may learn an epoch only with its first message. A log with a later epoch was cut on purpose.
+    pub(super) fn is_ahead_of(self, other: Self) -> bool {
+        other.epoch <= self.epoch && other.offset < self.offset
+    }
+}
+
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Sample {
     offset: i64,
@@ -84,10 +92,9 @@ impl History {
         })
     }
 
-    /// Whether a log lacks something that the master has reported. An earlier epoch alone does not count, because the
-    /// slave of an idle master may learn an epoch only with its first message.
+    /// Whether a log lacks something that the master has reported.
     pub(super) fn is_ahead_of(&self, slave: Position) -> bool {
-        slave.epoch <= self.end.epoch && slave.offset < self.end.offset
+        self.end.is_ahead_of(slave)
     }
 
     /// A lower bound for the lag of a slave whose log ended at `slave` at the time `at`. The time after the master's

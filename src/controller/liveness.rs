@@ -6,6 +6,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::clock::{BLACKOUT_MS, Blackout, CONNECT_MS, Clock, Moment};
+use super::conflict::Refusal;
 use super::connection::Connection;
 use super::event::BrokerId;
 use super::groups::{Group, Groups};
@@ -45,6 +46,7 @@ static NO_RECORDS: Watch = Watch {
     sightings: None,
     history: None,
     starting: Vec::new(),
+    refusal: None,
 };
 
 impl Liveness {
@@ -198,6 +200,9 @@ impl Liveness {
                 heard_at: clock.now,
                 interval_ms: 0,
                 grew_after: None,
+                presumed_growth_at: None,
+                lost_position: None,
+                other_sender: None,
                 heard: clock.heard,
                 heard_since: clock.heard,
                 deadline: clock.heard.plus(timeout_ms),
@@ -210,7 +215,7 @@ impl Liveness {
                 connections: SmallVec::new(),
             };
             if let Some(before) = index.map(|index| watch.senders.swap_remove(index)) {
-                sender.continue_from(before, connection, clock);
+                sender.continue_from(before, &watch.senders, connection, clock);
             }
             if !is_relayed {
                 sender.contact.heard_directly_at = Some(clock.now);
@@ -315,6 +320,13 @@ impl Liveness {
         });
     }
 
+    /// Remembers the last broker of the group whose registration was refused because of its id.
+    pub(super) fn note_refusal(&mut self, name: &str, id: BrokerId, address: &str, clock: &Clock) {
+        self.edit(name, |watch| {
+            Refusal::record(&mut watch.refusal, id, address, clock)
+        });
+    }
+
     pub(super) fn forget_dead(&mut self, name: &str, clock: &Clock) {
         self.edit(name, |watch| {
             watch.senders.retain(|s| s.is_alive(clock));
@@ -331,9 +343,7 @@ impl Liveness {
             sender.is_within_timeout(clock) || group.is_some_and(|group| sender.is_member_of(group))
         };
         let may_shrink = |watch: &Watch| {
-            watch.first_election.is_some()
-                || watch.sightings.is_some()
-                || !watch.starting.is_empty()
+            watch.has_notes()
                 || !watch
                     .senders
                     .iter()
@@ -357,6 +367,7 @@ impl Liveness {
                 watch.first_election.take_if(is_over);
                 (watch.starting).retain(|(_, at)| clock.is_within(CONNECT_MS, Some(*at)));
                 Sightings::expire(&mut watch.sightings, group);
+                watch.refusal.take_if(|it| !it.is_recent(clock));
             });
         }
         self.dead_members = dead_members;
@@ -380,10 +391,7 @@ impl Liveness {
         for connection in after.iter().filter(|id| !before.contains(id)) {
             self.by_connection.insert((*connection, name.clone()));
         }
-        let has_notes = watch.first_election.is_some()
-            || watch.sightings.is_some()
-            || !watch.starting.is_empty();
-        if watch.senders.is_empty() && !has_notes {
+        if watch.senders.is_empty() && !watch.has_notes() {
             self.watches.remove(&name);
         }
     }

@@ -8,6 +8,7 @@
 //! This module uses no clock, socket, file or thread.
 
 mod clock;
+mod conflict;
 mod connection;
 mod draft;
 #[cfg(feature = "controller")]
@@ -29,10 +30,10 @@ mod relay;
 mod report;
 mod request;
 mod response;
+mod retired_ids;
 mod rules;
 #[cfg(all(test, feature = "controller"))]
 mod tests;
-#[cfg(feature = "server")]
 mod wait;
 mod watch;
 

@@ -24,6 +24,8 @@ impl Default for Options {
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub groups: usize,
+    /// Removed groups whose next id is kept. The oldest is forgotten first.
+    pub removed_groups: usize,
     /// Members of all groups.
     pub members: usize,
     /// Members of one group, and brokers of one name that send heartbeats without being members.
@@ -53,6 +55,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             groups: 20_000,
+            removed_groups: 4096,
             members: 50_000,
             members_of_group: 64,
             state_bytes: 12 << 20,

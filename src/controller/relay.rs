@@ -74,8 +74,8 @@ impl<T> RelayEvent<T> {
 pub(crate) struct RelayBatch<T> {
     pub(crate) relay: RelayId,
     pub(super) number: u64,
-    /// Always true. Without it, a leader of 0.10.0 or 0.11.0 replaces a master that has sent no request for 40 seconds.
-    pub(super) keeps_masters: bool,
+    /// Nothing reads it, but 0.12.0 decodes the batch by position. Drop it when this message changes anyway.
+    pub(super) reserved: bool,
     pub(crate) events: Vec<RelayEvent<T>>,
 }
 

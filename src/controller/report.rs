@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::clock::Clock;
+use super::conflict::IdConflict;
 use super::election::Ballot;
 use super::event::BrokerId;
 use super::groups::Group;
@@ -23,6 +24,8 @@ pub(crate) struct GroupReport {
     pub members: Vec<MemberReport>,
     /// `None` if the master is alive and another broker could take over.
     pub trouble: Option<Trouble>,
+    /// Only the leader knows of a broker that it refuses.
+    pub id_conflict: Option<IdConflict>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -212,6 +215,7 @@ impl GroupReport {
             sync_state_set_epoch: group.sync_state_set_epoch,
             members: members.into_values().collect(),
             trouble: Trouble::of(ballot),
+            id_conflict: IdConflict::of(ballot),
         }
     }
 
@@ -240,6 +244,7 @@ impl GroupReport {
             sync_state_set_epoch: 0,
             members,
             trouble: Some(Trouble::UnknownGroup { broker_epoch }),
+            id_conflict: None,
         })
     }
 }

@@ -197,7 +197,7 @@ impl Rules {
 
     /// The groups whose silent master this leader does not replace yet, each with the reason.
     #[cfg(feature = "controller")]
-    pub(crate) fn waits(&self, groups: &Groups) -> BTreeSet<(String, &'static str)> {
+    pub(crate) fn waits(&self, groups: &Groups) -> BTreeSet<(String, Wait)> {
         if !self.is_leader() {
             return BTreeSet::new();
         }
@@ -205,9 +205,9 @@ impl Rules {
             let (ballot, master) = (self.ballot(groups, name, group), group.master?);
             let reason = match ballot.watch.health(group, master, &self.clock) {
                 Health::Alive => None,
-                _ if ballot.unknown_epoch().is_some() => Some("the group is held"),
-                _ if self.are_elections_paused => Some("elections are paused"),
-                Health::Uncertain => Some("the master is silent, but this node may be the cause"),
+                _ if ballot.unknown_epoch().is_some() => Some(Wait::Held),
+                _ if self.are_elections_paused => Some(Wait::Paused),
+                Health::Uncertain => Some(Wait::OwnReception),
                 Health::Dead => ballot.missing_evidence(master),
             };
             Some((name.to_owned(), reason?))

@@ -8,17 +8,45 @@ use super::event::BrokerId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wait {
     /// The master is silent, but this slave still copies from it.
-    LogGrows { slave: BrokerId },
+    LogGrows {
+        slave: BrokerId,
+    },
     /// The master is silent, and no slave could take over.
     NoSuccessor,
     /// Only other controllers hear this member of the sync-state set, so the length of its log is unknown.
-    MemberAtPeer { member: BrokerId },
+    MemberAtPeer {
+        member: BrokerId,
+    },
     /// This member may have the longest log, and its heartbeat is due.
-    MemberOverdue { member: BrokerId },
+    MemberOverdue {
+        member: BrokerId,
+    },
     /// The only candidate is too far behind.
-    SlaveLags { slave: BrokerId, lag_ms: u64 },
-    /// The elected master reaches only a follower, and still reports an earlier epoch.
-    MasterLacksRole { master: BrokerId },
+    SlaveLags {
+        slave: BrokerId,
+        lag_ms: u64,
+    },
+    /// This member has lost the end of its log, and `longer` has reported more.
+    LogHasShrunk {
+        member: BrokerId,
+        longer: BrokerId,
+    },
+    /// The same for the only slave of a living master.
+    SlaveHasShrunk {
+        slave: BrokerId,
+    },
+    /// The elected master reaches only a follower, still reports an earlier epoch, and writes nothing.
+    MasterLacksRole {
+        master: BrokerId,
+    },
+    MasterAtPeer,
+    MasterAtEarlierLeader,
+    MasterStarts,
+    Replies,
+    OwnReception,
+    FinalOffsets,
+    Held,
+    Paused,
 }
 
 impl fmt::Display for Wait {
@@ -56,9 +84,33 @@ impl fmt::Display for Wait {
             ),
             Self::MasterLacksRole { master } => write!(
                 f,
-                "Broker {master} is elected, but has not taken its role, and does not reach the leader. Repair its \
-                 network to the leader, or restart the leader so that another node leads."
+                "Broker {master} is elected, but shows no sign that it has taken its role, and does not reach the \
+                 leader. Repair its network to the leader, or restart the leader so that another node leads."
             ),
+            Self::LogHasShrunk { member, longer } => write!(
+                f,
+                "Broker {member} has lost the end of its log, as after a power loss, and broker {longer} has \
+                 reported more. So broker {member} cannot become the master before it has caught up. Start \
+                 broker {longer} if it is down. If it is gone for good, `mqadmin cleanBrokerMetadata -b {longer}` \
+                 ends the wait, and gives up the messages that only broker {longer} has."
+            ),
+            Self::SlaveHasShrunk { slave } => write!(
+                f,
+                "Broker {slave} has lost the end of its log, as after a power loss, so it cannot take over before it \
+                 has caught up. Keep the master running, and check the network between both."
+            ),
+            Self::MasterAtPeer => f.write_str("Another controller hears the master."),
+            Self::MasterAtEarlierLeader => {
+                f.write_str("The previous leader has just heard the master.")
+            }
+            Self::MasterStarts => f.write_str("The master has just registered."),
+            Self::Replies => {
+                f.write_str("Other controllers have yet to say whether they hear the master.")
+            }
+            Self::OwnReception => f.write_str("This controller may have missed heartbeats."),
+            Self::FinalOffsets => f.write_str("The slaves have yet to send their final offsets."),
+            Self::Held => f.write_str("The group is held."),
+            Self::Paused => f.write_str("Elections are paused."),
         }
     }
 }

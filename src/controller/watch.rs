@@ -20,6 +20,7 @@ use std::cmp::Reverse;
 use smallvec::SmallVec;
 
 use super::clock::{BLACKOUT_MS, CONNECT_MS, Clock, Moment, PEER_CALL_MS};
+use super::conflict::Refusal;
 use super::connection::Connection;
 use super::event::BrokerId;
 use super::groups::{FIRST_ID, Group};
@@ -57,6 +58,12 @@ pub(super) struct Sender {
     pub(super) interval_ms: u64,
     /// The time of the last heartbeat that a later one with a longer log has followed.
     pub(super) grew_after: Option<u64>,
+    /// The same, but after a gap in the heartbeats, the log is taken to have grown at the end of that gap.
+    pub(super) presumed_growth_at: Option<u64>,
+    /// The position that it had reported before its log shrank, until it has reached that again.
+    pub(super) lost_position: Option<Position>,
+    /// The address of another broker that sends heartbeats with this id, and the time of its last one.
+    pub(super) other_sender: Option<Box<(Box<str>, u64)>>,
     /// Its last heartbeat, and the first one since it was last silent for its timeout.
     pub(super) heard: Moment,
     pub(super) heard_since: Moment,
@@ -93,8 +100,15 @@ impl Sender {
         self.id == beat.id && *self.cluster == *beat.cluster
     }
 
-    /// Completes the record of a heartbeat on `connection` with the broker's previous record.
-    pub(super) fn continue_from(&mut self, before: Self, connection: Connection, clock: &Clock) {
+    /// Completes the record of a heartbeat on `connection` with the broker's previous record, and those of the
+    /// other brokers of its name.
+    pub(super) fn continue_from(
+        &mut self,
+        before: Self,
+        others: &[Self],
+        connection: Connection,
+        clock: &Clock,
+    ) {
         if before.is_within_timeout(clock) {
             // A heartbeat on any other connection may be from a restarted broker with a shorter log.
             // A longer log with an earlier epoch is that of a slave which has cut off what its master lacks.
@@ -103,10 +117,17 @@ impl Sender {
                 let position = (before.epoch, before.max_offset);
                 (self.epoch, self.max_offset) = position.max((self.epoch, self.max_offset));
             }
-            self.grew_after = match self.max_offset > before.max_offset {
-                true => Some(before.heard_at),
-                false => before.grew_after,
-            };
+            (self.grew_after, self.presumed_growth_at) =
+                (before.grew_after, before.presumed_growth_at);
+            if self.max_offset > before.max_offset {
+                // An offset that another broker has already reported says nothing new about the master.
+                let is_news = others.iter().all(|it| it.position() < self.position());
+                self.grew_after = Some(before.heard_at);
+                self.presumed_growth_at = match is_news {
+                    true => Some(before.presumed_position_at(clock)),
+                    false => self.presumed_growth_at.max(self.grew_after),
+                };
+            }
             if before.uses(connection) {
                 self.reminders = before.reminders;
             }
@@ -116,7 +137,27 @@ impl Sender {
             };
             self.heard_since = before.heard_since;
         }
+        let highest = before.lost_position.unwrap_or_else(|| before.position());
+        self.lost_position = Some(highest).filter(|it| it.is_ahead_of(self.position()));
+        // A broker that has moved never returns to its earlier connection.
+        let is_alternating = before.address != self.address
+            && before.uses(connection)
+            && before.last_connection() != Some(connection);
+        self.other_sender = match is_alternating {
+            true => Some(Box::new((before.address, before.heard_at))),
+            false => before.other_sender,
+        };
         (self.contact, self.connections) = (before.contact, before.connections);
+    }
+
+    pub(super) fn has_shrunk(&self) -> bool {
+        self.lost_position.is_some()
+    }
+
+    /// The address of a second living broker with this id.
+    pub(super) fn twin(&self, clock: &Clock) -> Option<&str> {
+        let (address, heard_at) = self.other_sender.as_deref()?;
+        (clock.is_within(self.timeout_ms, Some(*heard_at))).then_some(address)
     }
 
     pub(super) fn position(&self) -> Position {
@@ -219,7 +260,8 @@ impl Sender {
         let (silent_since, timeout_ms) = master.map_or((0, CONNECT_MS), |it| {
             (it.heard_at + it.fresh_ms(), it.timeout_ms)
         });
-        clock.is_within(timeout_ms, self.grew_after.filter(|at| *at > silent_since))
+        let grew_at = self.presumed_growth_at.filter(|at| *at > silent_since);
+        clock.is_within(timeout_ms, grew_at)
     }
 
     pub(super) fn has_outlived(&self, death: Death) -> bool {
@@ -262,6 +304,7 @@ pub(super) struct Watch {
     pub(super) history: Option<History>,
     /// The members of the sync-state set that have sent no heartbeat since they registered, with the time of that.
     pub(super) starting: Vec<(BrokerId, u64)>,
+    pub(super) refusal: Option<Box<Refusal>>,
 }
 
 impl Watch {
@@ -412,6 +455,14 @@ impl Watch {
     pub(super) fn epoch_of_unknown_group(&self, clock: &Clock) -> Option<i32> {
         let counts = |s: &&Sender| s.epoch > 0 && s.id >= FIRST_ID && s.is_within_timeout(clock);
         self.senders.iter().filter(counts).map(|s| s.epoch).max()
+    }
+
+    /// Whether there is anything on record besides the senders.
+    pub(super) fn has_notes(&self) -> bool {
+        self.first_election.is_some()
+            || self.sightings.is_some()
+            || !self.starting.is_empty()
+            || self.refusal.is_some()
     }
 
     pub(super) fn connections(&self) -> impl Iterator<Item = Connection> {

@@ -138,7 +138,7 @@ impl<F> Follower<F> {
         Some(RelayBatch {
             relay: self.run,
             number: self.sent_batches,
-            keeps_masters: true,
+            reserved: true,
             events: self.events.take_batch(cx.now_ms, RelayEvent::is_close).0,
         })
     }

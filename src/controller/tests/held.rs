@@ -82,10 +82,11 @@ fn outdated_state_elects_nobody_until_the_group_is_removed() {
     follower.rules = node.rules.clone();
     follower.now_ms = node.now_ms;
     node.close(2);
+    let id = node.group().next_id();
     let again = [
         clean("a", &[], true),
-        claim_with("a", 1, "h:1;8"),
-        elect("a", 1),
+        claim_with("a", id, "h:1;8"),
+        elect("a", id),
     ];
     assert!(node.commit(&again).responses.iter().all(|r| r.code == 0));
     // The follower has never seen the state without the group.
@@ -152,6 +153,17 @@ fn master_that_restarts_during_a_hold_can_end_it() {
     assert_eq!(node.master(), (Some(1), 3));
 }
 
+#[test]
+fn master_that_has_not_stored_its_epoch_can_end_a_hold() {
+    let mut node = Node::with_group(3);
+    assert_eq!(node.send(&designate("a", 2)).code, 0);
+    node.beat(&in_epoch(7, 3));
+    assert_eq!(node.send(&clean("a", &[3], true)).code, 0);
+    assert!(node.trouble().unwrap().is_held());
+    node.beat(&in_epoch(1, 2));
+    assert!(!node.trouble().unwrap().is_held());
+}
+
 /// A leader that has nothing but the stored state of `node`.
 fn restarted(node: &Node) -> Node {
     let groups = Groups::from_bytes(&node.groups.to_bytes()).unwrap();
@@ -214,7 +226,9 @@ fn stored_hold_is_no_group_and_leaves_with_its_group() {
     assert_eq!(node.send(&claim("%HOLD%b", 1)).code, 2014);
     assert_eq!(node.send(&clean("%HOLD%a", &[], true)).code, 2009);
     assert_eq!(node.send(&clean("a", &[], true)).code, 0);
-    assert_eq!(node.groups.size_bytes(), Groups::default().size_bytes());
+    let mut plain = Node::with_group(3);
+    plain.send(&clean("a", &[], true));
+    assert_eq!(node.groups.size_bytes(), plain.groups.size_bytes());
 }
 
 #[test]

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use super::cluster::{ALL, Cluster, IDS, LEADER, connection, driver_of};
 use super::node::{TIMEOUT_MS, beat, register};
-use crate::controller::inquiry::{Offsets, Reply};
 use crate::controller::rules::SCAN_MS;
-use crate::controller::{Call, CallFailure, CallReply, Options, Rules, UnheardMasters};
+use crate::controller::{Call, CallFailure, CallReply, Options, Rules, UnheardMasters, Wait};
 
 /// No follower relays, so only their replies protect the master.
 fn without_relay(members: i64) -> Cluster {
@@ -94,7 +93,7 @@ fn only_a_leader_names_the_reason_why_it_waits() {
     );
     cluster.run(12_000, &[(1, &[1]), (2, ALL)]);
     let leader = &mut cluster.leader;
-    let reason = ("a".to_owned(), "another controller hears the master");
+    let reason = ("a".to_owned(), Wait::MasterAtPeer);
     assert_eq!(leader.rules.waits(&leader.groups), [reason].into());
     leader.rules.lost_leadership(leader.now_ms);
     assert_eq!(leader.rules.waits(&leader.groups), [].into());
@@ -230,19 +229,4 @@ fn old_registration_deposes_no_master_that_is_overdue_only_at_the_leader() {
     cluster.run(6800, &[(2, ALL)]);
     assert_eq!(cluster.leader.send(&register("a", 1, "h:1")).code, 0);
     assert_eq!(cluster.leader.master(), (None, 2));
-}
-
-#[test]
-fn replies_pass_between_this_release_and_0_11_0() {
-    // One observation, in which broker 1 is heard and the master has not closed.
-    let of_0_11_0 = [1, 1, 2, 0];
-    let mut reply: Reply = postcard::from_bytes(&of_0_11_0).unwrap();
-    assert_eq!(reply.observations[0].heard, [1]);
-    assert!(reply.offsets.is_none());
-    let histories = vec![None];
-    reply.offsets = Some(Offsets { now: 7, histories });
-    let bytes = postcard::to_vec(&reply).unwrap();
-    assert!(bytes.starts_with(&of_0_11_0));
-    let reply: Reply = postcard::from_bytes(&bytes).unwrap();
-    assert_eq!(reply.offsets.unwrap().now, 7);
 }

@@ -91,8 +91,10 @@ fn full_state_of_the_controller_does_not_grow() {
     let mut node = node_with(|limits| limits.state_bytes = 250);
     node.add_group("a", 2, 0);
     assert_eq!(node.send(&claim("a", 3)).code, 2014);
+    node.hang_up(2);
     assert_eq!(node.send(&register("a", 2, "h:22")).code, 2005);
     assert_eq!(node.send(&register("a", 2, "h:9")).code, 0);
+    node.beat(&beat("a", 2));
     node.close(1);
     assert_eq!(node.master(), (Some(2), 2));
 }

@@ -141,6 +141,80 @@ fn last_master_that_still_writes_wins_although_its_slave_has_reported_more() {
 }
 
 #[test]
+fn last_master_wins_a_tie() {
+    let mut node = Node::with_group(2);
+    assert_eq!(node.send(&designate("a", 2)).code, 0);
+    node.send(&node.change_set("a", &[1, 2]));
+    node.repeat_beats();
+    node.hang_up(1);
+    node.hang_up(2);
+    run(&mut node, 1000, &[]);
+    assert_eq!(node.master(), (None, 3));
+    node.run(TICK_MS, &[1, 2]);
+    assert_eq!(node.send(&elect("a", 1)).code, 0);
+    assert_eq!(node.master(), (Some(2), 4));
+}
+
+#[test]
+fn unclean_election_waits_for_an_overdue_winner() {
+    let mut node = busy_group(3);
+    allow_unclean(&mut node);
+    node.send(&node.change_set("a", &[1]));
+    let shorter = (3, EndsAt(60_000));
+    run(&mut node, 2000, &[(1, BUSY), (2, BUSY), shorter]);
+    run(&mut node, 4000, &[(1, BUSY), shorter]);
+    node.hang_up(1);
+    run(&mut node, 4000, &[shorter]);
+    assert_eq!(node.wait(), Some(Wait::MemberOverdue { member: 2 }));
+    run(&mut node, 2000, &[shorter]);
+    assert_eq!(node.master(), (Some(3), 2));
+}
+
+#[test]
+fn growth_counts_although_the_slave_reports_an_earlier_epoch() {
+    let mut node = busy_group(2);
+    assert_eq!(node.send(&designate("a", 2)).code, 0);
+    node.send(&node.change_set("a", &[1, 2]));
+    run(&mut node, 45_000, &[(1, BUSY)]);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn growth_during_a_gap_in_the_heartbeats_counts_from_the_end_of_that_gap() {
+    // The master's last heartbeat was at 59 seconds. Its slave is silent from 61.3 to 69.3 seconds.
+    for (log, master) in [(BUSY, 1), (EndsAt(62_000), 2)] {
+        let mut node = busy_group(2);
+        run(&mut node, 2000, &[(2, log)]);
+        run(&mut node, 7000, &[]);
+        run(&mut node, 8500, &[(2, log)]);
+        assert_eq!(node.master(), (Some(1), 1));
+        run(&mut node, 1000, &[(2, log)]);
+        assert_eq!(node.master().0, Some(master));
+    }
+}
+
+#[test]
+fn slave_that_returns_with_an_offset_that_is_already_known_delays_no_failover() {
+    let mut node = busy_group(3);
+    let [returning, steady] = [2, 3].map(|id| (id, EndsAt(60_000)));
+    run(&mut node, 7000, &[steady]);
+    run(&mut node, 3000, &[returning, steady]);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn slave_that_returns_with_more_than_it_had_reported_beats_the_last_master() {
+    let mut node = busy_group(2);
+    node.hang_up(2);
+    node.hang_up(1);
+    run(&mut node, 1000, &[]);
+    run(&mut node, 5000, &[(1, EndsAt(59_500))]);
+    node.beat(&beat_at(2, 60_000));
+    assert_eq!(node.send(&elect("a", 2)).code, 0);
+    assert_eq!(node.master(), (Some(2), 3));
+}
+
+#[test]
 fn asker_of_the_set_must_have_been_heard() {
     let mut node = Node::with_group(2);
     node.hang_up(2);

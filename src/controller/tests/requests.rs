@@ -4,7 +4,7 @@ use crate::controller::request::{MAX_NAMES_BODY_BYTES, MAX_SET_BODY_BYTES};
 use crate::controller::{Heartbeat, Request, Response};
 use crate::wire::header::ExtFields;
 
-use super::node::{Node, claim, claim_with, clean, designate, elect, field, next_id};
+use super::node::{Node, claim, claim_with, clean, designate, elect, field, next_id, register};
 
 /// Fields are written as `key=value&key=value`.
 fn ext(fields: &str) -> ExtFields<'_> {
@@ -84,7 +84,7 @@ fn controller_responses_have_javas_fields_and_bodies() {
 fn change_of_the_set_is_checked_in_javas_order() {
     let mut node = Node::with_group(3);
     let cases = [
-        (9, 9, "1,2,3", 9, 2013),
+        (9, 9, "1,2,3", 9, 2002),
         (2, 9, "1,7", 9, 2002),
         (1, 9, "1,7", 9, 2000),
         (1, 1, "1,7", 9, 2001),
@@ -111,6 +111,23 @@ fn silent_slave_can_join_the_set_but_wins_no_election() {
     assert_eq!(node.send(&node.change_set("a", &[1, 2])).code, 0);
     node.close(1);
     assert_eq!(node.master(), (None, 2));
+}
+
+#[test]
+fn master_can_drop_or_keep_a_slave_that_was_cleaned() {
+    let mut node = Node::with_group(3);
+    assert_eq!(node.send(&clean("a", &[2], true)).code, 0);
+    for (set, epoch) in [(&[1, 3][..], "3"), (&[1, 2, 3], "4")] {
+        let response = node.send(&node.change_set("a", set));
+        assert_eq!(field(&response, "newSyncStateSetEpoch"), Some(epoch));
+    }
+    // The cleaned slave neither wins nor delays the election, although it tries to register.
+    assert_eq!(node.send(&register("a", 2, "h:2")).code, 2010);
+    node.close(1);
+    assert_eq!(node.master(), (Some(3), 2));
+
+    assert_eq!(node.send(&clean("a", &[1], false)).code, 0);
+    assert_eq!(node.send(&node.change_set("a", &[1, 2, 3])).code, 2003);
 }
 
 #[test]

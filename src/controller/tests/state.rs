@@ -1,6 +1,7 @@
 //! The replicated state in its stored forms.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 
 use crate::controller::event::FormatError;
 use crate::controller::{Batch, Event, Groups};
@@ -53,6 +54,19 @@ fn event(groups: &Groups, (kind, name, id, bits): (u8, u8, i64, u8)) -> Option<E
     })
 }
 
+/// All that requests can show of the groups, without the placeholders that a group with an empty set keeps.
+fn visible(groups: &Groups) -> Vec<impl PartialEq + Debug> {
+    let groups = groups.iter().map(|(name, group)| {
+        let mut members = group.members.clone();
+        members.retain(|_, it| !(it.address.is_empty() && group.sync_state_set.is_empty()));
+        let master = (group.master, group.master_epoch);
+        let set = (group.sync_state_set.clone(), group.sync_state_set_epoch);
+        let names = (name.to_owned(), group.cluster.clone());
+        (names, members, master, set, group.next_id())
+    });
+    groups.collect()
+}
+
 proptest! {
     #[test]
     fn exported_events_and_stored_bytes_give_the_same_state(
@@ -67,8 +81,14 @@ proptest! {
         let batch = Batch { base_version: 0, events: groups.events() };
         let mut replayed = Groups::default();
         replayed.apply_batch(&Batch::from_bytes(&batch.to_bytes()).unwrap()).unwrap();
-        prop_assert!(replayed.iter().eq(groups.iter()), "{replayed:?}\n{groups:?}");
-        prop_assert_eq!(replayed.member_count(), groups.member_count());
+        prop_assert_eq!(visible(&replayed), visible(&groups));
+        let members = groups.iter().map(|(_, group)| group.members.len());
+        prop_assert_eq!(members.sum::<usize>(), groups.member_count());
+        for (name, group) in groups.iter() {
+            let is_claim = |it: &&Event| matches!(it, Event::IdClaimed { .. }) && it.group() == name;
+            let next_id_of_java = batch.events.iter().filter(is_claim).count() as i64 + 1;
+            prop_assert_eq!(next_id_of_java, group.next_id());
+        }
         prop_assert!(groups.to_bytes().len() <= groups.size_bytes());
         prop_assert_eq!(Groups::from_bytes(&groups.to_bytes()), Ok(groups));
     }

@@ -99,6 +99,27 @@ fn election_waits_for_a_slave_whose_follower_cannot_relay() {
 }
 
 #[test]
+fn winner_that_has_not_stored_its_epoch_shows_its_role_by_a_write_or_a_slave() {
+    for writes in [true, false] {
+        let mut scene = Scene::new(101);
+        scene.run(10, ALL);
+        assert_eq!(scene.kill_master(), Some(2));
+        let beat = Heartbeat {
+            epoch: 1,
+            max_offset: 101 + i64::from(writes),
+            ..beat("a", 2)
+        };
+        scene.cluster.beat(1, beat, connection(2));
+        scene.cluster.run(100, &[(3, ALL)]);
+        let leader = &mut scene.cluster.leader;
+        if !writes {
+            assert_eq!(leader.send(&leader.change_set("a", &[2, 3])).code, 0);
+        }
+        assert_eq!(leader.wait(), None);
+    }
+}
+
+#[test]
 fn winner_that_has_not_learned_its_role_is_reported() {
     let mut scene = Scene::new(101);
     scene.run(10, ALL);

@@ -33,7 +33,7 @@ pub(super) async fn tick(node: &Node) {
             if enabled!(Level::DEBUG) {
                 let waits = rules.waits(&groups);
                 for (broker, why) in waits.difference(&logged_waits) {
-                    debug!(broker, why, "the controller waits with an election");
+                    debug!(broker, %why, "the controller waits with an election");
                 }
                 logged_waits = waits;
             }

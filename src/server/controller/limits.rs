@@ -118,6 +118,7 @@ mod tests {
         // Without `..`, a new limit does not compile until it has a row.
         let controller::Limits {
             groups,
+            removed_groups,
             members,
             members_of_group,
             state_bytes,
@@ -175,6 +176,8 @@ mod tests {
             ("MIN_LOOKUP_INTERVAL", MIN_LOOKUP_INTERVAL.as_millis() as usize,
                 "ms between two lookups of a peer", "The lookup waits."),
             ("groups", groups, "broker names", NO_ID),
+            ("removed_groups", removed_groups, "cleaned broker names whose next id is kept",
+                "The ids of the name that was cleaned first begin at 1 again."),
             ("members", members, "brokers", CLEANS),
             ("members_of_group", members_of_group, "brokers of one name", CLEANS),
             ("state_bytes", state_bytes, "of stored state",

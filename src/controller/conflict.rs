@@ -1,0 +1,98 @@
+//! Brokers that have an id which is not theirs, because a store was copied or a replaced host has booted again.
+//! A broker takes the master's role whenever it reads its own id, so two brokers with one id would both be masters.
+
+use std::fmt;
+
+use super::clock::Clock;
+use super::election::Ballot;
+use super::event::BrokerId;
+use super::groups::FIRST_ID;
+
+/// A refused broker registers again after five seconds, and may have to find the leader first.
+const RETRY_MS: u64 = 15_000;
+
+/// A series of registrations that the leader has refused because of their id.
+#[derive(Clone, Debug)]
+pub(super) struct Refusal {
+    id: BrokerId,
+    address: Box<str>,
+    first_at: u64,
+    last_at: u64,
+}
+
+impl Refusal {
+    /// The slot keeps one broker while that one tries, so that several do not displace each other.
+    pub(super) fn record(slot: &mut Option<Box<Self>>, id: BrokerId, address: &str, clock: &Clock) {
+        let refusal = slot.get_or_insert_with(|| {
+            Box::new(Self {
+                id,
+                address: address.into(),
+                first_at: clock.now,
+                last_at: clock.now,
+            })
+        });
+        if (refusal.id, &*refusal.address) == (id, address) {
+            refusal.last_at = clock.now;
+        }
+    }
+
+    pub(super) fn is_recent(&self, clock: &Clock) -> bool {
+        clock.is_within(RETRY_MS, Some(self.last_at))
+    }
+}
+
+/// A broker that needs a new id. It displays as an explanation for operators.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct IdConflict {
+    pub id: BrokerId,
+    pub address: String,
+    /// The address of the member that has this id. `None` if the id was cleaned.
+    pub owner: Option<String>,
+}
+
+impl IdConflict {
+    pub(super) fn of(ballot: &Ballot<'_>) -> Option<Self> {
+        let (group, watch, clock) = (ballot.group, ballot.watch, ballot.clock);
+        let conflict = |id, address: &str| Self {
+            id,
+            address: address.to_owned(),
+            owner: group.address(id).map(str::to_owned),
+        };
+        let is_cleaned =
+            |id| (FIRST_ID..group.next_id()).contains(&id) && group.address(id).is_none();
+        // The earlier host of a broker that has moved is not heard again.
+        let refused = watch.refusal.as_deref().filter(|refusal| {
+            let owner = watch.living(group, refusal.id, clock);
+            is_cleaned(refusal.id)
+                || group.address(refusal.id) != Some(&refusal.address)
+                    && owner.is_some_and(|it| it.heard_at > refusal.first_at)
+        });
+        let senders = watch.senders.iter();
+        let mut living = senders.filter(|it| *it.cluster == group.cluster && it.is_alive(clock));
+        refused.map(|it| conflict(it.id, &it.address)).or_else(|| {
+            living.find_map(|sender| {
+                let addresses = [&*sender.address, sender.twin(clock)?];
+                let stray = addresses
+                    .into_iter()
+                    .find(|it| Some(*it) != group.address(sender.id));
+                Some(conflict(sender.id, stray?))
+            })
+        })
+    }
+}
+
+impl fmt::Display for IdConflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, address, owner } = self;
+        write!(f, "The broker at {address} has id {id}, ")?;
+        match owner {
+            Some(owner) => write!(f, "which belongs to the broker at {owner}.")?,
+            None => f.write_str("which was cleaned.")?,
+        }
+        write!(
+            f,
+            " Stop it. To let it join with a new id, delete brokerIdentity in its store before its next start. If the \
+             store is from before the whole group was cleaned, delete the whole store instead."
+        )
+    }
+}

@@ -1,0 +1,167 @@
+//! No two brokers have one id, although stores are copied and replaced hosts boot again.
+
+use super::node::{
+    Node, TIMEOUT_MS, beat, claim, clean, elect, field, next_id, node_with, register,
+};
+use crate::controller::conflict::IdConflict;
+use crate::controller::{BrokerId, Event, Groups, Heartbeat, Options, TICK_MS};
+
+const REFUSED: i32 = 2010;
+
+fn conflict(node: &Node) -> Option<IdConflict> {
+    node.rules.report_of(&node.groups, "a")?.id_conflict
+}
+
+fn of_copy(id: BrokerId, owner: Option<&str>) -> Option<IdConflict> {
+    Some(IdConflict {
+        id,
+        address: "copy:1".into(),
+        owner: owner.map(Into::into),
+    })
+}
+
+fn offered_id(node: &mut Node, name: &str) -> BrokerId {
+    let response = node.send(&next_id(name));
+    field(&response, "nextBrokerId").unwrap().parse().unwrap()
+}
+
+#[test]
+fn copy_of_a_living_broker_is_refused_and_reported_while_it_tries() {
+    let mut node = Node::with_group(2);
+    let before = node.groups.clone();
+    let refusal = node.send(&register("a", 1, "copy:1"));
+    assert_eq!(refusal.code, REFUSED);
+    assert!(refusal.remark.unwrap().contains("brokerIdentity"));
+    node.run(1000, &[1, 2]);
+    assert_eq!(conflict(&node), of_copy(1, Some("h:1")));
+    node.run(2 * TIMEOUT_MS, &[1, 2]);
+    assert_eq!((conflict(&node), &node.groups), (None, &before));
+
+    // Its tries delay no failover.
+    node.send(&register("a", 1, "copy:1"));
+    node.close(1);
+    assert_eq!(node.master(), (Some(2), 2));
+}
+
+#[test]
+fn broker_that_has_moved_starts_at_once_after_a_close_and_otherwise_after_its_timeout() {
+    let mut node = Node::with_group(3);
+    node.hang_up(2);
+    assert_eq!(node.send(&register("a", 2, "moved:2")).code, 0);
+    node.run(TIMEOUT_MS - 1000, &[1]);
+    assert_eq!(node.send(&register("a", 3, "moved:3")).code, REFUSED);
+    node.run(1000, &[1]);
+    assert_eq!(conflict(&node), None);
+    node.run(TICK_MS, &[1]);
+    assert_eq!(node.send(&register("a", 3, "moved:3")).code, 0);
+}
+
+#[test]
+fn copy_cannot_overtake_the_first_heartbeat_at_a_restarted_controller() {
+    let mut node = Node::with(Options::default(), Node::with_group(2).groups);
+    assert_eq!(node.send(&register("a", 2, "copy:1")).code, REFUSED);
+    node.run(TIMEOUT_MS + TICK_MS, &[]);
+    assert_eq!(node.send(&register("a", 2, "copy:1")).code, 0);
+}
+
+#[test]
+fn copy_of_a_silent_master_is_refused_while_the_log_of_its_slave_grows() {
+    let mut node = Node::with_group(2);
+    for max_offset in 0..20 {
+        node.run(1000, &[]);
+        node.beat(&Heartbeat {
+            max_offset,
+            ..beat("a", 2)
+        });
+    }
+    assert_eq!(node.send(&register("a", 1, "copy:1")).code, REFUSED);
+}
+
+#[test]
+fn id_that_two_living_brokers_have_is_reported_and_not_elected() {
+    let mut node = Node::with_group(2);
+    let beat_of_both = |node: &mut Node| {
+        for (address, connection) in [("h:2", 2), ("copy:1", 12)] {
+            let beat = Heartbeat {
+                address,
+                ..beat("a", 2)
+            };
+            node.beat_on(&beat, connection);
+        }
+    };
+    beat_of_both(&mut node);
+    assert_eq!(conflict(&node), None);
+    node.hang_up(1);
+    beat_of_both(&mut node);
+    node.commit(&[]);
+    assert_eq!(conflict(&node), of_copy(2, Some("h:2")));
+    assert_eq!(node.master(), (None, 2));
+    node.hang_up(12);
+    node.run(TIMEOUT_MS + TICK_MS, &[2]);
+    assert_eq!((conflict(&node), node.send(&elect("a", 2)).code), (None, 0));
+}
+
+#[test]
+fn cleaned_group_never_reuses_an_id() {
+    // A group is also removed with the last member of its set.
+    for ids in [&[][..], &[1, 2]] {
+        let mut node = Node::with_group(2);
+        assert_eq!(node.send(&clean("a", ids, true)).code, 0);
+        assert!(node.groups.is_empty() && node.groups.events().is_empty());
+        // No request reaches the reserved group.
+        node.send(&clean("%HOLD%", &[], true));
+        let stored = Groups::from_bytes(&node.groups.to_bytes()).unwrap();
+        let mut node = Node::with(Options::default(), stored);
+        assert_eq!(offered_id(&mut node, "a"), 3);
+        assert_eq!(node.send(&claim("a", 1)).code, 2014);
+        node.commit(&[claim("a", 3), elect("a", 3)]);
+        assert_eq!(
+            (node.master(), offered_id(&mut node, "a")),
+            ((Some(3), 1), 4)
+        );
+        assert!(node.groups.retired_ids().is_none());
+        assert_eq!(node.send(&register("a", 1, "copy:1")).code, REFUSED);
+        assert_eq!(conflict(&node), of_copy(1, None));
+    }
+}
+
+#[test]
+fn ids_that_a_leader_of_0_12_0_has_given_out_again_lower_no_next_id() {
+    let mut node = Node::with_group(3);
+    node.send(&clean("a", &[], true));
+    node.groups.apply(&Event::IdClaimed {
+        group: "a".into(),
+        cluster: "C".into(),
+        id: 1,
+        address: "h:1".into(),
+        check_code: "h:1;8".into(),
+    });
+    node.send(&clean("a", &[], true));
+    assert_eq!(offered_id(&mut node, "a"), 4);
+}
+
+#[test]
+fn next_ids_of_the_oldest_removed_groups_are_forgotten_at_the_limit() {
+    let mut node = node_with(|limits| limits.removed_groups = 2);
+    let names = ["c", "a", "d", "b"];
+    for name in names {
+        node.commit(&[claim(name, 1), clean(name, &[], true)]);
+    }
+    assert_eq!(names.map(|name| offered_id(&mut node, name)), [1, 1, 2, 2]);
+    node.send(&claim("d", 2));
+    assert_eq!(offered_id(&mut node, "b"), 2);
+}
+
+#[test]
+#[ignore = "heavy: 2,500 groups"]
+fn all_groups_of_5000_brokers_can_be_cleaned_and_keep_their_next_ids() {
+    let mut node = Node::new();
+    let names = Vec::from_iter((0..2500).map(|index| format!("g{index}")));
+    let claims = names
+        .iter()
+        .flat_map(|name| [claim(name, 1), claim(name, 2)]);
+    node.commit(&Vec::from_iter(claims));
+    node.commit(&Vec::from_iter(names.iter().map(|it| clean(it, &[], true))));
+    assert!(node.groups.is_empty());
+    assert!(names.iter().all(|name| offered_id(&mut node, name) == 3));
+}
