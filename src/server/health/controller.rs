@@ -145,6 +145,7 @@ impl Summary {
                 .chain(only_leader_problem(&node))
                 .chain(of_groups)
                 .chain(wait_problems(&node))
+                .chain(id_problem(groups))
                 .collect(),
         );
         Self {
@@ -293,11 +294,13 @@ fn wait_problems(node: &NodeReport) -> Vec<Finding> {
                 check::MASTER_UNHEARD,
                 "The controller cannot hear the master of",
             ),
-            Wait::SlaveLags { .. } => (check::NO_FAILOVER, "No failover is possible for"),
+            Wait::SlaveLags { .. } | Wait::SlaveHasShrunk { .. } => {
+                (check::NO_FAILOVER, "No failover is possible for")
+            }
             Wait::MasterLacksRole { .. } => {
                 (check::NO_ELECTED_MASTER, "No broker acts as the master of")
             }
-            Wait::NoSuccessor | Wait::MemberAtPeer { .. } | Wait::MemberOverdue { .. } => (
+            _ => (
                 check::NO_ELECTED_MASTER,
                 "The controller has no living master for",
             ),
@@ -306,6 +309,16 @@ fn wait_problems(node: &NodeReport) -> Vec<Finding> {
         Finding::new(check, format!("{state} {subject}: {names}. {start}{first}"))
     };
     kinds.map(problem).collect()
+}
+
+fn id_problem(groups: &[GroupReport]) -> Option<Finding> {
+    let groups = Vec::from_iter(groups.iter().filter(|it| it.id_conflict.is_some()));
+    let first = groups.first()?.id_conflict.as_ref()?;
+    let (subject, names) = count_and_list(groups.iter().map(|group| &group.name));
+    let start = about_the_first(groups.len());
+    let text =
+        format!("A broker has an id that is not its own in {subject}: {names}. {start}{first}");
+    Some(Finding::new(check::BROKER_CONFLICT, text))
 }
 
 fn about_the_first(groups: usize) -> &'static str {
