@@ -66,6 +66,19 @@ impl Brokers {
         servers: &str,
         more: &[&str],
     ) -> Self {
+        let mut brokers = Self::start_idle(peers, directory, nodes, servers, more);
+        brokers.start_producer();
+        brokers
+    }
+
+    /// The same without a producer.
+    pub(super) fn start_idle(
+        peers: &Peers,
+        directory: &Path,
+        nodes: &Nodes,
+        servers: &str,
+        more: &[&str],
+    ) -> Self {
         let controllers = format!("controllerAddr={}", nodes.list(|node| node.controller));
         let settings = SETTINGS.iter().chain(more).map(ToString::to_string);
         let settings: Vec<_> = settings
@@ -79,7 +92,7 @@ impl Brokers {
             }
         });
         let flags = ["-Dsend.retries=0"];
-        let mut brokers = Self {
+        let brokers = Self {
             peers: peers.clone(),
             all,
             client: Shell::start(peers, "producer", &directory.join("client"), &flags),
@@ -90,12 +103,34 @@ impl Brokers {
             final_report: None,
         };
         brokers.wait_for_sync(nodes);
-        let stream = format!("stream {servers} {TOPIC} producer m");
-        wait_slowly("the producer has a route", || {
-            brokers.client.try_ask(&stream, LIMIT).ok()
-        });
-        brokers.wait_for_messages();
         brokers
+    }
+
+    pub(super) fn start_producer(&mut self) {
+        let stream = format!("stream {} {TOPIC} producer m", self.name_servers);
+        wait_slowly("the producer has a route", || {
+            self.client.try_ask(&stream, LIMIT).ok()
+        });
+        self.wait_for_messages();
+    }
+
+    /// A broker at another address with a copy of this one's store. It does not run yet.
+    pub(super) fn copy_of(&self, index: usize, nodes: &Nodes) -> Broker {
+        let [port] = free_ports();
+        let copy = configured(&self.peers, &self.directory, port, nodes, &self.settings);
+        copy.copy_store_of(&self.all[index]);
+        copy
+    }
+
+    /// Kills both brokers before either can notice the other's death.
+    pub(super) fn kill_both(&mut self) {
+        self.all.iter().for_each(|it| it.signal("STOP"));
+        self.all.iter_mut().for_each(Broker::kill);
+    }
+
+    /// Call this when the group is removed, because its epochs then begin again.
+    pub(super) fn forget_state(&self) {
+        self.seen.take();
     }
 
     /// Starts a third broker with these further settings, and waits until it is in sync.

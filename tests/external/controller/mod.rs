@@ -4,7 +4,7 @@
 //! controller and ours while it runs. The tests cover
 //! - failovers under kills and freezes (`failover.rs`);
 //! - partial partitions (`partitions.rs`);
-//! - the manual's remedies for lost disks and cleaned ids (`disks.rs`);
+//! - lost, copied and shortened stores, and cleaned ids (`disks.rs`);
 //! - the switch from Java and back, with its usual mistakes (`switch.rs`);
 //! - planned switches of a master under all kinds of sends (`planned`);
 //! - the verdict of `namesrv status` after random operations (`health`);

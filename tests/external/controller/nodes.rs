@@ -36,6 +36,8 @@ pub(super) enum Program {
     Ours,
     /// `namesrv controller`
     OursAlone,
+    /// The program in the variable `RELEASED_NAMESRV`.
+    Released,
     Java,
     /// `mqcontroller`
     JavaAlone,
@@ -134,6 +136,7 @@ impl Nodes {
         let java = |main| self.peers.java(main, HEAP_MIB, home, &[]);
         let mut command = match program {
             Program::Ours | Program::OursAlone => Home::at(home).command(),
+            Program::Released => Home::at(home).command_in(r#"exec "${RELEASED_NAMESRV:?}" "$@""#),
             Program::Java => java("org.apache.rocketmq.namesrv.NamesrvStartup"),
             Program::JavaAlone => java("org.apache.rocketmq.controller.ControllerStartup"),
         };
@@ -155,11 +158,11 @@ impl Nodes {
         let name = format!("n{index} ({program:?})");
         let mut process = Process::start(&name, command, &node.home.join("output.log"));
         process.also_log(match program {
-            Program::Ours | Program::OursAlone => node.log(),
+            Program::Ours | Program::OursAlone | Program::Released => node.log(),
             Program::Java | Program::JavaAlone => program_log(&node.home),
         });
         let boot = match program {
-            Program::Ours => BOOT,
+            Program::Ours | Program::Released => BOOT,
             Program::Java => "The ControllerManager boot success",
             Program::OursAlone | Program::JavaAlone => "The Controller Server boot success",
         };
@@ -211,6 +214,14 @@ impl Nodes {
         }
         command.args(line.split(' '));
         command
+    }
+
+    /// Waits until `namesrv controller status` fails with these words.
+    pub(super) fn wait_for_problem(&self, words: &str) {
+        wait_slowly(words, || {
+            let status = self.run("status");
+            (status.code == Some(1) && status.stdout.contains(words)).then_some(())
+        });
     }
 
     pub(super) fn export(&self) {

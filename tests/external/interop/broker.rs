@@ -4,6 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::interop::CLUSTER;
@@ -182,6 +183,27 @@ impl Broker {
         let file = "store/config/topics.json";
         fs::create_dir_all(self.home.join("store/config")).unwrap();
         fs::copy(other.home.join(file), self.home.join(file)).unwrap();
+    }
+
+    /// Copies the whole store of another broker, before this one starts.
+    pub(crate) fn copy_store_of(&self, other: &Self) {
+        let mut copy = Command::new("cp");
+        copy.arg("-a").arg(other.home.join("store")).arg(&self.home);
+        assert!(copy.status().unwrap().success());
+    }
+
+    /// Overwrites the last messages of a killed broker with zeros, as if they had never reached its disk.
+    pub(crate) fn lose_last_messages(&self, count: usize) {
+        let file = self.home.join("store/commitlog/00000000000000000000");
+        let mut log = fs::read(&file).unwrap();
+        // Each message begins with its size.
+        let next = |at: &usize| {
+            let size = u32::from_be_bytes(*log[*at..].first_chunk().unwrap());
+            (size > 0).then_some(at + size as usize)
+        };
+        let bounds = Vec::from_iter(std::iter::successors(Some(0), next));
+        log[bounds[bounds.len() - 1 - count]..].fill(0);
+        fs::write(file, log).unwrap();
     }
 
     /// Gives a stopped broker an empty disk.

@@ -138,3 +138,46 @@ fn follower_that_cannot_connect_to_the_leader_fails_the_status_and_can_delay_an_
         ask_all(&mut slave, &[heartbeat(2, 0, 600_000)]);
     });
 }
+
+#[test]
+#[ignore = "waits: for the controller's reports"]
+fn broker_that_has_lost_its_tail_waits_until_the_other_id_is_cleaned() {
+    let (node, member) = (Node::start(&[PAGE]), Member::new("a", 1));
+    let mut peers = form_pair(&node, &member, &Member::new("a", 2));
+    let _route = register_master(&node);
+    for (id, peer) in (1..).zip(&mut peers) {
+        ask_all(peer, &[heartbeat(id, 50, TIMEOUT_MS)]);
+    }
+    drop(peers);
+    let mut returned = node.connect();
+    wait_until("the group has no master", TEST_TIMEOUT, || {
+        ask_all(&mut returned, &[Member::new("other", 1).heartbeat(-1)]);
+        node.master_of("a").0.is_none()
+    });
+    let words = ["lost the end of its log", "cleanBrokerMetadata -b 2"];
+    wait_for_words(&node, &words, || {
+        ask_all(&mut returned, &[heartbeat(1, 30, TIMEOUT_MS)]);
+        assert_eq!(returned.ask(&member.elect()).code, ELECT_MASTER_FAILED);
+    });
+    let clean = member.request(1011).with("brokerControllerIdsToClean", "2");
+    let beat = heartbeat(1, 30, TIMEOUT_MS);
+    ask_all(&mut returned, &[clean, beat, member.elect()]);
+    assert_eq!(node.master_of("a"), (Some(1), 3));
+}
+
+#[test]
+#[ignore = "waits: for the controller's reports"]
+fn status_names_the_copy_of_a_living_broker_and_its_remedy() {
+    let (node, member) = (Node::start(&[]), Member::new("a", 1));
+    let [mut master, _slave] = form_pair(&node, &member, &Member::new("a", 2));
+    let registration = member.request(1003).with("brokerId", "1");
+    let registration = registration.with("brokerAddress", "127.0.0.2:10911");
+    let server = node.server.address.to_string();
+    wait_until("the problem", TEST_TIMEOUT, || {
+        assert_eq!(node.ask(&registration).code, 2010);
+        ask_all(&mut master, &[member.heartbeat(1)]);
+        let status = node.server.home.run(&["status", "-n", &server]);
+        let words = ["BROKER_CONFLICT", "127.0.0.2:10911", "brokerIdentity"];
+        status.code == Some(1) && words.iter().all(|it| status.stdout.contains(it))
+    });
+}

@@ -21,7 +21,7 @@ fn with_master(name: &str, more: impl IntoIterator<Item = Request>) -> Vec<Reque
     members.chain(roles).chain(more).collect()
 }
 
-fn cases() -> [Case; 12] {
+fn cases() -> [Case; 15] {
     let first = |name| claim(name, 1, 0);
     let far_ahead = [
         // The master's heartbeat expires within a millisecond.
@@ -79,14 +79,33 @@ fn cases() -> [Case; 12] {
             ["0", "2009"],
         ),
         (
-            vec![
-                first("half"),
-                claim("half", 2, 0),
-                clean("half", "2", false),
-            ],
-            about(1012, "half"),
+            vec![first("again"), clean("again", "", true)],
+            about(1012, "again"),
             "nextBrokerId",
-            ["3", "1"],
+            ["1", "2"],
+        ),
+        (
+            with_master("same", []),
+            change_set("same", 1, [1, 2], &[1, 2, 3]),
+            "code",
+            ["2013", "0"],
+        ),
+        (
+            with_master(
+                "cleaned",
+                [claim("cleaned", 4, 0), clean("cleaned", "4", false)],
+            ),
+            change_set("cleaned", 1, [1, 2], &[1, 4]),
+            "code",
+            ["2003", "0"],
+        ),
+        (
+            with_master("copy", []),
+            about(1003, "copy")
+                .with("brokerId", "2")
+                .with("brokerAddress", "<4>"),
+            "code",
+            ["0", "2010"],
         ),
         (
             vec![heartbeat("lost", 2, 4, 0)],

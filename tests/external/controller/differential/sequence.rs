@@ -24,6 +24,8 @@ const MISSED_ELECTION: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct State {
     members: Vec<i64>,
+    addresses: BTreeMap<i64, String>,
+    in_sync: BTreeSet<i64>,
     living: Vec<i64>,
     master: Option<i64>,
     /// Of the master and of the set.
@@ -40,8 +42,12 @@ impl State {
                 .flatten()
         };
         let id = |member: &Value| member["brokerId"].as_i64().unwrap();
+        let address = |member: &Value| member["brokerAddress"].as_str().unwrap().to_owned();
+        let in_sync = group[lists[0]].as_array().into_iter().flatten();
         Self {
             members: members().map(id).collect(),
+            addresses: members().map(|it| (id(it), address(it))).collect(),
+            in_sync: in_sync.map(id).collect(),
             living: members()
                 .filter(|member| member["alive"] == true)
                 .map(id)
@@ -61,6 +67,9 @@ pub(super) struct Sequence<'a> {
     state: State,
     /// The last heartbeat on each open connection.
     connected: BTreeMap<i64, Request>,
+    /// The highest offset that each broker has reported.
+    offsets: BTreeMap<i64, u64>,
+    highest_id: i64,
     steps: Vec<String>,
 }
 
@@ -78,6 +87,8 @@ impl<'a> Sequence<'a> {
             outcomes,
             state: State::default(),
             connected: BTreeMap::new(),
+            offsets: BTreeMap::new(),
+            highest_id: 0,
             steps: Vec::new(),
         }
     }
@@ -133,6 +144,11 @@ impl<'a> Sequence<'a> {
             assert_eq!(java, ours, "notices after\n{}", self.steps.join("\n"));
             *self.outcomes.entry((1008, 0)).or_default() += java.len() as u64;
         }
+        self.highest_id = state
+            .members
+            .iter()
+            .copied()
+            .fold(self.highest_id, i64::max);
         self.state = state;
     }
 
@@ -171,9 +187,13 @@ impl<'a> Sequence<'a> {
                 elect(&name, id, self.rng.percent(30))
             }
             82..90 => {
-                let address = id + IDS * i64::from(self.rng.percent(30));
+                // Only ours refuses another address for a living broker.
+                let address = match self.state.living.contains(&id) {
+                    true => self.state.addresses[&id].clone(),
+                    false => format!("<{}>", id + IDS * i64::from(self.rng.percent(30))),
+                };
                 let request = about(1003, &name).with("brokerId", &id.to_string());
-                self.ask(0, &request.with("brokerAddress", &format!("<{address}>")));
+                self.ask(0, &request.with("brokerAddress", &address));
                 // Only ours holds an election back until a member that has registered is heard.
                 if is_member {
                     self.heartbeat(id);
@@ -215,7 +235,13 @@ impl<'a> Sequence<'a> {
         // A broker stores no epoch that had no master.
         let newest = self.state.epochs[0] - i64::from(self.state.master.is_none());
         let epoch = (newest - self.rng.below(3) as i64).max(-1);
-        let offset = self.rng.below(3) * 1000;
+        let mut offset = self.rng.below(3) * 1000;
+        let highest = self.offsets.entry(id).or_default();
+        *highest = offset.max(*highest);
+        // Only ours passes over a broker that returns with a shorter log.
+        if !self.connected.contains_key(&id) {
+            offset = *highest;
+        }
         let heartbeat = heartbeat(&self.name, id, epoch, offset);
         self.ask(id, &heartbeat);
         self.connected.insert(id, heartbeat);
@@ -234,10 +260,10 @@ impl<'a> Sequence<'a> {
         });
         let mut set: BTreeSet<_> = self.state.living.iter().copied().collect();
         set.retain(|_| self.rng.percent(85));
-        // Only Java refuses a member that sends no heartbeats.
-        let is_silent = self.state.members.contains(&id) && !self.state.living.contains(&id);
+        // Only Java refuses a member that sends no heartbeats, a cleaned id, and the present set.
+        let is_silent = id <= self.highest_id && !self.state.living.contains(&id);
         set.extend((self.rng.percent(30) && !is_silent).then_some(id));
-        set.extend(self.rng.percent(15).then_some(IDS + 1));
+        set.extend((self.rng.percent(15) || set == self.state.in_sync).then_some(IDS + 1));
         change_set(&self.name, master, epochs, &Vec::from_iter(set))
     }
 

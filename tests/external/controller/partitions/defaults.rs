@@ -1,18 +1,21 @@
 //! Brokers with their default `allAckInSyncStateSet=false`, whose master acknowledges each message alone.
 
 use std::thread::sleep;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use super::scene::{SECOND, Scene, Setup, block, cut, repair};
+use super::scene::{SECOND, Scene, Setup, block, cut, reject, repair};
 use crate::controller::nodes::Response;
 use crate::interop::peers::{Release, V5_3_3, V5_5_1};
 
-fn run(release: Release, script: impl FnOnce(&mut Scene)) {
-    let setup = Setup {
+fn setup(release: Release) -> Setup<'static> {
+    Setup {
         broker_settings: &["allAckInSyncStateSet=false"],
         ..Setup::of(release)
-    };
-    Scene::run(setup, script);
+    }
+}
+
+fn run(release: Release, script: impl FnOnce(&mut Scene)) {
+    Scene::run(setup(release), script);
 }
 
 fn cut_slave(scene: &Scene) {
@@ -32,8 +35,8 @@ fn keep_master_behind_firewall(scene: &mut Scene) {
     cut_slave(scene);
     scene.longest_outage(55 * SECOND);
     scene.assert_no_loss();
-    scene.wait_for_problem("cannot connect to the leader");
-    scene.wait_for_problem("Such a master keeps its role");
+    scene.nodes.wait_for_problem("cannot connect to the leader");
+    scene.nodes.wait_for_problem("Such a master keeps its role");
     // Only the follower has seen the master's offsets.
     assert_refused_for_lag(&scene.designate_slave());
     scene.brokers.all[scene.master].kill();
@@ -84,6 +87,27 @@ fn keep_master_of_lost_group(scene: &mut Scene) {
     for broker in slave_first {
         (scene.controllers().iter()).for_each(|it| repair(broker, *it));
         scene.longest_outage(15 * SECOND);
+    }
+    scene.assert_no_loss();
+}
+
+/// The slave must return between the master's timeout and its own. A broker looks for controllers only every three
+/// seconds, so this takes several tries.
+fn keep_master_whose_slave_has_a_gap(scene: &mut Scene) {
+    let _other = scene.simulate("other", "1");
+    let [master, slave] = [scene.master, 1 - scene.master].map(|index| scene.broker(index));
+    for gap_ms in [6000, 6500, 7000, 6000, 6500] {
+        for (action, broker, pause_ms) in [
+            ("-A", master, 2000),
+            ("-A", slave, gap_ms),
+            ("-D", slave, 7000),
+            ("-D", master, 8000),
+        ] {
+            (scene.controllers().iter()).for_each(|it| reject(action, broker, *it));
+            sleep(Duration::from_millis(pause_ms));
+        }
+        let state = scene.brokers.state(&scene.nodes).unwrap();
+        assert_eq!(state.master_epoch, 1, "after a gap of {gap_ms} ms");
     }
     scene.assert_no_loss();
 }
@@ -189,4 +213,20 @@ fn operator_can_elect_a_busy_or_idle_slave_of_5_3_3() {
 #[ignore = "partitions: real brokers, for minutes"]
 fn operator_can_elect_a_busy_or_idle_slave_of_5_5_1() {
     run(V5_5_1, elect_healthy_slave);
+}
+
+#[test]
+#[ignore = "partitions, extra: real brokers, for minutes"]
+fn busy_master_stays_although_its_brokers_report_an_earlier_epoch() {
+    let setup = Setup {
+        restarts_early: true,
+        ..setup(V5_5_1)
+    };
+    Scene::run(setup, keep_master_without_controllers);
+}
+
+#[test]
+#[ignore = "partitions, extra: real brokers, for minutes"]
+fn busy_master_stays_when_its_slave_returns_just_after_its_timeout() {
+    run(V5_3_3, keep_master_whose_slave_has_a_gap);
 }

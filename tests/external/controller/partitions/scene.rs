@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::controller::brokers::Brokers;
 use crate::controller::failover::program;
-use crate::controller::nodes::{
-    CLAIM_ID, ELECT_MASTER, Nodes, Response, about, exchange, wait_slowly,
-};
+use crate::controller::nodes::{CLAIM_ID, ELECT_MASTER, Nodes, Response, about, exchange};
 use crate::controller::with_release;
 use crate::interop::CLUSTER;
 use crate::interop::broker::Broker;
@@ -69,6 +67,14 @@ pub(super) fn repair(a: Host, b: Host) {
     filter("-D", b, a);
 }
 
+/// With `-A`, the connections that `from` opens are reset at its own end, so `to` sees only silence. Unlike
+/// after a cut, `from` connects again soon after `-D`.
+pub(super) fn reject(action: &str, Host(gid, _): Host, Host(first, last): Host) {
+    run_command(&format!(
+        "iptables {action} OUTPUT -p tcp --dport {first}:{last} -m owner --gid-owner {gid} -j REJECT --reject-with tcp-reset"
+    ));
+}
+
 /// What a test may change of the usual scene.
 #[derive(Clone, Copy)]
 pub(super) struct Setup<'a> {
@@ -76,6 +82,8 @@ pub(super) struct Setup<'a> {
     pub(super) controllers: usize,
     pub(super) route_poll_ms: u32,
     pub(super) broker_settings: &'a [&'a str],
+    /// The brokers restart before the first message, so they do not store their master's epoch.
+    pub(super) restarts_early: bool,
 }
 
 impl Setup<'_> {
@@ -85,6 +93,7 @@ impl Setup<'_> {
             controllers: 3,
             route_poll_ms: 1000,
             broker_settings: &[],
+            restarts_early: false,
         }
     }
 
@@ -120,7 +129,19 @@ impl Scene {
             nodes.start_all(program());
             let servers = nodes.list(|node| node.name_server);
             let settings = [&DEFAULT_TIMERS, setup.broker_settings].concat();
-            let brokers = Brokers::start_with(peers, directory, &nodes, &servers, &settings);
+            let mut brokers = Brokers::start_idle(peers, directory, &nodes, &servers, &settings);
+            if setup.restarts_early {
+                let master = brokers.wait_for_sync(&nodes);
+                brokers.kill_both();
+                brokers.restart(master);
+                brokers.wait_for_state(&nodes, "a new epoch", |it| {
+                    it.master.is_some() && it.master_epoch > 1
+                });
+                brokers.restart(1 - master);
+                brokers.wait_for_sync(&nodes);
+                assert!(brokers.all[master].logged("append failed") > 0);
+            }
+            brokers.start_producer();
             let (leader, master) = (nodes.wait_for_leader(), brokers.wait_for_sync(&nodes));
             script(&mut Self {
                 nodes,
@@ -222,14 +243,6 @@ impl Scene {
             .with("brokerId", &slave.unwrap().to_string())
             .with("designateElect", "true");
         self.nodes.all[self.leader].ask(&election).unwrap()
-    }
-
-    /// Waits until `namesrv controller status` fails with these words.
-    pub(super) fn wait_for_problem(&self, words: &str) {
-        wait_slowly(words, || {
-            let status = self.nodes.run("status");
-            (status.code == Some(1) && status.stdout.contains(words)).then_some(())
-        });
     }
 
     pub(super) fn logged(&self, words: &str) -> usize {
