@@ -120,10 +120,10 @@ impl Sender {
             (self.grew_after, self.presumed_growth_at) =
                 (before.grew_after, before.presumed_growth_at);
             if self.max_offset > before.max_offset {
-                // An offset that another broker has already reported says nothing new about the master.
-                let is_news = others.iter().all(|it| it.position() < self.position());
+                // While another broker is heard, its heartbeats show better than a gap whether the master runs.
+                let is_only_witness = !others.iter().any(|it| it.is_punctual(clock));
                 self.grew_after = Some(before.heard_at);
-                self.presumed_growth_at = match is_news {
+                self.presumed_growth_at = match is_only_witness {
                     true => Some(before.presumed_position_at(clock)),
                     false => self.presumed_growth_at.max(self.grew_after),
                 };

@@ -194,7 +194,7 @@ fn growth_during_a_gap_in_the_heartbeats_counts_from_the_end_of_that_gap() {
 }
 
 #[test]
-fn slave_that_returns_with_an_offset_that_is_already_known_delays_no_failover() {
+fn gap_of_one_slave_delays_no_failover_while_another_is_heard() {
     let mut node = busy_group(3);
     let [returning, steady] = [2, 3].map(|id| (id, EndsAt(60_000)));
     run(&mut node, 7000, &[steady]);

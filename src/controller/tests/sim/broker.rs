@@ -94,8 +94,8 @@ struct Memory {
     /// The last time at which a request had waited for [`PAUSE_MS`].
     waited_at: u64,
     next_heartbeat_at: u64,
-    /// The next heartbeat comes this much earlier if the broker completes its start before.
-    heartbeat_delay_ms: u64,
+    /// It has sent its last heartbeat before its start was complete.
+    was_starting: bool,
     next_request_at: u64,
     /// The request that follows from the last response.
     next_request: Option<Request>,
@@ -168,6 +168,8 @@ pub(super) struct Broker {
     pub(super) down_until: u64,
     pub(super) killed_at: u64,
     pub(super) tail_lost_at: Option<u64>,
+    /// When its log last grew.
+    written_at: u64,
     /// Until this time, it takes part in an incident, and gets no other fault.
     pub(super) spared_until: u64,
     /// An operator has cleaned its id, and stops it at this time.
@@ -225,6 +227,7 @@ impl Broker {
             down_until: 0,
             killed_at: 0,
             tail_lost_at: None,
+            written_at: 0,
             spared_until: 0,
             retires_at: None,
             lags_until: 0,
@@ -451,14 +454,14 @@ impl Broker {
     fn send_heartbeats(&mut self, now: u64, nodes: &mut [Node]) {
         // A starting broker sends a heartbeat only with each request for an election.
         let is_starting = self.memory.role.is_none();
+        let has_paused = std::mem::replace(&mut self.memory.was_starting, is_starting);
         let pause_ms = if is_starting {
             START_RETRY_MS
         } else {
             self.heartbeat_ms
         };
         self.memory.next_heartbeat_at = now + pause_ms;
-        self.memory.heartbeat_delay_ms = pause_ms - self.heartbeat_ms;
-        if self.beating_since.is_none() && self.killed_at < self.down_since {
+        if self.beating_since.is_none() && self.killed_at < self.down_since || has_paused {
             self.resumed_at = Some(now);
         }
         self.beating_since.get_or_insert(now);
@@ -566,10 +569,10 @@ impl Broker {
         let memory = &mut self.memory;
         if let Some((epoch, master)) = news.master.filter(|(e, _)| *e > memory.master_epoch) {
             (memory.master_epoch, memory.master) = (epoch, master);
-            memory.role = master.map(|id| (epoch, id)).or(memory.role);
-            if memory.role.is_some() {
-                memory.next_heartbeat_at -= std::mem::take(&mut memory.heartbeat_delay_ms);
+            if memory.was_starting && memory.role.is_none() && master.is_some() {
+                memory.next_heartbeat_at -= START_RETRY_MS - self.heartbeat_ms;
             }
+            memory.role = master.map(|id| (epoch, id)).or(memory.role);
         }
         if let Some(set) = news.set.filter(|(epoch, _)| *epoch > memory.set.0) {
             (memory.set, memory.refused_set) = (set, BTreeSet::new());

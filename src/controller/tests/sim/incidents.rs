@@ -28,9 +28,9 @@ impl Stage<'_> {
         };
         let (now, restored_at) = (self.now, self.now + rng.between(4000, 20_000));
         for index in members {
-            let tail = if rng.percent(60) { rng.below(4000) } else { 0 };
+            let unflushed_ms = if rng.percent(60) { rng.below(4000) } else { 0 };
             let broker = &mut self.brokers[index];
-            broker.lose_power(now, restored_at + rng.below(12_000), tail as i64);
+            broker.lose_power(now, restored_at + rng.below(12_000), unflushed_ms);
             broker.spared_until = restored_at + 12_000 + RECOVERY_MS;
         }
         totals.power_losses += 1;

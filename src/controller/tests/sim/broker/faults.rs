@@ -71,18 +71,19 @@ impl Broker {
         self.memory = Memory::default();
     }
 
-    /// No connection is closed, and the messages that were only in the page cache are gone.
+    /// No connection is closed, and what the broker has written in the last `unflushed_ms` is gone.
     pub(in crate::controller::tests::sim) fn lose_power(
         &mut self,
         now: u64,
         until: u64,
-        tail: i64,
+        unflushed_ms: u64,
     ) {
         self.freeze(now, until);
         self.unsent.clear();
         (self.killed_at, self.memory) = (now, Memory::default());
+        let tail = unflushed_ms.saturating_sub(now - self.written_at);
         if tail > 0 {
-            self.log.lose_tail(tail);
+            self.log.lose_tail(tail as i64);
             self.tail_lost_at = Some(now);
         }
     }

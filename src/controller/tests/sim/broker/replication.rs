@@ -62,6 +62,9 @@ impl Broker {
             brokers[master].log.append(epoch, length);
             brokers[master].led_epoch = Some(epoch);
             brokers[master].has_producers = length > 0;
+            if length > 0 {
+                brokers[master].written_at = now;
+            }
             for slave in 0..brokers.len() {
                 if let Ok([master, slave]) = brokers.get_disjoint_mut([master, slave])
                     && (slave.group, slave.memory.role) == (master.group, role)
@@ -71,7 +74,8 @@ impl Broker {
                         slave.copies_since = now;
                     }
                     slave.log.copy_from(&master.log, slave.index % 2 == 1);
-                    slave.copied = Some((master.index, now));
+                    (slave.copied, slave.written_at) =
+                        (Some((master.index, now)), master.written_at);
                 }
             }
         }
