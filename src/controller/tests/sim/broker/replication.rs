@@ -43,6 +43,11 @@ impl Broker {
         slaves.chain([self]).filter_map(|it| it.id).collect()
     }
 
+    /// With `allAckInSyncStateSet=true`, each send to this master waits for these brokers.
+    pub(in crate::controller::tests::sim) fn awaited_ids(&self) -> impl Iterator<Item = BrokerId> {
+        self.memory.set.1.union(&self.memory.refused_set).copied()
+    }
+
     /// Each master appends `length` to its log, and each slave that can copies from its master.
     pub(in crate::controller::tests::sim) fn replicate(
         brokers: &mut [Self],
@@ -57,6 +62,9 @@ impl Broker {
             brokers[master].log.append(epoch, length);
             brokers[master].led_epoch = Some(epoch);
             brokers[master].has_producers = length > 0;
+            if length > 0 {
+                brokers[master].written_at = now;
+            }
             for slave in 0..brokers.len() {
                 if let Ok([master, slave]) = brokers.get_disjoint_mut([master, slave])
                     && (slave.group, slave.memory.role) == (master.group, role)
@@ -66,7 +74,8 @@ impl Broker {
                         slave.copies_since = now;
                     }
                     slave.log.copy_from(&master.log, slave.index % 2 == 1);
-                    slave.copied = Some((master.index, now));
+                    (slave.copied, slave.written_at) =
+                        (Some((master.index, now)), master.written_at);
                 }
             }
         }
