@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::survey::{self, PlacedTopics, Survey, TopicSet, Topics};
 use super::{DrainSpec, abbreviate};
 use crate::collect::CollectTree as _;
+use crate::diagnosis::system_topics;
+use crate::diagnosis::writable::{erlang_warning, fallback_warning};
 use crate::route::kv::drain::Drain;
-use crate::server::health::system_topics;
-use crate::server::health::writable::{erlang_warning, fallback_warning};
 
 const PAUSE_PRODUCERS: &str = "Pause their producers until the consumers have caught up";
 

@@ -31,8 +31,8 @@ use crate::cli::context::{Checked, Context};
 use crate::cli::names;
 use crate::cli::output::{Progress, print_error, print_line};
 use crate::cli::suggest::SettingsArgs;
+use crate::diagnosis::phrases::{self, few};
 use crate::route::kv::drain::Drain;
-use crate::server::log::phrases::{self, few};
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 

@@ -23,8 +23,8 @@ use super::proxies::{self, CACHE_LIFETIME, DIRECT_POLL};
 use super::survey::read_stored_drains;
 use super::{DrainSpec, RESPONSE_TIMEOUT, abbreviate, subject};
 use crate::cli::output::{print_error, print_line};
+use crate::diagnosis::phrases::few;
 use crate::route::kv::drain::Drain;
-use crate::server::log::phrases::few;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Identity;
 

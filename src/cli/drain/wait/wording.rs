@@ -6,7 +6,7 @@ use super::decision::{Counts, Deferred, Rules, SCHEDULE_GROUP, State, Verdict};
 use super::seconds;
 use crate::cli::drain::broker::{Backlog, sum};
 use crate::cli::drain::{MAX_LISTED_NAMES, abbreviate, dropped, subject};
-use crate::server::log::phrases::count;
+use crate::diagnosis::phrases::count;
 
 const UNREAD: &str = "no consumer group has read these topics";
 const LATE_MESSAGES: &str = "messages still arrive after a client poll. They may be delayed ones, or come from \
