@@ -103,7 +103,10 @@ fn http2_is_named_in_the_log_and_costs_no_memory() {
     }
     server.wait_for_log(&["connection closed", "peer=", "why="]);
     let log = server.log();
-    let line = log.lines().find(|line| line.contains("why=")).unwrap();
+    let line = log
+        .lines()
+        .find(|line| line.contains("connection closed"))
+        .unwrap();
     assert!(
         line.contains("HTTP/2") && !line.contains("frameMaxLength"),
         "{line}"

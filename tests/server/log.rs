@@ -71,6 +71,7 @@ fn malformed_frame_has_a_line_with_its_peer() {
 fn requests_have_no_lines() {
     let server = Server::start();
     let mut peer = server.connect();
+    server.wait_for_log(&["NOT_READY"]);
     let before = server.log();
     for _ in 0..100 {
         assert_eq!(peer.ask(&route("t")), no_route("t"));

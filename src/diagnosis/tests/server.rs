@@ -291,11 +291,12 @@ impl Server {
             .flat_map(|it| present.open.of_kind(*it).iter())
         {
             let incidents = subject.incidents.iter();
-            let checks = incidents.filter(|it| {
-                ![FLAPPING, TOPIC_ABSENT, TOPIC_REMOVED].contains(&&*it.code)
-                    && !it.stands_for_topics()
-            });
+            let checks = incidents
+                .filter(|it| ![FLAPPING, TOPIC_ABSENT, TOPIC_REMOVED].contains(&&*it.code));
             recorded.extend(checks.map(|it| (&*it.code, &*subject.name, it.addr.as_deref())));
+        }
+        for (broker_name, _) in present.open.gaps() {
+            recorded.remove(&("TOPIC_LOST", &**broker_name, None));
         }
         assert_eq!(recorded, found, "at {}", self.now.wall_ms - START);
     }

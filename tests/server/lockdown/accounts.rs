@@ -41,7 +41,8 @@ fn rejected_broker_is_a_problem_a_metric_and_the_reason_in_why() {
         .ask(&signed(registration(), "mq", "typo"));
     let why = site.json_when("/why?topic=t", |page| page["verdict"] == "lost");
     assert_has(&why, &["removed because this server rejects it", cause[0]]);
-    assert!(!site.get("/status").1.contains("it sent no heartbeat"));
+    let problems = site.json("/status")["problems"].to_string();
+    assert!(problems.contains(cause[0]) && !problems.contains("it sent no heartbeat"));
 }
 
 #[test]
