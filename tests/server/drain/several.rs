@@ -162,7 +162,7 @@ fn one_unreadable_master_fails_the_wait_of_all() {
 }
 
 #[test]
-#[ignore = "waits, extra: the default client poll takes 30 seconds, among 5,000 brokers"]
+#[ignore = "alone, extra: limits the time of a drain among 5,000 brokers"]
 fn rack_of_125_idle_groups_is_empty_within_a_minute() {
     const MAX_CONNECTIONS: usize = 32;
     static BUSY: AtomicUsize = AtomicUsize::new(0);
