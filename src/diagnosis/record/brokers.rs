@@ -4,9 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::ledger::{Entry, Ledger};
+use super::ledger::{ENTRY_BYTES, Entry, Ledger};
 use super::newcomers::Newcomers;
-use super::open::ENTRY_BYTES;
 use crate::diagnosis::incident::Departure;
 use crate::route::Name;
 use crate::route::command::{BrokerRef, Event};

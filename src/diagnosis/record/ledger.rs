@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::mem::replace;
 use std::sync::Arc;
 
+/// Memory that an entry takes beside its texts.
+pub(super) const ENTRY_BYTES: usize = 320;
 /// Changes beyond the number of entries and this many are not remembered, because saving all is as cheap.
 const SPARE_CHANGES: usize = 1024;
 

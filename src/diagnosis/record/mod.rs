@@ -20,8 +20,8 @@ use super::incident::{Cause, End, Ending, FLAPPING, Fate, Incident, Kind, TOPIC_
 use super::lines::incidents::IncidentLines;
 use crate::route::Name;
 use crate::route::command::Event;
-use ledger::Entry as _;
-use open::{Coverage, ENTRY_BYTES, LeftTopics, Open, Subject, bytes_of};
+use ledger::{ENTRY_BYTES, Entry as _};
+use open::{Coverage, LeftTopics, Open, Subject, bytes_of};
 use repeats::Repeats;
 pub(crate) use retire::Forgotten;
 

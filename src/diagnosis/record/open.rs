@@ -5,15 +5,13 @@ use smallvec::SmallVec;
 use twox_hash::XxHash3_128;
 
 use super::brokers::AbsentBrokers;
-use super::ledger::{Entry, Ledger};
+use super::ledger::{ENTRY_BYTES, Entry, Ledger};
 use crate::diagnosis::checks::table::TOPIC_LOST;
 use crate::diagnosis::incident::{Fate, Incident, Kind};
 use crate::route::Name;
 
 /// How long the record keeps a closed incident, and a broker or topic that has left.
 pub(crate) const RETENTION_MS: i64 = 24 * 3600 * 1000;
-/// Memory that an entry takes beside its texts.
-pub(super) const ENTRY_BYTES: usize = 320;
 
 /// Stands for a topic's name. Among two million topics, one list in a million has a wrong match.
 pub(crate) type TopicHash = [u8; 6];
