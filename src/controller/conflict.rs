@@ -91,8 +91,8 @@ impl fmt::Display for IdConflict {
         }
         write!(
             f,
-            " Stop it. To let it join with a new id, delete brokerIdentity in its store before its next start. If the \
-             store is from before the whole group was cleaned, delete the whole store instead."
+            " Stop it. To let it join with a new id, start it with an empty store. Deleting brokerIdentity in its store \
+             is enough only if the whole group was not cleaned since this broker last ran."
         )
     }
 }

@@ -417,7 +417,9 @@ impl<'a> Draft<'a> {
             false => ids.iter().copied().find(|id| may_live(*id)),
         };
         if let Some(id) = blocker.filter(|_| !includes_living) {
-            let remark = format!("broker {id} of {name} may be alive; stop it first, or use -l");
+            let remark = format!(
+                "broker {id} of {name} may be alive; stop it and wait for its heartbeat timeout, or use -l"
+            );
             return refuse(CODE, remark);
         }
         // Other ids have no effect, and would only fill the log.

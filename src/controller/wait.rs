@@ -91,8 +91,8 @@ impl fmt::Display for Wait {
                 f,
                 "Broker {member} has lost the end of its log, as after a power loss, and broker {longer} has \
                  reported more. So broker {member} cannot become the master before it has caught up. Start \
-                 broker {longer} if it is down. If it is gone for good, `mqadmin cleanBrokerMetadata -b {longer}` \
-                 ends the wait, and gives up the messages that only broker {longer} has."
+                 broker {longer} if it is down. If it is gone for good, `mqadmin cleanBrokerMetadata -b {longer} \
+                 -a CONTROLLER -c CLUSTER -bn BROKER` ends the wait, and gives up the messages that only broker {longer} has."
             ),
             Self::SlaveHasShrunk { slave } => write!(
                 f,

@@ -12,8 +12,8 @@ use crate::wire::codes::controller::response as code;
 use crate::wire::codes::response::SYSTEM_BUSY;
 
 /// The remedies for a broker whose registration is refused. The broker writes them to its log.
-const NEW_ID: &str =
-    "stop this broker, delete the file brokerIdentity in its store, and start it again";
+const NEW_ID: &str = "stop this broker, and start it with an empty store; if the whole group was not cleaned \
+    since its last run, it is enough to delete the file brokerIdentity in its store";
 const REMOVED_GROUP: &str = "if the group was cleaned, stop its brokers, delete the files brokerIdentity and \
     epochFileCheckpoint in their stores, and start the last master first; otherwise check controllerStorePath";
 

@@ -94,7 +94,7 @@ checks! {
              namesrvAddr.";
         BROKER_CONFLICT: Problem, "#brokers",
             "Two live brokers have the same address, or the same name and id.",
-            "Stop one of them, and correct its configuration.";
+            "Stop the broker that does not belong there, and correct its configuration or its store.";
         SWITCH_INTERRUPTED: Problem, "#brokers/drained",
             "An interrupted switch has left a broker name drained.",
             "Run the switch again with --to, or run `namesrv undrain BROKER`.";
@@ -120,8 +120,8 @@ checks! {
              lose messages.";
         NO_ELECTED_MASTER: Problem, "#controller",
             "The controller knows a broker name without a living master.",
-            "Start a broker of its sync-state set. If one already runs, check that it reaches the leader. \
-             If the name is retired or its disks are lost, stop its brokers, \
+            "Start all brokers of its sync-state set. If they run, check that they reach the leader. \
+             Only if the name is retired or all its disks are lost, stop its brokers, \
              run `mqadmin cleanBrokerMetadata` without -b, and delete brokerIdentity in each new store, as \
              docs/brokers.md says.";
         NO_FAILOVER: Problem, "#controller",
