@@ -54,6 +54,7 @@ impl Checks<'_> {
         let surveys = self.surveys.iter();
         let names = surveys.flat_map(|it| it.cluster.brokers.keys().chain(it.stored_drains.keys()));
         let (distance, nearest) = names
+            .filter(|it| !self.spec.brokers.contains(it))
             .map(|it| (strsim::osa_distance(it, broker), it))
             .min()?;
         (distance <= broker.len().div_ceil(3)).then_some(nearest)

@@ -95,8 +95,13 @@ fn judge(settings: &Settings, key: &Key, value: &str, source: &str) -> Option<Un
     let mut sentences = vec![format!("{name} in {source}")];
     if is_lost_protection && !key.is_secret() {
         let (default, value) = (key.shown_value(settings), value.escape_debug());
+        // A file that is named must exist, even if its name is the default.
+        let other = match name {
+            "tls.config.file" => "remove that option of Java's".to_owned(),
+            _ => format!("{name}={default}"),
+        };
         sentences.push(format!(
-            "Write {name}={value} there, or {name}={default} to go without this protection"
+            "Write {name}={value} there, or {other} to go without this protection"
         ));
     }
     let stores = match name {

@@ -64,7 +64,7 @@ fn message_that_is_delivered_while_the_master_builds_its_status_is_awaited() {
 #[test]
 fn delayed_messages_are_skipped_only_on_request() {
     let scene = Scene::new(Server::start(), |_| HOLDING);
-    let line = "holds 3 retries, delayed or timed messages. If it will return with its store, \
+    let line = "holds 3 retries, delayed or timed messages. For a broker that returns with its store, \
                 --ignore-group SCHEDULE_CONSUMER skips them";
     let ended = scene.wait("--client-poll 1ms --timeout 200ms");
     assert_ended(&ended, 3, &[]);

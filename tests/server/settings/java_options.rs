@@ -112,6 +112,7 @@ fn protections_in_javas_start_script_stop_the_start() {
             .env("ROCKETMQ_HOME", home.path(""))
             .args(["--check", "-c", "namesrv.properties"]);
         let ended = Ended::from(command.output().unwrap());
+        assert!(!ended.stdout.contains("or tls.config.file="), "{ended:?}");
         let lines = ended.stdout.lines();
         let keys = lines
             .filter(|line| line.contains("runserver.sh"))

@@ -120,7 +120,7 @@ impl Wording<'_> {
     fn awaited_deferred(&self) -> Option<String> {
         let deferred = self.deferred().filter(|_| !self.rules.keeps_store())?;
         Some(format!(
-            "{deferred}. If it will return with its store, --ignore-group {SCHEDULE_GROUP} skips them"
+            "{deferred}. For a broker that returns with its store, --ignore-group {SCHEDULE_GROUP} skips them"
         ))
     }
 
