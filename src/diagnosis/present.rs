@@ -13,6 +13,8 @@ use super::record::brokers::AbsentBroker;
 use super::record::open::Open;
 use super::rejected::{RejectedBrokers, Rejections};
 use crate::controller::MemberReport;
+use crate::diagnosis::checks::table::{BROKER_LATE, Check, MASTER_OVERDUE};
+use crate::route::Name;
 use crate::route::Now;
 use crate::route::silence::{self, OVERDUE_MS};
 use crate::route::snapshot::group::Group;
@@ -43,7 +45,11 @@ pub(crate) struct Present {
     pub(crate) conflicts: Vec<LocatedConflict>,
     /// The last report of the embedded controller while it had a leader and kept up.
     pub(super) controller: Option<Arc<Report>>,
+    pub(super) silent_before_start: Arc<SilentBrokers>,
 }
+
+/// The codes of failed checks of silence, each with the address of its broker.
+pub(super) type SilentBrokers = BTreeSet<(&'static str, Name)>;
 
 /// The broker names that a check examines.
 #[derive(Clone, Copy)]
@@ -81,14 +87,21 @@ impl Scope<'_> {
 }
 
 impl Present {
-    /// A restored broker could not register while this server was down.
+    /// A restored broker could not register while this server was down. So it gets time, unless the last process has
+    /// seen it fail the check.
+    fn has_had_time(&self, check: &Check, entry: &LiveEntry) -> bool {
+        self.facts.up_ms > OVERDUE_MS
+            || !entry.is_unconfirmed()
+            || (self.silent_before_start).contains(&(check.code, entry.addr.clone()))
+    }
+
     pub(crate) fn is_late(&self, entry: &LiveEntry) -> bool {
-        let has_had_time = self.facts.up_ms > OVERDUE_MS || !entry.is_unconfirmed();
-        has_had_time && entry.is_late(self.now.mono_ms)
+        entry.is_late(self.now.mono_ms) && self.has_had_time(BROKER_LATE, entry)
     }
 
     pub(super) fn is_overdue(&self, entry: &LiveEntry) -> bool {
-        entry.live.silent_ms(self.now.mono_ms).min(self.facts.up_ms) > OVERDUE_MS
+        entry.live.silent_ms(self.now.mono_ms) > OVERDUE_MS
+            && self.has_had_time(MASTER_OVERDUE, entry)
     }
 
     /// The broker's last sign of life, in milliseconds since 1970.

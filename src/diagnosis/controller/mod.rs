@@ -8,7 +8,7 @@ use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
-use super::checks::finding::{Finding, Findings};
+use super::checks::finding::{Failing, Finding, Findings};
 use super::checks::table::{self as check, Severity};
 use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble, Wait};
@@ -284,8 +284,9 @@ fn wait_problems(node: &NodeReport) -> Vec<Finding> {
             ),
         };
         let start = about_the_first(waits.len());
-        Finding::new(check, format!("{state} {subject}: {names}. {start}{first}"))
-            .of_names(waits.iter().map(|(name, _)| name))
+        Finding::new(check, format!("{state} {subject}: {names}. {start}{first}")).of(waits
+            .iter()
+            .map(|(name, wait)| Failing::name(name.as_str(), wait.to_string())))
     };
     kinds.map(problem).collect()
 }
@@ -355,5 +356,8 @@ fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<Finding
         ),
         GroupHealth::NoSlave | GroupHealth::Ok => return None,
     };
-    Some(Finding::new(check, text).of_names(groups.iter().map(|group| &group.name)))
+    let failing = groups
+        .iter()
+        .map(|group| Failing::name(group.name.as_str(), check.condition));
+    Some(Finding::new(check, text).of(failing))
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use super::Line;
-use crate::diagnosis::checks::table::TOPIC_UNWRITABLE;
+use crate::diagnosis::checks::table::{self, Severity, TOPIC_UNWRITABLE};
 use crate::diagnosis::incident::{Cause, End, Ending, FLAPPING, Incident, Kind, UNKNOWN};
 use crate::route::Name;
 
@@ -102,12 +102,19 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
         (_, Some(Ending::Forgotten | Ending::Dropped)) if is_outage => {
             "topics are no longer tracked"
         }
+        (_, Some(Ending::Forgotten | Ending::Dropped)) => "health check dropped",
         (_, Some(_)) if is_outage => "topics are back",
         (_, Some(_)) => "health check passed",
     };
     let mut details = Vec::new();
     if message.starts_with("health check") {
-        details.push(("check", incident.code.clone()));
+        let is_problem =
+            table::find(&incident.code).is_some_and(|it| it.severity == Severity::Problem);
+        let severity = if is_problem { "problem" } else { "notice" };
+        details.extend([
+            ("check", incident.code.clone()),
+            ("severity", severity.into()),
+        ]);
     }
     let why = match how {
         Some(Ending::Forgotten) => Some("namesrv forget".into()),

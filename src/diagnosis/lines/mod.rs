@@ -58,10 +58,12 @@ impl Line {
                 .for_each(|it| it.unnamed = unnamed);
             return parts;
         }
-        let brokers = take(&mut self.brokers);
-        let mut addrs = take(&mut self.addrs).into_iter();
-        let parts = Vec::from_iter(runs(&brokers).map(|run| Self {
-            brokers: run.to_vec(),
+        let (brokers, addrs) = (take(&mut self.brokers), take(&mut self.addrs));
+        // Each broker has an address, or none has.
+        let longer = if addrs.is_empty() { &brokers } else { &addrs };
+        let (mut brokers, mut addrs) = (brokers.iter().cloned(), addrs.iter().cloned());
+        let parts = Vec::from_iter(runs(longer).map(|run| Self {
+            brokers: brokers.by_ref().take(run.len()).collect(),
             addrs: addrs.by_ref().take(run.len()).collect(),
             ..self.clone()
         }));

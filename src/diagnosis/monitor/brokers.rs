@@ -5,7 +5,9 @@ use std::mem::take;
 
 use crate::collect::CollectTree as _;
 use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
-use crate::diagnosis::checks::table::{self, BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED};
+use crate::diagnosis::checks::table::{
+    self, BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED, NO_ELECTED_MASTER,
+};
 use crate::diagnosis::incident::{Cause, Departure, Ending, FLAPPING, Incident, Kind};
 use crate::diagnosis::present::{Present, Scope};
 use crate::diagnosis::record::Record;
@@ -248,7 +250,9 @@ fn reconcile(
     (time, is_gone): (i64, bool),
 ) {
     let is_same = |a: &Incident, b: &Incident| {
-        (&a.code, &a.addr) == (&b.code, &b.addr) && !a.stands_for_topics()
+        // What an election waits for decides what the operator must do, so each wait has its own incident.
+        let has_same_cause = a.code != NO_ELECTED_MASTER.code || a.cause == b.cause;
+        (&a.code, &a.addr) == (&b.code, &b.addr) && has_same_cause && !a.stands_for_topics()
     };
     let is_open = |record: &Record, new: &Incident| {
         record
@@ -263,7 +267,7 @@ fn reconcile(
     let new = Vec::from_iter(wanted.iter().filter(|it| !is_open(record, it)));
     let is_superseded = |it: &Incident| {
         new.iter()
-            .any(|new| is_gone || it.addr.is_some() && it.addr == new.addr)
+            .any(|new| is_gone || it.addr == new.addr && (it.addr.is_some() || it.code == new.code))
     };
     record.close(
         (kind, name),

@@ -21,6 +21,8 @@ use crate::route::topics::set::TopicSet;
 const SLICE_ITEMS: usize = 2000;
 /// The resolution of [`Page::served_until`].
 const TICK_MS: i64 = 100;
+/// [`Page::time`] can be this much later than the change of one of its topics.
+const ROUND_MS: i64 = 1000;
 
 pub(super) struct Topics {
     pub(super) faults: TopicFaults,
@@ -51,6 +53,9 @@ struct Page {
     serving: [u16; PAGE_TOPICS as usize],
     /// Shows that one of them has stopped although their number has stayed, as when a list of ordered queues changes.
     serving_groups: [GroupFilter; PAGE_TOPICS as usize],
+    /// The groups that have last joined other serving ones, and when. An undrained master may be frozen already.
+    added_groups: [GroupFilter; PAGE_TOPICS as usize],
+    added_at: [u32; PAGE_TOPICS as usize],
     /// When a group last stopped taking them. An outage that is found later, as by silence, began no earlier.
     served_until: [u32; PAGE_TOPICS as usize],
 }
@@ -146,6 +151,7 @@ impl Topics {
         };
         let slot = (id % PAGE_TOPICS) as usize;
         (state.serving[slot], state.serving_groups[slot]) = (0, 0);
+        state.added_groups[slot] = 0;
         (self.epoch + TICK_MS * i64::from(take(&mut state.served_until[slot])))
             .max(self.known_since)
     }
@@ -213,7 +219,7 @@ impl Topics {
                 continue;
             }
             let topic = Topic::new(id, name, &queues, snapshot);
-            for fault in self.examine((id, name), &topic, old, snapshot, record) {
+            for fault in self.examine((id, name), topic, old, snapshot, record) {
                 new[fault as usize] |= bit_of(id);
             }
         }
@@ -225,16 +231,24 @@ impl Topics {
     fn examine(
         &mut self,
         (id, name): (u32, &str),
-        topic: &Topic<'_>,
+        mut topic: Topic<'_>,
         old: PageFaults,
         snapshot: &Snapshot,
         record: &mut Record,
     ) -> SmallVec<Fault, 3> {
         let had = |fault: Fault| old[fault as usize] & bit_of(id) != 0;
-        let service = topic.service();
-        let (time, served_until) = self.note_service(id, &service);
         let open = record.open.incidents(Kind::Topic, name);
         let outage = open.iter().find(|it| it.is_outage());
+        if outage.is_some() || Fault::ALL.into_iter().any(|it| it.is_outage() && had(it)) {
+            topic = topic.with_outage(outage.map(|it| it.cause.clone()));
+        }
+        let (state, slot) = (
+            &self.pages[page_of(id) as usize],
+            (id % PAGE_TOPICS) as usize,
+        );
+        let added_at = self.epoch + TICK_MS * i64::from(state.added_at[slot]);
+        let service = topic.service((state.added_groups[slot], added_at));
+        let (time, served_until) = self.note_service(id, &service);
         let bereft = self
             .newly_bereft
             .remove(&id)
@@ -300,6 +314,13 @@ impl Topics {
         let before = usize::from(state.serving[slot]);
         state.serving[slot] = service.serving.try_into().unwrap_or(u16::MAX);
         let groups_before = replace(&mut state.serving_groups[slot], service.serving_groups);
+        if before > 0
+            && let added @ 1.. = service.serving_groups & !groups_before
+        {
+            let ticks = (state.time - ROUND_MS - self.epoch) / TICK_MS;
+            (state.added_groups[slot], state.added_at[slot]) =
+                (added, ticks.try_into().unwrap_or(0));
+        }
         let has_just_stopped = before > service.serving + service.newly_stopped
             || groups_before & !(service.serving_groups | service.newly_stopped_groups) != 0;
         let known =

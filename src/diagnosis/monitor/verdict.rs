@@ -13,6 +13,8 @@ use crate::route::snapshot::Snapshot;
 use crate::route::topics::records::{Mask, bit_of};
 use crate::wire::model::QueueShape;
 
+const LACKS: &str = "the master does not have them";
+
 /// A Bloom filter of groups, with one bit for each.
 pub(super) type GroupFilter = u16;
 
@@ -22,6 +24,7 @@ pub(super) struct Queues<'a> {
     /// Those of the topics that the master lacks, and that it is newly known to lack.
     lacking: Mask,
     newly_lacking: Mask,
+    never_listed: Mask,
     holder: Holder<'a>,
     watch: &'a Watch,
     group: GroupFilter,
@@ -34,6 +37,9 @@ pub(super) struct Topic<'a> {
     queues: SmallVec<&'a Queues<'a>, 16>,
     /// `None` if the permissions decide where producers write.
     choice: Option<Choice<'a>>,
+    /// Whether it had an outage when it was last examined, and the cause if the record has it.
+    had_outage: bool,
+    last_cause: Option<Cause>,
 }
 
 /// The groups that would take a topic's messages, if all masters responded and had the topic.
@@ -48,6 +54,8 @@ pub(super) struct Service<'a> {
     pub(super) newly_stopped_groups: GroupFilter,
     /// When the last of the others stopped.
     pub(super) stopped: Option<i64>,
+    /// Those that may take them. They have not listed the topic yet, but may do so in their next part.
+    unproven: usize,
     suspects: usize,
     late: usize,
 }
@@ -63,6 +71,7 @@ impl<'a> Queues<'a> {
             topics,
             lacking: watch.lacking.of_page(page),
             newly_lacking: watch.newly_lacking.of_page(page),
+            never_listed: watch.never_listed.of_page(page),
             holder: Holder {
                 name: &watch.name,
                 queues,
@@ -92,11 +101,26 @@ impl<'a> Topic<'a> {
             queues: of_page.iter().filter(|it| it.topics & bit != 0).collect(),
             choice: is_listed(snapshot, name)
                 .then(|| route_of(snapshot, name, id, None).choice(None)),
+            had_outage: false,
+            last_cause: None,
         }
     }
 
+    pub(super) fn with_outage(self, last_cause: Option<Cause>) -> Self {
+        Self {
+            had_outage: true,
+            last_cause,
+            ..self
+        }
+    }
+
+    /// An outage needs proof that the master lacks the topic, but only a master that lists the topic ends one.
     fn lacks(&self, queues: &Queues<'_>) -> bool {
+        let is_blamed = |cause: &Cause| matches!(cause, Cause::Blocked(name, why) if *name == queues.watch.name && why == LACKS);
         queues.lacking & self.bit != 0
+            || self.had_outage && queues.never_listed & self.bit != 0
+            || queues.watch.service.master_conn.is_none()
+                && self.last_cause.as_ref().is_some_and(is_blamed)
     }
 
     /// The number of queues that producers choose there and that exist, or why there is none.
@@ -113,18 +137,28 @@ impl<'a> Topic<'a> {
         }
     }
 
-    pub(super) fn service(&self) -> Service<'a> {
+    /// `added` has groups that began to take the topic's messages at that time, if their masters were still running.
+    pub(super) fn service(&self, added: (GroupFilter, i64)) -> Service<'a> {
         let mut service = Service::default();
         for queues in self.queues.iter().filter(|it| self.chosen(it).is_ok()) {
-            let watch = queues.watch;
+            let (watch, has_listed) = (queues.watch, queues.never_listed & self.bit == 0);
             let (since, is_new) = match watch.service.silence {
-                _ if self.lacks(queues) => {
-                    (watch.lacking_since, queues.newly_lacking & self.bit != 0)
-                }
+                _ if self.lacks(queues) => (
+                    if has_listed {
+                        watch.lacking_since
+                    } else {
+                        i64::MIN
+                    },
+                    queues.newly_lacking & self.bit != 0,
+                ),
                 Some(silence) => {
                     service.suspects += usize::from(silence == Silence::Suspect);
                     service.late += usize::from(silence == Silence::Late);
                     (watch.silent_since, watch.is_newly_silent)
+                }
+                None if !has_listed => {
+                    service.unproven += 1;
+                    continue;
                 }
                 None => {
                     service.serving += 1;
@@ -138,7 +172,10 @@ impl<'a> Topic<'a> {
                 service.newly_stopped += 1;
                 service.newly_stopped_groups |= queues.group;
             }
-            service.stopped = service.stopped.max(Some(since));
+            let has_served = added.0 & queues.group == 0 || since >= added.1;
+            service.stopped = service
+                .stopped
+                .max(Some(if has_served { since } else { i64::MIN }));
         }
         service
     }
@@ -156,14 +193,15 @@ impl<'a> Topic<'a> {
         snapshot: &Snapshot,
     ) -> SmallVec<Fault, 3> {
         let mut faults = SmallVec::new();
-        let is_writable = service.serving + service.suspects + service.late > 0;
+        let responding = service.serving + service.unproven;
+        let is_writable = responding + service.suspects + service.late > 0;
         let fails_partly = is_writable
             && self
                 .choice
                 .as_ref()
                 .is_some_and(|it| it.failing_queues() > 0);
         let has_unread_queues = self.unread_queues().is_some();
-        if service.serving > 0 && !fails_partly && !has_unread_queues {
+        if responding > 0 && !fails_partly && !has_unread_queues {
             return faults;
         }
         let purpose = snapshot.purpose_of(self.name);
@@ -171,7 +209,7 @@ impl<'a> Topic<'a> {
         if !purpose.has_producers() {
             return faults;
         }
-        faults.extend(match (service.serving, is_writable) {
+        faults.extend(match (responding, is_writable) {
             (1.., _) => None,
             (0, true) if service.late == 0 => Some(Fault::Silent),
             (0, true) => Some(Fault::Late),
@@ -220,7 +258,7 @@ impl<'a> Topic<'a> {
 
     fn why_blocked(&self, queues: &Queues<'_>) -> &'static str {
         match self.chosen(queues) {
-            Ok(_) if self.lacks(queues) => "the master does not have them",
+            Ok(_) if self.lacks(queues) => LACKS,
             Ok(_) => "the master is silent",
             Err(Obstacle::NoMaster) => "the broker has no master",
             Err(Obstacle::Drained | Obstacle::Hidden) => "the broker is drained",

@@ -1,5 +1,6 @@
 //! For each group, what decides whether its queues take messages, and when that can change without a note.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -33,6 +34,8 @@ pub(super) struct Watch {
     /// The topics that the master lacks, and since when it has omitted the latest of them.
     pub(super) lacking: TopicSet,
     pub(super) lacking_since: i64,
+    /// The topics that the master has omitted ever since it connected, so that it has taken none of their messages.
+    pub(super) never_listed: TopicSet,
     /// What the monitor has found since it last examined the topics, although it happened earlier.
     pub(super) is_newly_silent: bool,
     pub(super) newly_lacking: TopicSet,
@@ -48,6 +51,8 @@ pub(super) struct Watch {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Service {
     pub(super) has_master: bool,
+    /// `None` also if the master is unconfirmed.
+    pub(super) master_conn: Option<u64>,
     pub(super) drain: Option<Drain>,
     pub(super) silence: Option<Silence>,
     /// `brokerPermission` and `wipeWritePerm` leave a master without any writable topic, system topics included.
@@ -74,6 +79,16 @@ type Signs = (Option<u64>, u64);
 
 fn signs_of(live: &Live) -> Signs {
     (live.heard_ms(), live.repeated_ms())
+}
+
+/// The pages in which the sets differ, each with its topics in both.
+fn differences(old: &TopicSet, new: &TopicSet) -> impl Iterator<Item = (u32, Mask, Mask)> {
+    let pages = (old != new).then(|| old.pages().chain(new.pages()));
+    let all = pages
+        .into_iter()
+        .flatten()
+        .map(|(page, _)| (page, old.of_page(page), new.of_page(page)));
+    all.filter(|(_, had, has)| had != has)
 }
 
 impl Watches {
@@ -139,16 +154,22 @@ impl Watches {
         new.is_newly_silent =
             old.is_newly_silent || old.service.silence.is_none() && new.service.silence.is_some();
         new.newly_lacking = old.newly_lacking;
-        let has_other_lacks = old.lacking != new.lacking;
-        for (page, _) in old
-            .lacking
-            .pages()
-            .chain(new.lacking.pages())
-            .filter(|_| has_other_lacks)
-        {
-            let (had, has) = (old.lacking.of_page(page), new.lacking.of_page(page));
+        if old.service.master_conn == new.service.master_conn {
+            let omitted = take(&mut new.never_listed);
+            for (page, earlier) in old.never_listed.pages() {
+                new.never_listed
+                    .insert(page, earlier & omitted.of_page(page));
+            }
+        }
+        let mut has_other_lacks = false;
+        for (page, had, has) in differences(&old.lacking, &new.lacking) {
             topics.mark(page, had ^ has, change.time);
             new.newly_lacking.insert(page, has & !had);
+            has_other_lacks = true;
+        }
+        for (page, had, has) in differences(&old.never_listed, &new.never_listed) {
+            topics.mark(page, had ^ has, change.time);
+            has_other_lacks = true;
         }
         new.changed = match is_changed || has_other_lacks || change.has_edits {
             true => change.time,
@@ -191,7 +212,8 @@ impl Watch {
 
     fn add_master(&mut self, id: u32, master: &LiveEntry, present: &Present) {
         let snapshot = &present.snapshot;
-        self.service.has_master = true;
+        (self.service.has_master, self.service.master_conn) = (true, master.conn);
+        self.never_listed = snapshot.omitted_by(master);
         self.service.is_protected = snapshot
             .topics_of_master(id, |it| it.is_writable())
             .next()

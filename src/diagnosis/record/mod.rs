@@ -175,15 +175,10 @@ impl Record {
         let Some(last) = self.take(Kind::Topic, topic, Incident::is_outage) else {
             return self.open(Kind::Topic, topic, next);
         };
-        next.began = next.began.max(last.began);
+        next.began = time.max(last.began);
         (next.outage_began, next.may_be_older) = (last.outage_began, last.may_be_older);
         let was_logged = last.is_logged;
-        self.finish(
-            Kind::Topic,
-            topic,
-            last,
-            Ending::Superseded.at(time.max(next.began)),
-        );
+        self.finish(Kind::Topic, topic, last, Ending::Superseded.at(next.began));
         self.begin(Kind::Topic, topic, next, was_logged);
         true
     }

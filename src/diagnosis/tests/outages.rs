@@ -75,7 +75,7 @@ fn outage_by_silence_begins_at_the_last_sign_of_life() {
     server.register(0, 0, &["t"], 6);
     let expected = [
         "10000 topics have no writable queue: t; b0; the master is silent",
-        "10000 topics lost their route: t; b0; the broker has left: it sent no heartbeat",
+        "131000 topics lost their route: t; b0; the broker has left: it sent no heartbeat",
         "354000 topics are back: t; b0; 344.0 s",
     ];
     assert_eq!(server.story(), expected);
@@ -92,6 +92,61 @@ fn silence_dates_no_outage_back_to_a_time_in_which_another_master_served() {
         server.story(),
         ["30000 topics have no writable queue: t; b0; the master is silent"]
     );
+}
+
+#[test]
+fn master_that_returns_with_an_empty_disk_ends_no_outage_also_after_a_restart() {
+    let mut server = with_pair();
+    server.kill(0, 0);
+    wait(&mut server, 5);
+    server.story();
+    server.register(0, 0, &[""; 0], 6);
+    let lacks = "5000 topics have no writable queue: t; b0; the master does not have them";
+    assert_eq!(server.story(), [lacks]);
+    server.restart(1000);
+    wait(&mut server, 1);
+    server.register(0, 0, &[""; 0], 6);
+    wait(&mut server, 1);
+    server.assert_record_equals_status();
+    assert_eq!(server.story(), [lacks]);
+    server.register(0, 0, &["t"], 6);
+    assert_eq!(
+        server.story(),
+        ["8000 topics are back: t; b0; at least 8.0 s"]
+    );
+}
+
+#[test]
+fn master_with_an_empty_disk_hides_no_silence_of_another_one() {
+    let mut server = with_pair();
+    server.register(1, 0, &["t"], 6);
+    server.kill(0, 0);
+    wait(&mut server, 10);
+    server.register(1, 0, &["t"], 6);
+    for _ in 0..8 {
+        wait(&mut server, 10);
+        server.register(0, 0, &[""; 0], 6);
+    }
+    let expected = "10000 topics have no writable queue: t; b1; the master is silent";
+    assert_eq!(server.story(), [expected]);
+}
+
+#[test]
+fn restart_does_not_end_the_outage_of_a_frozen_master() {
+    let mut server = with_pair();
+    wait(&mut server, 80);
+    server.restart(1000);
+    wait(&mut server, 5);
+    server.assert_record_equals_status();
+    assert!(
+        server
+            .log
+            .iter()
+            .all(|it| it.message != "health check passed")
+    );
+    server.register(0, 0, &["t"], 6);
+    let silent = "0 topics have no writable queue: t; b0; the master is silent";
+    assert_eq!(server.story()[..2], [silent; 2]);
 }
 
 #[test]

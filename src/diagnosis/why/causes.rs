@@ -163,11 +163,9 @@ pub(super) fn earlier_cause(incidents: &[Row]) -> Option<String> {
         .next()
         .filter(|it| it.code != TOPIC_READ_ONLY.code)?;
     let mut earlier = outages.take_while(|it| it.outage_began == latest.outage_began);
-    let read_only = earlier.find(|it| it.code == TOPIC_READ_ONLY.code)?;
-    Some(format!(
-        "Before that, the topic was already read-only, since {}. If producers need it, also run mqadmin updateTopicPerm -p 6.",
-        time(read_only.began)
-    ))
+    earlier.any(|it| it.code == TOPIC_READ_ONLY.code).then(|| {
+        "Before that, the topic was already read-only. If producers need it, also run mqadmin updateTopicPerm -p 6.".to_owned()
+    })
 }
 
 fn absent_master(present: &Present, name: &str) -> Option<String> {

@@ -101,6 +101,16 @@ impl Snapshot {
         omissions.is_some_and(|it| it.awaits_proof(self.evidence_of(entry)))
     }
 
+    /// The topics that a broker omits, whether or not it is proven to lack them.
+    pub(crate) fn omitted_by(&self, entry: &LiveEntry) -> TopicSet {
+        let (omissions, mut all) = (
+            self.omissions_of(entry.group, &entry.addr),
+            TopicSet::default(),
+        );
+        (omissions.iter().flat_map(|it| it.sets())).for_each(|topics| all.absorb(topics.clone()));
+        all
+    }
+
     /// The topics that a broker is known to lack, and since when it has omitted the latest of them.
     pub(crate) fn lacked_by(&self, entry: &LiveEntry) -> Option<(TopicSet, u64)> {
         let omissions = self.omissions_of(entry.group, &entry.addr)?;

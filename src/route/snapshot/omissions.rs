@@ -149,7 +149,7 @@ impl Omissions {
         }
     }
 
-    fn sets(&self) -> impl Iterator<Item = &TopicSet> {
+    pub(in crate::route) fn sets(&self) -> impl Iterator<Item = &TopicSet> {
         let suspected = self.suspicions.iter().map(|suspicion| &suspicion.topics);
         suspected.chain([&self.lacking])
     }

@@ -27,6 +27,7 @@ pub(crate) fn write(lines: Vec<Line>) {
             target: LOG_ONLY,
             at = %at.to_rfc3339_opts(SecondsFormat::Millis, true),
             check = field("check"),
+            severity = field("severity"),
             topics = field("topics"),
             unnamed = (line.unnamed > 0).then_some(line.unnamed),
             broker = field("broker"),

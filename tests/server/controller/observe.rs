@@ -69,6 +69,8 @@ fn advice_names_the_settings_of_brokers_that_keep_a_failover_from_happening() {
     );
     let checks = node.json("/controller")["checks"].to_string();
     assert!(checks.contains("asyncLearner=true"), "{checks}");
+    node.server
+        .wait_for_log(&["health check failed", "NO_FAILOVER", "broker="]);
     ask_all(&mut master, &[registration("fixed", 0, 1, &["t"])]);
     ask_all(&mut slave, &[registration("fixed", 1, 1, &["t"])]);
     assert!(!node.page("/status").contains("does not know fixed"));

@@ -159,6 +159,12 @@ fn broker_that_has_lost_its_tail_waits_until_the_other_id_is_cleaned() {
         ask_all(&mut returned, &[heartbeat(1, 30, TIMEOUT_MS)]);
         assert_eq!(returned.ask(&member.elect()).code, ELECT_MASTER_FAILED);
     });
+    wait_until("the log names the wait", TEST_TIMEOUT, || {
+        ask_all(&mut returned, &[heartbeat(1, 30, TIMEOUT_MS)]);
+        let log = node.server.log();
+        log.lines()
+            .any(|it| it.contains("NO_ELECTED_MASTER") && it.contains(words[0]))
+    });
     let clean = member.request(1011).with("brokerControllerIdsToClean", "2");
     let beat = heartbeat(1, 30, TIMEOUT_MS);
     ask_all(&mut returned, &[clean, beat, member.elect()]);

@@ -46,8 +46,11 @@ fn counts(site: &Site, parts: &[&str], name: &str) -> BTreeMap<String, usize> {
 
 /// Returns when the log has all earlier changes.
 fn catch_up(site: &Site, marker: &str) {
-    drop(master(site, "marker", &[marker]));
-    site.server.wait_for_log(&["lost their route", marker]);
+    // The lines of one round are not sorted by time, so this takes two rounds.
+    for topic in [format!("{marker}-1"), format!("{marker}-2")] {
+        drop(master(site, "marker", &[&topic]));
+        site.server.wait_for_log(&["lost their route", &topic]);
+    }
 }
 
 /// Groups in 100 clusters, on one connection. They stay although the test may be slow.

@@ -359,9 +359,9 @@ fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
     };
     lines.find(|line| line.contains("boot success")).unwrap();
     let mut peer = site.server.connect();
-    let delete_topic = Request::new(216).with("topic", "t").json_frame();
+    let changes = ["a", "b"].map(|value| put_kv("n", "k", value).json_frame());
     for _ in 0..LINES / BATCH {
-        peer.send(&delete_topic.repeat(BATCH));
+        peer.send(&changes.concat().repeat(BATCH / 2));
         peer.answers(BATCH);
     }
     let metric = "rocketmq_nameserver_log_lines_dropped_total";
