@@ -67,8 +67,8 @@ pub(super) struct Sequence<'a> {
     state: State,
     /// The last heartbeat on each open connection.
     connected: BTreeMap<i64, Request>,
-    /// The highest offset that each broker has reported.
-    offsets: BTreeMap<i64, u64>,
+    /// The epoch and the offset that the controllers have on record for each broker.
+    positions: BTreeMap<i64, (i64, u64)>,
     highest_id: i64,
     steps: Vec<String>,
 }
@@ -87,7 +87,7 @@ impl<'a> Sequence<'a> {
             outcomes,
             state: State::default(),
             connected: BTreeMap::new(),
-            offsets: BTreeMap::new(),
+            positions: BTreeMap::new(),
             highest_id: 0,
             steps: Vec::new(),
         }
@@ -236,12 +236,16 @@ impl<'a> Sequence<'a> {
         let newest = self.state.epochs[0] - i64::from(self.state.master.is_none());
         let epoch = (newest - self.rng.below(3) as i64).max(-1);
         let mut offset = self.rng.below(3) * 1000;
-        let highest = self.offsets.entry(id).or_default();
-        *highest = offset.max(*highest);
-        // Only ours passes over a broker that returns with a shorter log.
+        let position = self.positions.entry(id).or_default();
         if !self.connected.contains_key(&id) {
-            offset = *highest;
+            // Only ours passes over a broker that returns with a shorter log.
+            offset = offset.max(position.1);
+            *position = (epoch, offset);
+        } else if epoch < position.0 {
+            // Only ours believes a longer log with an earlier epoch.
+            offset = offset.min(position.1);
         }
+        *position = (epoch, offset).max(*position);
         let heartbeat = heartbeat(&self.name, id, epoch, offset);
         self.ask(id, &heartbeat);
         self.connected.insert(id, heartbeat);
