@@ -168,8 +168,8 @@ pub(super) struct Broker {
     pub(super) down_until: u64,
     pub(super) killed_at: u64,
     pub(super) tail_lost_at: Option<u64>,
-    /// When its log last grew.
-    written_at: u64,
+    /// The last time in which its log grew without a break.
+    writing: (u64, u64),
     /// Until this time, it takes part in an incident, and gets no other fault.
     pub(super) spared_until: u64,
     /// An operator has cleaned its id, and stops it at this time.
@@ -227,7 +227,7 @@ impl Broker {
             down_until: 0,
             killed_at: 0,
             tail_lost_at: None,
-            written_at: 0,
+            writing: (0, 0),
             spared_until: 0,
             retires_at: None,
             lags_until: 0,

@@ -81,7 +81,8 @@ impl Broker {
         self.freeze(now, until);
         self.unsent.clear();
         (self.killed_at, self.memory) = (now, Memory::default());
-        let tail = unflushed_ms.saturating_sub(now - self.written_at);
+        let (since, until) = self.writing;
+        let tail = until.saturating_sub(since.max(now.saturating_sub(unflushed_ms)));
         if tail > 0 {
             self.log.lose_tail(tail as i64);
             self.tail_lost_at = Some(now);

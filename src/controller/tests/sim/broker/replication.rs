@@ -63,7 +63,9 @@ impl Broker {
             brokers[master].led_epoch = Some(epoch);
             brokers[master].has_producers = length > 0;
             if length > 0 {
-                brokers[master].written_at = now;
+                let (since, until) = brokers[master].writing;
+                let began_at = now - TICK_MS;
+                brokers[master].writing = (if until == began_at { since } else { began_at }, now);
             }
             for slave in 0..brokers.len() {
                 if let Ok([master, slave]) = brokers.get_disjoint_mut([master, slave])
@@ -74,8 +76,7 @@ impl Broker {
                         slave.copies_since = now;
                     }
                     slave.log.copy_from(&master.log, slave.index % 2 == 1);
-                    (slave.copied, slave.written_at) =
-                        (Some((master.index, now)), master.written_at);
+                    (slave.copied, slave.writing) = (Some((master.index, now)), master.writing);
                 }
             }
         }
