@@ -168,12 +168,16 @@ impl<'a> Ballot<'a> {
     }
 
     /// A slave that still copies from the silent master. After a close, late heartbeats of a slave must not delay the
-    /// failover. The slave's epoch says nothing, because brokers do not store every epoch.
+    /// failover. Brokers do not store every epoch, so the group's epoch says nothing about a slave.
     fn growing_slave(&self) -> Option<BrokerId> {
         let master = self.group.master.filter(|_| self.may_master_run())?;
         let master = self.watch.sender(self.group, master);
         let grows = |slave: &&Sender| {
-            slave.is_member_of(self.group) && slave.has_grown_in_silence_of(master, self.clock)
+            // Any other broker may be a replaced master that still writes by itself.
+            let follows = self.is_in_set(slave) || master.is_none_or(|it| it.epoch <= slave.epoch);
+            slave.is_member_of(self.group)
+                && follows
+                && slave.has_grown_in_silence_of(master, self.clock)
         };
         self.watch.senders.iter().find(grows).map(|it| it.id)
     }

@@ -180,6 +180,19 @@ fn growth_counts_although_the_slave_reports_an_earlier_epoch() {
 }
 
 #[test]
+fn growth_of_a_replaced_master_is_no_sign_of_its_successor() {
+    let mut node = busy_group(3);
+    assert_eq!(node.send(&designate("a", 2)).code, 0);
+    node.send(&node.change_set("a", &[2, 3]));
+    node.beat(&Heartbeat {
+        epoch: 2,
+        ..beat_at(2, 60_000)
+    });
+    run(&mut node, 12_000, &[(1, BUSY), (3, EndsAt(60_000))]);
+    assert_eq!(node.master(), (Some(3), 3));
+}
+
+#[test]
 fn growth_during_a_gap_in_the_heartbeats_counts_from_the_end_of_that_gap() {
     // The master's last heartbeat was at 59 seconds. Its slave is silent from 61.3 to 69.3 seconds.
     for (log, master) in [(BUSY, 1), (EndsAt(62_000), 2)] {
