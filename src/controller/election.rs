@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+mod holds;
+
 use super::clock::{CONNECT_MS, Clock};
 use super::event::BrokerId;
 use super::groups::{Group, Groups};

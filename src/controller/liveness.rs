@@ -6,7 +6,6 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::clock::{BLACKOUT_MS, Blackout, CONNECT_MS, Clock, Moment};
-use super::conflict::Refusal;
 use super::connection::Connection;
 use super::event::BrokerId;
 use super::groups::{Group, Groups};
@@ -14,6 +13,7 @@ use super::hold::{Sightings, StoredHold};
 use super::inquiry::Inquiry;
 use super::lag::History;
 use super::options::Limits;
+use super::refusal::Refusal;
 use super::request::Heartbeat;
 use super::watch::{Contact, Sender, Watch};
 

@@ -25,6 +25,7 @@ mod liveness;
 mod options;
 #[cfg(feature = "controller")]
 mod peer_reports;
+mod refusal;
 #[cfg(feature = "controller")]
 mod relay;
 mod report;

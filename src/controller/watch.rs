@@ -20,12 +20,12 @@ use std::cmp::Reverse;
 use smallvec::SmallVec;
 
 use super::clock::{BLACKOUT_MS, CONNECT_MS, Clock, Moment, PEER_CALL_MS};
-use super::conflict::Refusal;
 use super::connection::Connection;
 use super::event::BrokerId;
 use super::groups::{FIRST_ID, Group};
 use super::hold::{Holder, Sightings, is_unknown_epoch, may_be_member};
 use super::lag::{History, Position};
+use super::refusal::Refusal;
 use super::request::Heartbeat;
 
 /// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
