@@ -185,7 +185,7 @@ impl Names {
         reconcile(
             record,
             (Kind::Server, &Name::default()),
-            own.collect(),
+            &Vec::from_iter(own),
             (now, false),
         );
         let changed = take(&mut self.changed);
@@ -219,7 +219,7 @@ impl Names {
             reconcile(
                 record,
                 (Kind::BrokerName, name),
-                wanted,
+                &wanted,
                 (change.time, group.is_none()),
             );
         }
@@ -246,7 +246,7 @@ fn incident_of(finding: &Finding, subject: &Failing, since: i64) -> Option<Incid
 fn reconcile(
     record: &mut Record,
     (kind, name): (Kind, &Name),
-    wanted: Vec<Incident>,
+    wanted: &[Incident],
     (time, is_gone): (i64, bool),
 ) {
     let is_same = |a: &Incident, b: &Incident| {

@@ -3,7 +3,6 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::mem::replace;
 use std::sync::Arc;
 
 /// Memory that an entry takes beside its texts.
@@ -72,7 +71,7 @@ impl<E: Entry> Ledger<E> {
     /// Replaces the entry with the same key.
     pub(super) fn insert(&mut self, entry: E) {
         self.bytes += entry.bytes();
-        self.note_change(entry.key());
+        self.note_change(&entry.key());
         let old = Arc::make_mut(&mut self.entries).insert(entry.key(), entry);
         self.bytes -= old.map_or(0, |old| old.bytes());
     }
@@ -85,7 +84,7 @@ impl<E: Entry> Ledger<E> {
         self.entries.get(key)?;
         let (key, entry) = Arc::make_mut(&mut self.entries).remove_entry(key)?;
         self.bytes -= entry.bytes();
-        self.note_change(key);
+        self.note_change(&key);
         Some(entry)
     }
 
@@ -95,7 +94,7 @@ impl<E: Entry> Ledger<E> {
         keys.iter().filter_map(|key| self.remove(key)).collect()
     }
 
-    fn note_change(&mut self, key: E::Key) {
+    fn note_change(&mut self, key: &E::Key) {
         let limit = self.entries.len() + SPARE_CHANGES;
         self.changed.take_if(|keys| keys.len() > limit);
         self.changed
@@ -109,7 +108,7 @@ impl<E: Entry> Ledger<E> {
 
     /// The entries that have changed since the last call, or all of them, and the keys of the removed ones.
     pub(super) fn take_changes(&mut self, wants_all: bool) -> (Vec<&E>, Vec<E::Key>) {
-        let changed = replace(&mut self.changed, Some(Vec::new()));
+        let changed = self.changed.replace(Vec::new());
         let Some(mut keys) = changed.filter(|_| !wants_all) else {
             return (self.iter().collect(), Vec::new());
         };

@@ -21,7 +21,7 @@ use super::lines::incidents::IncidentLines;
 use crate::route::Name;
 use crate::route::command::Event;
 use ledger::{ENTRY_BYTES, Entry as _};
-use open::{Coverage, LeftTopics, Open, Subject, bytes_of};
+use open::{LeftTopics, Open, Subject, bytes_of};
 use repeats::Repeats;
 pub(crate) use retire::Forgotten;
 
@@ -69,10 +69,7 @@ impl Closed {
 impl Record {
     pub(crate) fn new(limit_bytes: usize, now: i64) -> Self {
         let mut open = Open::default();
-        open.coverage = Coverage {
-            began: now,
-            ..Coverage::default()
-        };
+        open.coverage.began = now;
         Self {
             open,
             closed: VecDeque::new(),

@@ -26,6 +26,8 @@ struct Moment {
     apparent: u8,
     /// The same, with the knowledge of later moments.
     known: u8,
+    /// The masters that have not registered since the start.
+    unconfirmed: u8,
 }
 
 /// When outages began and ended.
@@ -41,7 +43,13 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
         .topic_id(name)
         .map(|id| route_of(snapshot, name, id, None).choice(None));
     let up_ms = now.wall_ms - world.downtimes.last().map_or(START, |it| it.1);
-    let (mut serving, mut apparent, mut exposed) = (0, 0, 0);
+    let [
+        mut serving,
+        mut apparent,
+        mut exposed,
+        mut late,
+        mut unconfirmed,
+    ] = [0; _];
     for (index, group) in world.holders[topic].iter().enumerate() {
         let master = snapshot.live_at(&format!("h{group}:0")).next();
         let is_late = master.is_some_and(|it| {
@@ -51,6 +59,8 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
             .as_ref()
             .map(|it| it.at(&format!("b{group}")))
             .unwrap_or_default();
+        late |= u8::from(is_late) << index;
+        unconfirmed |= u8::from(master.is_some_and(|it| it.is_unconfirmed())) << index;
         serving |= u8::from(world.serves(*group, topic)) << index;
         apparent |= u8::from(target.writable > 0 && !is_late) << index;
         exposed |=
@@ -59,7 +69,8 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
     }
     let since = world.downtimes.last().map_or(START, |it| it.1);
     for earlier in moments.iter_mut().rev().take_while(|it| it.time > since) {
-        exposed &= earlier.known & !earlier.serving;
+        // The topics that a master lacks say nothing about the process that ran there before.
+        exposed &= earlier.known & !earlier.serving & (late | !earlier.unconfirmed);
         if exposed == 0 {
             break;
         }
@@ -70,6 +81,7 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
         serving,
         apparent,
         known: apparent,
+        unconfirmed,
     });
 }
 

@@ -44,8 +44,10 @@ pub(super) const START: i64 = 1_800_000_000_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
 fn empty_table(kv: Option<&Snapshot>) -> Table {
-    let mut settings = Settings::default();
-    settings.order_message_enable = true;
+    let settings = Settings {
+        order_message_enable: true,
+        ..Settings::default()
+    };
     let (hasher, kv) = (
         RandomState::with_seeds(1, 2, 3, 4),
         kv.map(|it| it.kv.clone()),
@@ -76,8 +78,8 @@ pub(super) fn registration<'a>(
         },
     };
     let own = [(&*name, 6), ("SELF_TEST_TOPIC", 6)].map(config);
-    let topics = topics.map(|it| config(it)).chain(own);
-    let mut registration = master(name.clone(), format!("h{group}:{id}"), topics);
+    let topics = topics.map(config).chain(own);
+    let mut registration = master(name, format!("h{group}:{id}"), topics);
     registration.identity.broker_id = id;
     registration.identity.cluster = format!("c{}", group % 100);
     registration.body.data_version = Some(DataVersion {
