@@ -177,7 +177,7 @@ pub(crate) fn write(
     write_entries(client, &Vec::from_iter(entries))
 }
 
-/// Like [`write`], with (namespace, key, new value) triples. Many of them take several socket writes.
+/// Like [`write()`], with (namespace, key, new value) triples. Many of them take several socket writes.
 pub(super) fn write_entries(
     client: &mut Client,
     entries: &[(&str, &str, Option<&str>)],

@@ -295,8 +295,10 @@ fn a_list_that_is_edited_many_times_is_kept_by_a_snapshot_once() {
         Now::default(),
     );
     table.count_old_snapshots([&old].into_iter());
+    // Each group also has rows of its own.
+    let rows_bytes = 200 * memory::discarded_by_rows(39) as usize;
     assert!(
-        (2000..4000).contains(&table.old_snapshots_bytes),
+        (2000..4000).contains(&(table.old_snapshots_bytes - rows_bytes)),
         "{}",
         table.old_snapshots_bytes
     );
