@@ -139,7 +139,10 @@ fn each_topic_has_both_lines_after_three_racks_and_after_six_failures_of_one_bro
     let mut survivors = Vec::new();
     for (groups, failures) in [(0..125, 1), (125..250, 1), (250..375, 1), (375..376, 6)] {
         for _ in 0..failures {
-            drop(masters(&site, groups.clone(), 40));
+            let rack = masters(&site, groups.clone(), 40);
+            // A return that ends before the next round ends no outage.
+            wait_for_lost_topics(&site, 0);
+            drop(rack);
             wait_for_lost_topics(&site, 40 * groups.len());
         }
         survivors.push(masters(&site, groups, 40));

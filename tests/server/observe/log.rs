@@ -252,14 +252,10 @@ fn registration_has_a_line_only_if_its_sender_is_new() {
         server.wait_for_log(&[&format!("key=after-{version}.")]);
         count() - before
     };
-    let (mut own, mut other) = (server.connect(), server.connect());
-    assert_eq!(
-        [6, 6, 4].map(|perm| lines_of_round(&mut own, perm)),
-        [1, 0, 0]
-    );
-    assert_eq!(
-        lines_of_round(&mut other, 6),
-        3,
-        "beside the broker's own connection"
-    );
+    // The second connection must be clearly the newer one, or it would not become the broker's own.
+    let mut peers = Vec::new();
+    for _ in 0..2 {
+        let peer = peers.push_mut(server.connect());
+        assert_eq!([6, 6, 4].map(|perm| lines_of_round(peer, perm)), [1, 0, 0]);
+    }
 }
