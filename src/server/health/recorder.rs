@@ -244,11 +244,13 @@ impl Recorder {
             let is_save_due =
                 state.monitor.record.has_unsaved_changes() || clock.mono_ms() >= next_renewal_ms;
             drop(state);
+            // The lines of a large outage take long, and a stop meanwhile must not cost the record.
+            if waiter.is_none() && is_save_due && save.try_send(None).is_ok() {
+                next_renewal_ms = clock.mono_ms() + RENEWAL_MS;
+            }
             history::write(lines);
             if waiter.is_some() {
                 let _ = save.send(waiter);
-            } else if is_save_due && save.try_send(None).is_ok() {
-                next_renewal_ms = clock.mono_ms() + RENEWAL_MS;
             }
             // Even rounds that take long leave most of the CPU to the cores.
             let pause = PERIOD.saturating_sub(began.elapsed()).max(PERIOD / 2);
