@@ -79,8 +79,8 @@ pub(super) async fn run(node: &Node, replica: &Replica, notifier: &Notifier) {
             node.has_work.notified().await;
             continue;
         }
-        let batch = node.queue.borrow_mut().begin_batch();
-        let result = commit(node, replica, &batch).await;
+        let mut batch = node.queue.borrow_mut().begin_batch();
+        let result = commit(node, replica, &mut batch).await;
         update_rules(node);
         node.queue.borrow_mut().end_batch();
         let callers = batch.into_iter().map(|waiting| waiting.caller);
@@ -122,7 +122,7 @@ fn has_due_elections(node: &Node) -> bool {
 async fn commit(
     node: &Node,
     replica: &Replica,
-    batch: &[Waiting],
+    batch: &mut [Waiting],
 ) -> Result<(Decision, Cleans), Response> {
     let groups = replica
         .confirm()
@@ -135,6 +135,8 @@ async fn commit(
         .borrow_mut()
         .decide(&groups, requests, node.now_ms());
     if decision.batch.events.is_empty() {
+        let audits = batch.iter_mut().filter_map(|it| it.caller.audit.as_mut());
+        audits.for_each(|audited| audited.is_idle = true);
         return Ok((decision, cleans));
     }
     match replica.commit(std::mem::take(&mut decision.batch)).await {

@@ -200,10 +200,12 @@ impl Node {
         if response.code != response::SUCCESS {
             let code = || format!("code {}", response.code);
             audited.record.refusal = Some(response.remark.clone().unwrap_or_else(code));
-            let text_bytes = audited.record.text_bytes();
-            if !(self.refusal_lines).admits(text_bytes, self.now_ms(), &self.shared.limits) {
-                return;
-            }
+        }
+        let text_bytes = audited.record.text_bytes();
+        if !audited.has_changed()
+            && !(self.refusal_lines).admits(text_bytes, self.now_ms(), &self.shared.limits)
+        {
+            return;
         }
         let name = request_name(audited.record.request);
         events::audited_as(name, Some(caller.outbox.client), *audited);

@@ -42,6 +42,8 @@ impl Session {
             if retired.is_some() {
                 let mut audited = header.ext.record(header.code);
                 audited.record.subject = subject_of(&header.ext, &[REPORT]);
+                // It changes no table, and each incident that it ends has a line of its own.
+                audited.is_idle = true;
                 env.audit(audited, None);
             }
             // The report must not count its own requester as a client or as a peer at risk.

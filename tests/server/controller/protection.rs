@@ -399,3 +399,20 @@ fn controllers_of_different_groups_refuse_each_other() {
     });
     assert!(!nodes.iter().any(Node::is_leader));
 }
+
+#[test]
+#[ignore = "waits: a new controller needs a second to lead"]
+fn cleans_that_change_nothing_share_the_limit_of_refusals() {
+    let (node, began) = (Node::start(&[]), std::time::Instant::now());
+    let slave = Member::new("a", 2);
+    let _brokers = form_pair(&node, &Member::new("a", 1), &slave);
+    let clean = slave.request(1011).with("brokerControllerIdsToClean", "99");
+    let mut admin = node.connect();
+    (0..300).for_each(|_| assert_eq!(admin.ask(&clean).code, 0));
+    let designate = slave.elect().with("designateElect", "true");
+    assert_eq!(admin.ask(&designate).code, 0);
+    node.server.wait_for_log(&["change made", "ELECT_MASTER"]);
+    let lines = node.server.log().matches("CLEAN_BROKER_DATA").count();
+    let limit = 12 * (began.elapsed().as_secs() as usize + 2);
+    assert!((1..limit).contains(&lines), "{lines} of {limit}");
+}
