@@ -5,8 +5,7 @@ use std::cmp::Reverse;
 
 use serde::Serialize;
 
-use super::checks::table;
-use super::incident::{End, Ending, Incident, Kind, TOPIC_ABSENT, UNKNOWN};
+use super::incident::{End, Incident, Kind, TOPIC_ABSENT, UNKNOWN};
 use super::lines::Line;
 use super::lines::incidents::IncidentLines;
 use super::record::Record;
@@ -43,22 +42,15 @@ pub(crate) struct Row {
 
 impl Row {
     fn new(incident: &Incident, end: Option<&End>) -> Self {
-        let is_seen = |end: &End| {
-            !matches!(
-                end.how,
-                Ending::Unseen | Ending::Forgotten | Ending::Dropped
-            )
-        };
-        let check = table::find(&incident.code);
         Self {
             code: incident.code.clone(),
-            is_problem: check.is_some_and(|it| it.severity == table::Severity::Problem),
+            is_problem: incident.is_problem(),
             why: incident.cause.text().into_owned(),
             broker_name: incident.cause.broker_name().cloned(),
             broker_addr: incident.addr.clone(),
             began: incident.began,
             ended: end.map(|end| end.time),
-            may_be_longer: incident.may_be_older || !end.is_none_or(is_seen),
+            may_be_longer: incident.may_be_longer(end),
             count: (incident.count > 0).then_some(incident.count),
             incident: incident.clone(),
             end: end.cloned(),

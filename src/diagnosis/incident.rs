@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use super::checks::table::{self, Severity};
 use crate::route::Name;
 use crate::route::command::RemovalReason;
 
@@ -119,6 +120,20 @@ impl Incident {
 
     pub(crate) fn is_outage(&self) -> bool {
         self.outage_began.is_some()
+    }
+
+    pub(crate) fn is_problem(&self) -> bool {
+        table::find(&self.code).is_some_and(|it| it.severity == Severity::Problem)
+    }
+
+    /// Whether the server has missed its beginning or its end.
+    pub(crate) fn may_be_longer(&self, end: Option<&End>) -> bool {
+        let how = end.map(|end| &end.how);
+        self.may_be_older
+            || matches!(
+                how,
+                Some(Ending::Unseen | Ending::Forgotten | Ending::Dropped)
+            )
     }
 
     /// Whether this incident of a broker name stands for topics whose names did not fit.

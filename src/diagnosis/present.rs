@@ -14,6 +14,8 @@ use super::record::open::Open;
 use super::rejected::{RejectedBrokers, Rejections};
 use crate::controller::MemberReport;
 use crate::diagnosis::checks::table::{BROKER_LATE, Check, MASTER_OVERDUE};
+use crate::diagnosis::writable::choice::Route;
+use crate::diagnosis::writable::route_of;
 use crate::route::Name;
 use crate::route::Now;
 use crate::route::silence::{self, OVERDUE_MS};
@@ -102,6 +104,19 @@ impl Present {
     pub(super) fn is_overdue(&self, entry: &LiveEntry) -> bool {
         entry.live.silent_ms(self.now.mono_ms) > OVERDUE_MS
             && self.has_had_time(MASTER_OVERDUE, entry)
+    }
+
+    /// The route of a topic, as producers of this zone get it.
+    pub(crate) fn route_of(&self, topic: &str, id: u32, zone: Option<&str>) -> Route<'_> {
+        let mut route = route_of(&self.snapshot, topic, id, zone);
+        // During an outage, a master that returns lacks the topic until it lists it. The snapshot waits for proof.
+        if self.faults.is_unwritable(id) {
+            route
+                .holders
+                .iter_mut()
+                .for_each(|it| it.lacks_topic = true);
+        }
+        route
     }
 
     /// The broker's last sign of life, in milliseconds since 1970.

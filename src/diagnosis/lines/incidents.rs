@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use super::Line;
-use crate::diagnosis::checks::table::{self, Severity, TOPIC_UNWRITABLE};
+use crate::diagnosis::checks::table::{BROKER_LATE, MASTER_SILENT, TOPIC_UNWRITABLE};
 use crate::diagnosis::incident::{Cause, End, Ending, FLAPPING, Incident, Kind, UNKNOWN};
 use crate::route::Name;
 
@@ -94,6 +94,9 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
         (UNKNOWN, _) => "the history has a gap",
         (FLAPPING, None) => "further outages are only counted",
         (FLAPPING, Some(_)) => "outages were only counted",
+        (code, None) if is_outage && [BROKER_LATE.code, MASTER_SILENT.code].contains(&code) => {
+            "topics are writable only on silent masters"
+        }
         (_, None) if is_outage && is_routed => "topics have no writable queue",
         (_, None) if is_outage => "topics lost their route",
         (_, None) => "health check failed",
@@ -108,9 +111,11 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
     };
     let mut details = Vec::new();
     if message.starts_with("health check") {
-        let is_problem =
-            table::find(&incident.code).is_some_and(|it| it.severity == Severity::Problem);
-        let severity = if is_problem { "problem" } else { "notice" };
+        let severity = if incident.is_problem() {
+            "problem"
+        } else {
+            "notice"
+        };
         details.extend([
             ("check", incident.code.clone()),
             ("severity", severity.into()),
@@ -124,12 +129,11 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
     };
     details.extend(why.map(|why| ("why", why)));
     if let Some(end) = end.filter(|_| incident.code != FLAPPING) {
-        let may_be_longer = incident.may_be_older
-            || matches!(
-                end.how,
-                Ending::Unseen | Ending::Forgotten | Ending::Dropped
-            );
-        let start = if may_be_longer { "at least " } else { "" };
+        let start = if incident.may_be_longer(Some(end)) {
+            "at least "
+        } else {
+            ""
+        };
         let seconds = (end.time - began) as f64 / 1000.0;
         details.push(("outage", format!("{start}{seconds:.1} s").into()));
     } else if end.is_some() {

@@ -185,25 +185,28 @@ impl<'a> Losses<'a> {
         } else {
             Ending::Dropped
         };
-        close_others(
-            self.record,
-            topic,
-            |it| is_application && it.is_outage(),
-            how,
-            time,
-        );
+        let has_incidents = !self.record.open.incidents(Kind::Topic, topic).is_empty();
+        if has_incidents {
+            close_others(
+                self.record,
+                topic,
+                |it| is_application && it.is_outage(),
+                how,
+                time,
+            );
+        }
         let code = if matches!(fate, Fate::BrokerLeft(..)) {
             TOPIC_LOST.code
         } else {
             TOPIC_REMOVED
         };
-        let fits = match is_application {
-            true => self
-                .record
-                .continue_outage(topic, Incident::outage(code, cause, began), time),
-            false => self
-                .record
-                .open(Kind::Topic, topic, Incident::new(TOPIC_ABSENT, cause, time)),
+        let incident = match is_application {
+            true => Incident::outage(code, cause, began),
+            false => Incident::new(TOPIC_ABSENT, cause, time),
+        };
+        let fits = match is_application && has_incidents {
+            true => self.record.continue_outage(topic, incident, time),
+            false => self.record.open(Kind::Topic, topic, incident),
         };
         if !fits {
             self.record.note_dropped_topic(time);

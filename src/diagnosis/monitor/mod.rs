@@ -5,6 +5,7 @@
 //! dropped notes need a full pass. An outage is seen if a round falls into it, so the server runs one each second.
 
 mod brokers;
+mod dating;
 mod losses;
 mod topics;
 mod verdict;

@@ -1,16 +1,17 @@
 //! Examines the topics that a change concerns, and records their incidents.
 
-use std::collections::{BTreeMap, HashMap};
-use std::mem::{replace, take};
+use std::collections::BTreeMap;
+use std::mem::take;
 
 use smallvec::SmallVec;
 
-use super::verdict::{GroupFilter, Queues, Service, Topic};
+use super::dating::Dates;
+use super::verdict::{PageQueues, Topic};
 use super::watches::{Marks, Watches};
 use crate::diagnosis::faults::{Fault, PageFaults, TopicFaults};
 use crate::diagnosis::incident::{Cause, Ending, FLAPPING, Fate, Incident, Kind};
 use crate::diagnosis::record::Record;
-use crate::diagnosis::record::open::RETENTION_MS;
+use crate::diagnosis::writable::is_listed;
 use crate::route::Name;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
@@ -19,17 +20,13 @@ use crate::route::topics::set::TopicSet;
 
 /// [`Topics::examine_some`] returns after about so many topics and queue entries, which take about 100 µs.
 const SLICE_ITEMS: usize = 2000;
-/// The resolution of [`Page::served_until`].
-const TICK_MS: i64 = 100;
-/// [`Page::time`] can be this much later than the change of one of its topics.
-const ROUND_MS: i64 = 1000;
 
 pub(super) struct Topics {
     pub(super) faults: TopicFaults,
     pages: Vec<Page>,
     marked_pages: Vec<u32>,
     /// Why topics have lost their last writable queues since they were last examined, by id.
-    newly_bereft: HashMap<u32, Cause>,
+    newly_bereft: BTreeMap<u32, Cause>,
     /// The topics whose writable queues have left with a broker. Its return changes their fault.
     bereft: TopicSet,
     /// The topics whose incidents did not fit, by broker name and fault.
@@ -38,8 +35,6 @@ pub(super) struct Topics {
     has_new_counts: bool,
     /// When the last marked change happened.
     last_time: i64,
-    /// The time from which [`Page::served_until`] counts.
-    epoch: i64,
     /// The server does not know which groups have served before this time, so it dates no outage back beyond it.
     pub(super) known_since: i64,
 }
@@ -49,15 +44,7 @@ struct Page {
     marked: Mask,
     /// When the last change of a marked topic happened.
     time: i64,
-    /// The number of groups that take a topic's messages.
-    serving: [u16; PAGE_TOPICS as usize],
-    /// Shows that one of them has stopped although their number has stayed, as when a list of ordered queues changes.
-    serving_groups: [GroupFilter; PAGE_TOPICS as usize],
-    /// The groups that have last joined other serving ones, and when. An undrained master may be frozen already.
-    added_groups: [GroupFilter; PAGE_TOPICS as usize],
-    added_at: [u32; PAGE_TOPICS as usize],
-    /// When a group last stopped taking them. An outage that is found later, as by silence, began no earlier.
-    served_until: [u32; PAGE_TOPICS as usize],
+    dates: [Dates; PAGE_TOPICS as usize],
 }
 
 struct Counted {
@@ -101,12 +88,11 @@ impl Topics {
             faults: TopicFaults::default(),
             pages: Vec::new(),
             marked_pages: Vec::new(),
-            newly_bereft: HashMap::new(),
+            newly_bereft: BTreeMap::new(),
             bereft: TopicSet::default(),
             counted: BTreeMap::new(),
             has_new_counts: false,
             last_time: now,
-            epoch: now - RETENTION_MS,
             known_since: now,
         }
     }
@@ -146,14 +132,9 @@ impl Topics {
             page,
             self.faults.of_page(page).map(|topics| topics & !bit_of(id)),
         );
-        let Some(state) = self.pages.get_mut(page as usize) else {
-            return self.known_since;
-        };
-        let slot = (id % PAGE_TOPICS) as usize;
-        (state.serving[slot], state.serving_groups[slot]) = (0, 0);
-        state.added_groups[slot] = 0;
-        (self.epoch + TICK_MS * i64::from(take(&mut state.served_until[slot])))
-            .max(self.known_since)
+        let state = self.pages.get_mut(page as usize);
+        let dates = state.map_or_default(|it| take(&mut it.dates[(id % PAGE_TOPICS) as usize]));
+        dates.served_until.max(self.known_since)
     }
 
     fn set_faults(&mut self, page: u32, faults: PageFaults) {
@@ -175,7 +156,7 @@ impl Topics {
                 return false;
             }
         }
-        self.newly_bereft = HashMap::new();
+        self.newly_bereft.clear();
         if take(&mut self.has_new_counts) {
             self.record_counts(snapshot, record);
         }
@@ -190,41 +171,30 @@ impl Topics {
         watches: &Watches,
         record: &mut Record,
     ) -> usize {
-        let marked = take(&mut self.pages[page as usize].marked);
-        let named = ids_of(page, marked).filter_map(|id| Some((id, snapshot.topic_name(id)?)));
-        let with_producers = named
-            .clone()
-            .filter(|(_, name)| Purpose::by_name(name).has_producers());
-        let wanted = with_producers.fold(0, |all, (id, _)| all | bit_of(id));
-        let queues = snapshot.entries_in_page(page, wanted);
-        let queues = Vec::from_iter(queues.filter_map(|(group, topics, shape)| {
-            Some(Queues::new(
-                (page, topics),
-                shape,
-                group,
-                watches.get(group)?,
-            ))
-        }));
+        let state = &mut self.pages[page as usize];
+        let (marked, time) = (take(&mut state.marked), state.time);
+        let (mut named, mut wanted, mut listed) = (SmallVec::<_, 16>::new(), 0, 0);
+        for (id, name) in ids_of(page, marked).filter_map(|id| Some((id, snapshot.topic_name(id)?)))
+        {
+            if Purpose::by_name(name).has_producers() {
+                named.push((id, name));
+                wanted |= bit_of(id);
+                listed |= bit_of(id) * Mask::from(is_listed(snapshot, name));
+            } else {
+                close_others(record, name, |_| false, Ending::Recovered(None), time);
+            }
+        }
+        let queues = PageQueues::read((page, wanted), listed, snapshot, watches);
         let old = self.faults.of_page(page);
         let mut new = old.map(|topics| topics & !marked);
         for (id, name) in named {
-            if wanted & bit_of(id) == 0 {
-                close_others(
-                    record,
-                    name,
-                    |_| false,
-                    Ending::Recovered(None),
-                    self.pages[page as usize].time,
-                );
-                continue;
-            }
-            let topic = Topic::new(id, name, &queues, snapshot);
+            let topic = queues.topic(id, name, snapshot);
             for fault in self.examine((id, name), topic, old, snapshot, record) {
                 new[fault as usize] |= bit_of(id);
             }
         }
         self.set_faults(page, new);
-        queues.len() + 8 * marked.count_ones() as usize
+        queues.work + 8 * marked.count_ones() as usize
     }
 
     /// Returns the topic's faults.
@@ -239,20 +209,18 @@ impl Topics {
         let had = |fault: Fault| old[fault as usize] & bit_of(id) != 0;
         let open = record.open.incidents(Kind::Topic, name);
         let outage = open.iter().find(|it| it.is_outage());
-        if outage.is_some() || Fault::ALL.into_iter().any(|it| it.is_outage() && had(it)) {
-            topic = topic.with_outage(outage.map(|it| it.cause.clone()));
-        }
-        let (state, slot) = (
-            &self.pages[page_of(id) as usize],
-            (id % PAGE_TOPICS) as usize,
-        );
-        let added_at = self.epoch + TICK_MS * i64::from(state.added_at[slot]);
-        let service = topic.service((state.added_groups[slot], added_at));
-        let (time, served_until) = self.note_service(id, &service);
+        topic.had_outage =
+            outage.is_some() || Fault::ALL.into_iter().any(|it| it.is_outage() && had(it));
+        topic.last_cause = outage.map(|it| it.cause.clone());
+        let Page { time, dates, .. } = &mut self.pages[page_of(id) as usize];
+        let (time, dates) = (*time, &mut dates[(id % PAGE_TOPICS) as usize]);
+        let service = topic.service(dates);
+        let served_until =
+            (dates.follow(service.serving, service.stopped, time)).max(self.known_since);
         let bereft = self
             .newly_bereft
             .remove(&id)
-            .or_else(|| outage.map(|it| it.cause.clone()));
+            .or_else(|| topic.last_cause.clone());
         let bereft = bereft.filter(|cause| {
             matches!(cause, Cause::Gone(Fate::BrokerLeft(broker, _), _) if snapshot.group_named(broker).is_none())
                 && !topic.has_writable_queues()
@@ -303,38 +271,6 @@ impl Topics {
             }
         }
         faults
-    }
-
-    /// Returns the time of the topic's change, and when its outage would have begun.
-    fn note_service(&mut self, id: u32, service: &Service<'_>) -> (i64, i64) {
-        let (state, slot) = (
-            &mut self.pages[page_of(id) as usize],
-            (id % PAGE_TOPICS) as usize,
-        );
-        let before = usize::from(state.serving[slot]);
-        state.serving[slot] = service.serving.try_into().unwrap_or(u16::MAX);
-        let groups_before = replace(&mut state.serving_groups[slot], service.serving_groups);
-        if before > 0
-            && let added @ 1.. = service.serving_groups & !groups_before
-        {
-            let ticks = (state.time - ROUND_MS - self.epoch) / TICK_MS;
-            (state.added_groups[slot], state.added_at[slot]) =
-                (added, ticks.try_into().unwrap_or(0));
-        }
-        let has_just_stopped = before > service.serving + service.newly_stopped
-            || groups_before & !(service.serving_groups | service.newly_stopped_groups) != 0;
-        let known =
-            (self.epoch + TICK_MS * i64::from(state.served_until[slot])).max(self.known_since);
-        // Only a group that is newly known to have stopped can date an outage back.
-        let is_backdated = service.newly_stopped > 0 && !has_just_stopped;
-        let until = (service.stopped)
-            .filter(|_| is_backdated)
-            .unwrap_or(state.time)
-            .max(known);
-        if service.serving < before || has_just_stopped {
-            state.served_until[slot] = ((until - self.epoch) / TICK_MS).try_into().unwrap_or(0);
-        }
-        (state.time, until)
     }
 
     fn count(&mut self, id: u32, code: &'static str, mut incident: Incident) {

@@ -2,79 +2,116 @@
 
 use smallvec::SmallVec;
 
-use super::watches::{Silence, Watch};
+use super::dating::{Dates, Groups, Stopped};
+use super::watches::{Silence, Watch, Watches};
 use crate::diagnosis::faults::Fault;
 use crate::diagnosis::incident::Cause;
 use crate::diagnosis::writable::choice::{Choice, Holder, Obstacle, Rule};
-use crate::diagnosis::writable::{is_listed, route_of};
+use crate::diagnosis::writable::route_of;
 use crate::route::Name;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
-use crate::route::topics::records::{Mask, bit_of};
+use crate::route::topics::records::{Mask, PAGE_TOPICS, bit_of, ids_of, page_of};
+use crate::route::topics::set::TopicSet;
 use crate::wire::model::QueueShape;
 
 const LACKS: &str = "the master does not have them";
 
-/// A Bloom filter of groups, with one bit for each.
-pub(super) type GroupFilter = u16;
-
 /// Queues of one shape that some topics of a page have at one group.
-pub(super) struct Queues<'a> {
+struct Queues<'a> {
     topics: Mask,
-    /// Those of the topics that the master lacks, and that it is newly known to lack.
-    lacking: Mask,
-    newly_lacking: Mask,
-    never_listed: Mask,
+    group: u32,
     holder: Holder<'a>,
     watch: &'a Watch,
-    group: GroupFilter,
+}
+
+/// The queues of some topics of a page.
+pub(super) struct PageQueues<'a> {
+    /// By topic, the groups whose queues are [sound](Queues::is_sound). Almost all are, so they are only counted.
+    sound: [Service<'a>; PAGE_TOPICS as usize],
+    others: Vec<Queues<'a>>,
+    /// The topics whose queues an `orderTopicConf` or a static mapping lists. None of their queues counts as sound.
+    listed: Mask,
+    /// The number of records that were read.
+    pub(super) work: usize,
 }
 
 /// A topic with its queues.
 pub(super) struct Topic<'a> {
     name: &'a str,
-    bit: Mask,
+    id: u32,
+    sound: Service<'a>,
+    /// Those that are not sound.
     queues: SmallVec<&'a Queues<'a>, 16>,
     /// `None` if the permissions decide where producers write.
     choice: Option<Choice<'a>>,
     /// Whether it had an outage when it was last examined, and the cause if the record has it.
-    had_outage: bool,
-    last_cause: Option<Cause>,
+    pub(super) had_outage: bool,
+    pub(super) last_cause: Option<Cause>,
 }
 
 /// The groups that would take a topic's messages, if all masters responded and had the topic.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Service<'a> {
     /// Those that really take them, and the one that has changed last.
-    pub(super) serving: usize,
+    pub(super) serving: Groups,
     pub(super) newest: Option<&'a Watch>,
-    pub(super) serving_groups: GroupFilter,
-    /// Those that are newly known to have stopped earlier.
-    pub(super) newly_stopped: usize,
-    pub(super) newly_stopped_groups: GroupFilter,
-    /// When the last of the others stopped.
-    pub(super) stopped: Option<i64>,
+    pub(super) stopped: Stopped,
     /// Those that may take them. They have not listed the topic yet, but may do so in their next part.
     unproven: usize,
     suspects: usize,
     late: usize,
 }
 
-impl<'a> Queues<'a> {
-    pub(super) fn new(
-        (page, topics): (u32, Mask),
-        queues: QueueShape,
-        group: u32,
-        watch: &'a Watch,
+impl<'a> Service<'a> {
+    fn add_serving(&mut self, queues: &Queues<'a>) {
+        self.serving.add(queues.group);
+        let newer = self.newest.filter(|it| it.changed >= queues.watch.changed);
+        self.newest = newer.or(Some(queues.watch));
+    }
+}
+
+impl Queues<'_> {
+    /// Whether they take messages that consumers read, and nothing speaks against their master.
+    fn is_sound(&self) -> bool {
+        let (holder, watch) = (&self.holder, self.watch);
+        holder.obstacle().is_none()
+            && holder.readable_queues() >= holder.queues.write_queues as u64
+            && watch.service.silence.is_none()
+            && watch.service.master_conn.is_some()
+            && watch.lacking.is_empty()
+            && watch.never_listed.is_empty()
+    }
+}
+
+impl<'a> PageQueues<'a> {
+    pub(super) fn read(
+        (page, wanted): (u32, Mask),
+        listed: Mask,
+        snapshot: &Snapshot,
+        watches: &'a Watches,
     ) -> Self {
-        Self {
+        let mut all = Self {
+            sound: Default::default(),
+            others: Vec::new(),
+            listed,
+            work: 0,
+        };
+        let entries = snapshot.entries_in_page(page, wanted);
+        entries.for_each(|(group, topics, shape)| all.add(group, topics, shape, watches));
+        all
+    }
+
+    fn add(&mut self, group: u32, topics: Mask, shape: QueueShape, watches: &'a Watches) {
+        let Some(watch) = watches.get(group) else {
+            return;
+        };
+        let mut queues = Queues {
             topics,
-            lacking: watch.lacking.of_page(page),
-            newly_lacking: watch.newly_lacking.of_page(page),
-            never_listed: watch.never_listed.of_page(page),
+            group,
             holder: Holder {
                 name: &watch.name,
-                queues,
+                queues: shape,
                 has_master: watch.service.has_master,
                 zone: None,
                 drain: watch.service.drain,
@@ -82,43 +119,47 @@ impl<'a> Queues<'a> {
                 lacks_topic: false,
             },
             watch,
-            group: 1 << (group % GroupFilter::BITS),
+        };
+        if queues.is_sound() {
+            ids_of(0, topics & !self.listed)
+                .for_each(|slot| self.sound[slot as usize].add_serving(&queues));
+            queues.topics &= self.listed;
         }
+        if queues.topics != 0 {
+            self.others.push(queues);
+        }
+        self.work += 1;
     }
-}
 
-impl<'a> Topic<'a> {
-    pub(super) fn new(
-        id: u32,
-        name: &'a str,
-        of_page: &'a [Queues<'a>],
-        snapshot: &'a Snapshot,
-    ) -> Self {
+    pub(super) fn topic(&'a self, id: u32, name: &'a str, snapshot: &'a Snapshot) -> Topic<'a> {
         let bit = bit_of(id);
-        Self {
+        Topic {
             name,
-            bit,
-            queues: of_page.iter().filter(|it| it.topics & bit != 0).collect(),
-            choice: is_listed(snapshot, name)
+            id,
+            sound: self.sound[(id % PAGE_TOPICS) as usize],
+            queues: self
+                .others
+                .iter()
+                .filter(|it| it.topics & bit != 0)
+                .collect(),
+            choice: (self.listed & bit != 0)
                 .then(|| route_of(snapshot, name, id, None).choice(None)),
             had_outage: false,
             last_cause: None,
         }
     }
+}
 
-    pub(super) fn with_outage(self, last_cause: Option<Cause>) -> Self {
-        Self {
-            had_outage: true,
-            last_cause,
-            ..self
-        }
+impl<'a> Topic<'a> {
+    fn is_in(&self, topics: &TopicSet) -> bool {
+        topics.of_page(page_of(self.id)) & bit_of(self.id) != 0
     }
 
     /// An outage needs proof that the master lacks the topic, but only a master that lists the topic ends one.
     fn lacks(&self, queues: &Queues<'_>) -> bool {
         let is_blamed = |cause: &Cause| matches!(cause, Cause::Blocked(name, why) if *name == queues.watch.name && why == LACKS);
-        queues.lacking & self.bit != 0
-            || self.had_outage && queues.never_listed & self.bit != 0
+        self.is_in(&queues.watch.lacking)
+            || self.had_outage && self.is_in(&queues.watch.never_listed)
             || queues.watch.service.master_conn.is_none()
                 && self.last_cause.as_ref().is_some_and(is_blamed)
     }
@@ -137,52 +178,42 @@ impl<'a> Topic<'a> {
         }
     }
 
-    /// `added` has groups that began to take the topic's messages at that time, if their masters were still running.
-    pub(super) fn service(&self, added: (GroupFilter, i64)) -> Service<'a> {
-        let mut service = Service::default();
+    pub(super) fn service(&self, dates: &Dates) -> Service<'a> {
+        let mut service = self.sound;
         for queues in self.queues.iter().filter(|it| self.chosen(it).is_ok()) {
-            let (watch, has_listed) = (queues.watch, queues.never_listed & self.bit == 0);
+            let (watch, has_listed) = (queues.watch, !self.is_in(&queues.watch.never_listed));
             let (since, is_new) = match watch.service.silence {
-                _ if self.lacks(queues) => (
-                    if has_listed {
-                        watch.lacking_since
-                    } else {
-                        i64::MIN
-                    },
-                    queues.newly_lacking & self.bit != 0,
-                ),
+                _ if self.lacks(queues) => {
+                    let since = has_listed.then_some(watch.lacking_since);
+                    (since, self.is_in(&watch.newly_lacking))
+                }
                 Some(silence) => {
                     service.suspects += usize::from(silence == Silence::Suspect);
                     service.late += usize::from(silence == Silence::Late);
-                    (watch.silent_since, watch.is_newly_silent)
+                    (Some(watch.silent_since), watch.is_newly_silent)
                 }
-                None if !has_listed => {
-                    service.unproven += 1;
+                None if has_listed => {
+                    service.add_serving(queues);
                     continue;
                 }
                 None => {
-                    service.serving += 1;
-                    service.serving_groups |= queues.group;
-                    let newer = service.newest.filter(|it| it.changed >= watch.changed);
-                    service.newest = newer.or(Some(watch));
+                    service.unproven += 1;
                     continue;
                 }
             };
             if is_new {
-                service.newly_stopped += 1;
-                service.newly_stopped_groups |= queues.group;
+                service.stopped.newly.add(queues.group);
             }
-            let has_served = added.0 & queues.group == 0 || since >= added.1;
-            service.stopped = service
-                .stopped
-                .max(Some(if has_served { since } else { i64::MIN }));
+            if let Some(since) = since.filter(|it| !dates.has_never_served(queues.group, *it)) {
+                service.stopped.since = service.stopped.since.max(since);
+            }
         }
         service
     }
 
     /// Whether any queues are writable as they are registered.
     pub(super) fn has_writable_queues(&self) -> bool {
-        self.queues.iter().any(|it| it.holder.queues.is_writable())
+        self.sound.serving.count > 0 || self.queues.iter().any(|it| it.holder.queues.is_writable())
     }
 
     /// `is_bereft` tells that the topic's writable queues have left with a broker that is still gone.
@@ -193,7 +224,7 @@ impl<'a> Topic<'a> {
         snapshot: &Snapshot,
     ) -> SmallVec<Fault, 3> {
         let mut faults = SmallVec::new();
-        let responding = service.serving + service.unproven;
+        let responding = usize::from(service.serving.count) + service.unproven;
         let is_writable = responding + service.suspects + service.late > 0;
         let fails_partly = is_writable
             && self
@@ -221,7 +252,8 @@ impl<'a> Topic<'a> {
         });
         faults.extend(fails_partly.then_some(Fault::PartlyWritable));
         if has_unread_queues && is_application {
-            let is_readable = self.queues.iter().any(|it| it.holder.readable_queues() > 0);
+            let is_readable = self.sound.serving.count > 0
+                || self.queues.iter().any(|it| it.holder.readable_queues() > 0);
             faults.push(if is_readable {
                 Fault::Unread
             } else {

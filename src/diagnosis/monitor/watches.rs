@@ -239,7 +239,9 @@ impl Watch {
         let silent_ms = entry.live.silent_ms(now_ms);
         let limits = [
             (entry.late_ms(), silent_ms),
-            (OVERDUE_MS, silent_ms.min(up_ms)),
+            (OVERDUE_MS, silent_ms),
+            // A restored broker gets this time before either check can fail.
+            (OVERDUE_MS, up_ms),
         ];
         for left_ms in limits
             .iter()

@@ -236,10 +236,7 @@ impl Saved {
             let left = take(&mut absent.2)
                 .into_iter()
                 .zip(incidents.of_left_topics);
-            let left = left.map(|((name, ..), incidents)| Subject {
-                name,
-                incidents: incidents.into_iter().collect(),
-            });
+            let left = left.map(|((name, ..), incidents)| Subject { name, incidents });
             apply(
                 &mut self.subjects[Kind::Topic as usize],
                 (left.collect(), returned),

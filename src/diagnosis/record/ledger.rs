@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// Memory that an entry takes beside its texts.
 pub(super) const ENTRY_BYTES: usize = 320;
-/// Changes beyond the number of entries and this many are not remembered, because saving all is as cheap.
+/// Changes beyond half the number of entries and this many are not remembered, because saving all is as cheap.
 const SPARE_CHANGES: usize = 1024;
 
 pub(crate) trait Entry: Clone {
@@ -76,6 +76,22 @@ impl<E: Entry> Ledger<E> {
         self.bytes -= old.map_or(0, |old| old.bytes());
     }
 
+    /// Changes the entry with this key, or else the one that `new` returns.
+    pub(super) fn update(
+        &mut self,
+        key: &E::Key,
+        new: impl FnOnce() -> E,
+        change: impl FnOnce(&mut E),
+    ) {
+        self.note_change(key);
+        let entry = Arc::make_mut(&mut self.entries).entry(key.clone());
+        let entry = entry
+            .and_modify(|old| self.bytes -= old.bytes())
+            .or_insert_with(new);
+        change(entry);
+        self.bytes += entry.bytes();
+    }
+
     pub(super) fn remove<K>(&mut self, key: &K) -> Option<E>
     where
         K: Ord + ?Sized,
@@ -95,7 +111,7 @@ impl<E: Entry> Ledger<E> {
     }
 
     fn note_change(&mut self, key: &E::Key) {
-        let limit = self.entries.len() + SPARE_CHANGES;
+        let limit = self.entries.len() / 2 + SPARE_CHANGES;
         self.changed.take_if(|keys| keys.len() > limit);
         self.changed
             .iter_mut()

@@ -335,13 +335,11 @@ impl Record {
         if incident.code == TOPIC_ABSENT {
             self.harmless_bytes += name.len() + bytes_of(&incident);
         }
-        let ledger = &mut self.open.subjects[kind as usize];
-        let mut subject = ledger.remove(name).unwrap_or_else(|| Subject {
+        let new = || Subject {
             name: name.clone(),
-            incidents: Default::default(),
-        });
-        subject.incidents.push(incident);
-        ledger.insert(subject);
+            incidents: Vec::with_capacity(1),
+        };
+        self.open.subjects[kind as usize].update(name, new, |it| it.incidents.push(incident));
         self.keep_limit();
     }
 

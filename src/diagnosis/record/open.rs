@@ -1,7 +1,6 @@
 //! The present part of the record: the open incidents, and what has left the tables.
 
 use serde::{Deserialize, Serialize, Serializer};
-use smallvec::SmallVec;
 use twox_hash::XxHash3_128;
 
 use super::brokers::AbsentBrokers;
@@ -41,8 +40,7 @@ pub(crate) struct Coverage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Subject {
     pub(crate) name: Name,
-    #[serde(with = "as_list")]
-    pub(crate) incidents: SmallVec<Incident, 1>,
+    pub(crate) incidents: Vec<Incident>,
 }
 
 /// The topics that a broker name had when its last broker left. Most of them still have a route, and a failed
@@ -174,20 +172,4 @@ impl<'a> AbsentTopic<'a> {
 
 fn in_one_piece<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
-}
-
-mod as_list {
-    use serde::Deserializer;
-
-    use super::*;
-
-    pub(super) fn serialize<S: Serializer>(list: &[Incident], to: S) -> Result<S::Ok, S::Error> {
-        list.serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<SmallVec<Incident, 1>, D::Error> {
-        Ok(Vec::deserialize(from)?.into_iter().collect())
-    }
 }

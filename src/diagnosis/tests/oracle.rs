@@ -122,7 +122,12 @@ fn logged(world: &World) -> (BTreeMap<String, Intervals>, BTreeSet<String>) {
                     let open = open.unwrap_or_else(|| panic!("{topic} has no outage: {line:?}"));
                     open.1 = line.time;
                 }
-                ("topics have no writable queue" | "topics lost their route", None) => {
+                (
+                    "topics have no writable queue"
+                    | "topics are writable only on silent masters"
+                    | "topics lost their route",
+                    None,
+                ) => {
                     intervals.push((line.time, i64::MAX / 2));
                 }
                 ("further outages are only counted", _) => _ = flapping.insert(topic.to_string()),

@@ -74,7 +74,7 @@ fn outage_by_silence_begins_at_the_last_sign_of_life() {
     wait(&mut server, 344);
     server.register(0, 0, &["t"], 6);
     let expected = [
-        "10000 topics have no writable queue: t; b0; the master is silent",
+        "10000 topics are writable only on silent masters: t; b0; the master is silent",
         "131000 topics lost their route: t; b0; the broker has left: it sent no heartbeat",
         "354000 topics are back: t; b0; 344.0 s",
     ];
@@ -90,7 +90,7 @@ fn silence_dates_no_outage_back_to_a_time_in_which_another_master_served() {
     wait(&mut server, 50);
     assert_eq!(
         server.story(),
-        ["30000 topics have no writable queue: t; b0; the master is silent"]
+        ["30000 topics are writable only on silent masters: t; b0; the master is silent"]
     );
 }
 
@@ -127,7 +127,7 @@ fn master_with_an_empty_disk_hides_no_silence_of_another_one() {
         wait(&mut server, 10);
         server.register(0, 0, &[""; 0], 6);
     }
-    let expected = "10000 topics have no writable queue: t; b1; the master is silent";
+    let expected = "10000 topics are writable only on silent masters: t; b1; the master is silent";
     assert_eq!(server.story(), [expected]);
 }
 
@@ -145,7 +145,7 @@ fn restart_does_not_end_the_outage_of_a_frozen_master() {
             .all(|it| it.message != "health check passed")
     );
     server.register(0, 0, &["t"], 6);
-    let silent = "0 topics have no writable queue: t; b0; the master is silent";
+    let silent = "0 topics are writable only on silent masters: t; b0; the master is silent";
     assert_eq!(server.story()[..2], [silent; 2]);
 }
 

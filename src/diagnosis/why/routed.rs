@@ -9,7 +9,7 @@ use crate::diagnosis::phrases::{count, few};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::rules::doubts::Doubts;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
-use crate::diagnosis::writable::{erlang_warning, fallback_warning, route_body, route_of};
+use crate::diagnosis::writable::{erlang_warning, fallback_warning, route_body};
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -28,7 +28,7 @@ pub(super) fn explain<'a>(
     // A blank zone means no zone, as it does in a route request.
     let zone = query.zone.as_deref().filter(|zone| !zone.trim().is_empty());
     let in_zone = zone.map(|zone| names_in_route(snapshot, topic, zone));
-    let route = route_of(snapshot, topic, id, zone);
+    let route = present.route_of(topic, id, zone);
     let (choice, without_zone) = (route.choice(zone), route.choice(None));
     let row = |(group, shape): (&'a Group, &Shape)| {
         let obstacle = without_zone.at(&group.name).obstacle;

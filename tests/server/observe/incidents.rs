@@ -78,6 +78,7 @@ fn last_line_names_the_master_that_has_returned_with_an_empty_disk() {
     drop(master(&site, "b", &["orders"]));
     site.server.wait_for_log(&["no writable queue", "orders"]);
     let mut empty = master(&site, "b", &[]);
+    assert_eq!(site.json("/why?topic=orders")["verdict"], "unwritable");
     sleep(Duration::from_millis(8200));
     empty.ask(&registration("b", 0, 1, &[]));
     site.server
@@ -318,6 +319,7 @@ fn requests_that_change_nothing_share_a_limit_of_bytes() {
         Request::new(205).with("brokerName", &name),
         unregistration(&name, 0),
         delete_kv("n", &name),
+        Request::new(319).with("report", &format!("forget {name}")),
     ];
     let mut peer = send(&site, idle.iter().cycle().take(400).cloned());
     peer.ask(&put_kv("n", "real", "change"));
@@ -351,4 +353,42 @@ fn creating_100_topics_on_125_masters_takes_under_500_kb_of_log() {
     let bytes = site.server.log().len();
     measured(&format!("bytes of the log: {bytes}"));
     assert!(bytes < 500_000, "{bytes}");
+}
+
+/// Both servers get the same requests, but only one sends `orderTopicConf`.
+#[test]
+#[ignore = "waits, extra: compares the CPU time of two servers for 15 seconds"]
+fn ordered_topics_cost_nothing_while_only_retry_topics_change() {
+    let topics = Vec::from_iter((0..1000).map(|number| format!("t{number}")));
+    let topics = Vec::from_iter(topics.iter().map(String::as_str));
+    let names = Vec::from_iter((0..300).map(|group| format!("b{group}")));
+    let order = Vec::from_iter(names.iter().map(|name| format!("{name}:4"))).join(";");
+    let sites = ["false", "true"].map(|value| Site::with(&[("orderMessageEnable", value)]));
+    let mut peers = sites.each_ref().map(|site| {
+        let orders = topics
+            .iter()
+            .map(|it| put_kv("ORDER_TOPIC_CONFIG", it, &order));
+        let masters = names.iter().map(|name| {
+            registration(name, 0, 1, &topics).with("heartbeatTimeoutMillis", "3600000")
+        });
+        send(site, orders.chain(masters))
+    });
+    sites.iter().for_each(|site| catch_up(site, "last-topic"));
+    let cpu_time = |site: &Site| site.server.thread_times().values().sum::<Duration>();
+    let before = sites.each_ref().map(cpu_time);
+    for name in &names[..15] {
+        let retries = format!("%RETRY%of-{name}");
+        let request = Broker {
+            name,
+            addr: &address(name, 0),
+        }
+        .register(2, &[&retries]);
+        let request = request.with("heartbeatTimeoutMillis", "3600000");
+        peers
+            .iter_mut()
+            .for_each(|peer| assert_eq!(peer.ask(&request).code, 0));
+        sleep(Duration::from_secs(1));
+    }
+    let [plain, ordered] = [0, 1].map(|index| cpu_time(&sites[index]) - before[index]);
+    assert!(ordered < 3 * plain, "{ordered:?} against {plain:?}");
 }
