@@ -268,10 +268,10 @@ impl Listing {
             let mut walk = Walk::default();
             self.ids.reserve_exact(self.len());
             for entries in self.topics.entries().chunks(ENTRIES_PER_STEP) {
-                table.hints.prefetch(entries.len(), &walk, &table.next);
                 let names = entries.iter().map(|entry| self.topics.name(entry));
-                let ids = names.map(|name| table.hints.find(name, &mut walk, &table.next));
-                self.ids.extend(ids.map(|id| id.unwrap_or(MISSING)));
+                table
+                    .hints
+                    .find_all(names, &mut walk, &table.next, &mut self.ids);
                 pace.step(take(&mut walk.units)).await;
             }
         } else if self.topics_in_tables != table.next.topics.len() {

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::listing::{Listing, Run};
 use super::row::Row;
+use super::staged::PREFETCHED_PAGES;
 use super::state::layout::Class;
 use super::{CHANGE_UNITS, STEP_UNITS, Table};
 use crate::route::snapshot::group::PermOverride;
@@ -68,7 +69,12 @@ impl Table {
     }
 
     async fn store_runs(&mut self, group: u32, runs: &[Run], update: Update, pace: &Pace) {
-        for runs in runs.chunk_by(|a, b| a.page == b.page) {
+        let pages = runs.chunk_by(|a, b| a.page == b.page);
+        let mut ahead = pages.clone().map(|runs| runs[0].page);
+        for (done, runs) in pages.enumerate() {
+            if done % PREFETCHED_PAGES == 0 {
+                self.queues.prefetch(ahead.by_ref().take(PREFETCHED_PAGES));
+            }
             let page = runs[0].page;
             let (mut listed, unconfirmed) = (0, self.next.unconfirmed_in_page(group, page));
             let edit = |row: &mut Row| {
@@ -98,8 +104,11 @@ impl Table {
         mut edit: impl FnMut(&mut Row),
         pace: &Pace,
     ) {
-        for page in self.pages_of(group) {
-            self.edit_row(group, page, &mut edit, pace).await;
+        for pages in self.pages_of(group).chunks(PREFETCHED_PAGES) {
+            self.queues.prefetch(pages.iter().copied());
+            for page in pages {
+                self.edit_row(group, *page, &mut edit, pace).await;
+            }
         }
     }
 

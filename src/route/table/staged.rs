@@ -25,7 +25,7 @@ const MAX_STAGED_PAGES: usize = 4096;
 /// busy core runs only about one slice a millisecond, and a whole batch waits for the update.
 const PAGE_UNITS: usize = CHANGE_UNITS / 4;
 const ROW_UNITS: usize = 8;
-const PREFETCHED_PAGES: usize = 16;
+pub(super) const PREFETCHED_PAGES: usize = 16;
 /// Capacity that remains after an update, so that small changes do not allocate.
 const RETAINED_ROWS: usize = 256;
 

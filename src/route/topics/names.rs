@@ -4,6 +4,7 @@
 //! it grows and shrinks by one bucket at a time, so no change moves all names. A bucket holds only
 //! numbers, so copying it needs no reference counts.
 
+use std::hint::black_box;
 use std::ops::Range;
 
 use smallvec::SmallVec;
@@ -88,6 +89,27 @@ impl TopicNames {
             Some([first, .., last]) => first ^ last,
             _ => 0,
         }
+    }
+
+    /// For each hash, the first id that has it. Its name is then in the CPU's cache. In each of these short loops, the
+    /// CPU waits for many loads at once.
+    pub(in crate::route) fn candidates<const N: usize>(&self, hashes: &[u64]) -> SmallVec<u32, N> {
+        let hashes = hashes.iter().map(|hash| short(*hash));
+        let buckets = hashes.clone().map(|hash| self.bucket(self.bucket_of(hash)));
+        let buckets = SmallVec::<_, N>::from_iter(buckets);
+        let lines = buckets
+            .iter()
+            .flat_map(|slots| [slots.get(slots.len() / 2), slots.last()]);
+        black_box(lines.flatten().fold(0, |all, slot| all ^ slot.id));
+        let first = |(slots, hash): (&&[Slot], u32)| {
+            slots
+                .iter()
+                .find(|it| it.hash == hash)
+                .map_or(0, |it| it.id)
+        };
+        let ids = SmallVec::from_iter(buckets.iter().zip(hashes).map(first));
+        black_box(ids.iter().fold(0, |all, id| all ^ self.touch(*id)));
+        ids
     }
 
     /// All topics, by ascending id.

@@ -5,7 +5,9 @@
 
 use std::hint::black_box;
 
-use super::Run;
+use smallvec::SmallVec;
+
+use super::{ENTRIES_PER_STEP, MISSING, Run};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::STEP_UNITS;
 use crate::route::topics::records::{PAGE_TOPICS, bit_of, page_of};
@@ -47,12 +49,33 @@ impl Hints {
         self.successors[previous as usize] = id;
     }
 
+    /// Appends the ids of the next names of a list, or [`MISSING`].
+    pub(super) fn find_all<'a>(
+        &mut self,
+        names: impl ExactSizeIterator<Item = &'a str> + Clone,
+        walk: &mut Walk,
+        tables: &Snapshot,
+        ids: &mut Vec<u32>,
+    ) {
+        if walk.wrong_guesses < MAX_WRONG_GUESSES {
+            self.prefetch(names.len(), walk, tables);
+            let found = names.map(|name| self.find(name, None, walk, tables));
+            ids.extend(found.map(|id| id.unwrap_or(MISSING)));
+        } else {
+            let hashes = SmallVec::<_, ENTRIES_PER_STEP>::from_iter(
+                names.clone().map(|name| tables.hash(name)),
+            );
+            let candidates = tables.topics.names.candidates::<ENTRIES_PER_STEP>(&hashes);
+            let found = names
+                .zip(candidates)
+                .map(|(name, id)| self.find(name, Some(id), walk, tables));
+            ids.extend(found.map(|id| id.unwrap_or(MISSING)));
+        }
+    }
+
     /// Brings the stored names of the next guesses into the CPU's cache. They are spread over all pages, and in this
     /// short loop the CPU waits for many of them at once.
-    pub(super) fn prefetch(&self, guesses: usize, walk: &Walk, tables: &Snapshot) {
-        if walk.wrong_guesses >= MAX_WRONG_GUESSES {
-            return;
-        }
+    fn prefetch(&self, guesses: usize, walk: &Walk, tables: &Snapshot) {
         let (mut id, mut bytes) = (walk.previous, 0);
         for _ in 0..guesses {
             id = self.successor(id);
@@ -68,7 +91,13 @@ impl Hints {
 
     /// The id of the next topic of a list, if the tables have it.
     #[inline]
-    pub(super) fn find(&mut self, name: &str, walk: &mut Walk, tables: &Snapshot) -> Option<u32> {
+    fn find(
+        &mut self,
+        name: &str,
+        candidate: Option<u32>,
+        walk: &mut Walk,
+        tables: &Snapshot,
+    ) -> Option<u32> {
         let guess = self.successor(walk.previous);
         let should_compare = walk.wrong_guesses < MAX_WRONG_GUESSES;
         let id = if should_compare && tables.topics.names.is_named(guess, name) {
@@ -76,7 +105,8 @@ impl Hints {
             guess
         } else {
             walk.units += STEP_UNITS / 2;
-            let id = tables.topic_id(name)?;
+            let candidate = candidate.filter(|id| tables.topics.names.is_named(*id, name));
+            let id = candidate.or_else(|| tables.topic_id(name))?;
             self.set_successor(walk.previous, id);
             id
         };

@@ -80,6 +80,15 @@ impl QueueIndex {
         ids_of(page, had & !has).for_each(|id| self.counts[id as usize].writable -= 1);
     }
 
+    /// Brings the counts of these pages into the CPU's cache. In this short loop, the CPU waits for many at once.
+    pub(crate) fn prefetch(&self, pages: impl Iterator<Item = u32>) {
+        let counts =
+            pages.map(|page| &self.counts[(page * PAGE_TOPICS) as usize..][..PAGE_TOPICS as usize]);
+        let lines =
+            counts.map(|page| page[0].all ^ page[page.len() / 2].all ^ page[page.len() - 1].all);
+        std::hint::black_box(lines.fold(0, |all, it| all ^ it));
+    }
+
     pub(crate) fn entries_of(&self, topic: u32) -> EntryCounts {
         self.counts[topic as usize]
     }
