@@ -14,7 +14,11 @@ fn is_active(character: char) -> bool {
 
 /// Writes each such character as `\u{1b}`.
 pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_active) {
+    // Without an early exit, the compiler checks many bytes at once.
+    let is_plain = text
+        .bytes()
+        .fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+    if is_plain || !text.contains(is_active) {
         return text.into();
     }
     let mut escaped = String::new();
