@@ -76,7 +76,7 @@ pub(crate) fn of_subject(record: &Record, kind: Kind, name: &str) -> Vec<Row> {
 pub(crate) fn latest_lines(record: &Record) -> Vec<Line> {
     let mut events = Vec::new();
     for kind in [Kind::Server, Kind::BrokerName, Kind::Topic] {
-        for subject in record.open.of_kind(kind).iter() {
+        for subject in record.open.of_kind(kind).unordered() {
             let logged = subject.incidents.iter().filter(|it| it.is_logged);
             events.extend(logged.map(|it| (it.began, kind, &subject.name, it, None)));
             if events.len() > 2 * MAX_EVENTS {
@@ -94,7 +94,7 @@ pub(crate) fn latest_lines(record: &Record) -> Vec<Line> {
         events.extend((it.incident.code != UNKNOWN).then_some(opening));
         events.push((it.end.time, it.kind, &it.name, &it.incident, Some(&it.end)));
     }
-    events.sort_by_key(|it| (it.0, it.4.is_some()));
+    events.sort_by_key(|it| (it.0, it.4.is_some(), it.2));
     let mut lines = IncidentLines::default();
     for (_, kind, name, incident, end) in &events[events.len().saturating_sub(MAX_EVENTS)..] {
         lines.add(*kind, name, incident, *end);

@@ -84,7 +84,7 @@ impl<'a> Losses<'a> {
             }
         }
         if has_losses {
-            self.add_recorded_directories();
+            self.add_absent_brokers();
         }
     }
 
@@ -95,19 +95,10 @@ impl<'a> Losses<'a> {
         self.directories.extend(owner.map(Name::from));
     }
 
-    fn add_recorded_directories(&mut self) {
-        let open = &self.record.open;
-        let absent = open
-            .brokers
-            .ledger
-            .iter()
-            .flat_map(|it| [&it.name, &it.cluster]);
-        self.directories.extend(absent.cloned());
-        for prefix in COMPANION_PREFIXES {
-            let topics = open.of_kind(Kind::Topic).iter_from(prefix.into());
-            let owners = topics.map_while(|it| it.name.strip_prefix(prefix));
-            self.directories.extend(owners.map(Name::from));
-        }
+    fn add_absent_brokers(&mut self) {
+        let absent = self.record.open.brokers.ledger.unordered();
+        let names = absent.flat_map(|it| [&it.name, &it.cluster]);
+        self.directories.extend(names.cloned());
     }
 
     /// Brokers create and delete all other topics themselves.
@@ -116,7 +107,9 @@ impl<'a> Losses<'a> {
         let is_broker_name =
             |name: &str| self.directories.contains(name) || snapshot.group_id(name).is_some();
         let is_cluster = |name: &str| self.directories.contains(name) || snapshot.has_cluster(name);
-        let is_topic = |name: &str| snapshot.topic_id(name).is_some();
+        let recorded = self.record.open.of_kind(Kind::Topic);
+        let is_topic =
+            |name: &str| snapshot.topic_id(name).is_some() || recorded.get(name).is_some();
         Purpose::by_name(topic) == Purpose::Application
             && Purpose::of(topic, is_broker_name, is_cluster, is_topic) == Purpose::Application
     }
@@ -185,28 +178,25 @@ impl<'a> Losses<'a> {
         } else {
             Ending::Dropped
         };
-        let has_incidents = !self.record.open.incidents(Kind::Topic, topic).is_empty();
-        if has_incidents {
-            close_others(
-                self.record,
-                topic,
-                |it| is_application && it.is_outage(),
-                how,
-                time,
-            );
-        }
+        close_others(
+            self.record,
+            topic,
+            |it| is_application && it.is_outage(),
+            how,
+            time,
+        );
         let code = if matches!(fate, Fate::BrokerLeft(..)) {
             TOPIC_LOST.code
         } else {
             TOPIC_REMOVED
         };
-        let incident = match is_application {
-            true => Incident::outage(code, cause, began),
-            false => Incident::new(TOPIC_ABSENT, cause, time),
-        };
-        let fits = match is_application && has_incidents {
-            true => self.record.continue_outage(topic, incident, time),
-            false => self.record.open(Kind::Topic, topic, incident),
+        let fits = match is_application {
+            true => {
+                (self.record).continue_outage(topic, Incident::outage(code, cause, began), time)
+            }
+            false => {
+                (self.record).open(Kind::Topic, topic, Incident::new(TOPIC_ABSENT, cause, time))
+            }
         };
         if !fits {
             self.record.note_dropped_topic(time);
@@ -244,7 +234,7 @@ impl<'a> Losses<'a> {
         let needs_route = |it: &Incident| {
             ![TOPIC_LOST.code, TOPIC_REMOVED, TOPIC_ABSENT, FLAPPING].contains(&&*it.code)
         };
-        let topics = self.record.open.of_kind(Kind::Topic).iter();
+        let topics = self.record.open.of_kind(Kind::Topic).unordered();
         let unnoted = topics.filter(|it| {
             it.incidents.iter().any(needs_route) && self.snapshot.topic_id(&it.name).is_none()
         });
@@ -266,7 +256,7 @@ impl<'a> Losses<'a> {
         gaps: BTreeMap<Name, i64>,
     ) {
         topics.keys().for_each(|topic| self.add_companion(topic));
-        self.add_recorded_directories();
+        self.add_absent_brokers();
         self.directories.extend(
             topics
                 .values()

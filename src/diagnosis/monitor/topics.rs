@@ -23,7 +23,9 @@ const SLICE_ITEMS: usize = 2000;
 
 pub(super) struct Topics {
     pub(super) faults: TopicFaults,
-    pages: Vec<Page>,
+    /// By page. The marks are apart from the dates, because a large change writes each of them many times.
+    marks: Vec<Mark>,
+    dates: Vec<[Dates; PAGE_TOPICS as usize]>,
     marked_pages: Vec<u32>,
     /// Why topics have lost their last writable queues since they were last examined, by id.
     newly_bereft: BTreeMap<u32, Cause>,
@@ -39,12 +41,11 @@ pub(super) struct Topics {
     pub(super) known_since: i64,
 }
 
-#[derive(Clone, Default)]
-struct Page {
-    marked: Mask,
-    /// When the last change of a marked topic happened.
+/// The topics of a page that must be examined, and when the last change of one of them happened.
+#[derive(Clone, Copy, Default)]
+struct Mark {
+    topics: Mask,
     time: i64,
-    dates: [Dates; PAGE_TOPICS as usize],
 }
 
 struct Counted {
@@ -58,20 +59,19 @@ impl Marks for Topics {
         if topics == 0 {
             return;
         }
-        if self.pages.len() <= page as usize {
+        if self.marks.len() <= page as usize {
+            let pages = (page as usize + 1).next_multiple_of(1024);
+            self.marks.resize(pages, Mark::default());
             // Doubling would leave up to half of the memory unused.
-            let missing = (page as usize + 1).next_multiple_of(1024) - self.pages.len();
-            self.pages.reserve_exact(missing);
-            self.pages
-                .resize(self.pages.len() + missing, Page::default());
+            self.dates.reserve_exact(pages - self.dates.len());
+            self.dates.resize(pages, Default::default());
         }
-        let state = &mut self.pages[page as usize];
-        if state.marked == 0 {
+        let mark = &mut self.marks[page as usize];
+        if mark.topics == 0 {
             self.marked_pages.push(page);
-            state.time = time;
+            mark.time = time;
         }
-        state.marked |= topics;
-        state.time = state.time.max(time);
+        (mark.topics, mark.time) = (mark.topics | topics, mark.time.max(time));
         self.last_time = self.last_time.max(time);
     }
 
@@ -86,7 +86,8 @@ impl Topics {
     pub(super) fn new(now: i64) -> Self {
         Self {
             faults: TopicFaults::default(),
-            pages: Vec::new(),
+            marks: Vec::new(),
+            dates: Vec::new(),
             marked_pages: Vec::new(),
             newly_bereft: BTreeMap::new(),
             bereft: TopicSet::default(),
@@ -132,8 +133,8 @@ impl Topics {
             page,
             self.faults.of_page(page).map(|topics| topics & !bit_of(id)),
         );
-        let state = self.pages.get_mut(page as usize);
-        let dates = state.map_or_default(|it| take(&mut it.dates[(id % PAGE_TOPICS) as usize]));
+        let dates = self.dates.get_mut(page as usize);
+        let dates = dates.map_or_default(|it| take(&mut it[(id % PAGE_TOPICS) as usize]));
         dates.served_until.max(self.known_since)
     }
 
@@ -171,8 +172,8 @@ impl Topics {
         watches: &Watches,
         record: &mut Record,
     ) -> usize {
-        let state = &mut self.pages[page as usize];
-        let (marked, time) = (take(&mut state.marked), state.time);
+        let mark = &mut self.marks[page as usize];
+        let (marked, time) = (take(&mut mark.topics), mark.time);
         let (mut named, mut wanted, mut listed) = (SmallVec::<_, 16>::new(), 0, 0);
         for (id, name) in ids_of(page, marked).filter_map(|id| Some((id, snapshot.topic_name(id)?)))
         {
@@ -212,8 +213,11 @@ impl Topics {
         topic.had_outage =
             outage.is_some() || Fault::ALL.into_iter().any(|it| it.is_outage() && had(it));
         topic.last_cause = outage.map(|it| it.cause.clone());
-        let Page { time, dates, .. } = &mut self.pages[page_of(id) as usize];
-        let (time, dates) = (*time, &mut dates[(id % PAGE_TOPICS) as usize]);
+        let page = page_of(id) as usize;
+        let (time, dates) = (
+            self.marks[page].time,
+            &mut self.dates[page][(id % PAGE_TOPICS) as usize],
+        );
         let service = topic.service(dates);
         let served_until =
             (dates.follow(service.serving, service.stopped, time)).max(self.known_since);

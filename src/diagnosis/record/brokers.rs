@@ -42,6 +42,10 @@ impl Entry for AbsentBroker {
         (self.name.clone(), self.cluster.clone(), self.id)
     }
 
+    fn name_in(key: &Self::Key) -> &Name {
+        &key.0
+    }
+
     fn bytes(&self) -> usize {
         ENTRY_BYTES + self.cluster.len() + self.name.len() + self.addr.len()
     }
@@ -80,9 +84,7 @@ impl AbsentBrokers {
         &'a self,
         name: &str,
     ) -> impl Iterator<Item = &'a AbsentBroker> + use<'a> {
-        let name = Name::from(name);
-        let brokers = self.ledger.iter_from((name.clone(), "".into(), i64::MIN));
-        brokers.take_while(move |broker| broker.name == name)
+        self.ledger.named(name).iter()
     }
 
     pub(super) fn follow(&mut self, time: i64, event: Event) {

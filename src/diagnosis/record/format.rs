@@ -149,7 +149,7 @@ impl Record {
         for (key, broker) in saved.brokers {
             if !self.fits(broker.bytes(), OTHERS_SHARE) {
                 self.open.coverage.brokers_dropped = Some(broker.time);
-            } else if !broker.is_back(snapshot) && self.open.brokers.ledger.get(&key).is_none() {
+            } else if !broker.is_back(snapshot) && self.open.brokers.ledger.find(&key).is_none() {
                 self.open.brokers.ledger.insert(broker);
             }
         }

@@ -76,7 +76,7 @@ impl Record {
             closed_bytes: 0,
             unsaved_closed: 0,
             harmless_bytes: 0,
-            repeats: Repeats::default(),
+            repeats: Repeats::new(),
             limit_bytes,
             lines: IncidentLines::default(),
             unseen_since: Some(now),
@@ -121,12 +121,12 @@ impl Record {
 
     /// Frees a sixteenth of the limit, from the oldest on.
     fn evict_harmless(&mut self) {
-        let topics = self.open.of_kind(Kind::Topic).iter();
+        let topics = self.open.of_kind(Kind::Topic).unordered();
         let mut ranked = Vec::from_iter(topics.filter_map(|topic| {
             let harmless = topic.incidents.iter().find(|it| it.code == TOPIC_ABSENT)?;
             Some((harmless.began, topic.name.clone()))
         }));
-        ranked.sort_by_key(|(time, _)| *time);
+        ranked.sort_unstable();
         let target_bytes = self.harmless_bytes.saturating_sub(self.share(1));
         for (time, name) in ranked {
             if self.harmless_bytes <= target_bytes {
@@ -327,7 +327,7 @@ impl Record {
         }
     }
 
-    pub(crate) fn remove_left_topics(&mut self, broker_name: &str) {
+    pub(crate) fn remove_left_topics(&mut self, broker_name: &Name) {
         self.open.left_topics.remove(broker_name);
     }
 
@@ -335,18 +335,20 @@ impl Record {
         if incident.code == TOPIC_ABSENT {
             self.harmless_bytes += name.len() + bytes_of(&incident);
         }
-        let new = || Subject {
+        let ledger = &mut self.open.subjects[kind as usize];
+        let mut subject = ledger.remove(name).unwrap_or_else(|| Subject {
             name: name.clone(),
             incidents: Vec::with_capacity(1),
-        };
-        self.open.subjects[kind as usize].update(name, new, |it| it.incidents.push(incident));
+        });
+        subject.incidents.push(incident);
+        ledger.insert(subject);
         self.keep_limit();
     }
 
     fn take(
         &mut self,
         kind: Kind,
-        name: &str,
+        name: &Name,
         is_wanted: impl Fn(&Incident) -> bool,
     ) -> Option<Incident> {
         let index = self.open.incidents(kind, name).iter().position(is_wanted)?;

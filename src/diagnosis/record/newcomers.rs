@@ -81,11 +81,7 @@ impl Newcomers {
     /// Drops the vacancies of groups that have no absent broker any more.
     pub(super) fn expire(&mut self, absent: &Ledger<impl Entry<Key = Key>>) {
         self.vacancies.retain(|(name, cluster), _| {
-            let next = absent
-                .iter_from((name.clone(), cluster.clone(), i64::MIN))
-                .next();
-            next.map(Entry::key)
-                .is_some_and(|key| key.0 == *name && key.1 == *cluster)
+            absent.named(name).iter().any(|it| it.key().1 == *cluster)
         });
     }
 

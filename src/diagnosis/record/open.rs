@@ -89,15 +89,20 @@ impl Open {
 
     /// By name.
     pub(crate) fn absent_topics(&self) -> impl Iterator<Item = AbsentTopic<'_>> {
-        self.of_kind(Kind::Topic)
-            .iter()
-            .filter_map(Subject::as_absent)
+        let absent = self
+            .of_kind(Kind::Topic)
+            .sorted(|it| it.as_absent().is_some());
+        absent.into_iter().filter_map(Subject::as_absent)
     }
 
     /// The broker names that have taken along topics whose names did not fit.
     pub(crate) fn gaps(&self) -> impl Iterator<Item = (&Name, &Incident)> {
-        let subjects = self.of_kind(Kind::BrokerName).iter();
-        subjects.filter_map(|it| Some((&it.name, it.gap()?)))
+        let subjects = self
+            .of_kind(Kind::BrokerName)
+            .sorted(|it| it.gap().is_some());
+        subjects
+            .into_iter()
+            .filter_map(|it| Some((&it.name, it.gap()?)))
     }
 
     pub(crate) fn gap_of(&self, broker_name: &str) -> Option<&Incident> {
@@ -140,6 +145,10 @@ impl Entry for Subject {
         self.name.clone()
     }
 
+    fn name_in(key: &Name) -> &Name {
+        key
+    }
+
     fn bytes(&self) -> usize {
         self.name.len() + self.incidents.iter().map(bytes_of).sum::<usize>()
     }
@@ -156,6 +165,10 @@ impl Entry for LeftTopics {
 
     fn key(&self) -> Name {
         self.broker_name.clone()
+    }
+
+    fn name_in(key: &Name) -> &Name {
+        key
     }
 
     fn bytes(&self) -> usize {

@@ -1,8 +1,10 @@
 //! Counts the incidents of each subject, so that a flapping one floods neither the log nor the record.
 
 use std::collections::HashMap;
-use std::hash::BuildHasher as _;
 
+use ahash::RandomState;
+
+use super::ledger::random_hasher;
 use crate::diagnosis::incident::{Ending, Incident, Kind};
 
 pub(super) const WINDOW_MS: i64 = 3600 * 1000;
@@ -13,8 +15,7 @@ const MAX_CHANGES: u8 = 3 * MAX_OUTAGES;
 /// An entry in a half-full table.
 const ENTRY_BYTES: usize = 64;
 
-#[derive(Default)]
-pub(super) struct Repeats(HashMap<u64, Window>);
+pub(super) struct Repeats(HashMap<u64, Window, RandomState>);
 
 pub(super) struct Window {
     pub(super) began: i64,
@@ -25,6 +26,10 @@ pub(super) struct Window {
 }
 
 impl Repeats {
+    pub(super) fn new() -> Self {
+        Self(HashMap::with_hasher(random_hasher()))
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.0.len() * ENTRY_BYTES
     }

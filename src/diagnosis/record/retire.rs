@@ -44,7 +44,9 @@ impl Record {
         names.retain(|name| {
             self.open.brokers.named(name).next().is_none() && snapshot.group_named(name).is_none()
         });
-        names.iter().for_each(|name| self.remove_left_topics(name));
+        names
+            .iter()
+            .for_each(|name| self.remove_left_topics(&Name::from(*name)));
         let is_orphan = |it: &Incident| {
             let broker_name = it.fate().and_then(|(fate, _)| fate.broker_name());
             broker_name.is_some_and(|name| names.contains(&**name))
@@ -108,11 +110,12 @@ impl Record {
         is_over: impl Fn(&Incident) -> bool,
         end: &End,
     ) -> Vec<(Name, Option<Name>)> {
-        let found = self.open.of_kind(kind).iter().filter_map(|subject| {
+        let found = self.open.of_kind(kind).unordered().filter_map(|subject| {
             let incident = subject.incidents.iter().find(|it| is_over(it))?;
             Some((subject.name.clone(), incident.cause.broker_name().cloned()))
         });
-        let found = Vec::from_iter(found);
+        let mut found = Vec::from_iter(found);
+        found.sort_unstable();
         for (name, _) in &found {
             self.close((kind, name), &is_over, end);
         }

@@ -183,8 +183,9 @@ struct OldFrame {
 fn frames_begin_with_what_0_12_0_reads() {
     let mut server = with_record();
     let header = b"namesrv missing brokers and topics, format 2\n";
-    let first: OldFrame =
+    let mut first: OldFrame =
         postcard::from_bytes(&server.file.strip_prefix(header).unwrap()[8..]).unwrap();
+    first.topics.sort();
     let (time, closed) = (START + 1000, Departure::ConnectionClosed);
     assert_eq!(first.times, (START, None, None));
     assert_eq!(

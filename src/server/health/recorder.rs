@@ -207,15 +207,7 @@ impl Recorder {
             now,
             host_of,
         });
-        state.has_had_brokers |= state
-            .monitor
-            .record
-            .open
-            .brokers
-            .ledger
-            .iter()
-            .next()
-            .is_some();
+        state.has_had_brokers |= state.monitor.record.open.brokers.ledger.bytes() > 0;
         present
     }
 
