@@ -322,6 +322,8 @@ pub struct BrokerRef {
     pub broker_id: i64,
     /// `brokerAddr`
     pub addr: Name,
+    /// `__ZONE_NAME` of its own last registration.
+    pub zone_name: Option<Name>,
 }
 
 /// Why a broker was removed.

@@ -23,6 +23,9 @@ pub(crate) struct AbsentBroker {
     /// How long it had been silent by then. The file has this only in the broker's incident.
     #[serde(skip)]
     pub(crate) silent_ms: i64,
+    /// The file has this in the last part of a frame.
+    #[serde(skip)]
+    pub(crate) zone: Option<Name>,
 }
 
 #[derive(Clone, Default)]
@@ -43,7 +46,8 @@ impl Entry for AbsentBroker {
     }
 
     fn bytes(&self) -> usize {
-        ENTRY_BYTES + self.cluster.len() + self.name.len() + self.addr.len()
+        let zone = self.zone.as_deref().unwrap_or_default();
+        ENTRY_BYTES + self.cluster.len() + self.name.len() + self.addr.len() + zone.len()
     }
 }
 
@@ -98,6 +102,7 @@ impl AbsentBrokers {
                     time,
                     departure,
                     silent_ms: time - last_heard,
+                    zone: broker.zone_name,
                 });
             }
             _ => {}
@@ -216,6 +221,7 @@ mod tests {
             broker_name: name.into(),
             broker_id: 0,
             addr: addr.into(),
+            zone_name: None,
         }
     }
 

@@ -3,8 +3,8 @@
 //!
 //! - Format 1 has a CRC-32 and one [`Absent`]. It is only read.
 //! - Format 2 is a sequence of frames: a length, a CRC-32, and the changes of the record. The first frame inserts
-//!   the whole record. A frame has up to three parts, and a release skips those that it does not know:
-//!   the brokers and topics that have left, the gaps, and the [`Incidents`].
+//!   the whole record. A frame has up to four parts, and a release skips those that it does not know:
+//!   the brokers and topics that have left, the gaps, the [`Incidents`], and the zones of those brokers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -122,8 +122,9 @@ impl Record {
         };
         let start = bytes.len();
         bytes.extend([0; 8]);
+        let zones = Vec::from_iter(brokers.iter().map(|it| &it.zone));
         let first = (open.coverage, brokers, left, removed_brokers, returned);
-        postcard::to_extend(&(first, (gaps, no_gaps), incidents), &mut bytes)
+        postcard::to_extend(&(first, (gaps, no_gaps), incidents, zones), &mut bytes)
             .map_err(io::Error::other)?;
         let (prefix, body) = bytes[start..].split_at_mut(8);
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
@@ -228,7 +229,11 @@ impl Saved {
         let (gaps, no_gaps): Changes<Gap> = optional(body)?.unwrap_or_default();
         let incidents: Option<Incidents<Subject, LeftTopics, Closed, Vec<Incident>>> =
             optional(body)?;
+        let zones: Vec<Option<Name>> = optional(body)?.unwrap_or_default();
         *frames = rest;
+        for (broker, zone) in absent.1.iter_mut().zip(zones) {
+            broker.zone = zone;
+        }
         removed_brokers
             .iter()
             .for_each(|key: &(Name, Name, i64)| drop(self.brokers.remove(key)));

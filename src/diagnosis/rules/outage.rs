@@ -9,7 +9,7 @@ use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
 use crate::diagnosis::checks::table::{self as check, Check};
 use crate::diagnosis::conflicts::{self, LocatedConflict};
 use crate::diagnosis::faults::Fault;
-use crate::diagnosis::phrases::{self, count, few};
+use crate::diagnosis::phrases::{self, count, few, quoted};
 use crate::diagnosis::present::{Present, Scope};
 use crate::diagnosis::record::brokers::AbsentBroker;
 use crate::route::read::inventory::Shortfall;
@@ -263,16 +263,22 @@ impl<'a> Outage<'a> {
     fn check_brokers(&self, findings: &mut Findings) {
         let present = self.present;
         let start = self.at_least(check::BROKER_MISSING);
-        let labels = Vec::from_iter(self.missing_brokers.iter().map(|it| present.label(it)));
+        let mut labels = Vec::from_iter(self.missing_brokers.iter().map(|it| present.label(it)));
+        // Each server notices the losses in its own order, but all must write the same sentence.
+        labels.sort_unstable();
+        let zones = self.missing_brokers.iter().map(|it| it.zone.as_deref());
+        let shared_zone = zones.reduce(|a, b| a.filter(|_| a == b)).flatten();
+        let place = (shared_zone.filter(|zone| start.is_empty() && !zone.trim().is_empty()))
+            .map_or_else(String::new, |zone| format!(" in zone {}", quoted(zone)));
         let text = match &self.missing_brokers[..] {
             [] => return,
             [broker] => format!(
-                "Broker {} is missing: {}.",
+                "Broker {} is missing{place}: {}.",
                 labels[0],
                 present.departure_phrase(broker)
             ),
             _ => format!(
-                "{start}{} brokers are missing: {}.",
+                "{start}{} brokers are missing{place}: {}.",
                 labels.len(),
                 few(&labels)
             ),

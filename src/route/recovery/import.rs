@@ -145,6 +145,7 @@ impl ImportedBroker {
                 id: saved.id,
                 addr: saved.addr.into(),
                 cluster,
+                zone_name: None,
                 filter_bytes: names_bytes(names()),
                 filter_servers: (!servers.is_empty()).then(|| names().map(Name::from).collect()),
             },

@@ -22,6 +22,8 @@ pub struct Member {
     pub addr: Name,
     /// The cluster that it registered with; not always the group's.
     pub cluster: Name,
+    /// The zone that it registered with; not always the group's. `None` if it was only restored or copied.
+    pub zone_name: Option<Name>,
     /// Its filter servers (`filterServerTable`). Only brokers before 5.0 have any.
     pub filter_servers: Option<Arc<[Name]>>,
     /// Memory that `filter_servers` takes.
@@ -86,6 +88,7 @@ impl Group {
             broker_name: self.name.clone(),
             broker_id: member.id,
             addr: member.addr.clone(),
+            zone_name: member.zone_name.clone(),
         }
     }
 

@@ -342,6 +342,7 @@ impl Table {
         };
         let addr = before.map_or_else(|| Name::from(&*id.broker_addr), |entry| entry.addr.clone());
         let mut member = new_member(id, cluster.clone(), addr);
+        member.zone_name = r.zone_name.as_deref().map(Name::from);
         member.filter_servers = match &r.body.filter_servers {
             FilterServers::Unchanged => before
                 .filter(|entry| !entry.is_unconfirmed())
@@ -441,6 +442,7 @@ fn new_member(id: &Identity, cluster: Name, addr: Name) -> Member {
         id: id.broker_id,
         addr,
         cluster,
+        zone_name: None,
         filter_servers: None,
         filter_bytes: 0,
     }
