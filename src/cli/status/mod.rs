@@ -4,7 +4,8 @@
 mod cluster;
 mod compare;
 mod demands;
-pub(super) mod report;
+mod report;
+pub(super) mod sections;
 mod server;
 
 use std::collections::BTreeSet;
@@ -15,13 +16,13 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args};
 
 use super::context::{Checked, Context};
-use super::drain::MAX_LISTED_NAMES;
 use super::drain::wait::parse_time;
 use super::output::{self, DONE, Format, Report as _, print_error};
 use super::suggest::SettingsArgs;
 use crate::diagnosis::checks::table;
 use cluster::Cluster;
 use report::Verdict;
+use sections::{Entry, abridge};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A broker of 5.x scans its whole timer wheel for each probe.
@@ -118,8 +119,8 @@ impl StatusOptions {
                 return Ok(output::print(&verdict, format));
             }
             let pending = verdict.pending();
-            print_changes("no longer", &(&shown - &pending));
-            print_changes("waiting", &(&pending - &shown));
+            print_changes("no longer", &shown - &pending);
+            print_changes("waiting", &pending - &shown);
             shown = pending;
             drop(verdict);
             thread::sleep(interval.min(remaining));
@@ -127,11 +128,8 @@ impl StatusOptions {
     }
 }
 
-fn print_changes(label: &str, lines: &BTreeSet<String>) {
-    for line in lines.iter().take(MAX_LISTED_NAMES) {
+fn print_changes(label: &str, entries: BTreeSet<Entry>) {
+    for line in abridge(entries) {
         print_error(&format!("{label}: {line}"));
-    }
-    if lines.len() > MAX_LISTED_NAMES {
-        print_error(&format!("{label}: {} more", lines.len() - MAX_LISTED_NAMES));
     }
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
+use super::sections::{Entry, add_section, group_equal, prefix};
 use super::server::Server;
 use crate::cli::controller::status::Node;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::probe;
-use crate::diagnosis::checks::finding::{Finding, Findings, remedies};
+use crate::diagnosis::checks::finding::{Finding, Findings};
 use crate::diagnosis::checks::table::{SERVERS_DISAGREE, Severity};
 use crate::diagnosis::phrases::count;
 use crate::diagnosis::report::ServerStatus;
@@ -24,8 +25,6 @@ const HEADER: [&str; 7] = [
     "CLIENTS",
     "MEMORY",
 ];
-/// Maximum number of lines printed in one section of the text report, such as "Problems".
-const MAX_SECTION_LINES: usize = 20;
 
 /// The state of a cluster, with the failed checks of all its servers.
 pub(super) struct Verdict<'a> {
@@ -47,11 +46,7 @@ impl<'a> Verdict<'a> {
             text: complete(&it.text),
             ..it.clone()
         });
-        let of_servers = merge(
-            &cluster,
-            |server| server.status.checks.0.clone(),
-            |it| &mut it.text,
-        );
+        let of_servers = merge(&cluster, Server::findings, |it| &mut it.text);
         let mut findings = Findings(of_controllers.chain(of_servers).collect());
         if let items @ 1.. = cluster.disagreements.len() {
             let text = format!(
@@ -92,13 +87,14 @@ impl<'a> Verdict<'a> {
     }
 
     /// One line for each reason why the exit code is not 0.
-    pub(super) fn pending(&self) -> BTreeSet<String> {
+    pub(super) fn pending(&self) -> BTreeSet<Entry> {
         let is_down = |node: &&Node| node.summary.as_ref().is_err_and(|it| !is_java_error(it));
         let controllers = self.cluster.controllers.iter().filter(is_down);
         let problems = self.findings.of(Severity::Problem);
         self.failures()
             .chain(controllers.map(Node::to_string))
-            .chain(problems.filter(|it| !self.is_ignored(it)).map(line))
+            .map(Entry::plain)
+            .chain(problems.filter(|it| !self.is_ignored(it)).map(Entry::of))
             .collect()
     }
 
@@ -122,18 +118,20 @@ impl Report for Verdict<'_> {
     fn text(&self) -> Vec<Line> {
         let cluster = &self.cluster;
         let mut lines = table(cluster);
-        let mut add = |title, section: Vec<String>| add_section(&mut lines, title, &section);
-        add(
-            "Controllers",
-            cluster.controllers.iter().map(Node::to_string).collect(),
-        );
+        let mut add = |title, section| add_section(&mut lines, title, section);
+        let controllers = cluster.controllers.iter().map(Node::to_string);
+        add("Controllers", controllers.map(Entry::plain).collect());
         let drains = |server: &Server| server.drains.iter().map(ToString::to_string).collect();
-        add("Drains", merge(cluster, drains, |line| line));
+        let drains = merge(cluster, drains, |line| line);
+        add("Drains", drains.into_iter().map(Entry::plain).collect());
         let disagreements = cluster.disagreements.iter().map(|((kind, name), values)| {
             let values = values.iter().map(|(address, value)| {
                 format!("{} on {address}", value.as_deref().unwrap_or("missing"))
             });
-            format!("{kind} {name}: {}", Vec::from_iter(values).join("; "))
+            Entry {
+                kind: kind.to_string(),
+                text: format!("{kind} {name}: {}", Vec::from_iter(values).join("; ")),
+            }
         });
         add(
             "Disagreements (namesrv diff has the details)",
@@ -143,18 +141,16 @@ impl Report for Verdict<'_> {
             .findings
             .of(Severity::Problem)
             .partition(|it| self.is_ignored(it));
+        let notices = self.findings.of(Severity::Notice);
+        add("Notices", notices.map(Entry::of).collect());
         add(
-            "Notices",
-            self.findings.of(Severity::Notice).map(line).collect(),
+            "Ignored problems",
+            ignored.into_iter().map(Entry::of).collect(),
         );
-        add("Ignored problems", ignored.into_iter().map(line).collect());
-        add(
-            "Problems",
-            self.failures()
-                .chain(problems.iter().copied().map(line))
-                .collect(),
-        );
-        add("Remedies", remedies(problems));
+        let failures = self.failures().map(Entry::plain);
+        let entries = failures.chain(problems.iter().copied().map(Entry::of));
+        add("Problems", entries.collect());
+        add("Remedies", Entry::remedies(problems));
         lines.extend([String::new(), probe::coverage(cluster.probe.as_ref())]);
         if self.exit_code() == DONE {
             lines.push(self.conclusion().to_owned());
@@ -219,10 +215,6 @@ fn has_code(finding: &Finding, codes: &[String]) -> bool {
         .any(|code| code.eq_ignore_ascii_case(&finding.code))
 }
 
-pub(crate) fn line(finding: &Finding) -> String {
-    format!("{} [{}]", finding.text, finding.code)
-}
-
 /// Merges the items of all servers, without duplicates. If only some servers report an item, its text is
 /// prefixed with their addresses.
 fn merge<T: PartialEq>(
@@ -230,39 +222,15 @@ fn merge<T: PartialEq>(
     items_of: impl Fn(&Server) -> Vec<T>,
     text_of: impl Fn(&mut T) -> &mut String,
 ) -> Vec<T> {
-    let mut merged = Vec::<(T, Vec<&str>)>::new();
-    for (address, server) in cluster.responses() {
-        for item in items_of(server) {
-            match merged.iter_mut().find(|(known, _)| *known == item) {
-                Some((_, addresses)) => addresses.push(address),
-                None => merged.push((item, vec![address])),
-            }
-        }
-    }
-    let label = |(mut item, addresses): (T, Vec<&str>)| {
-        if addresses.len() != cluster.servers.len() {
-            text_of(&mut item).insert_str(0, &format!("{}: ", addresses.join(", ")));
-        }
+    let items = cluster.responses().flat_map(|(address, server)| {
+        let items = items_of(server).into_iter();
+        items.map(move |item| (address, item))
+    });
+    let label = |(addresses, mut item): (Vec<&str>, T)| {
+        text_of(&mut item).insert_str(0, &prefix(&addresses, cluster.servers.len()));
         item
     };
-    merged.into_iter().map(label).collect()
-}
-
-pub(crate) fn add_section(text: &mut Vec<String>, title: &str, lines: &[String]) {
-    if lines.is_empty() {
-        return;
-    }
-    text.push(String::new());
-    text.push(format!("{title}:"));
-    for line in lines.iter().take(MAX_SECTION_LINES) {
-        text.push(format!("  {line}"));
-    }
-    if lines.len() > MAX_SECTION_LINES {
-        text.push(format!(
-            "  and {} more; --json lists all",
-            lines.len() - MAX_SECTION_LINES
-        ));
-    }
+    group_equal(items, T::eq).into_iter().map(label).collect()
 }
 
 fn table(cluster: &Cluster<'_>) -> Vec<String> {

@@ -20,6 +20,7 @@ pub(super) struct Group {
     broker_name: String,
     broker_addrs: BTreeMap<i64, String>,
     is_in_zone: Option<bool>,
+    obstacle: Option<String>,
 }
 
 impl Explanation {
@@ -31,7 +32,12 @@ impl Explanation {
 
     /// `Brokers: a (10.0.0.1:10911, slave 10.0.0.2:10911), b (10.0.0.3:10911)`
     pub(super) fn addresses(&self) -> Option<String> {
-        let groups = self.groups();
+        let mut groups = self.groups();
+        // The order of a route can differ between servers. Names that producers cannot use stay first.
+        groups.sort_by_cached_key(|it| {
+            let is_writable = it.obstacle.is_none() && it.is_in_zone != Some(false);
+            (is_writable, it.broker_name.clone())
+        });
         let total = self.details.get("brokers").and_then(|it| it.as_u64());
         let total = groups.len().max(total.unwrap_or(0) as usize);
         let listed = groups.iter().take(MAX_LISTED_NAMES).map(|group| {

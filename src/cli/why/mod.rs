@@ -1,6 +1,7 @@
 //! `namesrv why`: prints why a topic has no route or no writable queue. Fetches the explanation from each
 //! server, over the NameServer port or from the HTTP page `/why`.
 
+mod answers;
 mod brokers;
 mod route;
 mod sources;
@@ -16,7 +17,7 @@ use super::context::{Checked, Context};
 use super::drain::MAX_LISTED_NAMES;
 use super::output::{self, DONE, Format, Line, NO_RESPONSE, PROBLEM, Report, print_error};
 use super::probe::{self, Probe, Targets};
-use super::status::report::{add_section, line};
+use super::status::sections::{Entry, add_section};
 use super::suggest::SettingsArgs;
 use crate::diagnosis::checks::finding::{Finding, Findings, remedies};
 use crate::diagnosis::checks::table::Severity;
@@ -25,6 +26,7 @@ use crate::server::process::threads::on_each;
 use crate::server::remote::client::Client;
 use crate::server::remote::{kv, report};
 use crate::settings::limits::MAX_FRAME_BYTES;
+use answers::Answer;
 use sources::{Source, is_web_address, page_of};
 
 /// Timeout for the response of one server.
@@ -63,9 +65,8 @@ struct Explanation {
 }
 
 impl Explanation {
-    fn lines(&self, server: Option<&str>) -> Vec<Line> {
-        let server = server.map_or_else(String::new, |server| format!("{server}: "));
-        let mut lines = vec![format!("{server}{}", self.summary)];
+    fn answer(&self) -> Answer<'_> {
+        let mut lines = Vec::new();
         if !self.nearest.is_empty() {
             lines.push(format!("  Similar names: {}", self.nearest.join(", ")));
         }
@@ -81,7 +82,10 @@ impl Explanation {
                 .iter()
                 .map(|remedy| format!("  {remedy}")),
         );
-        lines.into_iter().map(Line::Stdout).collect()
+        Answer {
+            summary: &self.summary,
+            details: lines,
+        }
     }
 }
 
@@ -172,27 +176,27 @@ impl Explanations<'_> {
             ("Notices", Severity::Notice),
             ("Problems", Severity::Problem),
         ] {
-            let findings = Vec::from_iter(self.probe_findings(severity).map(line));
-            add_section(&mut lines, title, &findings);
+            let findings = Vec::from_iter(self.probe_findings(severity).map(Entry::of));
+            add_section(&mut lines, title, findings);
         }
-        let remedies = remedies(self.probe_findings(Severity::Problem));
-        add_section(&mut lines, "Remedies", &remedies);
+        let remedies = Entry::remedies(self.probe_findings(Severity::Problem));
+        add_section(&mut lines, "Remedies", remedies);
         lines
     }
 }
 
 impl Report for Explanations<'_> {
     fn text(&self) -> Vec<Line> {
-        let lines = self
-            .responses
-            .iter()
-            .flat_map(|(address, response)| match response {
-                Ok(explanation) => explanation.lines((self.responses.len() > 1).then_some(address)),
-                Err(error) => vec![Line::Stderr(format!("{address}: {error}"))],
-            });
+        let (mut answers, mut lines) = (Vec::new(), Vec::new());
+        for (address, response) in &self.responses {
+            match response {
+                Ok(explanation) => answers.push((*address, explanation.answer())),
+                Err(error) => lines.push(Line::Stderr(format!("{address}: {error}"))),
+            }
+        }
+        let merged = answers::merge(answers, self.responses.len()).into_iter();
+        lines.extend(merged.chain(self.probe_lines()).map(Line::Stdout));
         lines
-            .chain(self.probe_lines().into_iter().map(Line::Stdout))
-            .collect()
     }
 
     fn json(&self) -> Value {

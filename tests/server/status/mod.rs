@@ -10,6 +10,7 @@ mod every_command;
 mod gates;
 mod lists;
 mod probe;
+mod rack;
 mod reports;
 
 use std::sync::Arc;
