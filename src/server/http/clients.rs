@@ -226,7 +226,7 @@ pub(super) async fn readers(
     let window = Window::new(String::new(), query.offset, query.limit);
     in_pieces(Slot::of(&shared), async move |pieces| {
         let (snapshot, client_stats) = (shared.published.load_full(), shared.client_stats());
-        let served = client_stats.readers(&snapshot, &query.topic);
+        let served = client_stats.known_readers(&snapshot, &query.topic);
         let refused = client_stats.askers(&snapshot, &query.topic);
         drop((snapshot, client_stats));
         let mut rows = BTreeMap::new();

@@ -64,7 +64,8 @@ impl OldClients {
     }
 
     /// Those that have read the route of an application's topic on one of these brokers. Every
-    /// client reads RocketMQ's own topics, so those do not count.
+    /// client reads RocketMQ's own topics, so those do not count. A client whose reads may have been
+    /// dropped counts as a reader of every topic.
     pub(crate) async fn reading(
         is_wanted: impl Fn(&Group) -> bool,
         stats_by_core: &[Arc<ClientStats>],
@@ -72,13 +73,17 @@ impl OldClients {
         now_ms: u64,
         pace: &Pace,
     ) -> Self {
-        let mut by_topic = BTreeMap::<u32, Vec<_>>::new();
+        let (mut by_topic, mut uncertain) = (BTreeMap::<u32, Vec<_>>::new(), Vec::new());
         for stats in stats_by_core {
             let mut old = BTreeMap::new();
             for record in stats.clients.listed(now_ms) {
                 let identity = &record.identity;
                 if let Some(kind) = Kind::of(identity.language, identity.version) {
-                    old.insert(record.id, (kind, identity.address));
+                    let client = (kind, identity.address);
+                    match stats.may_lack_reads_of(&record, now_ms) {
+                        true => uncertain.push(client),
+                        false => _ = old.insert(record.id, client),
+                    }
                 }
                 pace.step(ENTRY_UNITS).await;
             }
@@ -90,7 +95,8 @@ impl OldClients {
             }
         }
         let mut read = Vec::new();
-        if !by_topic.is_empty() {
+        let mut uncertain = Some(&uncertain).filter(|clients| !clients.is_empty());
+        if !by_topic.is_empty() || uncertain.is_some() {
             let mut topics = TopicSet::default();
             for (id, _) in snapshot.groups().filter(|(_, group)| is_wanted(group)) {
                 for (page, own, _) in snapshot.rows_of(id) {
@@ -100,7 +106,9 @@ impl OldClients {
             }
             for topic in topics.ids().filter_map(|id| snapshot.topic_name(id)) {
                 let clients = by_topic.get(&topic_key(snapshot, topic));
-                read.extend(clients.filter(|_| snapshot.is_application(topic)));
+                if clients.or(uncertain).is_some() && snapshot.is_application(topic) {
+                    read.extend(clients.into_iter().chain(uncertain.take()));
+                }
                 pace.step(ENTRY_UNITS).await;
             }
         }

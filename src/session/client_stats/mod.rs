@@ -18,7 +18,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
 
 pub(super) use clients::Connected;
-use clients::{Directory, Records};
+use clients::{Directory, Record, Records};
 pub(crate) use fallback::OldClients;
 pub(super) use fallback::OldClientsQuery;
 pub(crate) use identity::release_name;
@@ -47,9 +47,9 @@ impl Capacity {
         let parts = cores.next_power_of_two().min(32);
         Self {
             clients: 32_768 / parts,
-            readers: 131_072 / parts.max(4),
-            absent_topics: 4096 / parts.max(4),
-            askers: 32_768 / parts.max(4),
+            readers: 131_072 / parts,
+            absent_topics: 4096 / parts,
+            askers: 32_768 / parts,
         }
     }
 }
@@ -64,6 +64,13 @@ pub(crate) struct ClientStats {
     absent_names: Names,
     /// Apart from `readers`, so that a flood of absent topics does not displace those.
     askers: Table,
+}
+
+impl ClientStats {
+    /// Whether this client of the core may have read routes that the table of readers has dropped.
+    fn may_lack_reads_of(&self, client: &Record, now_ms: u64) -> bool {
+        client.identity.broker_conn.is_none() && self.readers.is_incomplete(now_ms)
+    }
 }
 
 /// The writing side of a [`ClientStats`].

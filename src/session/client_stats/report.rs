@@ -187,9 +187,25 @@ impl<'a> Report<'a> {
         open.filter_map(denial).collect_tree()
     }
 
-    /// The clients that got the route of `topic`.
-    pub(crate) fn readers(&self, snapshot: &Snapshot, topic: &str) -> Listed<Reader> {
+    /// The clients that are known to have got the route of `topic`.
+    pub(crate) fn known_readers(&self, snapshot: &Snapshot, topic: &str) -> Listed<Reader> {
         self.of_topic(|stats| &stats.readers, snapshot, topic)
+    }
+
+    /// The known readers of `topic`, and then, with no requests, the clients whose reads may have been dropped.
+    /// A warning about readers uses this list, because the lack of a warning says that there are none.
+    pub(crate) fn readers(&self, snapshot: &Snapshot, topic: &str) -> Listed<Reader> {
+        let mut readers = self.known_readers(snapshot, topic);
+        for (stats, records) in &self.cores {
+            let uncertain = records.values();
+            let uncertain = uncertain.filter(|it| stats.may_lack_reads_of(it, self.now_ms));
+            readers.items.extend(uncertain.map(|record| Reader {
+                program: Program::of(record),
+                requests: 0,
+                idle_ms: self.now_ms.saturating_sub(record.last_ms.load(Relaxed)),
+            }));
+        }
+        readers
     }
 
     /// The clients that asked for `topic` while it was absent.

@@ -6,6 +6,10 @@ use std::sync::atomic::{AtomicU32, AtomicU64, fence};
 use super::RETENTION_MS;
 
 const WAYS: usize = 8;
+/// A key can be in its own bucket or in the next three. With one bucket alone, a table would drop keys from about
+/// a fifth of its capacity on.
+const PROBED_BUCKETS: usize = 4;
+/// The key of a slot that was never used.
 const FREE: u64 = 0;
 /// Times are stored in units of 1,024 ms.
 const TICK_SHIFT: u32 = 10;
@@ -16,6 +20,15 @@ struct Slot {
     key: AtomicU64,
     count: AtomicU32,
     last_tick: AtomicU32,
+}
+
+impl Slot {
+    #[inline]
+    fn add_one(&self, now_ms: u64) {
+        let count = self.count.load(Relaxed).saturating_add(1);
+        self.count.store(count, Relaxed);
+        self.last_tick.store(tick(now_ms), Relaxed);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -52,35 +65,46 @@ impl Table {
         let index = ((mixed * self.buckets.len() as u64) >> 32) as usize;
         let slots = &self.buckets[index].0;
         match slots.iter().find(|slot| slot.key.load(Relaxed) == key) {
-            Some(slot) => {
-                let count = slot.count.load(Relaxed).saturating_add(1);
-                slot.count.store(count, Relaxed);
-                slot.last_tick.store(tick(now_ms), Relaxed);
-            }
-            None => self.insert(index, key, now_ms, on_insert),
+            Some(slot) => slot.add_one(now_ms),
+            None => self.count_or_insert(index, key, now_ms, on_insert),
         }
     }
 
-    /// Takes a free or expired slot, or else the one with the lowest count.
+    /// Searches the buckets from `first` on. A new key takes a free or expired slot, or else the one with the
+    /// lowest count.
     #[inline(never)]
-    fn insert(&self, index: usize, key: u64, now_ms: u64, on_insert: impl FnOnce(usize)) {
-        let slots = &self.buckets[index].0;
-        let is_unused = |slot: &Slot| {
-            slot.key.load(Relaxed) == FREE || has_expired(slot.last_tick.load(Relaxed), now_ms)
-        };
-        let way = slots.iter().position(is_unused).unwrap_or_else(|| {
+    fn count_or_insert(&self, first: usize, key: u64, now_ms: u64, on_insert: impl FnOnce(usize)) {
+        let (mut rarest, mut lowest_count) = (first * WAYS, u32::MAX);
+        'search: for index in (first..first + PROBED_BUCKETS).map(|it| it % self.buckets.len()) {
+            for (way, slot) in self.buckets[index].0.iter().enumerate() {
+                let stored = slot.key.load(Relaxed);
+                if stored == key {
+                    return slot.add_one(now_ms);
+                }
+                let count = match has_expired(slot.last_tick.load(Relaxed), now_ms) {
+                    true => 0,
+                    false => slot.count.load(Relaxed),
+                };
+                if count < lowest_count {
+                    (rarest, lowest_count) = (index * WAYS + way, count);
+                }
+                // No key was ever stored beyond a free slot.
+                if stored == FREE {
+                    break 'search;
+                }
+            }
+        }
+        if lowest_count > 0 {
             self.incomplete_until_ms
                 .store(now_ms + RETENTION_MS, Relaxed);
-            let rarest = (0..WAYS).min_by_key(|way| slots[*way].count.load(Relaxed));
-            rarest.unwrap_or_default()
-        });
-        let slot = &slots[way];
+        }
+        let slot = &self.buckets[rarest / WAYS].0[rarest % WAYS];
         // The key is the sequence number of a seqlock: see `entries`.
         slot.key.store(FREE, Relaxed);
         fence(Release);
         slot.count.store(1, Relaxed);
         slot.last_tick.store(tick(now_ms), Relaxed);
-        on_insert(index * WAYS + way);
+        on_insert(rarest);
         slot.key.store(key, Release);
     }
 

@@ -203,6 +203,28 @@ fn flood_of_absent_topics_displaces_neither_frequent_ones_nor_readers() {
 }
 
 #[test]
+fn no_number_of_cores_drops_a_read_of_5000_clients_with_ten_topics() {
+    let snapshot = snapshot();
+    let hashes = Vec::from_iter((0..316).map(|topic| snapshot.topic_hash(&format!("t{topic}"))));
+    for count in [1, 2, 4, 32] {
+        let cores = Vec::from_iter((0..count).map(|_| Counter::new(Capacity::of_one_in(count))));
+        for number in 0..5000 {
+            let core = &cores[number % count];
+            let client = connect(core, number as u32, NOW_MS);
+            // The second round must find the entries that did not fit into their own bucket.
+            for topic in (0..10).chain(0..10) {
+                core.add_read(hashes[(7 * number + 31 * topic) % 316], &client, NOW_MS);
+            }
+        }
+        let tables = cores.iter().map(|core| &core.stats.readers);
+        assert!(tables.clone().all(|table| !table.is_incomplete(NOW_MS)));
+        let entries = tables.flat_map(|table| table.entries(NOW_MS, |_| ()));
+        let twice = entries.filter(|(entry, ())| entry.count == 2);
+        assert_eq!(twice.count(), 50_000, "{count} cores");
+    }
+}
+
+#[test]
 fn long_names_are_cut_between_characters() {
     let names = Names::new(1);
     for name in ["", "topic", "8 bytes!", &"x".repeat(256)] {

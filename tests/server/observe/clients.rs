@@ -2,11 +2,14 @@
 
 use serde_json::json;
 
-use super::cluster::master;
+use super::cluster::{master, registration, send};
 use super::site::{Site, column};
+use crate::clients::connect_from;
+use testkit::harness::{Ended, Home, cores};
 use testkit::peer::Peer;
+use testkit::ports::refusing_address;
 use testkit::request::Request;
-use testkit::requests::route;
+use testkit::requests::{put_kv, route};
 
 fn old_route(topic: &str) -> Request {
     route(topic).with("AccessKey", "shop").with_version(401)
@@ -93,14 +96,14 @@ fn topics_have_their_readers_and_clients_their_topics() {
 fn flood_of_absent_topics_makes_the_list_an_estimate() {
     let site = Site::start();
     let mut peer = site.server.connect();
-    for batch in 0..20 {
+    for batch in 0..50 {
         let frame = |number| route(&format!("t-{batch}-{number}")).json_frame();
         peer.send(&(0..100).flat_map(frame).collect::<Vec<_>>());
         peer.answers(100);
     }
     let page = site.json("/absent-topics?limit=0");
     assert_eq!(page["isEstimate"], true);
-    assert!(page["total"].as_u64().unwrap() < 2000);
+    assert!(page["total"].as_u64().unwrap() < 5000);
 }
 
 #[test]
@@ -116,5 +119,79 @@ fn client_on_the_host_of_a_broker_has_its_own_row() {
         let rows = site.json(&format!("/clients?role={role}"))["clients"].take();
         assert_eq!(column(&rows, "address"), ["127.0.0.1"]);
         assert_eq!(rows[0]["connections"], 1);
+    }
+}
+
+/// Each client has its own address, reads `each` of the topics, and leaves.
+fn read_routes(site: &Site, clients: usize, each: usize, topics: &[String]) {
+    let frames = Vec::from_iter(topics.iter().map(|topic| route(topic).binary_frame()));
+    for client in 0..clients {
+        let [.., high, low] = client.to_be_bytes();
+        let mut peer = connect_from([127, 1, high, low], &site.server);
+        let own = (0..each).flat_map(|number| &frames[(each * client + number) % frames.len()]);
+        peer.send(&Vec::from_iter(own.copied()));
+        (0..each).for_each(|_| drop(peer.read_frame().unwrap()));
+    }
+}
+
+/// The returned connection is that of the topics' broker.
+fn one_core_with_topics(count: usize) -> (Site, Peer, Vec<String>) {
+    let site = Site::with(&[("namesrv.cores", &cores(1))]);
+    let topics = Vec::from_iter((0..count).map(|number| format!("t{number}")));
+    let broker = master(
+        &site,
+        "b",
+        &Vec::from_iter(topics.iter().map(String::as_str)),
+    );
+    (site, broker, topics)
+}
+
+#[test]
+#[ignore = "heavy, extra: 5,000 clients read 50,000 routes"]
+fn one_core_lists_all_readers_of_5000_clients_with_ten_topics() {
+    let (site, _broker, topics) = one_core_with_topics(316);
+    read_routes(&site, 5000, 10, &topics);
+    // Each page reads all tables, so a sample of the topics must do.
+    for (number, topic) in topics.iter().enumerate().step_by(32) {
+        let page = site.json(&format!("/readers?topic={topic}&limit=0"));
+        let readers = (number..50_000).step_by(topics.len()).count();
+        assert_eq!(
+            [&page["total"], &page["isEstimate"]],
+            [&json!(readers), &json!(false)]
+        );
+    }
+}
+
+#[test]
+#[ignore = "heavy: 150,000 reads overfill the table of readers"]
+fn old_client_whose_read_was_dropped_still_gets_its_warnings() {
+    let (site, _broker, topics) = one_core_with_topics(500);
+    let with_rare_topic = |name| {
+        registration(name, 0, 1, &["rare"]).set("brokerAddr", &refusing_address().to_string())
+    };
+    let _others = send(&site, ["old", "other"].map(with_rare_topic));
+    let address = site.server.address.to_string();
+    let run = |words: &[&str]| Home::new().run(&[words, &["-n", &address]].concat());
+    let has_warning = |it: &Ended| {
+        [&it.stdout, &it.stderr]
+            .iter()
+            .any(|it| it.contains("Old Java clients (4.9.4"))
+    };
+    let mut old = site.connect_from(3);
+    old.ask(&old_route("t0"));
+    old.ask(&put_kv("NAMESRV_DRAIN", "old", "readonly"));
+    let commands: [&[&str]; 3] = [&["why", "rare"], &["status"], &["drain", "old", "--force"]];
+    assert!(!commands.iter().any(|words| has_warning(&run(words))));
+
+    // The server cannot tell whether a dropped entry was a read of `rare`.
+    read_routes(&site, 300, 500, &topics);
+    let readers = site.json("/readers?topic=rare");
+    assert_eq!(
+        [&readers["isEstimate"], &readers["total"]],
+        [&json!(true), &json!(0)]
+    );
+    for words in commands {
+        let ended = run(words);
+        assert!(has_warning(&ended), "{ended:?}");
     }
 }
