@@ -4,6 +4,9 @@
 # The health checks of `namesrv status` are the source of each verdict. An alert whose subject has a check is silent
 # while that check passes, and HealthCheckFails reports the problems without an alert of their own. The rules say
 # `unless ... == 0`, so that they also work for a server whose release lacks the check.
+#
+# A server raises one alert for each kind of fault, however many clusters have it. The delay of such an alert counts
+# for each cluster, in a subquery, so that short faults in one cluster after another do not add up.
 groups:
   - name: rocketmq-nameserver
     interval: 15s # Prometheus's default of a minute would miss some silent brokers
@@ -29,11 +32,16 @@ groups:
 
       - alert: BrokersMissing
         # The gauge counts the brokers of BROKER_MISSING and BROKER_STOPPED.
-        expr: rocketmq_nameserver_absent_brokers > 0
-        for: 3m
+        expr: >-
+          sum without (cluster) (rocketmq_nameserver_absent_brokers)
+          and count without (cluster) (count_over_time((rocketmq_nameserver_absent_brokers > 0)[3m:15s]) >= 12)
+        for: 15s
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.cluster }} has lost {{ $value }} brokers at {{ $labels.instance }}"
+          summary: >-
+            {{ $labels.instance }} has lost {{ $value }} brokers in
+            {{ range $i, $it := printf "rocketmq_nameserver_absent_brokers{instance=%q, job=%q} > 0" $labels.instance $labels.job | query | sortByLabel "cluster" }}
+            {{- if lt $i 3 }}{{ if $i }}, {{ end }}{{ $it.Labels.cluster }}{{ else if eq $i 3 }} and other clusters{{ end }}{{ end }}
           description: "namesrv status names those that are missing or stopped. After a planned removal, run namesrv forget."
 
       - alert: BrokersFlapping
@@ -58,12 +66,16 @@ groups:
 
       - alert: BrokersWithoutMaster
         expr: >-
-          rocketmq_nameserver_broker_groups_without_master > 0
+          sum without (cluster) (rocketmq_nameserver_broker_groups_without_master > 0)
+          and count without (cluster) (count_over_time((rocketmq_nameserver_broker_groups_without_master > 0)[1m:15s]) >= 4)
           unless on (instance, job) rocketmq_nameserver_health_check{code="NO_MASTER"} == 0
-        for: 1m
+        for: 15s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} broker names in {{ $labels.cluster }} have no master"
+          summary: >-
+            {{ $labels.instance }} knows no master for {{ $value }} broker names in
+            {{ range $i, $it := printf "rocketmq_nameserver_broker_groups_without_master{instance=%q, job=%q} > 0" $labels.instance $labels.job | query | sortByLabel "cluster" }}
+            {{- if lt $i 3 }}{{ if $i }}, {{ end }}{{ $it.Labels.cluster }}{{ else if eq $i 3 }} and other clusters{{ end }}{{ end }}
           description: "They take no sends. Start the master, or let a slave take over."
 
       - alert: MastersSilent
@@ -78,12 +90,15 @@ groups:
 
       - alert: BrokersConflict
         expr: >-
-          rocketmq_nameserver_broker_conflict > 0
+          count without (first, second) (rocketmq_nameserver_broker_conflict > 0)
           unless on (instance, job) max by (instance, job) (rocketmq_nameserver_health_check{code=~"BROKER_CONFLICT|MASTER_DEPOSED"}) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The brokers {{ $labels.first }} and {{ $labels.second }} conflict"
+          summary: >-
+            Brokers conflict at {{ $labels.instance }}:
+            {{ range $i, $it := printf "rocketmq_nameserver_broker_conflict{instance=%q, job=%q}" $labels.instance $labels.job | query | sortByLabel "first" }}
+            {{- if lt $i 3 }}{{ if $i }}, {{ end }}{{ $it.Labels.first }} with {{ $it.Labels.second }}{{ else if eq $i 3 }} and other pairs{{ end }}{{ end }}
           description: "Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id."
 
       - alert: SwitchInterrupted
@@ -141,7 +156,7 @@ groups:
           rocketmq_nameserver_unwritable_topics > 0
           unless on (instance, job) rocketmq_nameserver_health_check{code="TOPIC_UNWRITABLE"} == 0
         for: 3m
-        labels: { severity: warning }
+        labels: { severity: critical }
         annotations:
           summary: "{{ $value }} topics have no writable queue at {{ $labels.instance }}"
           description: "The status page names them, and namesrv why TOPIC gives the reason."
@@ -149,12 +164,14 @@ groups:
       - alert: NameServersDisagree
         # If all servers knew as many brokers as the one that knows most, the sum would be this product. A server
         # that does not know the cluster has no series for it.
-        expr: max by (job, cluster) (rocketmq_nameserver_brokers) * on (job) group_left count by (job) (rocketmq_nameserver_up) != sum by (job, cluster) (rocketmq_nameserver_brokers)
-        for: 3m
+        expr: >-
+          count by (job) (count_over_time((max by (job, cluster) (rocketmq_nameserver_brokers) * on (job) group_left count by (job) (rocketmq_nameserver_up)
+          != sum by (job, cluster) (rocketmq_nameserver_brokers))[3m:15s]) >= 12)
+        for: 15s
         labels: { severity: warning }
         annotations:
-          summary: "NameServers know different numbers of brokers in {{ $labels.cluster }}"
-          description: "A broker does not reach all of them, or does not have all of them in namesrvAddr."
+          summary: "The NameServers of {{ $labels.job }} know different numbers of brokers in {{ $value }} clusters"
+          description: "namesrv status names the brokers. They do not reach all servers, or do not have all of them in namesrvAddr."
 
       - alert: HeartbeatsLate
         # without `for`, because the broker is removed 45 seconds later

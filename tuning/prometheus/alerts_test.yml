@@ -116,10 +116,83 @@ tests:
           - { labels: '{alertname="NameServerNotReady", instance="dead"}', value: 1 }
           - { labels: '{alertname="NameServerNotReady", instance="never"}', value: 1 }
           - { labels: '{alertname="NameServerWithoutBrokers", instance="empty"}', value: 1 }
-          - { labels: '{alertname="BrokersMissing", instance="a", cluster="smaller"}', value: 1 }
-          - { labels: '{alertname="BrokersMissing", instance="a", cluster="gone"}', value: 1 }
-          - { labels: '{alertname="NameServersDisagree", cluster="smaller"}', value: 1 }
-          - { labels: '{alertname="NameServersDisagree", cluster="gone"}', value: 1 }
+          - { labels: '{alertname="BrokersMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="NameServersDisagree"}', value: 1 }
+    alert_rule_test:
+      - alertname: NameServersDisagree
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: "n" }
+            exp_annotations:
+              summary: The NameServers of n know different numbers of brokers in 2 clusters
+              description: namesrv status names the brokers. They do not reach all servers, or do not have all of them in namesrvAddr.
+
+  - name: the loss of a rack raises one alert for each server and kind of fault, with the labels of its target
+    interval: 1m
+    input_series:
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", team="mq", cluster="c1"}', values: _ 3x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", team="mq", cluster="c1"}', values: 0 2x9 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", team="mq", cluster="c2"}', values: _ 3x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", team="mq", cluster="c2"}', values: 0 2x9 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", team="mq", cluster="c3"}', values: _ 3x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", team="mq", cluster="c3"}', values: 0 2x9 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", team="mq", cluster="c4"}', values: _ 3x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", team="mq", cluster="c4"}', values: 0 2x9 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="b", job="n", team="mq", cluster="c1"}', values: _ 3x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="b", job="n", team="mq", cluster="c1"}', values: 0 2x9 }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="b", job="n", team="mq", cluster="c2"}', values: _ 3x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="b", job="n", team="mq", cluster="c2"}', values: 0 2x9 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="b", job="n", team="mq", cluster="c3"}', values: 0x10 }
+      - { series: 'rocketmq_nameserver_unwritable_topics{instance="a", job="n", team="mq"}', values: 0 504x9 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m45s
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m45s
+        exp_samples:
+          - { labels: '{alertname="BrokersWithoutMaster"}', value: 2 }
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="BrokersMissing", severity="warning"}', value: 2 }
+          - { labels: '{alertname="BrokersWithoutMaster", severity="critical"}', value: 2 }
+          - { labels: '{alertname="TopicsNoLongerWritable", severity="critical"}', value: 1 }
+    alert_rule_test:
+      - alertname: BrokersMissing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, job: "n", team: mq }
+            exp_annotations:
+              summary: a has lost 12 brokers in c1, c2, c3 and other clusters
+              description: &missing namesrv status names those that are missing or stopped. After a planned removal, run namesrv forget.
+          - exp_labels: { severity: warning, instance: b, job: "n", team: mq }
+            exp_annotations: { summary: "b has lost 6 brokers in c1, c2", description: *missing }
+      - alertname: BrokersWithoutMaster
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, job: "n", team: mq }
+            exp_annotations:
+              summary: a knows no master for 8 broker names in c1, c2, c3 and other clusters
+              description: &masterless They take no sends. Start the master, or let a slave take over.
+          - exp_labels: { severity: critical, instance: b, job: "n", team: mq }
+            exp_annotations: { summary: "b knows no master for 4 broker names in c1, c2", description: *masterless }
+
+  - name: short faults in one cluster after another do not add up
+    interval: 15s
+    input_series:
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="c1"}', values: 1x9 stale }
+      - { series: 'rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="c2"}', values: _x9 1x9 stale }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", cluster="c1"}', values: 1x2 0x20 }
+      - { series: 'rocketmq_nameserver_broker_groups_without_master{instance="a", job="n", cluster="c2"}', values: 0x2 1x2 0x17 }
+      - { series: 'rocketmq_nameserver_up{instance="a", job="n"}', values: 1x24 }
+      - { series: 'rocketmq_nameserver_up{instance="b", job="n"}', values: 1x24 }
+      - { series: 'rocketmq_nameserver_brokers{instance="a", job="n", cluster="c1"}', values: 1x9 2x14 }
+      - { series: 'rocketmq_nameserver_brokers{instance="a", job="n", cluster="c2"}', values: 2x8 1x9 2x5 }
+      - { series: 'rocketmq_nameserver_brokers{instance="b", job="n", cluster="c1"}', values: 2x24 }
+      - { series: 'rocketmq_nameserver_brokers{instance="b", job="n", cluster="c2"}', values: 2x24 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[6m])
+        eval_time: 6m
 
   - name: everything else
     interval: 15s
@@ -284,18 +357,20 @@ tests:
           - { labels: '{alertname="TopicsNoLongerWritable", instance="a"}', value: 1 }
           - { labels: '{alertname="TopicsNoLongerWritable", instance="b"}', value: 1 }
 
-  - name: a conflict names both brokers
+  - name: conflicts are one alert, which names their brokers
     interval: 15s
     input_series:
       - series: rocketmq_nameserver_broker_conflict{instance="a",first="x",second="y"}
+        values: 1x8
+      - series: rocketmq_nameserver_broker_conflict{instance="a",first="v",second="w"}
         values: 1x8
     alert_rule_test:
       - alertname: BrokersConflict
         eval_time: 2m
         exp_alerts:
-          - exp_labels: { severity: critical, instance: a, first: x, second: "y" }
+          - exp_labels: { severity: critical, instance: a }
             exp_annotations:
-              summary: The brokers x and y conflict
+              summary: "Brokers conflict at a: v with w, x with y"
               description: Messages can be stranded. namesrv status says whether one is a deposed master that cannot reach the controllers, or needs its own address, name or id.
 
   - name: a slave without its topics fires only if it can take over
@@ -485,21 +560,19 @@ tests:
         values: 2 1x89
       - series: rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="stopped"}
         values: _ 1x89
-      - series: rocketmq_nameserver_brokers{instance="a", job="n", cluster="forgotten"}
-        values: 2 1x89
-      - series: rocketmq_nameserver_absent_brokers{instance="a", job="n", cluster="forgotten"}
+      - series: rocketmq_nameserver_absent_brokers{instance="b", job="other", cluster="forgotten"}
         values: _ 1x5 stale
     promql_expr_test:
-      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples:
-          - { labels: '{alertname="BrokersMissing", cluster="stopped"}', value: 1 }
-          - { labels: '{alertname="BrokersMissing", cluster="forgotten"}', value: 1 }
-      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+          - { labels: '{alertname="BrokersMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="BrokersMissing", instance="b"}', value: 1 }
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
-          - { labels: '{alertname="BrokersMissing", cluster="stopped"}', value: 1 }
-      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+          - { labels: '{alertname="BrokersMissing", instance="a"}', value: 1 }
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples:
-          - { labels: '{alertname="BrokersMissing", cluster="stopped"}', value: 1 }
+          - { labels: '{alertname="BrokersMissing", instance="a"}', value: 1 }
