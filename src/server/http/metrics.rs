@@ -156,6 +156,8 @@ impl Page {
             size.without_master
         });
         by_cluster(&families::TOPICS, |size| size.topics);
+        let (topics, ..) = snapshot.counts();
+        self.single(&families::ROUTED_TOPICS, topics as f64);
         let now_ms = shared.clock.mono_ms();
         if let Some(seen_ms) = snapshot.oldest_heartbeat_ms() {
             let age_seconds = now_ms.saturating_sub(seen_ms) as f64 / 1000.0;

@@ -12,7 +12,7 @@ use testkit::harness::{Home, TEST_TIMEOUT, wait_until};
 use testkit::process::poll;
 use testkit::requests::{BROKER, route};
 
-fn panels(file: &str) -> Vec<Value> {
+pub(super) fn panels(file: &str) -> Vec<Value> {
     let text = fs::read_to_string(tuning("grafana").join(file)).unwrap();
     let dashboard: Value = serde_json::from_str(&text).unwrap();
     dashboard["panels"].as_array().unwrap().clone()
@@ -20,9 +20,13 @@ fn panels(file: &str) -> Vec<Value> {
 
 /// The queries of a panel, with "All" for Grafana's variables.
 fn queries(panel: &Value) -> Vec<String> {
+    queries_for(panel, ".*", ".*")
+}
+
+pub(super) fn queries_for(panel: &Value, job: &str, instance: &str) -> Vec<String> {
     let query = |target: &Value| {
         let query = target["expr"].as_str().unwrap();
-        let query = query.replace("$job", ".*").replace("$instance", ".*");
+        let query = query.replace("$job", job).replace("$instance", instance);
         query.replace("$__rate_interval", "1m")
     };
     Vec::from_iter(panel["targets"].as_array().unwrap().iter().map(query))
@@ -70,7 +74,8 @@ fn dashboard_follows_the_loss_of_all_brokers_and_of_the_server() {
     let mut without_data = Vec::from_iter(panels.iter().flat_map(queries));
     assert!(without_data.len() > 15);
     // These are empty while all is well.
-    without_data.retain(|query| !query.contains("success|") && !query.contains("brokers_removed"));
+    let of_faults = ["success|", "brokers_removed", "absent_brokers"];
+    without_data.retain(|query| of_faults.iter().all(|part| !query.contains(part)));
     without_data.push(r#"rate(process_cpu_seconds_total{job="other"}[1m])"#.to_owned());
     // Rates need two samples and some requests between them.
     wait_until("every panel has data", TEST_TIMEOUT, || {
@@ -87,8 +92,10 @@ fn dashboard_follows_the_loss_of_all_brokers_and_of_the_server() {
     let (ready, others) = panels.split_at(1);
     let healthy = [
         "Brokers",
+        "Missing brokers",
         "Broker names without master",
         "Topics",
+        "Lost or unwritable topics",
         "Oldest heartbeat",
     ];
     expect_green_tiles(others, &prometheus, &healthy);

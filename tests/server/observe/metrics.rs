@@ -147,6 +147,14 @@ fn tables_are_counted_by_cluster() {
     });
     let publications = "rocketmq_nameserver_publication_seconds_count";
     site.reaches(publications, &[], 2.0);
+
+    let master = Broker {
+        name: "bc",
+        addr: "10.0.0.3:10911",
+    };
+    peer.ask(&master.register(1, &["u", "v"]).with("clusterName", "d"));
+    gauge("topics", "d", 2.0);
+    site.reaches("rocketmq_nameserver_routed_topics", &[], 3.0);
 }
 
 #[test]
@@ -279,6 +287,7 @@ const KNOWN: &[&str] = &[
     "rocketmq_nameserver_broker_groups",
     "rocketmq_nameserver_broker_groups_without_master",
     "rocketmq_nameserver_topics",
+    "rocketmq_nameserver_routed_topics",
     "rocketmq_nameserver_oldest_heartbeat_age_seconds",
     "rocketmq_nameserver_kv_entries",
     "rocketmq_nameserver_brokers_removed_total",

@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 mod conflicts;
 mod dashboards;
 mod debug_log;
+mod figures;
 mod health;
 mod history;
 mod http;

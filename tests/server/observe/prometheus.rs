@@ -165,20 +165,21 @@ fn every_problem_reaches_an_alert_and_no_alert_contradicts_its_check() {
     let query = json!({
         "expr": "group by (instance) (ALERTS{alertstate=\"firing\"})", "eval_time": "7m", "exp_samples": expected,
     });
-    let file = json!({
+    assert_promtool_passes(&json!({
         "rule_files": [tuning("prometheus/alerts.yml")],
         "evaluation_interval": "15s",
         "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [query]}],
-    });
+    }));
+}
+
+/// `file` is the content of a file for `promtool test rules`.
+#[track_caller]
+pub(super) fn assert_promtool_passes(file: &Value) {
     let home = Home::new();
-    fs::write(home.path("test.yml"), file.to_string()).unwrap();
-    assert_eq!(
-        promtool(
-            &["test", "rules", home.path("test.yml").to_str().unwrap()],
-            ""
-        ),
-        ""
-    );
+    let path = home.path("test.yml");
+    fs::write(&path, file.to_string()).unwrap();
+    let problems = promtool(&["test", "rules", path.to_str().unwrap()], "");
+    assert!(problems.is_empty(), "{problems}");
 }
 
 pub(super) struct Prometheus {

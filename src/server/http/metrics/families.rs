@@ -72,6 +72,8 @@ families! {
         "Broker names whose master is missing, so that they take no sends.";
     TOPICS: GAUGE, "rocketmq_nameserver_topics", &["cluster"],
         "Topics with queues in the cluster.";
+    ROUTED_TOPICS: GAUGE, "rocketmq_nameserver_routed_topics", &[],
+        "Topics with a route. A topic of several clusters counts once.";
     DRAINED_BROKER_GROUPS: GAUGE, "rocketmq_nameserver_drained_broker_groups", &[],
         "Broker names that are drained, whether or not they are registered.";
     BROKER_CONFLICT: GAUGE, "rocketmq_nameserver_broker_conflict", &["first", "second"],
