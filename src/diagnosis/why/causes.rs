@@ -1,6 +1,5 @@
 //! Explains why producers do not write to some brokers of a topic, and who or what caused that.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{SentAction, Sources};
@@ -130,17 +129,14 @@ pub(super) fn exemption(
     })
 }
 
-/// Lists the absent broker names that had queues of the topic, the latest first.
+/// Lists the absent broker names that had queues of the topic. They are sorted, so that all servers say the same.
 pub(super) fn departed_brokers(
     present: &Present,
     topic: &str,
     except: Option<&str>,
 ) -> Vec<String> {
-    let (hash, all) = (hash_of(topic), present.open.left_topics.iter());
-    let mut left = Vec::from_iter(
-        all.filter(|it| it.topics().contains(&hash) && Some(&*it.broker_name) != except),
-    );
-    left.sort_by_key(|it| Reverse(it.time));
+    let (hash, all) = (hash_of(topic), &present.open.left_topics);
+    let left = all.sorted(|it| it.topics().contains(&hash) && Some(&*it.broker_name) != except);
     let names = Vec::from_iter(left.iter().map(|it| &*it.broker_name));
     let heading = (!names.is_empty()).then(|| {
         format!(
