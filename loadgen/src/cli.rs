@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::compare::ratio::FailIf;
+use crate::compare::fail_if::FailIf;
 use crate::compare::{CompareArgs, Output, run_compare, single, stored};
 use crate::console;
 use crate::drive::jvm;

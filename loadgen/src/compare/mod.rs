@@ -1,5 +1,6 @@
 //! `loadgen compare`: compares two servers, A and B, by measuring them or by reading their result files.
 
+pub(crate) mod fail_if;
 mod jvm;
 pub(crate) mod limit;
 mod live;
@@ -21,13 +22,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
+use crate::compare::fail_if::{FailIf, INCONCLUSIVE};
 use crate::compare::jvm::ColdJvms;
 use crate::compare::markdown::VOID;
 use crate::compare::paired_metrics::Metric;
 use crate::compare::processes::Processes;
-use crate::compare::ratio::{
-    ERROR, FailIf, INCONCLUSIVE, Round, Row, Word, compare, inconclusive, overall,
-};
+use crate::compare::ratio::{ERROR, Round, Row, Word, compare, inconclusive, overall};
 use crate::console;
 use crate::host;
 use crate::judge::verdict::Verdict;

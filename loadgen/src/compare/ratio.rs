@@ -15,13 +15,10 @@
 use serde::{Deserialize, Serialize};
 use statrs::statistics::{Data, OrderStatistics, Statistics};
 
-use crate::compare::limit::Limit;
 use crate::compare::mean::Mean;
-use crate::compare::paired_metrics::Metric;
 use crate::compare::percentiles::lacks_samples;
-use crate::report::metric::{is_gain, metrics, text, value};
+use crate::report::metric::{is_gain, metrics, value};
 use crate::report::result::RunResult;
-use crate::report::sections::Checked;
 
 pub(super) const ERROR: f64 = 0.05;
 /// Minimum ratio that counts as a regression in a single-round comparison, which has no confidence interval.
@@ -32,8 +29,6 @@ pub(super) const SMALLEST: f64 = 0.001;
 
 /// Few rounds can give an interval of astronomical width. Larger bounds than this are not spelled out.
 const MAX_SHOWN_RATIO: f64 = 1000.0;
-
-pub(super) const INCONCLUSIVE: &str = "inconclusive";
 
 /// One round of a comparison: the runs of server A and the runs of server B, measured close together in time.
 pub(crate) type Round = [Vec<RunResult>; 2];
@@ -238,133 +233,5 @@ pub(super) fn compare(
     Ok((verdict, rows))
 }
 
-/// A `--fail-if` condition: `slower`, `inconclusive`, or a limit on a metric, such as `METRIC > 1.1x`.
-#[derive(Clone, Debug)]
-pub(crate) struct FailIf {
-    text: String,
-    limit: Option<Limit>,
-}
-
-impl FailIf {
-    /// Parses the value of a `--fail-if` option.
-    ///
-    /// # Errors
-    /// The text is not a valid condition. The error shows the syntax.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let limit = (!["slower", INCONCLUSIVE].contains(&text.trim()))
-            .then(|| Limit::parse(text, |name| Metric::find(name).is_some()))
-            .transpose()?;
-        let text = text.to_owned();
-        Ok(Self { text, limit })
-    }
-
-    /// Returns the metric that this condition limits, or `None` for `slower` and `inconclusive`.
-    pub(crate) fn metric(&self) -> Option<&str> {
-        self.limit.as_ref().map(|limit| limit.metric.as_str())
-    }
-
-    /// Whether this condition needs something to compare against: a second server, or `--baseline`.
-    pub(crate) fn is_relative(&self) -> bool {
-        self.limit.as_ref().is_none_or(|limit| limit.is_ratio)
-    }
-
-    /// Evaluates this `--fail-if` condition, given the `verdict` and `rows` from [`compare`]. An absolute
-    /// limit applies to the median of server B's runs. A regression limit such as `METRIC > 1.1x` triggers only
-    /// if the ratio's confidence interval also excludes 1, so that noise cannot fail a CI job.
-    ///
-    /// # Errors
-    /// The runs lack the metric.
-    pub(crate) fn check(
-        &self,
-        rounds: &[Round],
-        verdict: Word,
-        rows: &[Row],
-    ) -> Result<Checked, String> {
-        self.evaluate(verdict, rows, |limit| limit.check(rounds))
-    }
-
-    /// Evaluates this condition like [`Self::check`], but takes the metric's value from `rows` instead of
-    /// from the runs. `rows` must therefore cover every metric.
-    pub(super) fn check_rows(&self, verdict: Word, rows: &[Row]) -> Result<Checked, String> {
-        self.evaluate(verdict, rows, |limit| {
-            let row = rows.iter().find(|row| row.metric == limit.metric)?;
-            Some(match limit.is_ratio {
-                true => limit.check_ratio(row),
-                false => (limit.holds_for(row.b), text(&limit.metric, row.b)),
-            })
-        })
-    }
-
-    fn evaluate(
-        &self,
-        verdict: Word,
-        rows: &[Row],
-        check_limit: impl Fn(&Limit) -> Option<(bool, String)>,
-    ) -> Result<Checked, String> {
-        let (failed, found) = match &self.limit {
-            None if self.text.trim() == INCONCLUSIVE => match inconclusive(rows) {
-                Some(bounds) => (true, format!("only that {bounds}")),
-                None => (false, format!("the verdict \"{}\"", verdict.text())),
-            },
-            None => {
-                let primary = rows.iter().filter(|row| row.is_primary);
-                let word = word_for(verdict, primary.clone());
-                // List the ratios of the metrics that decide the verdict. If some regressed, list only those.
-                let is_slower = matches!(verdict, Word::Slower | Word::Mixed);
-                let shown = primary.filter(|row| !is_slower || row.verdict == Word::Slower);
-                let ratios = shown.map(|row| format!("{} {:.2}x", row.metric, row.ratio));
-                let found = format!("{} ({word})", ratios.collect::<Vec<_>>().join(", "));
-                (is_slower, found)
-            }
-            Some(limit) => {
-                check_limit(limit).ok_or_else(|| format!("a run has no `{}`", limit.metric))?
-            }
-        };
-        let fail_if = self.text.clone();
-        Ok(Checked {
-            fail_if,
-            failed,
-            found,
-        })
-    }
-
-    /// Evaluates this `--fail-if` condition on a single run. Also supports the metrics under `traffic` and
-    /// `overload` in the result file. Returns `None` if the condition needs a baseline, or if the run lacks
-    /// the metric.
-    pub(super) fn check_alone(&self, run: &RunResult) -> Option<Checked> {
-        let limit = self.limit.as_ref().filter(|limit| !limit.is_ratio)?;
-        let value = value(run, &limit.metric)?;
-        Some(Checked {
-            fail_if: self.text.clone(),
-            failed: limit.holds_for(value),
-            found: text(&limit.metric, value),
-        })
-    }
-}
-
-impl Limit {
-    fn check_ratio(&self, row: &Row) -> (bool, String) {
-        let (low, high) = row.interval.unwrap_or((row.ratio, row.ratio));
-        let is_shown = self.holds_for(1.0) || low > 1.0 || high < 1.0;
-        let mut found = format!("{:.3}x", row.ratio);
-        if row.interval.is_some() {
-            found += &format!(" ({low:.3}x to {}x)", ratio_text(high));
-        }
-        (self.holds_for(row.ratio) && is_shown, found)
-    }
-
-    /// Returns whether the condition is true, and the measured value. `None` if a run lacks the
-    /// metric.
-    fn check(&self, rounds: &[Round]) -> Option<(bool, String)> {
-        if self.is_ratio {
-            return Some(self.check_ratio(&Row::new(&self.metric, rounds, ERROR, 0.0)?));
-        }
-        let of_b = rounds.iter().flat_map(|[_, b]| b);
-        let values: Option<Vec<f64>> = of_b.map(|run| value(run, &self.metric)).collect();
-        let value = median(values?);
-        Some((self.holds_for(value), text(&self.metric, value)))
-    }
-}
-
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-use crate::compare::ratio::{ERROR, FailIf, compare};
+use crate::compare::fail_if::FailIf;
+use crate::compare::ratio::{ERROR, compare};
 use crate::compare::{FAILED, Output, declare_void, primary_of, stored};
 use crate::options::Options;
 use crate::report::page;

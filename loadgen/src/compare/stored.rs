@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use crate::compare::ratio::{FailIf, Round, Row, Word, overall};
+use crate::compare::fail_if::FailIf;
+use crate::compare::ratio::{Round, Row, Word, overall};
 use crate::compare::{check_verdict, write};
 use crate::console;
 use crate::options::Options;

@@ -6,7 +6,7 @@ use super::*;
 use crate::plan::request::Op;
 use crate::report::metric::example;
 
-const CPU: &str = "server.cpu_per_request_us";
+pub(crate) const CPU: &str = "server.cpu_per_request_us";
 
 /// A run in which each request takes `cpu_us` of CPU time.
 fn run(cpu_us: f64) -> RunResult {
@@ -16,7 +16,7 @@ fn run(cpu_us: f64) -> RunResult {
 }
 
 /// Builds one round per value in `cpu_us`, which is server B's CPU time per request. A always takes 10 us.
-fn rounds(cpu_us: &[f64]) -> Vec<Round> {
+pub(crate) fn rounds(cpu_us: &[f64]) -> Vec<Round> {
     let round = |us: &f64| [vec![run(10.0), run(10.0)], vec![run(*us), run(*us)]];
     cpu_us.iter().map(round).collect()
 }
@@ -107,65 +107,4 @@ fn only_primary_metrics_decide() {
     assert_eq!(word, Word::NoDifference);
     let missing = compare(&rounds, None, &["server.gone".to_owned()], 0.05, ERROR);
     assert!(missing.unwrap_err().contains("server.gone"));
-}
-
-#[test]
-fn a_gate_fails_on_what_was_shown() {
-    let check = |text: &str, cpu_us: &[f64]| {
-        let checked = FailIf::parse(text)
-            .unwrap()
-            .check(&rounds(cpu_us), Word::Slower, &[])
-            .unwrap();
-        assert_eq!(checked.fail_if, text);
-        checked.failed
-    };
-    assert!(check(
-        "server.cpu_per_request_us > 1.1x",
-        &[12.0, 12.1, 11.9]
-    ));
-    assert!(!check(
-        "server.cpu_per_request_us > 1.25x",
-        &[12.0, 12.1, 11.9]
-    ));
-    assert!(
-        !check("server.cpu_per_request_us > 1.1x", &[18.0, 9.0, 12.0]),
-        "noise"
-    );
-    assert!(
-        check("server.cpu_per_request_us > 1.1x", &[12.0]),
-        "a single pair, but a limit is given"
-    );
-    assert!(
-        check("server.cpu_per_request_us > 0.9x", &[10.0, 10.5, 9.5]),
-        "a gain that is demanded"
-    );
-    assert!(
-        check("server.cpu_per_request_us > 11", &[12.0])
-            && !check("server.cpu_per_request_us > 13", &[12.0])
-    );
-    assert!(check("slower", &[12.0]));
-    let from_0 = check("answers.slow_share > 2x", &[10.0]);
-    assert!(!from_0, "0 is not more than 0");
-    assert!(FailIf::parse("slow").is_err());
-}
-
-#[test]
-fn an_inconclusive_result_says_which_regression_it_excludes() {
-    let check = |cpu_us: &[f64]| {
-        let rounds = rounds(cpu_us);
-        let (verdict, rows) = compare(&rounds, None, &[CPU.to_owned()], 0.05, ERROR).unwrap();
-        FailIf::parse("inconclusive")
-            .unwrap()
-            .check(&rounds, verdict, &rows)
-            .unwrap()
-    };
-    // The ratios are 0.8, 1 and 1.25, so their logarithms have a standard deviation of 0.22314. With
-    // Student's t of 4.3027, the interval ends at exp(4.3027 * 0.22314 / sqrt 3) = 1.7408.
-    let noisy = check(&[8.0, 10.0, 12.5]);
-    assert!(
-        noisy.failed && noisy.found.ends_with("at most 74.1 % worse"),
-        "{noisy}"
-    );
-    assert!(!check(&[10.0, 10.01, 9.99]).failed);
-    assert!(!check(&[12.0, 12.01, 11.99]).failed);
 }
