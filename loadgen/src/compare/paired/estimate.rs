@@ -114,78 +114,82 @@ impl Analysis<'_> {
 
     /// Compares servers A and B at the significance level `error`. Metrics that decide the verdict come first.
     fn estimates(&self, pairs: &[Pair], error: f64) -> Vec<Estimate> {
-        let given = |metric: &Metric| self.primary.iter().find(|name| *name == metric.name);
-        let is_primary = |metric: &Metric| match self.primary {
-            [] => metric.is_primary(),
-            _ => given(metric).is_some(),
-        };
         let is_measured = |metric: &Metric| pairs.iter().all(|pair| pair.contains_key(metric.name));
         let metrics = METRICS.into_iter().filter(is_measured);
-        let shared_error = error / metrics.clone().filter(is_primary).count() as f64;
-        let estimates = metrics.map(|metric| {
-            let values = pairs.iter().map(|pair| pair[metric.name].values);
-            let logs: Vec<f64> = values
-                .clone()
-                .map(|[a, b]| (b.max(SMALLEST) / a.max(SMALLEST)).ln())
-                .collect();
-            let [a, b] = [0, 1].map(|side| median(values.clone().map(|pair| pair[side]).collect()));
-            let limit = 1.0 + metric.min_effect(self.min_effect);
-            // One differing metric can decide the verdict, so each extra metric adds a risk of a false
-            // positive. `shared_error` compensates for this (Bonferroni correction). `is_alike` needs no
-            // correction, because "no difference" requires all deciding metrics to agree.
-            let differs = |mean: &Mean| {
-                mean.interval(shared_error).is_some_and(|(low, high)| {
-                    low > 1.0 && mean.ratio() >= limit || high < 1.0 && mean.ratio() <= 1.0 / limit
-                })
-            };
-            let (mut mean, mut paused) = (Mean::of_all(&logs), PausedPairs::default());
-            if metric.is_latency() {
-                paused = PausedPairs::count(&logs, limit);
-                let trimmed = Mean::trimmed(&logs);
-                // A large regression looks like a pause in every pair, and needs the trimmed mean too.
-                if !paused.are_mostly_of_b() || trimmed.ratio() > 1.0 && differs(&trimmed) {
-                    mean = trimmed;
-                }
-            }
-            let (ratio, uncorrected) = (mean.ratio(), mean.interval(error));
-            let is_alike = !paused.are_mostly_of_b()
-                && uncorrected.is_some_and(|(low, high)| 1.0 / limit <= low && high <= limit);
-            let mut row = Row {
-                metric: given(&metric)
-                    .map_or(metric.name, String::as_str)
-                    .to_owned(),
-                is_primary: is_primary(&metric),
-                a,
-                b,
-                ratio,
-                interval: if is_alike {
-                    uncorrected
-                } else {
-                    mean.interval(shared_error)
-                },
-                rounds: logs.chunks(2).map(|round| round.mean().exp()).collect(),
-                verdict: match differs(&mean) {
-                    true if (ratio > 1.0) == is_gain(metric.name) => Word::Faster,
-                    true => Word::Slower,
-                    false if is_alike => Word::NoDifference,
-                    false => Word::CannotTell,
-                },
-            };
-            let counts = pairs.iter().map(|pair| pair[metric.name].samples as f64);
-            let lacks_samples = are_too_few(metric.name, counts.collect());
-            if lacks_samples {
-                row.withdraw_verdict();
-            }
-            Estimate {
-                row,
-                uncorrected,
-                lacks_samples,
-                paused,
-            }
-        });
+        let primary = metrics.clone().filter(|metric| self.is_primary(metric));
+        let shared_error = error / primary.count() as f64;
+        let estimates = metrics.map(|metric| self.estimate(&metric, pairs, error, shared_error));
         let mut estimates = Vec::from_iter(estimates);
         estimates.sort_by_key(|estimate| !estimate.row.is_primary);
         estimates
+    }
+
+    fn is_primary(&self, metric: &Metric) -> bool {
+        match self.primary {
+            [] => metric.is_primary(),
+            given => given.iter().any(|name| name == metric.name),
+        }
+    }
+
+    /// Compares A and B in one metric. `shared_error` is this metric's share of the significance level `error`.
+    fn estimate(&self, metric: &Metric, pairs: &[Pair], error: f64, shared_error: f64) -> Estimate {
+        let values = pairs.iter().map(|pair| pair[metric.name].values);
+        let logs: Vec<f64> = values
+            .clone()
+            .map(|[a, b]| (b.max(SMALLEST) / a.max(SMALLEST)).ln())
+            .collect();
+        let [a, b] = [0, 1].map(|side| median(values.clone().map(|pair| pair[side]).collect()));
+        let limit = 1.0 + metric.min_effect(self.min_effect);
+        // One differing metric can decide the verdict, so each extra metric adds a risk of a false
+        // positive. `shared_error` compensates for this (Bonferroni correction). `is_alike` needs no
+        // correction, because "no difference" requires all deciding metrics to agree.
+        let differs = |mean: &Mean| {
+            mean.interval(shared_error).is_some_and(|(low, high)| {
+                low > 1.0 && mean.ratio() >= limit || high < 1.0 && mean.ratio() <= 1.0 / limit
+            })
+        };
+        let (mut mean, mut paused) = (Mean::of_all(&logs), PausedPairs::default());
+        if metric.is_latency() {
+            paused = PausedPairs::count(&logs, limit);
+            let trimmed = Mean::trimmed(&logs);
+            // A large regression looks like a pause in every pair, and needs the trimmed mean too.
+            if !paused.are_mostly_of_b() || trimmed.ratio() > 1.0 && differs(&trimmed) {
+                mean = trimmed;
+            }
+        }
+        let (ratio, uncorrected) = (mean.ratio(), mean.interval(error));
+        let is_alike = !paused.are_mostly_of_b()
+            && uncorrected.is_some_and(|(low, high)| 1.0 / limit <= low && high <= limit);
+        let mut row = Row {
+            metric: metric.name.to_owned(),
+            is_primary: self.is_primary(metric),
+            a,
+            b,
+            ratio,
+            interval: if is_alike {
+                uncorrected
+            } else {
+                mean.interval(shared_error)
+            },
+            rounds: logs.chunks(2).map(|round| round.mean().exp()).collect(),
+            verdict: match differs(&mean) {
+                true if (ratio > 1.0) == is_gain(metric.name) => Word::Faster,
+                true => Word::Slower,
+                false if is_alike => Word::NoDifference,
+                false => Word::CannotTell,
+            },
+        };
+        let counts = pairs.iter().map(|pair| pair[metric.name].samples as f64);
+        let lacks_samples = are_too_few(metric.name, counts.collect());
+        if lacks_samples {
+            row.withdraw_verdict();
+        }
+        Estimate {
+            row,
+            uncorrected,
+            lacks_samples,
+            paused,
+        }
     }
 
     /// Whether the comparison can stop early. Considers only the metrics that decide the verdict. Either all

@@ -268,3 +268,19 @@ fn a_note_counts_the_pauses_if_mostly_b_has_them() {
             .contains("for B in 4 of 20 pairs, and for A in 0")
     );
 }
+
+#[test]
+fn a_ratio_within_the_minimum_effect_is_no_pause() {
+    // B takes four times as long in every other pair, and only a factor of five matters.
+    assert_eq!(decide(4.0, only(TAIL, &[1.0, 4.0])).0, Word::NoDifference);
+}
+
+#[test]
+fn disturbed_pairs_do_not_hide_a_regression_that_looks_like_a_pause_in_every_pair() {
+    let ratio = |pair| if pair % 10 == 3 { 0.001 } else { 4.0 };
+    let row = row_within(5, TAIL, ratio);
+    assert!(
+        row.verdict == Word::Slower && (row.ratio - 4.0).abs() < 1e-9,
+        "{row:?}"
+    );
+}
