@@ -39,13 +39,22 @@ impl Core {
             )),
         };
         self.recorder.findings.read += u64::from(case.sent.is_measured);
-        if let Err(Finding { fault, detail }) = checked {
-            self.run
-                .has_unknown_entry
-                .fetch_or(fault == Fault::Wrong, Relaxed);
-            self.recorder
-                .fault(fault, format!("{}: {detail}", case.sent.op.title()));
+        match checked {
+            Ok(None) => {}
+            Ok(Some(brokers)) => self.note_listed(case, brokers),
+            Err(Finding { fault, detail }) => {
+                self.run
+                    .has_unknown_entry
+                    .fetch_or(fault == Fault::Wrong, Relaxed);
+                self.recorder
+                    .fault(fault, format!("{}: {detail}", case.sent.op.title()));
+            }
         }
         true
+    }
+
+    pub(super) fn note_listed(&mut self, case: &Case, brokers: u32) {
+        let duration = self.run.plan.options.duration;
+        (self.recorder.findings).note_listed(case.arrived, brokers, duration);
     }
 }

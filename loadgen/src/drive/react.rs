@@ -134,10 +134,11 @@ impl Core {
     /// full too, and the list stays unverified.
     fn verify_list(&mut self, case: Case) -> bool {
         let truth = self.run.truth(case.sent.at, case.arrived);
-        let is_correct = || self.lists.check(&truth, case.code, &case.body).is_some();
-        if !self.known.verify(&self.run, &case, is_correct) {
+        let check = || self.lists.check(&truth, case.code, &case.body);
+        let Some(listed) = self.known.verify(&self.run, &case, check) else {
             return self.verifier_queue.submit_suspect(case);
-        }
+        };
+        self.note_listed(&case, listed.brokers());
         self.recorder.findings.read += u64::from(case.sent.is_measured);
         true
     }

@@ -32,7 +32,7 @@ impl Listed {
         (0..).zip(self.0.iter().copied())
     }
 
-    pub(super) fn brokers(&self) -> u32 {
+    pub(crate) fn brokers(&self) -> u32 {
         self.0.iter().map(|members| members.ids.count_ones()).sum()
     }
 

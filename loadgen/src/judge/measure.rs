@@ -24,7 +24,7 @@ use crate::judge::{Fault, Finding};
 use crate::options::Options;
 use crate::plan::Phases;
 use crate::plan::request::{Op, Request};
-use crate::units::{MILLISECOND, Nanos};
+use crate::units::{MILLISECOND, Nanos, Time};
 
 /// Delay before a finished request is recorded. A machine stall (such as a hypervisor pause) is
 /// detected only afterwards, and we need to know whether one delayed the request.
@@ -192,6 +192,9 @@ impl Interval {
     }
 }
 
+/// Maximum number of points in [`Findings::listed`] during the measurement. A longer run has a coarser resolution.
+const LISTED_POINTS: Nanos = 1000;
+
 /// The results of checking responses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
@@ -214,6 +217,12 @@ impl Findings {
     pub(crate) fn fault(&mut self, finding: Finding) {
         *self.faults.entry(finding.fault).or_default() += 1;
         self.keep(finding);
+    }
+
+    /// Records that the server listed this many `brokers`, in a run of this `duration`.
+    pub(crate) fn note_listed(&mut self, at: Nanos, brokers: u32, duration: Time) {
+        let step = duration.0 / LISTED_POINTS + 1;
+        self.listed.insert(at / step * step, brokers);
     }
 
     /// Records how long it took until the server showed a change that began at `from`.

@@ -5,6 +5,10 @@
 //!
 //! Merging runs on the load thread, because it needs every list and the verifier thread may skip responses.
 //! To save memory, tables are bitsets, and brokers with equal tables share one copy.
+//!
+//! The check has two gaps. A change within [`EXPECTED_TTL`] before a poll may be checked only at the next poll.
+//! And until the first partial list arrives, a thread keeps only [`UNREAD_LISTS`] different full lists. If a broker's
+//! last full list was an older one, only the groups that it has received since are checked.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -86,26 +90,51 @@ struct Expected {
     /// Mask of the `bits` to compare. Excludes brokers whose presence is uncertain, such as a starting
     /// broker.
     certain: Table,
+    /// Mask of all brokers in the groups that have a live broker. `None` while the server may or may not list
+    /// some other group, because partial lists do not say when a group goes.
+    live: Option<Table>,
 }
 
 impl Expected {
     fn new(truth: &Truth<'_>) -> Self {
         let (topology, at) = (truth.topology, truth.arrived);
         let (mut bits, mut certain) = (Table::new(topology, false), Table::new(topology, false));
+        let (mut live, mut has_uncertain_group) = (Table::new(topology, false), false);
+        let all = Members {
+            ids: u64::MAX,
+            is_promoted: false,
+        };
         for group in 0..topology.groups {
-            let (mut members, mut ids) = (Members::default(), 0);
+            let (mut members, mut ids, mut may_be_listed) = (Members::default(), 0, false);
             for (id, broker) in topology.members(group).enumerate() {
                 let presence = truth.state.presence(broker, at, at);
                 members.ids |= u64::from(presence == Presence::Must) << id;
                 members.is_promoted |= truth.state.must_be_promoted(broker, at);
                 ids |= u64::from(presence != Presence::May) << id;
+                may_be_listed |= presence == Presence::May;
             }
             if members.ids != 0 {
                 bits.set(group, members);
                 certain.set(group, Members { ids, ..members });
+                live.set(group, all);
+            } else {
+                has_uncertain_group |= may_be_listed;
             }
         }
-        Self { at, bits, certain }
+        Self {
+            at,
+            bits,
+            certain,
+            live: (!has_uncertain_group).then_some(live),
+        }
+    }
+
+    /// Returns the number of brokers that a full list would have, if the up-to-date `table` tells it. The table
+    /// keeps the last entry of each dead group, so those do not count.
+    fn count_listed(&self, table: &Table) -> Option<u32> {
+        let live = self.live.as_ref().filter(|_| !table.has_unknown_groups)?;
+        let words = table.words.iter().zip(&live.words);
+        Some(words.map(|(word, live)| (word & live).count_ones()).sum())
     }
 
     fn check(&self, truth: &Truth<'_>, table: &Table) -> Result<(), Finding> {
@@ -254,15 +283,18 @@ impl MergedTables {
         self.full_lists.push_back(list);
     }
 
-    /// Merges a partial broker list into one broker's table. `slot` identifies the broker. Returns the first
-    /// fault found in the list or in the merged table.
+    /// Merges a partial broker list into one broker's table. `slot` identifies the broker. At most once in
+    /// [`EXPECTED_TTL`], returns the number of brokers that the server lists.
+    ///
+    /// # Errors
+    /// The first fault in the list or in the merged table.
     pub(crate) fn merge(
         &mut self,
         slot: usize,
         truth: &Truth<'_>,
         kind: ListKind,
         body: &[u8],
-    ) -> Result<(), Finding> {
+    ) -> Result<Option<u32>, Finding> {
         self.has_partial_lists = true;
         let groups = match self.entries.read_partial(truth, body) {
             Some(groups) => groups,
@@ -276,11 +308,12 @@ impl MergedTables {
                 Rc::make_mut(&mut table).set(group, members);
             }
         }
-        if kind == ListKind::Changes && checked.is_ok() {
-            checked = self.check_and_share(truth, &mut table);
-        }
+        let listed = checked.and_then(|()| match kind {
+            ListKind::Changes => self.check_and_share(truth, &mut table),
+            _ => Ok(None),
+        });
         self.tables[slot] = BrokerTable::Merged(table);
-        checked
+        listed
     }
 
     fn take(&mut self, slot: usize, truth: &Truth<'_>) -> Rc<Table> {
@@ -294,17 +327,21 @@ impl MergedTables {
         }
     }
 
-    fn check_and_share(&mut self, truth: &Truth<'_>, table: &mut Rc<Table>) -> Result<(), Finding> {
+    fn check_and_share(
+        &mut self,
+        truth: &Truth<'_>,
+        table: &mut Rc<Table>,
+    ) -> Result<Option<u32>, Finding> {
         self.expected
             .take_if(|expected| truth.arrived >= expected.at + EXPECTED_TTL);
-        self.expected
-            .get_or_insert_with(|| Expected::new(truth))
-            .check(truth, table)?;
+        let is_fresh = self.expected.is_none();
+        let expected = self.expected.get_or_insert_with(|| Expected::new(truth));
+        expected.check(truth, table)?;
         match &self.shared {
             Some(shared) if shared == table => *table = Rc::clone(shared),
             _ => self.shared = Some(Rc::clone(table)),
         }
-        Ok(())
+        Ok(is_fresh.then(|| expected.count_listed(table)).flatten())
     }
 }
 

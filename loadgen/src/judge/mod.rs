@@ -51,9 +51,6 @@ pub(crate) const QUEUED_BYTES: usize = 64 << 20;
 const RESERVED_BYTES: usize = 16 << 20;
 /// Capacity of the queues to and from a verifier, in responses.
 const QUEUED: usize = 1 << 16;
-/// Maximum number of points in the time series of broker counts (`Findings::listed`). A longer run has
-/// a coarser resolution.
-const LISTED_POINTS: Nanos = 1000;
 /// How long a verifier thread sleeps when its queue is empty.
 const POLL: Duration = Duration::from_millis(2);
 
@@ -183,19 +180,20 @@ impl KnownAnswers {
         is_correct
     }
 
-    /// Calls `is_correct` to check the response, and returns the result. A correct response is
+    /// Returns the result of `check`, which is `Some` for a correct response. Such a response is
     /// cached, unless the simulated cluster has changed since the request was sent.
-    pub(crate) fn verify(
+    pub(crate) fn verify<T>(
         &mut self,
         run: &Run,
         case: &Case,
-        is_correct: impl FnOnce() -> bool,
-    ) -> bool {
-        let (before, is_correct) = (self.epoch(run, case), is_correct());
+        check: impl FnOnce() -> Option<T>,
+    ) -> Option<T> {
+        let (before, checked) = (self.epoch(run, case), check());
+        let is_correct = checked.is_some();
         if let Some(epoch) = before.filter(|_| is_correct && self.epoch(run, case) == before) {
             self.insert((case.sent.request, epoch, case.body.clone()));
         }
-        is_correct
+        checked
     }
 
     /// Returns the version number under which this response can be cached. The number increases whenever a
@@ -410,9 +408,9 @@ impl Judge {
     /// Records the number of brokers in the response. If the request was a membership probe, also records the
     /// removal latency of each stopped broker that is no longer listed.
     fn record_listed(&mut self, case: &Case, listed: &Listed) {
-        let step = self.run.plan.options.duration.0 / LISTED_POINTS + 1;
-        let at = case.arrived / step * step;
-        self.findings.listed.insert(at, listed.brokers());
+        let duration = self.run.plan.options.duration;
+        self.findings
+            .note_listed(case.arrived, listed.brokers(), duration);
         if !case.is_watch() {
             return;
         }

@@ -57,7 +57,7 @@ pub struct RunResult {
     pub machine: Machine,
     pub server: Option<ServerUse>,
     pub seconds: Vec<Second>,
-    /// A time series of (seconds into the measurement, number of listed brokers).
+    /// A time series of (seconds into the measurement, number of listed brokers). Each number holds until the next.
     pub listed_brokers: Vec<(f64, u32)>,
     /// `None` in a paired measurement, and in files from before 0.4.0.
     pub(crate) limits: Option<Limits>,

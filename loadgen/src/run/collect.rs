@@ -443,7 +443,8 @@ impl<'a> Collector<'a> {
         let within_s = |at: Nanos| round((at as f64 - self.run.measured_from() as f64) / 1e9);
         let listed = self.findings.listed.iter();
         let listed = listed.map(|(at, brokers)| (within_s(*at), *brokers));
-        let listed_brokers = listed.collect();
+        let mut listed_brokers = Vec::from_iter(listed);
+        listed_brokers.dedup_by_key(|(_, brokers)| *brokers);
         let disturbance = (phases.disturbed_from < phases.end).then(|| {
             let second = |at: Nanos| round((at - phases.measure_from) as f64 / 1e9);
             let [before, during, after] = self.total.periods.each_ref().map(Quantiles::of);

@@ -1,13 +1,14 @@
 //! Partial broker lists: correct ones are accepted and counted, and each fault is named.
 
+use loadgen::judge::measure::Milestone;
 use loadgen::judge::verdict::Verdict;
 use serde_json::Value;
-use testkit::harness::binary;
+use testkit::harness::{Server, binary};
 
 use crate::changes::Changes;
 use crate::faulty::{Fault, serve};
 use crate::overload;
-use crate::tool::{SMALL, loadgen, output, start};
+use crate::tool::{SMALL, loadgen, output, run, start};
 
 /// Returns the part `traffic` of the result file.
 fn expect(how: Changes, words: &str, verdict: Verdict, reason: &str) -> Value {
@@ -151,6 +152,23 @@ fn the_changes_of_the_real_server_keep_every_table_right() {
     assert!(
         text.contains(" with changes") && !text.contains(" 0 with changes"),
         "{text}"
+    );
+}
+
+#[test]
+#[ignore = "waits: a run takes seconds"]
+fn the_listed_brokers_follow_a_cluster_that_gets_only_changes() {
+    let server = Server::with(&[("namesrv.brokerLists", "changes")]);
+    // Without `--watch`, nobody reads a full list. Some groups lose both brokers.
+    let words = "--watch=0 --lose=50% --lose-after=1s --lose-spread=0 --return-after=3s --removal-window=1s \
+                 --duration=6s";
+    let (_, text, result) = run(server.address, &Vec::from_iter(words.split(' ')));
+    let lost = result.milestones[&Milestone::BrokerVisible].count as u32;
+    let counts = Vec::from_iter(result.listed_brokers.iter().map(|(_, brokers)| *brokers));
+    assert_eq!(
+        [counts.first(), counts.iter().min(), counts.last()],
+        [&40, &(40 - lost), &40].map(Some),
+        "{counts:?}\n{text}"
     );
 }
 

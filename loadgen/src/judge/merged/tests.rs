@@ -82,6 +82,14 @@ impl Cluster {
             .map(|found| found.fault)
     }
 
+    /// Like [`Self::poll`], but returns the number of listed brokers. No fault is expected.
+    fn count(&mut self, kind: ListKind, entries: &str) -> Option<u32> {
+        self.now += SECOND;
+        let truth = self.run.truth(self.now, self.now);
+        let listed = self.tables.merge(0, &truth, kind, &body(entries, ""));
+        listed.unwrap()
+    }
+
     fn poll(&mut self, kind: ListKind, entries: &str) -> Option<Fault> {
         self.merge(0, kind, &body(entries, ""))
     }
@@ -161,7 +169,7 @@ fn a_full_list_that_was_dropped_unread_causes_no_finding() {
     cluster.full(0);
     (0..UNREAD_LISTS).for_each(|_| cluster.full(1));
     assert_eq!(cluster.tables.full_lists.len(), UNREAD_LISTS);
-    assert_eq!(cluster.poll(Changes, &whole(GROUP..GROUPS)), None);
+    assert_eq!(cluster.count(Changes, &whole(GROUP..GROUPS)), None);
     cluster.lose(SLAVE, 0);
     assert_eq!(cluster.poll(Changes, ""), Some(Fault::Ghost));
 }
@@ -182,4 +190,21 @@ fn equal_tables_share_their_memory_but_not_their_changes() {
     cluster.lose(SLAVE, 0);
     assert_eq!(cluster.poll(Changes, &entry(&[(0, MASTER)])), None);
     assert_eq!(cluster.merge(1, Changes, &body("", "")), Some(Fault::Ghost));
+}
+
+#[test]
+fn partial_lists_tell_how_many_brokers_the_server_lists() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.count(Incomplete, &whole(0..10)), None);
+    assert_eq!(cluster.count(Changes, &whole(10..GROUPS)), Some(60));
+    cluster.lose(MASTER, SECOND);
+    assert_eq!(cluster.count(Changes, ""), Some(60), "not removed yet");
+    cluster.run.state.promoting(SLAVE, cluster.now);
+    cluster.run.state.promoted(SLAVE, cluster.now);
+    assert_eq!(cluster.count(Changes, &entry(&[(0, SLAVE)])), Some(59));
+    cluster.lose(SLAVE, SECOND);
+    assert_eq!(cluster.count(Changes, ""), None, "the group may be gone");
+    assert_eq!(cluster.count(Changes, ""), Some(58));
+    cluster.start(MASTER);
+    assert_eq!(cluster.count(Changes, &entry(&[(0, MASTER)])), Some(59));
 }
