@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 
 use crate::compare::CompareArgs;
 use crate::drive::jvm::{self, WARMUP};
+use crate::report::comparison::code_span;
 use crate::run::Target;
 use crate::units::Nanos;
 
@@ -54,8 +55,8 @@ impl<'a> ColdJvms<'a> {
         };
         let words: Vec<String> = std::env::args().collect();
         let command = shlex::try_join(words.iter().map(String::as_str)).unwrap_or_default();
-        let remedy = format!("run `{command} {}`", self.missing_options());
-        Some(jvm::void_reason(finding, &remedy))
+        let command = code_span(&format!("{command} {}", self.missing_options()));
+        Some(jvm::void_reason(finding, &format!("run {command}")))
     }
 
     /// The time for which a process gets load before its first measurement.

@@ -2,7 +2,7 @@
 
 use crate::compare::Comparison;
 use crate::compare::ratio::{ONE_ROUND_LIMIT, Row, Word, ratio_text, word_for};
-use crate::report::comparison::ComparisonText;
+use crate::report::comparison::{ComparisonText, RowText, code_span};
 use crate::report::metric::text;
 
 /// The start of the note that marks a comparison as void in its JSON.
@@ -19,21 +19,25 @@ impl Comparison {
 
     pub(super) fn text(&self) -> ComparisonText {
         let notes = self.notes.iter().filter(|note| !note.starts_with(VOID));
+        let row_text = |row: &Row| RowText {
+            cells: cells(row, self.lacks_samples(row)),
+            is_worse: row.verdict == Word::Slower,
+        };
         ComparisonText {
             heading: self.heading(),
+            is_worse: matches!(self.verdict, Word::Slower | Word::Mixed),
             void_reason: self.void_reason().map(str::to_owned),
-            servers: [format!("A: `{}`", self.a), format!("B: `{}`", self.b)],
-            rows: self
-                .rows
-                .iter()
-                .map(|row| cells(row, self.lacks_samples(row)))
-                .collect(),
+            servers: [
+                format!("A: {}", code_span(&self.a)),
+                format!("B: {}", code_span(&self.b)),
+            ],
+            rows: self.rows.iter().map(row_text).collect(),
             legend: format!("The metrics in bold decide. {}", self.method()),
             notes: notes.cloned().collect(),
             checked: self.checked.clone(),
             footer: [
                 format!("{} on {}", self.tool, self.host),
-                format!("`{}`", self.options.command()),
+                code_span(&self.options.command()),
             ],
         }
     }

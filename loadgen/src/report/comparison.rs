@@ -1,5 +1,6 @@
 //! The text of a comparison, which the terminal shows as Markdown, and the page as HTML.
 
+use crate::console::without_controls;
 use crate::report::sections::Checked;
 
 pub(crate) const COLUMN_TITLES: [&str; 6] = ["metric", "A", "B", "B/A", "interval", "verdict"];
@@ -8,11 +9,12 @@ pub(crate) const COLUMN_TITLES: [&str; 6] = ["metric", "A", "B", "B/A", "interva
 #[derive(Default)]
 pub(crate) struct ComparisonText {
     pub(crate) heading: String,
+    /// Whether B is worse by a deciding metric.
+    pub(crate) is_worse: bool,
     pub(crate) void_reason: Option<String>,
     /// One line for A, and one for B.
     pub(crate) servers: [String; 2],
-    /// The cells of each metric, in the order of [`COLUMN_TITLES`].
-    pub(crate) rows: Vec<[String; 6]>,
+    pub(crate) rows: Vec<RowText>,
     /// Explains the table.
     pub(crate) legend: String,
     pub(crate) notes: Vec<String>,
@@ -21,29 +23,60 @@ pub(crate) struct ComparisonText {
     pub(crate) footer: [String; 2],
 }
 
+/// The row of one metric.
+pub(crate) struct RowText {
+    /// In the order of [`COLUMN_TITLES`].
+    pub(crate) cells: [String; 6],
+    pub(crate) is_worse: bool,
+}
+
 impl ComparisonText {
     pub(crate) fn markdown(&self) -> String {
-        let mut out = format!("### {}\n\n", self.heading);
-        if let Some(reason) = &self.void_reason {
-            out += &format!("{reason}\n\n");
-        }
-        // Two spaces at the end of a line are Markdown's line break.
-        out += &self.servers.join("  \n");
-        out += "\n\n";
-        out += &markdown_row(COLUMN_TITLES);
-        out += &markdown_row([":-", "-:", "-:", "-:", "-:", ":-"]);
-        for row in &self.rows {
-            out += &markdown_row(row.each_ref().map(String::as_str));
-        }
-        out += &format!("\n{}\n\n", self.legend);
-        out.extend(self.notes.iter().map(|note| format!("- {note}\n")));
-        out.extend(self.checked.iter().map(|checked| format!("- {checked}\n")));
-        out.extend(self.footer.iter().map(|line| format!("- {line}\n")));
-        out
+        let mut table = vec![
+            markdown_row(COLUMN_TITLES),
+            markdown_row([":-", "-:", "-:", "-:", "-:", ":-"]),
+        ];
+        let rows = self.rows.iter().map(|row| row.cells.each_ref());
+        table.extend(rows.map(|cells| markdown_row(cells.map(String::as_str))));
+        let checked = Vec::from_iter(self.checked.iter().map(Checked::to_string));
+        let items = self.notes.iter().chain(&checked).chain(&self.footer);
+        let [a, b] = &self.servers;
+        let blocks = [
+            vec![format!("### {}", self.heading)],
+            Vec::from_iter(self.void_reason.clone()),
+            // Two spaces at the end of a line are Markdown's line break.
+            vec![format!("{a}  "), b.clone()],
+            table,
+            vec![self.legend.clone()],
+            items.map(|item| format!("- {item}")).collect(),
+        ];
+        // A command or a stored text can have a line break, which would end its span, row or item.
+        let join = |lines: &Vec<String>| -> String {
+            let lines = lines.iter().map(|line| without_controls(line) + "\n");
+            lines.collect()
+        };
+        let blocks = blocks.iter().filter(|lines| !lines.is_empty());
+        Vec::from_iter(blocks.map(join)).join("\n")
     }
+}
+
+/// Returns `text` as a code span, whose fence is longer than any run of backticks in the text.
+pub(crate) fn code_span(text: &str) -> String {
+    let longest = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest + 1);
+    let padding = if longest > 0 { " " } else { "" };
+    format!("{fence}{padding}{text}{padding}{fence}")
+}
+
+/// Returns the text before, in and after the first code span.
+pub(super) fn split_code_span(text: &str) -> Option<(&str, &str, &str)> {
+    let (before, span) = text.split_at(text.find('`')?);
+    let rest = span.trim_start_matches('`');
+    let (code, after) = rest.split_once(&span[..span.len() - rest.len()])?;
+    Some((before, code.trim_matches(' '), after))
 }
 
 /// Pads the cells, so that the columns line up in a terminal.
 fn markdown_row([metric, a, b, ratio, interval, verdict]: [&str; 6]) -> String {
-    format!("| {metric:<38} | {a:>8} | {b:>8} | {ratio:>6} | {interval:>16} | {verdict:<13} |\n")
+    format!("| {metric:<38} | {a:>8} | {b:>8} | {ratio:>6} | {interval:>16} | {verdict:<13} |")
 }

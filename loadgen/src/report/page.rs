@@ -9,7 +9,7 @@ use plotters::prelude::*;
 
 use crate::judge::verdict::Verdict;
 use crate::plan::request::Op;
-use crate::report::comparison::{COLUMN_TITLES, ComparisonText};
+use crate::report::comparison::{COLUMN_TITLES, ComparisonText, split_code_span};
 use crate::report::metric::{text, value};
 use crate::report::result::{Disturbance, Requests, RunResult, Second};
 use crate::report::sections::Checked;
@@ -129,12 +129,15 @@ pub(crate) fn render(lead: &str, runs: &[(&str, &RunResult)]) -> Result<String, 
     let overviews: String = all.iter().map(overview).collect();
     let only = (all.len() > 1).then_some(Op::Route);
     let charts = || -> Drawn {
+        let mut html = String::new();
         // A paired measurement has no common time line, only phases.
-        let over_time = match all.iter().all(|run| run.result.is_paired()) {
-            true => String::new(),
-            false => time_line(&all).draw()? + &brokers(&all).draw()?,
-        };
-        Ok(over_time + &distribution(&all, only).draw()?)
+        if !all.iter().all(|run| run.result.is_paired()) {
+            html += &time_line(&all).draw()?;
+        }
+        if all.iter().any(|run| !run.result.listed_brokers.is_empty()) {
+            html += &brokers(&all).draw()?;
+        }
+        Ok(html + &distribution(&all, only).draw()?)
     };
     let charts = charts().map_err(|error| error.to_string())?;
     let details: String = all.iter().map(details).collect();
@@ -154,14 +157,16 @@ fn with_colours<'a>(runs: &[(&str, &'a RunResult)]) -> Vec<Run<'a>> {
 
 /// Renders the section with which the page of a comparison starts.
 pub(crate) fn lead(comparison: &ComparisonText) -> String {
-    let mut html = format!("<h2>{}</h2>", inline(&comparison.heading));
+    let (class, heading) = (class_of(comparison.is_worse), inline(&comparison.heading));
+    let mut html = format!("<h2{class}>{heading}</h2>");
     html += &conditions(&comparison.checked);
     html += &paragraphs(&comparison.void_reason);
     html += &paragraphs(&comparison.servers);
-    html += "<table>";
-    html += &table_row(&COLUMN_TITLES);
+    html += "<table><tr>";
+    html.extend(COLUMN_TITLES.map(|title| format!("<th>{title}")));
     for row in &comparison.rows {
-        html += &table_row(row);
+        html += &format!("<tr{}>", class_of(row.is_worse));
+        html.extend(row.cells.iter().map(|cell| format!("<td>{}", inline(cell))));
     }
     html += "</table>";
     html += &paragraphs([&comparison.legend]);
@@ -170,25 +175,24 @@ pub(crate) fn lead(comparison: &ComparisonText) -> String {
     format!("<section class=lead>{html}</section>")
 }
 
-fn table_row(cells: &[impl AsRef<str>]) -> String {
-    let mut html = String::from("<tr>");
-    for cell in cells {
-        html += "<td>";
-        html += &inline(cell.as_ref());
-    }
-    html
+const fn class_of(is_worse: bool) -> &'static str {
+    if is_worse { " class=worse" } else { "" }
 }
 
 /// Escapes a line of Markdown, and converts its code spans and bold text.
 fn inline(text: &str) -> String {
-    let mark = |text: &str, sign: &str, tag: &str| -> String {
-        let part = |(index, part): (usize, &str)| match index % 2 {
-            0 => part.to_owned(),
-            _ => format!("<{tag}>{}</{tag}>", part.replace('*', "&#42;")),
-        };
-        text.split(sign).enumerate().map(part).collect()
+    let (mut html, mut rest) = (String::new(), text);
+    while let Some((before, code, after)) = split_code_span(rest) {
+        let code = escape(code).replace('*', "&#42;");
+        html += &format!("{}<code>{code}</code>", escape(before));
+        rest = after;
+    }
+    html += &escape(rest);
+    let mark = |(index, part): (usize, &str)| match index % 2 {
+        0 => part.to_owned(),
+        _ => format!("<b>{part}</b>"),
     };
-    mark(&mark(&escape(text), "`", "code"), "**", "b")
+    html.split("**").enumerate().map(mark).collect()
 }
 
 pub(crate) fn paragraphs(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
@@ -258,7 +262,8 @@ fn overview(run: &Run<'_>) -> String {
 }
 
 fn key(colour: RGBColor, text: &str) -> String {
-    format!("<i style='background:{}'></i>{text}", css(colour))
+    let colour = css(colour);
+    format!("<span><i style='background:{colour}'></i>{text}</span>")
 }
 
 /// Returns a chart's legend as HTML: `text`, followed by each run's colour and name if there are
@@ -283,8 +288,15 @@ fn decades<'a>(curves: &[Curve]) -> Axis<'a> {
     (low..high, (high - low) as usize + 1, text)
 }
 
-/// Returns the scenario's events to mark in the charts, such as a restart, as (time in seconds, label).
-fn events(result: &RunResult) -> Vec<(f64, String)> {
+/// Returns the events to mark in the charts. A short run can end before the last ones are due.
+fn events_within_run(result: &RunResult) -> impl Iterator<Item = (f64, String)> {
+    let end_s = result.options.duration.0 as f64 / 1e9;
+    let events = planned_events(result).into_iter();
+    events.filter(move |(at_s, _)| *at_s < end_s)
+}
+
+/// Returns the scenario's events, such as a restart, as (time in seconds, label).
+fn planned_events(result: &RunResult) -> Vec<(f64, String)> {
     let Some(Disturbance { from_s, .. }) = result.disturbance else {
         return Vec::new();
     };
@@ -327,7 +339,7 @@ fn over_time<'a>(title: &'a str, text: &str, runs: &[Run<'_>], curves: Vec<Curve
     }
     let durations = results().map(|result| result.options.duration.0 as f64 / 1e9);
     let end = durations.fold(1.0, f64::max).ceil();
-    let mut events: Vec<_> = results().flat_map(events).collect();
+    let mut events: Vec<_> = results().flat_map(events_within_run).collect();
     events.sort_by(|a, b| a.0.total_cmp(&b.0));
     events.dedup();
     Chart {
@@ -391,7 +403,8 @@ fn brokers(runs: &[Run<'_>]) -> Chart<'static> {
     let text = "brokers in the server's responses to GET_BROKER_CLUSTER_INFO (106)";
     let mut chart = over_time("Brokers that the server lists", text, runs, curves);
     let most = runs.iter().map(|run| run.result.options.brokers).max();
-    let most = f64::from(most.unwrap_or(1)) * 1.15;
+    // The labels of events need room above the line.
+    let most = f64::from(most.unwrap_or(1)) * 1.25;
     chart.y = (0.0..most, 7, &|count| count_text(*count));
     chart
 }

@@ -57,7 +57,36 @@ fn the_page_of_a_comparison_starts_with_its_verdict_conditions_and_ratios() {
             top.contains(&format!("{factor:.3} to {factor:.3}")),
             "{top}"
         );
+        let is_slower = factor > 1.0;
+        assert_eq!(page.contains("<h2 class=worse>"), is_slower);
+        let marked = Vec::from_iter(page.split("<tr class=worse>").skip(1));
+        assert_eq!(marked.len(), usize::from(is_slower));
+        let metric = "<td><b>server.cpu_per_request_us<";
+        assert!(marked.iter().all(|row| row.starts_with(metric)));
     }
+}
+
+#[test]
+fn stored_text_does_not_break_the_markdown_of_a_comparison() {
+    let edit = |b: &mut Value| {
+        b["options"]["server"] = json!("`which namesrv` -Da=1\n\n# -Db=2");
+        b["host"] = json!("a host\r\n# with two lines");
+    };
+    let (text, page) = draw(edit, "compare b.json b.json --html=loadgen.html", 0);
+    let lines = Vec::from_iter(text.lines());
+    let [.., host, command] = lines[..] else {
+        panic!("{text}");
+    };
+    assert!(
+        host.starts_with("- loadgen ") && host.ends_with("with two lines"),
+        "{text}"
+    );
+    assert!(
+        command.starts_with("- `` loadgen ") && command.ends_with(" ``"),
+        "{text}"
+    );
+    assert!(command.contains("-Da=1") && command.contains("-Db=2"));
+    assert!(first_section(&page).contains("`which namesrv` -Da=1"));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 use super::*;
+use crate::options::Options;
+use crate::report::comparison::{RowText, code_span};
 use crate::report::metric::example;
 use crate::units::{SECOND, Time};
 
@@ -17,6 +19,9 @@ fn a_page_has_all_charts_and_needs_nothing_else() {
         };
         3
     ];
+    let without_lists = render("", &[("", &run)]).unwrap();
+    assert!(!without_lists.contains("Brokers that the server lists"));
+    run.listed_brokers = vec![(0.0, 7)];
     let page = render("", &[("old <1>", &run), ("new", &run)]).unwrap();
     assert_eq!(page.matches("<svg").count(), 3);
     assert!(page.contains("old &lt;1>") && !page.contains("old <1>"));
@@ -68,6 +73,26 @@ fn the_axes_fit_all_runs() {
 }
 
 #[test]
+fn an_event_after_the_end_of_its_run_has_no_marker() {
+    for (words, expected) in [
+        ("--lose=20% --return-after=5s", &[4.0, 9.0][..]),
+        ("--lose=20% --return-after=6s", &[4.0]),
+        ("--lose=20% --return-after=20s", &[4.0]),
+    ] {
+        let mut run = example();
+        run.options = Options::parse(words.split(' ')).unwrap();
+        run.options.duration = Time(10 * SECOND);
+        run.disturbance.as_mut().unwrap().from_s = 4.0;
+        // A longer run beside it makes room for the marker.
+        let mut longer = example();
+        longer.disturbance = None;
+        let chart = time_line(&with_colours(&[("", &run), ("", &longer)]));
+        let events = chart.events.iter().map(|(at, _)| *at);
+        assert_eq!(Vec::from_iter(events), expected, "{words}");
+    }
+}
+
+#[test]
 fn latency_over_time_says_what_it_shows() {
     let page = render("", &[("", &example())]).unwrap();
     assert!(page.contains("each second, all kinds of request together"));
@@ -82,8 +107,11 @@ fn text_in_a_comparison_stays_text() {
     };
     let html = lead(&ComparisonText {
         heading: "B is **<u>**".to_owned(),
-        servers: ["A: `<s> ** x`", "B: `b`"].map(str::to_owned),
-        rows: vec![["<q>", "1", "1", "1.000", "", ""].map(str::to_owned)],
+        servers: ["A: `<s> ** x`".to_owned(), code_span("`b` ** ``")],
+        rows: vec![RowText {
+            cells: ["<q>", "1", "1", "1.000", "", ""].map(str::to_owned),
+            is_worse: false,
+        }],
         checked: vec![checked],
         ..ComparisonText::default()
     });
@@ -91,4 +119,5 @@ fn text_in_a_comparison_stays_text() {
         assert!(!html.contains(tag) && html.contains(&escape(tag)), "{html}");
     }
     assert_eq!(html.matches("<b>").count(), 1, "{html}");
+    assert!(html.contains("<code>`b` &#42;&#42; ``</code>"), "{html}");
 }
