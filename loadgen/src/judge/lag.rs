@@ -1,7 +1,11 @@
 //! Records loadgen's own lag: how late it reads responses and sends requests. `drive/lag.rs` measures it.
 //!
 //! Lag can make a correct server close connections or remove brokers. If such a fault occurs during
-//! or soon after the lag, it makes the run inconclusive instead of failing the server.
+//! or soon after the lag, it makes the run inconclusive instead of failing the server. That covers connections
+//! that close up to a second after the lag, and brokers that are missing until their next registration.
+//!
+//! If a saturated loadgen makes a mass start late, slow or refused broker lists are inconclusive too, because a
+//! server holds lists back while earlier ones are unread.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

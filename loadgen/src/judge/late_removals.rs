@@ -2,6 +2,9 @@
 //!
 //! A server that gets no CPU time handles a close late. After a delay of seconds, namesrv also keeps the
 //! broker until it expires, because the broker may have closed only on a timeout.
+//!
+//! The server gets as much time to catch up as the stall took. For example, if a broker should be gone at 11 s and
+//! the server stalls from 10.5 to 10.9 s, the broker may stay until 11.3 s.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
