@@ -1,6 +1,7 @@
 //! `namesrv controller export` and `drop-peer`, which change running controllers.
 
 pub(super) mod args;
+mod moved;
 pub(super) mod status;
 
 use std::time::Duration;

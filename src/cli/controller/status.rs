@@ -4,6 +4,7 @@ use std::{fmt, io};
 
 use serde_json::{Value, json};
 
+use super::moved;
 use crate::cli::args::Cli;
 use crate::cli::output::{DONE, Line, NO_RESPONSE, PROBLEM, Report};
 use crate::cli::suggest::complete;
@@ -120,9 +121,17 @@ fn unlisted_leader(nodes: &[Node]) -> Option<String> {
 pub(crate) fn problems(nodes: &[Node]) -> Vec<Finding> {
     let responded: Vec<_> = summaries(nodes).collect();
     let leader = responded.iter().find(|summary| summary.node.is_leader);
+    let reports = Vec::from_iter(responded.iter().map(|summary| &summary.node));
     let mut problems: Vec<Finding> = Vec::new();
     for summary in &responded {
         let node = &summary.node;
+        if let Some(steps) = moved::steps(node, &reports) {
+            problems.insert(0, unhealthy(steps));
+            // The node sees only that the others reject it, so its own advice would mislead.
+            if node.leader.is_none() {
+                continue;
+            }
+        }
         // Prefer the problems that the Raft leader reports, because followers may have stale data.
         // Fall back to a follower's report only if the leader is not in `nodes`.
         let found = match (leader, &node.leader) {

@@ -147,8 +147,8 @@ pub(super) fn check_request(
 ) -> Result<(), String> {
     if !is_listed && !options.allowed_peers.contains(address) {
         return Err(format!(
-            "{address} is not the address of another controller in controllerDLegerPeers; behind a \
-             NAT, add it to namesrv.controllerAllow"
+            "{address} is not the address of another controller in controllerDLegerPeers; if one has moved \
+             there, restart the others with the new list; behind a NAT, add it to namesrv.controllerAllow"
         ));
     }
     Ok(verify(Direction::Request, nonce, signature, body, options)?)

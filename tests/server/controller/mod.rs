@@ -6,6 +6,7 @@ mod faults;
 mod forming;
 mod limits;
 mod memory;
+mod new_host;
 mod observe;
 mod planned;
 mod port;
