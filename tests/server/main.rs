@@ -27,6 +27,7 @@ mod frames;
 mod full_tables;
 mod kills;
 mod large;
+mod local_tests;
 mod lockdown;
 mod log;
 mod lost;
