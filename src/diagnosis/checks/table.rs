@@ -40,7 +40,7 @@ macro_rules! checks {
 checks! {
     /// The checks that each server runs.
     OF_SERVERS {
-        BROKER_REJECTED: Problem, "#clients",
+        BROKER_REJECTED: Problem, "#brokers",
             "The access rules or TLS settings reject a broker, or will reject its next request. Or its registration was \
              refused for its size or content within the last 75 seconds.",
             "End the cause that the rejection names. Correct the broker's namesrvAddr, keys or TLS options, or correct the \
@@ -191,7 +191,7 @@ checks! {
         CLIENTS_IGNORE_DRAIN: Notice, "#clients",
             "Some clients of a drained broker may keep sending to it.",
             "Upgrade or restart these clients.";
-        BROKER_LISTS_COSTLY: Notice, "#clients",
+        BROKER_LISTS_COSTLY: Notice, "#clients/broker",
             "Full broker lists take 100 Mbit/s or more.",
             "See namesrv.brokerLists in the manual.";
         EVENT_LOOP_LAG: Notice, "",

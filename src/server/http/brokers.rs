@@ -1,6 +1,6 @@
 //! `/brokers`: live and absent brokers with their health.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,9 @@ use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{BrokerRow, Window, broker_row, in_pieces};
 use super::slots::Slot;
+use super::subjects::{Marks, Selector, Subjects};
 use crate::collect::CollectTree as _;
+use crate::diagnosis::checks::table::{BROKER_LATE, MASTER_SILENT, NO_MASTER};
 use crate::diagnosis::history;
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::brokers::AbsentBroker;
@@ -17,7 +19,6 @@ use crate::route::read::overview::Broker;
 use crate::route::snapshot::Snapshot;
 use crate::server::shared::SharedRef;
 use crate::session::client_stats::Program;
-use crate::wire::model::MASTER_ID;
 use crate::wire::pace::Pace;
 
 #[derive(Default, Deserialize)]
@@ -28,6 +29,7 @@ pub(super) struct Query {
     limit: Option<usize>,
     /// If this is set, the worst come first. Otherwise only live brokers are listed, by name.
     health: Option<Health>,
+    check: Option<Selector>,
     /// Adds the number of rows for each value of `health`.
     counts: bool,
     /// A whole broker name.
@@ -40,6 +42,8 @@ pub(super) struct Query {
 enum Health {
     All,
     Problem,
+    /// The subjects of problems. Unlike `Problem`, it leaves out the missing brokers of drained names.
+    Failing,
     Drained,
     /// At least one view has no rule for the broker.
     Unmapped,
@@ -48,10 +52,16 @@ enum Health {
     /// A master that is marked by `namesrv.silentBrokerMillis`.
     Silent,
     Late,
+    /// The subject of any other problem.
+    Degraded,
     /// Restored, copied or without a connection, and not late.
     Unconfirmed,
     Up,
     Unregistered,
+    /// A finding names it, but it has no row. Only `check=` lists it.
+    #[strum(disabled)]
+    #[serde(skip_deserializing)]
+    Unknown,
 }
 
 #[derive(Serialize)]
@@ -73,7 +83,12 @@ struct Row<'a> {
     live: Option<BrokerRow<'a>>,
     #[serde(flatten)]
     absent: Option<AbsentRow<'a>>,
+    /// Set if the row has neither of these parts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    broker_name: Option<&'a str>,
     health: Health,
+    #[serde(skip_serializing_if = "Marks::is_empty")]
+    checks: Marks<'a>,
     /// The release in its last registration, such as `5.3.3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     release: Option<String>,
@@ -84,21 +99,73 @@ struct Row<'a> {
     advertised_addrs: BTreeMap<&'a str, Option<String>>,
 }
 
-enum Item<'a> {
-    Live(Broker<'a>),
-    Absent(&'a AbsentBroker),
+struct Item<'a> {
+    source: Source<'a>,
+    health: Health,
+    marks: Marks<'a>,
 }
 
-impl Item<'_> {
-    fn drain(&self, snapshot: &Snapshot) -> Option<Drain> {
-        snapshot.kv.drain_of(match self {
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    Live(Broker<'a>),
+    Absent(&'a AbsentBroker),
+    Unknown(&'a str),
+}
+
+impl<'a> Source<'a> {
+    fn name(self) -> &'a str {
+        match self {
             Self::Live(broker) => &broker.group.name,
             Self::Absent(broker) => &broker.name,
-        })
+            Self::Unknown(name) => name,
+        }
+    }
+
+    /// The address and the cluster.
+    fn place(self) -> Option<(&'a str, &'a str)> {
+        match self {
+            Self::Live(broker) => Some((&broker.member.addr, &broker.member.cluster)),
+            Self::Absent(broker) => Some((&broker.addr, &broker.cluster)),
+            Self::Unknown(_) => None,
+        }
+    }
+}
+
+impl<'a> Item<'a> {
+    fn new(source: Source<'a>, subjects: &'a Subjects, snapshot: &Snapshot) -> Self {
+        let marks = subjects.broker(source.name(), source.place().map(|(addr, _)| addr));
+        let is_silent = || marks.has(MASTER_SILENT) && snapshot.has_silent_master(source.name());
+        let health = match source {
+            Source::Unknown(_) => Health::Unknown,
+            Source::Absent(broker) if broker.is_missing() => Health::Missing,
+            Source::Absent(_) => Health::Unregistered,
+            Source::Live(_) if marks.has(NO_MASTER) => Health::NoMaster,
+            Source::Live(_) if is_silent() => Health::Silent,
+            Source::Live(_) if marks.has(BROKER_LATE) => Health::Late,
+            Source::Live(_) if marks.has_problem() => Health::Degraded,
+            Source::Live(broker) if broker.live.is_unconfirmed() => Health::Unconfirmed,
+            Source::Live(_) => Health::Up,
+        };
+        Self {
+            source,
+            health,
+            marks,
+        }
+    }
+
+    fn live(&self) -> Option<Broker<'a>> {
+        match self.source {
+            Source::Live(broker) => Some(broker),
+            _ => None,
+        }
+    }
+
+    fn drain(&self, snapshot: &Snapshot) -> Option<Drain> {
+        snapshot.kv.drain_of(self.source.name())
     }
 
     fn advertised_addrs<'s>(&self, snapshot: &'s Snapshot) -> BTreeMap<&'s str, Option<String>> {
-        let Self::Live(broker) = self else {
+        let Some(broker) = self.live() else {
             return BTreeMap::new();
         };
         let views = snapshot.views().iter();
@@ -108,17 +175,18 @@ impl Item<'_> {
 }
 
 impl Health {
-    fn selects(self, health: Self, item: &Item<'_>, snapshot: &Snapshot) -> bool {
+    fn selects(self, item: &Item<'_>, snapshot: &Snapshot) -> bool {
         match self {
             Self::All => true,
-            Self::Problem => health <= Self::Late,
+            Self::Problem => item.health <= Self::Degraded,
+            Self::Failing => item.marks.has_problem(),
             Self::Drained => item.drain(snapshot).is_some(),
             Self::Unmapped => item
                 .advertised_addrs(snapshot)
                 .values()
                 .any(Option::is_none),
-            Self::Unconfirmed => matches!(item, Item::Live(broker) if broker.live.is_unconfirmed()),
-            wanted => wanted == health,
+            Self::Unconfirmed => item.live().is_some_and(|it| it.live.is_unconfirmed()),
+            wanted => wanted == item.health,
         }
     }
 }
@@ -136,76 +204,62 @@ pub(super) fn list(
         if let Some(incidents) = &incidents {
             pieces.add_field("incidents", incidents)?;
         }
-        let is_found = |name: &str, addr: &str, cluster: &str| {
+        let subjects = Subjects::of_brokers(&present, query.check.as_ref()).await;
+        let live = snapshot.brokers(&Pace::default()).await.into_iter();
+        let absent = present.open.brokers.ledger.iter().map(Source::Absent);
+        let mut sources = Vec::from_iter(live.map(Source::Live).chain(absent));
+        if query.check.is_some() {
+            let known = HashSet::<_>::from_iter(sources.iter().map(|it| it.name()));
+            let mut unknown = subjects.selected_names();
+            unknown.retain(|name| !known.contains(name));
+            sources.extend(unknown.into_iter().map(Source::Unknown));
+        }
+        sources.retain(|source| {
+            let (name, (addr, cluster)) = (source.name(), source.place().unwrap_or_default());
             query.name.as_ref().is_none_or(|wanted| wanted == name)
                 && window.finds(&[name, addr, cluster])
-        };
-        let live = snapshot.brokers(&Pace::default()).await.into_iter();
-        let live = live.filter(|b| is_found(&b.group.name, &b.member.addr, &b.member.cluster));
-        let mut items: Vec<_> = live
-            .map(|b| (health(&present, &b), Item::Live(b)))
-            .collect();
-        if query.health.is_some() || query.counts {
-            let absent = present.open.brokers.ledger.iter();
-            let absent = absent.filter(|b| is_found(&b.name, &b.addr, &b.cluster));
-            items.extend(absent.map(|broker| match broker.is_missing() {
-                true => (Health::Missing, Item::Absent(broker)),
-                false => (Health::Unregistered, Item::Absent(broker)),
-            }));
-        }
+        });
+        let item = |source| Item::new(source, &subjects, snapshot);
+        let mut items = Vec::from_iter(sources.into_iter().map(item));
         if query.counts {
             pieces.add_counts(Health::iter(), |wanted| {
-                let selects = |(health, item): &&_| wanted.selects(*health, item, snapshot);
-                items.iter().filter(selects).count()
+                let rows = items.iter().filter(|it| it.health != Health::Unknown);
+                rows.filter(|it| wanted.selects(it, snapshot)).count()
             })?;
         }
-        if let Some(wanted) = query.health {
-            items.retain(|(health, item)| wanted.selects(*health, item, snapshot));
-            items.sort_by_key(|(health, _)| *health);
+        if query.check.is_some() {
+            subjects.add_selected(pieces)?;
+            items.retain(|item| item.marks.is_selected());
+        }
+        if let Some(wanted) = query.health.or(query.check.map(|_| Health::All)) {
+            items.retain(|item| wanted.selects(item, snapshot));
+            items.sort_by_key(|item| item.health);
         } else {
-            items.retain(|(_, item)| matches!(item, Item::Live(_)));
+            items.retain(|item| item.live().is_some());
         }
         let programs = shared.client_stats().brokers();
-        let to_row = |(health, item)| row(&present, &programs, health, &item);
+        let to_row = |item| row(&present, &programs, item);
         let items = items.into_iter();
         pieces.table_of("brokers", &window, items, to_row).await
     })
 }
 
 /// `programs` are those of the brokers' connections.
-fn row<'a>(
-    present: &'a Present,
-    programs: &BTreeMap<u64, Program>,
-    health: Health,
-    item: &Item<'a>,
-) -> Row<'a> {
-    let (live, absent) = match *item {
-        Item::Live(broker) => (Some(broker), None),
-        Item::Absent(broker) => (None, Some(broker)),
+fn row<'a>(present: &'a Present, programs: &BTreeMap<u64, Program>, item: Item<'a>) -> Row<'a> {
+    let (live, absent, broker_name) = match item.source {
+        Source::Live(broker) => (Some(broker), None, None),
+        Source::Absent(broker) => (None, Some(broker), None),
+        Source::Unknown(name) => (None, None, Some(name)),
     };
     Row {
         live: live.map(|broker| broker_row(&broker, present.now.mono_ms)),
         absent: absent.map(|broker| absent_row(present, broker)),
-        health,
+        broker_name,
+        health: item.health,
         release: live.and_then(|broker| programs.get(&broker.live.conn?)?.release()),
         drain: item.drain(&present.snapshot).map(Drain::value),
         advertised_addrs: item.advertised_addrs(&present.snapshot),
-    }
-}
-
-fn health(present: &Present, broker: &Broker<'_>) -> Health {
-    if !broker.group.has_master() {
-        Health::NoMaster
-    } else if broker.member.id == MASTER_ID
-        && present.snapshot.has_silent_master(&broker.group.name)
-    {
-        Health::Silent
-    } else if present.is_late(broker.live) {
-        Health::Late
-    } else if broker.live.is_unconfirmed() {
-        Health::Unconfirmed
-    } else {
-        Health::Up
+        checks: item.marks,
     }
 }
 

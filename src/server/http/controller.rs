@@ -8,7 +8,9 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
 use super::json::{self, Window};
+use super::reports::Reporter;
 use super::slots::Slot;
+use super::subjects::{Marks, Selector, Subjects};
 use crate::controller::{BrokerId, GroupReport, Health};
 use crate::diagnosis::controller::GroupHealth;
 use crate::diagnosis::controller::report::Report;
@@ -21,6 +23,7 @@ pub(super) struct GroupQuery {
     offset: usize,
     limit: Option<usize>,
     health: Option<GroupHealth>,
+    check: Option<Selector>,
     /// Adds the number of rows for each value of `health`.
     counts: bool,
 }
@@ -35,6 +38,8 @@ struct GroupRow<'a> {
     sync_state_set: Vec<BrokerId>,
     sync_state_set_epoch: i32,
     health: GroupHealth,
+    #[serde(skip_serializing_if = "Marks::is_empty")]
+    checks: Marks<'a>,
     /// Why the group has no master or cannot fail over, and what to do.
     #[serde(skip_serializing_if = "Option::is_none")]
     explanation: Option<String>,
@@ -81,13 +86,17 @@ pub(super) async fn voting(State(shared): State<SharedRef>) -> Response {
 
 /// The worst groups come first.
 pub(super) async fn groups(
-    State(shared): State<SharedRef>,
+    State(Reporter {
+        shared, recorder, ..
+    }): State<Reporter>,
     Query(query): Query<GroupQuery>,
 ) -> Response {
     let Some(controller) = shared.controller.as_ref().map(Arc::clone) else {
         return no_controller();
     };
     json::in_pieces(Slot::of(&shared), async move |pieces| {
+        let subjects = Subjects::of_brokers(&recorder.present(), query.check.as_ref()).await;
+        let marks = |group: &GroupReport| subjects.broker(&group.name, None);
         let report = controller.report.load_full();
         let window = Window::new(query.search, query.offset, query.limit);
         let is_found = |group: &&GroupReport| {
@@ -104,6 +113,10 @@ pub(super) async fn groups(
                 |health: &GroupHealth| found.iter().filter(|group| has(health, group)).count();
             pieces.add_counts(GroupHealth::ALL, count)?;
         }
+        if query.check.is_some() {
+            subjects.add_selected(pieces)?;
+            found.retain(|group| marks(group).is_selected());
+        }
         found.retain(|group| {
             query
                 .health
@@ -112,13 +125,13 @@ pub(super) async fn groups(
         found.sort_by_key(|group| GroupHealth::of(group));
         pieces
             .table_of("groups", &window, found.into_iter(), |group| {
-                row(&report, group)
+                row(&report, group, marks(group))
             })
             .await
     })
 }
 
-fn row<'a>(report: &Report, group: &'a GroupReport) -> GroupRow<'a> {
+fn row<'a>(report: &Report, group: &'a GroupReport, checks: Marks<'a>) -> GroupRow<'a> {
     let members = group.members.iter().map(|member| MemberRow {
         broker_id: member.id,
         broker_addr: &member.address,
@@ -139,6 +152,7 @@ fn row<'a>(report: &Report, group: &'a GroupReport) -> GroupRow<'a> {
         sync_state_set: in_sync.map(|member| member.id).collect(),
         sync_state_set_epoch: group.sync_state_set_epoch,
         health: GroupHealth::of(group),
+        checks,
         explanation: report.explanation(group),
         members: members.collect(),
     }

@@ -12,4 +12,5 @@ mod router;
 pub(super) mod server;
 mod slots;
 mod status;
+mod subjects;
 mod topics;

@@ -36,6 +36,25 @@ impl FromRef<Reporter> for SharedRef {
 /// Names on the page come from peers. Even if one became markup, it could run and load nothing.
 const PAGE_POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'";
 
+const SCRIPTS: &[(&str, &str)] = &[
+    ("/address.js", include_str!("assets/address.js")),
+    ("/brokers.js", include_str!("assets/brokers.js")),
+    ("/clients.js", include_str!("assets/clients.js")),
+    ("/controller.js", include_str!("assets/controller.js")),
+    ("/dom.js", include_str!("assets/dom.js")),
+    ("/events.js", include_str!("assets/events.js")),
+    ("/findings.js", include_str!("assets/findings.js")),
+    ("/formats.js", include_str!("assets/formats.js")),
+    ("/page.js", include_str!("assets/page.js")),
+    ("/patch.js", include_str!("assets/patch.js")),
+    ("/place.js", include_str!("assets/place.js")),
+    ("/requests.js", include_str!("assets/requests.js")),
+    ("/summary.js", include_str!("assets/summary.js")),
+    ("/tables.js", include_str!("assets/tables.js")),
+    ("/topics.js", include_str!("assets/topics.js")),
+    ("/views.js", include_str!("assets/views.js")),
+];
+
 /// The paths for Kubernetes and Prometheus.
 pub(super) fn health_and_metrics(reporter: &Reporter) -> Router {
     Router::new()
@@ -54,17 +73,15 @@ pub(super) fn all(reporter: &Reporter) -> Router {
         true => Router::new(),
         false => tables(),
     };
-    Router::new()
+    let with_script = |router: Router<Reporter>, (path, text): &(&str, &'static str)| {
+        router.route(path, file("text/javascript", text))
+    };
+    (SCRIPTS.iter().fold(Router::new(), with_script))
         .route("/", file("text/html", include_str!("assets/index.html")))
         .route(
             "/page.css",
             file("text/css", include_str!("assets/page.css")),
         )
-        .route("/parts.js", script(include_str!("assets/parts.js")))
-        .route("/events.js", script(include_str!("assets/events.js")))
-        .route("/summary.js", script(include_str!("assets/summary.js")))
-        .route("/views.js", script(include_str!("assets/views.js")))
-        .route("/page.js", script(include_str!("assets/page.js")))
         .route("/status", get(show_status))
         .route("/controller", get(controller::summary))
         .route("/controller-groups", get(controller::groups))
@@ -94,10 +111,6 @@ fn file(media_type: &str, text: &'static str) -> MethodRouter<Reporter> {
         (CONTENT_SECURITY_POLICY, PAGE_POLICY.to_owned()),
     ];
     get(async move || (headers, text))
-}
-
-fn script(text: &'static str) -> MethodRouter<Reporter> {
-    file("text/javascript", text)
 }
 
 /// For pages that only this machine may read. Another site could otherwise let its name lead here, and

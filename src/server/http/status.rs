@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::brokers::{self, AbsentRow};
 use super::history::Report;
+use super::subjects;
 use crate::collect::CollectTree as _;
 use crate::diagnosis::checks::finding::Findings;
 use crate::diagnosis::checks::table::{BROKER_MISSING, Severity, TOPIC_LOST, TOPIC_UNWRITABLE};
@@ -30,7 +31,7 @@ pub(super) struct Status<'a> {
     problems: Vec<String>,
     notices: Vec<String>,
     /// For a problem or notice that has one: the part of the status page that lists what it concerns.
-    links: BTreeMap<&'a str, &'static str>,
+    links: BTreeMap<&'a str, String>,
     /// Missing brokers, newest first.
     lost: Vec<AbsentRow<'a>>,
     lost_broker_names: usize,
@@ -79,10 +80,6 @@ pub(super) async fn status<'a>(
         Some(summary) => summary.node.address.clone(),
         None => format!("{}:{}", settings.bind_address, settings.listen_port),
     };
-    let links = findings
-        .0
-        .iter()
-        .filter_map(|it| Some((&*it.text, it.link?)));
     Status {
         version: env!("CARGO_PKG_VERSION"),
         io: shared
@@ -95,7 +92,7 @@ pub(super) async fn status<'a>(
         checks: findings,
         problems: findings.texts(Severity::Problem),
         notices: findings.texts(Severity::Notice),
-        links: links.collect_tree(),
+        links: subjects::links(assessment),
         lost: outage
             .missing_brokers
             .iter()

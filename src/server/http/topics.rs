@@ -8,11 +8,13 @@ use strum::{EnumIter, IntoEnumIterator as _};
 
 use super::json::{Window, in_pieces};
 use super::slots::Slot;
+use super::subjects::{Marks, Selector, Subjects};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::{AbsentTopic, hash_of};
 use crate::diagnosis::why::Absence;
 use crate::diagnosis::writable::route_of;
-use crate::route::snapshot::Snapshot;
+use crate::route::read::purpose::Purpose;
+use crate::route::snapshot::{Snapshot, WALK_UNITS};
 use crate::route::topics::records::{bit_of, page_of};
 use crate::route::topics::set::TopicSet;
 use crate::wire::model::{PERM_READ, PERM_WRITE};
@@ -24,9 +26,12 @@ pub(super) struct Query {
     search: String,
     offset: usize,
     limit: Option<usize>,
-    /// If this is set, the worst come first. Otherwise only topics with a route are listed, by
-    /// name.
+    /// If this is set, the worst come first, and among equals those of applications. Otherwise only topics
+    /// with a route are listed, by name.
     health: Option<Health>,
+    check: Option<Selector>,
+    /// A whole topic name.
+    name: Option<String>,
     /// Adds the number of rows for each value of `health`.
     counts: bool,
     /// A broker name that has queues of the topic, or had them when it left.
@@ -41,6 +46,8 @@ enum Health {
     Problem,
     Lost,
     Unwritable,
+    /// The subject of any other problem.
+    Degraded,
     Ok,
     /// Deleted, or dropped by its last broker.
     Removed,
@@ -59,6 +66,8 @@ struct Row<'a> {
     /// Those that producers can use, after drains and silent masters.
     writable_queues: u64,
     health: Health,
+    #[serde(skip_serializing_if = "Marks::is_empty")]
+    checks: Marks<'a>,
     #[serde(flatten)]
     absence: Option<Absence<'a>>,
 }
@@ -68,11 +77,38 @@ enum Item<'a> {
     Absent(AbsentTopic<'a>),
 }
 
+impl<'a> Item<'a> {
+    fn name(&self) -> &'a str {
+        match self {
+            Self::Routed(name, _) => name,
+            Self::Absent(topic) => topic.name,
+        }
+    }
+
+    fn marks<'s>(&self, subjects: &'s Subjects) -> Marks<'s> {
+        match self {
+            Self::Routed(_, id) => subjects.topic(*id),
+            Self::Absent(topic) if topic.is_lost => subjects.lost_topics(),
+            Self::Absent(_) => Marks::default(),
+        }
+    }
+
+    fn health(&self, present: &Present, subjects: &Subjects) -> Health {
+        match self {
+            Self::Absent(topic) if topic.is_lost => Health::Lost,
+            Self::Absent(_) => Health::Removed,
+            Self::Routed(_, id) if present.faults.is_unwritable(*id) => Health::Unwritable,
+            Self::Routed(..) if self.marks(subjects).has_problem() => Health::Degraded,
+            Self::Routed(..) => Health::Ok,
+        }
+    }
+}
+
 impl Health {
     fn selects(self, health: Self) -> bool {
         match self {
             Self::All => true,
-            Self::Problem => health <= Self::Unwritable,
+            Self::Problem => health <= Self::Degraded,
             wanted => wanted == health,
         }
     }
@@ -82,7 +118,11 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
     let window = Window::new(query.search, query.offset, query.limit);
     in_pieces(slot, async move |pieces| {
         let (snapshot, pace) = (&*present.snapshot, Pace::default());
-        let mut routed = snapshot.sorted_topic_ids(&pace).await;
+        let subjects = Subjects::of_topics(&present, query.check.as_ref()).await;
+        let mut routed = match query.name.as_deref() {
+            Some(name) => Vec::from_iter(snapshot.topic_id(name).map(|id| (name, id))),
+            None => snapshot.sorted_topic_ids(&pace).await,
+        };
         routed.retain(|(name, _)| window.finds(&[name]));
         let left = query
             .broker
@@ -103,41 +143,55 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
                 own.of_page(page_of(*id)) & bit_of(*id) != 0 || has_left(name)
             });
         }
-        let item = |(name, id)| match present.faults.is_unwritable(id) {
-            true => (Health::Unwritable, Item::Routed(name, id)),
-            false => (Health::Ok, Item::Routed(name, id)),
-        };
-        let mut items: Vec<_> = routed.into_iter().map(item).collect();
-        if query.health.is_some() || query.counts {
-            let absent = present.open.absent_topics().filter(|topic| {
-                let broker = query.broker.as_deref();
-                (broker.is_none() || broker == topic.broker_name() || has_left(topic.name))
-                    && window.finds(&[topic.name])
-                    && snapshot.topic_id(topic.name).is_none()
-            });
-            items.extend(absent.map(|topic| match topic.is_lost {
-                true => (Health::Lost, Item::Absent(topic)),
-                false => (Health::Removed, Item::Absent(topic)),
-            }));
-        }
+        let wanted = query.health.or(query.check.as_ref().map(|_| Health::All));
+        let absent = present.open.absent_topics().filter(|topic| {
+            let broker = query.broker.as_deref();
+            (wanted.is_some() || query.counts)
+                && query.name.as_ref().is_none_or(|name| name == topic.name)
+                && (broker.is_none() || broker == topic.broker_name() || has_left(topic.name))
+                && window.finds(&[topic.name])
+                && snapshot.topic_id(topic.name).is_none()
+        });
+        let routed = routed.into_iter().map(|(name, id)| Item::Routed(name, id));
+        let items = routed.chain(absent.map(Item::Absent));
+        // The purposes are looked up later, and only if the rows are sorted by them.
+        let items =
+            items.map(|item| (item.health(&present, &subjects), Purpose::Application, item));
+        let mut items = Vec::from_iter(items);
         if query.counts {
             pieces.add_counts(Health::iter(), |wanted| {
                 items.iter().filter(|item| wanted.selects(item.0)).count()
             })?;
         }
-        if let Some(wanted) = query.health {
-            items.retain(|(health, _)| wanted.selects(*health));
-            items.sort_by_key(|(health, _)| *health);
-        } else {
-            items.retain(|(_, item)| matches!(item, Item::Routed(..)));
+        if query.check.is_some() {
+            subjects.add_selected(pieces)?;
+            items.retain(|(.., item)| item.marks(&subjects).is_selected());
         }
-        let to_row = |(health, item)| row(snapshot, health, &item);
+        if let Some(wanted) = wanted {
+            items.retain(|(health, ..)| wanted.selects(*health));
+            if items.len() > 1 {
+                let purpose_of = snapshot.purposes();
+                for (_, purpose, item) in &mut items {
+                    *purpose = purpose_of(item.name());
+                    pace.step(WALK_UNITS).await;
+                }
+            }
+            items.sort_by_key(|(health, purpose, _)| (*health, *purpose));
+        } else {
+            items.retain(|(.., item)| matches!(item, Item::Routed(..)));
+        }
+        let to_row = |(health, _, item)| row(snapshot, &subjects, health, &item);
         let items = items.into_iter();
         pieces.table_of("topics", &window, items, to_row).await
     })
 }
 
-fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
+fn row<'a>(
+    snapshot: &'a Snapshot,
+    subjects: &'a Subjects,
+    health: Health,
+    item: &Item<'a>,
+) -> Row<'a> {
     let empty = |topic, absence| Row {
         topic,
         clusters: Vec::new(),
@@ -146,6 +200,7 @@ fn row<'a>(snapshot: &'a Snapshot, health: Health, item: &Item<'a>) -> Row<'a> {
         write_queues: 0,
         writable_queues: 0,
         health,
+        checks: item.marks(subjects),
         absence,
     };
     let (mut row, id) = match *item {

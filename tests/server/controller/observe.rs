@@ -343,7 +343,12 @@ fn page_shows_the_controller_with_markup_in_every_name() {
     browser.screenshot(&target().join("tmp/page/controller.png"));
     browser.click("#filters", "No failover");
     browser.wait_for("#view", &["no_failover<img", "not in sync", "1 of 1"]);
+    browser.click("#verdict [data-key=NO_FAILOVER]", "Show");
+    let finding = ["No failover is possible", "no_failover<img", "1 of 1"];
+    browser.wait_for("#view", &finding);
     browser.resize(PHONE);
+    browser.evaluate("tables.scrollIntoView()", "");
+    browser.screenshot(&target().join("tmp/page/controller-phone.png"));
     let is_too_wide = "[...document.querySelectorAll('html, #view')].some(part => part.scrollWidth > part.clientWidth)";
     assert_eq!(browser.evaluate(is_too_wide, ""), false);
     assert_eq!(browser.evaluate("document.images.length", ""), 0);

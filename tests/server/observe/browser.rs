@@ -110,6 +110,17 @@ impl Browser {
         self.devtools("Emulation.setDeviceMetricsOverride", &size);
     }
 
+    pub(crate) fn set_time_zone(&self, zone: &str) {
+        self.devtools(
+            "Emulation.setTimezoneOverride",
+            &json!({"timezoneId": zone}),
+        );
+    }
+
+    pub(crate) fn back(&self) {
+        self.call("/back", &json!({}));
+    }
+
     pub(crate) fn open(&self, url: &str) {
         self.call("/url", &json!({"url": url}));
     }
@@ -142,6 +153,14 @@ impl Browser {
         }
     }
 
+    /// Waits until a JavaScript expression has this value.
+    #[track_caller]
+    pub(crate) fn wait_for_value(&self, expression: &str, wanted: impl Into<Value>) {
+        let (wanted, value) = (wanted.into(), || self.evaluate(expression, ""));
+        let found = poll(TEST_TIMEOUT, || (value() == wanted).then_some(()));
+        assert!(found.is_some(), "{expression} is {}, not {wanted}", value());
+    }
+
     /// Clicks the first link or button that has exactly this text, inside `selector`.
     pub(crate) fn click(&self, selector: &str, text: &str) {
         let find = format!(
@@ -152,8 +171,21 @@ impl Browser {
     }
 
     pub(crate) fn search(&self, text: &str) {
-        let field = "document.getElementById(arguments[0])";
-        self.act(field, "search", "value", &json!({"text": text}));
+        self.type_into("#search", text);
+    }
+
+    pub(crate) fn type_into(&self, selector: &str, text: &str) {
+        let field = "document.querySelector(arguments[0])";
+        self.act(field, selector, "value", &json!({"text": text}));
+    }
+
+    pub(crate) fn double_click(&self, selector: &str) {
+        let element = self.evaluate("document.querySelector(arguments[0])", selector);
+        let [down, up] = ["pointerDown", "pointerUp"].map(|it| json!({"type": it, "button": 0}));
+        let point = json!({"type": "pointerMove", "origin": element, "x": 0, "y": 0});
+        let mouse =
+            json!({"type": "pointer", "id": "mouse", "actions": [point, down, up, down, up]});
+        self.call("/actions", &json!({"actions": [mouse]}));
     }
 
     /// Tries again if a refresh has replaced the element.

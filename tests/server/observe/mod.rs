@@ -20,5 +20,6 @@ mod page;
 mod prometheus;
 mod released;
 pub(crate) mod site;
+mod subjects;
 mod tables;
 mod why;

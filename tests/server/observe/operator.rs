@@ -59,12 +59,12 @@ fn counts_are_the_totals_of_the_filters() {
         [deletion("t-old"), put_kv("NAMESRV_DRAIN", "gone", "hide")],
     );
     let brokers = json!({
-        "all": 2, "problem": 1, "drained": 1, "unmapped": 0, "missing": 1, "no_master": 0, "late": 0,
+        "all": 2, "problem": 1, "failing": 0, "degraded": 0, "drained": 1, "unmapped": 0, "missing": 1, "no_master": 0, "late": 0,
         "silent": 0, "unconfirmed": 0, "up": 1, "unregistered": 0,
     });
     let page = site.json("/brokers?counts=true");
     assert_eq!([&page["counts"], &page["total"]], [&brokers, &json!(1)]);
-    let topics = json!({"all": 3, "problem": 1, "lost": 1, "unwritable": 0, "ok": 1, "removed": 1});
+    let topics = json!({"all": 3, "problem": 1, "lost": 1, "unwritable": 0, "degraded": 0, "ok": 1, "removed": 1});
     let page = site.json_when("/topics?search=t-&counts=true", |p| p["counts"] == topics);
     assert_eq!(page["total"], 1);
     assert!(site.json("/brokers?health=all").get("counts").is_none());

@@ -1,151 +1,221 @@
 /* Shows the view that the address names, and refreshes the page. */
+/** @import { Address } from "./address.js" */
+/** @import { Status } from "./json.d.ts" */
+/** @import { Sources } from "./tables.js" */
+import { hashOf, isCheck, parse } from "./address.js";
+import { $, make } from "./dom.js";
 import { showEvents } from "./events.js";
-import { $, get, make, number } from "./parts.js";
-import { showSilence, showStatus } from "./summary.js";
+import { show } from "./patch.js";
+import { hasPlace, limitOf, restorePlace, savePlace, scrollToView, setLimit } from "./place.js";
+import { RequestError, get, sentenceOf } from "./requests.js";
+import { showSilence, showState, showStatus } from "./summary.js";
 import { VIEWS } from "./views.js";
 
-const REFRESH_MS = 5000, ROWS = 50;
+const REFRESH_MS = 5000;
+/** Data of this age is marked, without waiting for a request to time out. */
+const STALE_MS = 2 * REFRESH_MS;
+/** A search begins after this pause in typing. */
+const TYPING_MS = 250;
+/** The links that a controller without a NameServer has, beside its own. */
+const COMMON_LINKS = ["status", "settings", "metrics", "readyz"];
 
-/* Rows of the tables for which more were requested. */
-const limits = new Map();
-const pager = {
-  limit: table => limits.get(table) ?? ROWS,
-  showMore(table) {
-    limits.set(table, 4 * pager.limit(table));
-    showView();
-  },
-};
-/* The rows of each filter in the view that was shown last. */
-let counted = {};
-/* A controller alone has no other list. */
-let firstView = "brokers";
-let newestRequest = 0, silentSince = null, timer = null;
+const searchBox = /** @type {HTMLInputElement} */ ($("search"));
 
-/* An address that was typed by hand may have a bare %, as in %RETRY%group. */
-function decoded(text) {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
+/**
+ * When each part of the page got its data, and whether a refresh has failed since.
+ * @type {Map<"status" | "view", { time: number, hasFailed: boolean }>}
+ */
+const arrivals = new Map();
+/** @type {Status | undefined} */
+let status;
+/** The address whose content is in the view, unless that is a message. @type {Address | undefined} */
+let shown;
+/** The counts of the filters of the list that is shown. @type {Record<string, string>} */
+let counts = {};
+/** Cancels the view's requests that are planned or in flight. @type {AbortController | undefined} */
+let loading;
+let shouldRestorePlace = hasPlace();
+/** A tab or filter must not move away under the pointer. */
+let wasToolClicked = false;
+let isRefreshing = false, refreshTimer = 0;
+
+/** @returns {Address} */
+function here() {
+  const address = parse(location.hash), { name, part } = address;
+  const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : undefined;
+  if (!view || view.list && !part) return { name: view?.list ?? (status?.isControllerAlone ? "controller" : "brokers"), part: "", search: "" };
+  const isPartKnown = view.list || Object.hasOwn(view.filters ?? {}, part) || view.hasChecks && isCheck(part);
+  return isPartKnown ? address : { ...address, part: "" };
 }
 
-function place() {
-  const [, name, part = "", search = ""] = location.hash.match(/^#?([^/?]*)(?:\/([^?]*))?(?:\?(.*))?$/);
-  const view = VIEWS.get(name);
-  if (!view || view.list && !part) return { name: view?.list ?? firstView, part: "", search: "" };
-  const isPartKnown = view.list || Object.hasOwn(view.filters ?? {}, part);
-  return { name, part: isPartKnown ? decoded(part) : "", search: decoded(search) };
+const isShown = () => shown != null && hashOf(shown) === hashOf(here());
+
+function showTools() {
+  const address = here(), view = VIEWS[address.name], list = view.list ?? address.name;
+  for (const tab of $("tools").querySelectorAll("a")) tab.ariaCurrent = tab.hash === `#${list}` ? "page" : null;
+  searchBox.ariaLabel = `Search ${list}`;
+  searchBox.placeholder = `Search ${list} ( / )`;
+  show($("filters"), Object.entries(view.filters ?? {}).map(([part, title]) => make("a", {
+    "href": hashOf({ ...address, part }), "data-key": title, "data-count": counts[part || "all"] ?? "", "aria-current": part === address.part && "true",
+  }, title)));
 }
 
-const hashOf = ({ name, part, search }) =>
-  `#${name}${part && `/${encodeURIComponent(part)}`}${search && `?${encodeURIComponent(search)}`}`;
-
-/* Runs `change`, which replaces elements, and puts the focus on the successor of the one that had it. */
-function keepingFocus(change) {
-  const focused = document.activeElement, area = focused.closest("[id]");
-  change();
-  if (focused.isConnected || !area) return;
-  const isSuccessor = other => other.href === focused.href && other.textContent === focused.textContent;
-  [...area.querySelectorAll("a, button")].find(isSuccessor)?.focus({ preventScroll: true });
-}
-
-function showTools(here) {
-  const view = VIEWS.get(here.name);
-  document.body.className = view.list ? "detail" : "";
-  for (const tab of $("tools").querySelectorAll("a")) {
-    tab.ariaCurrent = tab.hash === `#${view.list ?? here.name}` ? "page" : null;
-  }
-  Object.assign($("search"), { hidden: !view.field, placeholder: `${view.field} ( / )`, ariaLabel: view.field });
-  showFilters(here);
-}
-
-function showFilters(here) {
-  const filter = ([part, title]) => {
-    const rows = counted.name === here.name ? counted.counts[part || "all"] : null;
-    const attributes = { href: hashOf({ ...here, part }), "aria-current": part === here.part && "true" };
-    return make("a", { ...attributes, "data-count": rows == null ? null : number(rows) }, title);
-  };
-  keepingFocus(() => $("filters").replaceChildren(...Object.entries(VIEWS.get(here.name).filters ?? {}).map(filter)));
-}
-
-async function showView() {
-  const here = place(), request = ++newestRequest;
-  showTools(here);
-  const counts = {};
-  let elements;
-  try {
-    elements = await VIEWS.get(here.name).show(here, pager, counts);
-  } catch (error) {
-    // While the server is silent, its last answer is the best that there is.
-    if (silentSince && $("view").dataset.place === hashOf(here)) return;
-    elements = make("div", { class: "more bad" }, `This view cannot be shown: ${error.message}`);
-  }
-  if (request !== newestRequest) return;
-  counted = { name: here.name, counts };
-  showFilters(here);
-  keepingFocus(() => $("view").replaceChildren(...make("div", {}, elements).childNodes));
-  $("view").dataset.place = hashOf(here);
-}
-
-/* Shows only the links to what this server has. */
+/** Shows only the links to what this server has. @param {Status} status */
 function showLinks({ controller, isControllerAlone }) {
-  if (isControllerAlone) firstView = "controller";
   for (const link of document.querySelectorAll("#tools a, footer a")) {
-    const name = link.getAttribute("href").replace("#", "");
-    link.hidden = name.startsWith("controller") ? !controller
-      : isControllerAlone && !["status", "settings", "metrics", "readyz"].includes(name);
+    const name = link.getAttribute("href")?.replace("#", "") ?? "";
+    link.toggleAttribute("hidden", name.startsWith("controller") ? !controller : isControllerAlone && !COMMON_LINKS.includes(name));
   }
 }
 
-async function refresh() {
-  if (!document.hidden) {
-    try {
-      const status = await get("status");
-      silentSince = null;
-      showLinks(status);
-      // Selected text stays selected.
-      if (getSelection().isCollapsed) {
-        keepingFocus(() => {
-          showStatus(status);
-          showEvents(status.events);
-        });
-        await showView();
-      }
-    } catch (error) {
-      silentSince ??= Date.now();
-      showSilence(silentSince, error);
-    }
+function showAge() {
+  // A hidden tab refreshes only its status, and as seldom as the browser likes.
+  const old = [...arrivals.values()].filter(({ time, hasFailed }) => hasFailed || !document.hidden && Date.now() - time > STALE_MS);
+  showState(status, old.length > 0 ? Math.min(...old.map(({ time }) => time)) : undefined);
+}
+
+/** @param {"status" | "view"} part */
+const noteArrival = part => arrivals.set(part, { time: Date.now(), hasFailed: false });
+/** @param {"status" | "view"} part */
+const noteFailure = part => arrivals.set(part, { time: arrivals.get(part)?.time ?? Date.now(), hasFailed: true });
+
+/** @type {(text: string, tone: string) => void} */
+function showMessage(text, tone) {
+  shown = undefined;
+  arrivals.delete("view");
+  show($("view"), make("p", { class: tone, role: "status" }, text));
+}
+
+/** Cancels the outdated requests, and shows that others follow. */
+function beginLoading() {
+  loading?.abort();
+  loading = undefined;
+  const { name, part } = here();
+  if (shown?.name !== name) counts = {};
+  if (shown?.name !== name || shown.part !== part) showMessage("Loading…", "quiet");
+  $("tables").ariaBusy = "true";
+  showTools();
+}
+
+async function loadView(delayMs = 0) {
+  if (!status) return;
+  const own = new AbortController(), { signal } = own;
+  loading = own;
+  if (delayMs) await new Promise(resolve => setTimeout(resolve, delayMs));
+  if (signal.aborted) return;
+  const address = here(), view = VIEWS[address.name];
+  /** @type {Sources} */
+  const sources = {
+    status,
+    get: (path, query) => get(path, query, signal),
+    getRows: (path, query) => get(path, { ...query, limit: limitOf(path) }, signal),
+  };
+  try {
+    const result = await view.load(address, sources);
+    if (signal.aborted) return;
+    [shown, counts] = [address, result.counts ?? {}];
+    show($("view"), result.content);
+    noteArrival("view");
+  } catch (error) {
+    if (signal.aborted) return;
+    own.abort();
+    const reason = error instanceof RequestError && view.refusals?.[error.status ?? 0] || sentenceOf(error);
+    // The last data is the best that there is.
+    if (isShown()) noteFailure("view");
+    else showMessage(`This view cannot be shown. ${reason}`, "bad");
   }
-  clearTimeout(timer);
-  timer = setTimeout(refresh, REFRESH_MS);
+  loading = undefined;
+  $("tables").ariaBusy = null;
+  showTools();
+  showAge();
+  if (shouldRestorePlace) restorePlace();
+  shouldRestorePlace = false;
+}
+
+/** Never waits for the view, so that a slow list cannot hold back the verdict. */
+async function refresh() {
+  if (isRefreshing) return;
+  isRefreshing = true;
+  clearTimeout(refreshTimer);
+  try {
+    const isFirst = !status;
+    status = await get("status");
+    showLinks(status);
+    showStatus(status);
+    showEvents(status.events);
+    noteArrival("status");
+    if (isFirst && location.hash && !shouldRestorePlace) scrollToView();
+    if (!loading && !document.hidden) loadView();
+  } catch (error) {
+    noteFailure("status");
+    showSilence(sentenceOf(error));
+  }
+  showAge();
+  isRefreshing = false;
+  refreshTimer = setTimeout(refresh, REFRESH_MS);
 }
 
 function followAddress() {
-  limits.clear();
-  $("search").value = place().search;
-  return showView();
+  const { name, search } = here(), field = document.getElementById("field");
+  searchBox.value = VIEWS[name].list ? "" : search;
+  if (field instanceof HTMLInputElement) field.value = search;
+  beginLoading();
+  loadView();
 }
 
-/* On a phone, the problems and numbers can fill the first screen. */
-function scrollToView() {
-  const { top } = $("tables").getBoundingClientRect();
-  if (location.hash && (top < 0 || top > innerHeight * 0.6)) $("tables").scrollIntoView();
-}
-
-$("search").addEventListener("input", event => {
-  history.replaceState(null, "", hashOf({ ...place(), search: event.target.value }));
-  limits.clear();
-  showView();
+addEventListener("hashchange", () => {
+  shouldRestorePlace = hasPlace();
+  followAddress();
+  if (!shouldRestorePlace && !wasToolClicked) scrollToView();
+  wasToolClicked = false;
 });
-addEventListener("keydown", event => {
-  if (event.key === "/" && document.activeElement !== $("search")) {
-    event.preventDefault();
-    $("search").focus();
+
+addEventListener("input", ({ target }) => {
+  if (!(target instanceof HTMLInputElement)) return;
+  const address = here(), search = target.value.trim(), { list } = VIEWS[address.name];
+  if (target === searchBox && list) {
+    if (!search) return;
+    history.pushState(null, "", hashOf({ name: list, part: "", search }));
+  } else {
+    if (search === address.search) return;
+    history.replaceState(null, "", hashOf({ ...address, search }));
+  }
+  shouldRestorePlace = false;
+  beginLoading();
+  loadView(TYPING_MS);
+});
+
+addEventListener("click", ({ target, ctrlKey, metaKey, shiftKey }) => {
+  const control = target instanceof Element && target.closest("a[href^='#'], button");
+  if (control instanceof HTMLButtonElement) {
+    setLimit(control.dataset.table ?? "", Number(control.value));
+    beginLoading();
+    loadView();
+  } else if (control instanceof HTMLAnchorElement && !(ctrlKey || metaKey || shiftKey)) {
+    const isTool = control.closest("nav") != null;
+    if (isShown()) savePlace(control);
+    // A link to the present address causes no other event.
+    if (control.hash !== location.hash) wasToolClicked = isTool;
+    else if (!isTool) scrollToView();
   }
 });
-addEventListener("hashchange", () => followAddress().then(scrollToView));
-document.addEventListener("visibilitychange", refresh);
-// Without an address, the status decides which view comes first.
-if (location.hash) followAddress();
-refresh().then(scrollToView);
+
+addEventListener("scrollend", () => {
+  if (isShown() && !shouldRestorePlace) savePlace();
+});
+
+addEventListener("keydown", event => {
+  if (event.key === "/" && !(event.target instanceof HTMLInputElement)) {
+    event.preventDefault();
+    searchBox.focus();
+  }
+});
+
+document.addEventListener("visibilitychange", () => {
+  showAge();
+  refresh();
+});
+
+setInterval(showAge, 1000);
+followAddress();
+refresh();

@@ -1,13 +1,15 @@
 //! The status page in Chromium.
 
+mod fleet;
+mod rack_loss;
+mod tour;
+
 use std::fs;
 
 use super::browser::{Browser, DESKTOP, PHONE};
 use super::cluster::{deletion, registration, send, wait_for_missing};
 use super::site::{Site, escaped};
 use crate::recovery::ready_site;
-use testkit::harness::{Home, TEST_TIMEOUT, target, wait_until};
-use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::request::Request;
 use testkit::requests::{BROKER, put_kv, route};
@@ -62,8 +64,7 @@ fn page_tells_a_low_rate_from_none() {
     let site = Site::start();
     let browser = Browser::start();
     browser.open(&site.url);
-    let rates =
-        "import('/parts.js').then(parts => [null, 0, 0.2, 2.5, 1234.5].map(parts.rate).join(' '))";
+    let rates = "import('/formats.js').then(formats => [null, 0, 0.2, 2.5, 1234.5].map(formats.rate).join(' '))";
     assert_eq!(browser.evaluate(rates, ""), "– 0 0.20 2.5 1,235");
 }
 
@@ -142,11 +143,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     browser.click("#view", "127.0.0.2");
     expect(
         &browser,
-        &[
-            &marked("account"),
-            "2 topics without a route",
-            &marked("shared"),
-        ],
+        &[&marked("account"), &only, &typo, &marked("shared")],
     );
     browser.click("#view", &typo);
     expect(&browser, &[&format!("Similar names: {only}")]);
@@ -164,10 +161,7 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     refresh(&browser);
     expect(&browser, &["TOPIC_UNWRITABLE, open for", "has no master"]);
     let time = browser.wait_for("#view .events time", &[]);
-    assert!(
-        time.starts_with("20") && time.contains(char::is_alphabetic),
-        "{time}"
-    );
+    assert!(time.starts_with("20") && time.ends_with(" UTC"), "{time}");
     assert_eq!(
         browser.evaluate("document.querySelectorAll('#view .events li').length", ""),
         2
@@ -204,17 +198,15 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
     let verdict = browser.wait_for("#verdict", &[&drained, "2 brokers are in the routes"]);
     assert!(!verdict.contains("missing"), "{verdict}");
     browser.open(&format!("{}/#brokers", site.url));
-    // The filters move when their counts arrive, so an earlier click could hit the neighbour.
-    expect(&browser, &["Last heard", &marked("b11")]);
     browser.click("#filters", "Drained");
-    expect(&browser, &["1 of 1", &marked("b10"), "drained"]);
+    expect(&browser, &["1 of 1", &marked("b10"), "BROKER_DRAINED"]);
     let count = "getComputedStyle(document.querySelector(arguments[0]), '::after').content";
     let shown = browser.evaluate(count, "#filters [aria-current]");
-    assert_eq!(shown, "\" 1\"");
+    assert_eq!(shown, "\"1\"");
     let event = format!("{} drained by 127.0.0.1:", marked("b10"));
     browser.wait_for("#events", &[&event]);
     let axis = browser.wait_for(".axis", &["now"]);
-    assert_eq!(axis.matches(':').count(), 4, "{axis}");
+    assert_eq!(axis.matches(" UTC").count(), 1, "{axis}");
 
     fs::create_dir(site.server.home.path("kv/tables-0.tmp")).unwrap();
     fs::remove_file(site.server.home.path("kv/tables-0")).unwrap();
@@ -224,98 +216,5 @@ fn page_shows_a_whole_outage_with_markup_in_every_name() {
 
     drop(site);
     refresh(&browser);
-    browser.wait_for("#verdict.bad", &["No answer from the server"]);
-}
-
-/// Registers masters and slaves in four clusters. Returns a connection for each 50 broker names.
-fn large_cluster(site: &Site) -> Vec<Peer> {
-    let member = |number: usize, id: usize| {
-        let cluster = ["shop-eu", "shop-us", "payments", "analytics"][number / 625];
-        let kinds = ["orders", "invoices", "shipments", "audit-log"];
-        let topics = kinds.map(|kind| format!("{kind}-{}", number / 5));
-        let topics = topics.each_ref().map(String::as_str);
-        let request = registration(&format!("{cluster}-{number:04}"), id as i64, 1, &topics);
-        let addr = format!("10.{}.{}.{}:10911", 20 + id, number / 250, number % 250 + 1);
-        request
-            .set("clusterName", cluster)
-            .set("brokerAddr", &addr)
-            .set("haServerAddr", &addr.replace("10911", "10912"))
-            .set("heartbeatTimeoutMillis", "3600000")
-    };
-    let rack = |(rack, id): (usize, usize)| send(site, (0..50).map(|n| member(rack * 50 + n, id)));
-    (0..50)
-        .flat_map(|rack| [(rack, 0), (rack, 1)])
-        .map(rack)
-        .collect()
-}
-
-#[test]
-#[ignore = "manual: Chromium; writes pictures of 5,000 brokers to target/tmp/page"]
-fn page_with_5000_brokers_fits_desktop_and_phone() {
-    let files = Home::new();
-    let rules = "[outside]\nclients = 192.0.2.0/24\n* = mq.example.com\n";
-    fs::write(files.path("views"), rules).unwrap();
-    let site = ready_site(&[
-        ("namesrv.views", files.path("views").to_str().unwrap()),
-        ("serverChannelMaxIdleTimeSeconds", "3600"),
-    ]);
-    let mut racks = large_cluster(&site);
-    send(&site, [BROKER.unregister()]);
-    let mut clients: Vec<_> = (2..60).map(|host| site.connect_from(host)).collect();
-    let mut poll_routes = || {
-        for (number, client) in clients.iter_mut().enumerate() {
-            for topic in
-                ["orders-130", "orders-400", "ordres-1", "invoices-7"].repeat(1 + 40 / (number + 1))
-            {
-                let mut request = route(topic).with("AccessKey", ["shop", "billing"][number % 2]);
-                request.version = [479, 401, 453][number % 3];
-                client.ask(&request);
-            }
-        }
-    };
-    let browser = Browser::start();
-    let take = |site: &Site, name: &str, place: &str, part: &str| {
-        for (device, size) in [("desktop", DESKTOP), ("phone", PHONE)] {
-            browser.resize(size);
-            browser.open("about:blank");
-            browser.open(&format!("{}/#{place}", site.url));
-            browser.wait_for("#view", &[part]);
-            browser.wait_for("#uptime", &["version"]);
-            let is_in_sight =
-                "!location.hash || tables.getBoundingClientRect().top < innerHeight * 0.6";
-            wait_until("the page scrolls to the view", TEST_TIMEOUT, || {
-                browser.evaluate(is_in_sight, "") == true
-            });
-            browser.screenshot(&target().join(format!("tmp/page/{name}-{device}.png")));
-            assert_fits(&browser);
-        }
-    };
-    poll_routes();
-    take(&site, "well", "brokers/up", "50 of 5,000");
-    // The masters of one rack fail, and all brokers of another.
-    send(
-        &site,
-        [put_kv("NAMESRV_DRAIN", "analytics-2000", "readonly")],
-    );
-    racks.remove(80);
-    racks.drain(26..28);
-    wait_for_missing(&site, 150);
-    poll_routes();
-    take(&site, "outage", "", "missing for");
-    take(&site, "missing", "brokers/missing", "50 of 150");
-    take(&site, "topics", "topics/problem", "lost at");
-    take(&site, "asked", "topics/asked", "ordres-1");
-    take(&site, "clients", "clients", "JAVA");
-    take(&site, "broker", "broker/analytics-2000", "no master");
-    take(&site, "lost-topic", "topic/orders-130", "lost with broker");
-    take(
-        &site,
-        "unwritable-topic",
-        "topic/orders-400",
-        "no writable queue",
-    );
-    take(&site, "client", "client/127.0.0.2", "without a route");
-    assert_eq!(browser.errors(), [""; 0]);
-    let site = site.restart();
-    take(&site, "restarted", "brokers/unconfirmed", "50 of 4,850");
+    browser.wait_for("#verdict.bad", &["No response from the server"]);
 }
