@@ -38,6 +38,15 @@ jobs:
       - name: Something runs every ignored test
         run: .ci/unrun
 
+  page-scripts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v6
+        with: { node-version: 26 }
+      - run: tests/page/check
+
   dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
