@@ -231,7 +231,7 @@ pub(super) fn list(
             subjects.add_selected(pieces)?;
             items.retain(|item| item.marks.is_selected());
         }
-        if let Some(wanted) = query.health.or(query.check.map(|_| Health::All)) {
+        if let Some(wanted) = query.health.or_else(|| query.check.map(|_| Health::All)) {
             items.retain(|item| wanted.selects(item, snapshot));
             items.sort_by_key(|item| item.health);
         } else {

@@ -143,7 +143,9 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
                 own.of_page(page_of(*id)) & bit_of(*id) != 0 || has_left(name)
             });
         }
-        let wanted = query.health.or(query.check.as_ref().map(|_| Health::All));
+        let wanted = query
+            .health
+            .or_else(|| query.check.as_ref().map(|_| Health::All));
         let absent = present.open.absent_topics().filter(|topic| {
             let broker = query.broker.as_deref();
             (wanted.is_some() || query.counts)

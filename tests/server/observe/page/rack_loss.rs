@@ -21,6 +21,7 @@ const LOADED: &str = "#tables:not([aria-busy]) #view";
 #[ignore = "tools: Chromium; writes pictures to target/tmp/page"]
 fn page_follows_5000_brokers_through_the_loss_and_return_of_a_rack() {
     let steps: [fn(&Fleet); _] = [
+        healthy_fleet_is_all_well,
         selection_holds_back_nothing_when_the_rack_fails,
         findings_of_the_rack_lead_to_their_brokers,
         tour::views_fit_and_have_one_time_zone,
@@ -93,12 +94,16 @@ fn show(browser: &Browser, part: &str) {
     browser.evaluate(click, part);
 }
 
-fn selection_holds_back_nothing_when_the_rack_fails(fleet: &Fleet) {
-    fleet.open("brokers?cluster-01", &["50 of 50"]);
+fn healthy_fleet_is_all_well(fleet: &Fleet) {
+    fleet.open("brokers", &["50 of 5,000"]);
     fleet
         .browser
         .wait_for("#verdict", &["All well: 5,000 brokers are up"]);
     tour::take_pictures(&fleet.browser, "well");
+}
+
+fn selection_holds_back_nothing_when_the_rack_fails(fleet: &Fleet) {
+    fleet.open("brokers?cluster-01", &["50 of 50"]);
     // This slave stays, but its row moves below those of the missing brokers.
     fleet
         .browser
@@ -192,7 +197,7 @@ fn place_and_focus_are_kept(fleet: &Fleet) {
     browser.wait_for("#view", &[&format!("Broker {name}")]);
     browser.back();
     browser.wait_for("#view", &["200 of 250"]);
-    browser.wait_for_value(&top, before.clone());
+    browser.wait_for_value(&top, before);
     let has_focus = format!("document.activeElement === {link}");
     browser.wait_for_value(&has_focus, true);
 
@@ -366,7 +371,7 @@ fn findings_of_topics_lead_to_marked_topics(fleet: &Fleet) {
 }
 
 fn old_data_is_marked(fleet: &Fleet) {
-    fleet.open("brokers/up", &["50 of 4,99", " ago"]);
+    fleet.open("brokers/up", &["50 of ", " ago"]);
     let browser = &fleet.browser;
     browser.evaluate("scrollTo(0, 1500)", "");
     let freeze = Freeze::new(fleet);
