@@ -100,7 +100,7 @@ checks! {
             "Run the switch again with --to, or run `namesrv undrain BROKER`.";
         CONTROLLER_UNHEALTHY: Problem, "#controller",
             "The controllers have no leader, or one of them is down, lags, does not vote or cannot connect to the leader.",
-            "Stop no other controller. `namesrv controller status` shows the state of each.";
+            "Stop no other controller, unless the problem says so. `namesrv controller status` shows the state of each.";
         CONTROLLER_REJECTED: Problem, "#controller",
             "The access rules reject a connected controller, or will reject its next message.",
             "Correct namesrv.controllerAllow or the secret file, and send SIGHUP.";

@@ -298,7 +298,9 @@ fn id_problem(groups: &[GroupReport]) -> Option<Finding> {
     let start = about_the_first(groups.len());
     let text =
         format!("A broker has an id that is not its own in {subject}: {names}. {start}{first}");
-    Some(Finding::new(check::BROKER_CONFLICT, text))
+    Some(
+        Finding::new(check::BROKER_CONFLICT, text).of_names(groups.iter().map(|group| &group.name)),
+    )
 }
 
 fn about_the_first(groups: usize) -> &'static str {

@@ -117,6 +117,17 @@ fn master_that_returns_with_an_empty_disk_ends_no_outage_also_after_a_restart() 
 }
 
 #[test]
+fn outage_of_a_topic_that_its_running_master_drops_begins_with_the_first_omission() {
+    let mut server = with_pair();
+    for _ in 0..2 {
+        wait(&mut server, 10);
+        server.register(0, 0, &[""; 0], 6);
+    }
+    let lacks = "10000 topics have no writable queue: t; b0; the master does not have them";
+    assert_eq!(server.story(), [lacks]);
+}
+
+#[test]
 fn master_with_an_empty_disk_hides_no_silence_of_another_one() {
     let mut server = with_pair();
     server.register(1, 0, &["t"], 6);

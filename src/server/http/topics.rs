@@ -12,9 +12,8 @@ use super::subjects::{Marks, Selector, Subjects};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::{AbsentTopic, hash_of};
 use crate::diagnosis::why::Absence;
-use crate::diagnosis::writable::route_of;
 use crate::route::read::purpose::Purpose;
-use crate::route::snapshot::{Snapshot, WALK_UNITS};
+use crate::route::snapshot::WALK_UNITS;
 use crate::route::topics::records::{bit_of, page_of};
 use crate::route::topics::set::TopicSet;
 use crate::wire::model::{PERM_READ, PERM_WRITE};
@@ -182,14 +181,14 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
         } else {
             items.retain(|(.., item)| matches!(item, Item::Routed(..)));
         }
-        let to_row = |(health, _, item)| row(snapshot, &subjects, health, &item);
+        let to_row = |(health, _, item)| row(&present, &subjects, health, &item);
         let items = items.into_iter();
         pieces.table_of("topics", &window, items, to_row).await
     })
 }
 
 fn row<'a>(
-    snapshot: &'a Snapshot,
+    present: &'a Present,
     subjects: &'a Subjects,
     health: Health,
     item: &Item<'a>,
@@ -209,6 +208,7 @@ fn row<'a>(
         Item::Routed(name, id) => (empty(name, None), id),
         Item::Absent(topic) => return empty(topic.name, Some(Absence::of(topic))),
     };
+    let snapshot = &present.snapshot;
     for (group, shape) in snapshot.resolved(snapshot.entries(id)) {
         row.brokers += 1;
         let queues = shape.queues;
@@ -222,6 +222,6 @@ fn row<'a>(
             row.write_queues += i64::from(queues.write_queues);
         }
     }
-    row.writable_queues = route_of(snapshot, row.topic, id, None).writable_queues();
+    row.writable_queues = present.route_of(row.topic, id, None).writable_queues();
     row
 }

@@ -141,9 +141,15 @@ fn broker_with_5000_topics_adds_a_few_lines() {
     let topics = Vec::from_iter(topics.iter().map(String::as_str));
     let _slave = send(&site, [registration("b", 1, 1, &[])]);
     site.server.wait_for_log(&["change made"]);
-    let before = site.server.log().lines().count();
+    // The slave's time without a master is an incident, whose lines may come at any moment.
+    let count = |log: String| {
+        log.lines()
+            .filter(|it| !it.contains("health check"))
+            .count()
+    };
+    let before = count(site.server.log());
     let _master = master(&site, "b", &topics);
     site.server.wait_for_log(&["topics added", "unnamed=4986"]);
-    let added = site.server.log().lines().count() - before;
+    let added = count(site.server.log()) - before;
     assert!(added <= 5, "{}", site.server.log());
 }
