@@ -9,17 +9,9 @@ use crate::settings::text::list_items;
 use crate::settings::values::InvalidFormat;
 use crate::wire::codes::version::V5_0_0;
 
-/// Minor and patch numbers of the 5.x releases whose brokers are known to merge lists.
-/// `docs/reference/broker-lists.md` says what to check before adding one.
-#[rustfmt::skip]
-const CHECKED_RELEASES: [(u8, u8); 14] = [
-    (0, 0),
-    (1, 0), (1, 1), (1, 2), (1, 3), (1, 4),
-    (2, 0),
-    (3, 0), (3, 1), (3, 2), (3, 3),
-    (4, 0),
-    (5, 0), (5, 1),
-];
+/// The brokers of 5.0 up to this minor release are known to merge lists. No patch release has ever changed that code.
+/// `docs/reference/broker-lists.md` says what to check before raising it.
+const LAST_CHECKED_MINOR: u8 = 5;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Display, EnumString)]
 #[strum(serialize_all = "lowercase")]
@@ -35,16 +27,17 @@ pub(crate) enum BrokerLists {
 /// The releases whose Java brokers merge each list into their table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MergingReleases {
-    /// Those that the user has added to [`CHECKED_RELEASES`].
+    /// The minor and patch numbers of those that the user has added.
     vouched: Vec<(u8, u8)>,
 }
 
 impl MergingReleases {
     /// `version` is a number of `MQVersion`, in which each release follows its snapshot.
     pub(crate) fn contains(&self, version: i32) -> bool {
-        let has_version =
-            |&(minor, patch): &(u8, u8)| version == V5_0_0 + 2 * i32::from(10 * minor + patch);
-        CHECKED_RELEASES.iter().any(has_version) || self.vouched.iter().any(has_version)
+        let number = |(minor, patch): (u8, u8)| V5_0_0 + 2 * i32::from(10 * minor + patch);
+        let is_checked = (V5_0_0..=number((LAST_CHECKED_MINOR, 9))).contains(&version)
+            && (version - V5_0_0) % 2 == 0;
+        is_checked || self.vouched.iter().any(|it| number(*it) == version)
     }
 }
 

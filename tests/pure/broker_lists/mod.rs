@@ -99,13 +99,13 @@ fn only_java_brokers_of_known_releases_get_changes() {
         world.poll_with(&mut broker, &frame).kind
     };
     let world = &mut World::new("changes", 3);
-    // 5.0.0, 5.3.3 and 5.5.1
-    for version in [413, 479, 515] {
+    // 5.0.0, 5.3.3, 5.3.4, 5.3.9, 5.5.1 and 5.5.2
+    for version in [413, 479, 481, 491, 515, 517] {
         assert_eq!(kind(world, poll(version).json_frame()), Kind::Changes);
         assert_eq!(kind(world, poll(version).binary_frame()), Kind::Changes);
     }
-    // None, 4.9.4, 5.3.3-SNAPSHOT, 5.3.9 and 5.5.2
-    for version in [0, 401, 478, 491, 517] {
+    // None, 4.9.4, 4.9.9, 5.3.3-SNAPSHOT and 5.6.0
+    for version in [0, 401, 411, 478, 533] {
         assert_eq!(kind(world, poll(version).json_frame()), Kind::Full);
     }
     for field in ["rawTables", "acceptStandardJsonOnly"] {
@@ -119,10 +119,10 @@ fn only_java_brokers_of_known_releases_get_changes() {
 
     let mut vouching = settings("changes");
     let key = keys::find("namesrv.brokerListReleases").unwrap();
-    key.set(&mut vouching, "5.5.2").unwrap();
+    key.set(&mut vouching, "5.6.0").unwrap();
     world.reload(vouching);
-    assert_eq!(kind(world, poll(517).json_frame()), Kind::Changes);
-    assert_eq!(kind(world, poll(519).json_frame()), Kind::Full);
+    assert_eq!(kind(world, poll(533).json_frame()), Kind::Changes);
+    assert_eq!(kind(world, poll(535).json_frame()), Kind::Full);
 }
 
 #[test]
