@@ -40,6 +40,7 @@ pub(crate) fn start(shared: &SharedRef) -> io::Result<()> {
             if writer.is_over(shared.writer_beat.count()) {
                 exit_stuck("the writer");
             }
+            shared.saving.count_check();
             systemd::notify(systemd::ALIVE);
             summary.log_changes(&shared);
             thread::sleep(CHECK_PERIOD);

@@ -8,11 +8,15 @@ use arc_swap::ArcSwapOption;
 
 /// A file older than this means that saving hangs. A healthy thread renews the file each second.
 const HANG_MS: u64 = 5000;
+/// The watchdog must also have run this often meanwhile. Otherwise the whole process has stood still.
+const HANG_CHECKS: u64 = 6;
 
 #[derive(Debug, Default)]
 pub(crate) struct Saving {
     thread: OnceLock<Thread>,
     up_to_date_at_ms: AtomicU64,
+    /// The watchdog's checks since then.
+    checks: AtomicU64,
     error: ArcSwapOption<String>,
 }
 
@@ -27,9 +31,14 @@ impl Saving {
         self.thread.get().inspect(|thread| thread.unpark());
     }
 
+    pub(crate) fn count_check(&self) {
+        self.checks.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Records that the file was up to date at `at_ms`. Returns whether the previous save had failed.
     pub(crate) fn succeed(&self, at_ms: u64) -> bool {
         self.up_to_date_at_ms.fetch_max(at_ms, Ordering::Relaxed);
+        self.checks.store(0, Ordering::Relaxed);
         self.error.swap(None).is_some()
     }
 
@@ -49,9 +58,10 @@ impl Saving {
     /// Why the tables are not being saved, if so.
     pub(crate) fn problem(&self, now_ms: u64) -> Option<String> {
         let age_ms = self.age_ms(now_ms);
+        let has_run = self.checks.load(Ordering::Relaxed) >= HANG_CHECKS;
         match self.error.load_full() {
             Some(error) => Some(format!("Saving the tables fails: {error}")),
-            None if age_ms > HANG_MS => Some(format!(
+            None if age_ms > HANG_MS && has_run => Some(format!(
                 "Saving the tables hangs: no write has ended for {} s",
                 age_ms / 1000
             )),
@@ -68,6 +78,12 @@ mod tests {
     fn a_save_that_does_not_end_is_a_problem() {
         let saving = Saving::default();
         saving.begin(std::thread::current(), 1000);
+        assert_eq!(
+            saving.problem(1001 + HANG_MS),
+            None,
+            "the process has stood still"
+        );
+        (0..HANG_CHECKS).for_each(|_| saving.count_check());
         assert_eq!(saving.problem(1000 + HANG_MS), None);
         let problem = saving.problem(1001 + HANG_MS);
         assert!(problem.is_some_and(|text| text.contains("hangs")));
