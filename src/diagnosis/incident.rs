@@ -21,6 +21,9 @@ pub(crate) const FLAPPING: &str = "FLAPPING";
 /// The server did not run, so it knows nothing of this time.
 pub(crate) const UNKNOWN: &str = "UNKNOWN";
 
+/// The cause of an outage at a master that lacks the topic.
+pub(crate) const LACKS: &str = "the master does not have them";
+
 /// The kind of a subject. A broker is a broker name with an [`Incident::addr`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
@@ -156,6 +159,10 @@ impl Cause {
             Self::Blocked(name, _) => Some(name),
             Self::Gone(fate, _) => fate.broker_name(),
         }
+    }
+
+    pub(crate) fn is_lack(&self) -> bool {
+        matches!(self, Self::Blocked(_, why) if why == LACKS)
     }
 
     pub(crate) fn text(&self) -> Cow<'_, str> {

@@ -1,6 +1,7 @@
 //! Everything that the health checks read.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::checks::finding::Findings;
@@ -47,11 +48,11 @@ pub(crate) struct Present {
     pub(crate) conflicts: Vec<LocatedConflict>,
     /// The last report of the embedded controller while it had a leader and kept up.
     pub(super) controller: Option<Arc<Report>>,
-    pub(super) silent_before_start: Arc<SilentBrokers>,
+    pub(super) failed_before_start: Arc<FailedBrokers>,
 }
 
-/// The codes of failed checks of silence, each with the address of its broker.
-pub(super) type SilentBrokers = BTreeSet<(&'static str, Name)>;
+/// By address, the codes of the checks that a broker has failed.
+pub(super) type FailedBrokers = BTreeMap<Name, Vec<Cow<'static, str>>>;
 
 /// The broker names that a check examines.
 #[derive(Clone, Copy)]
@@ -94,7 +95,13 @@ impl Present {
     fn has_had_time(&self, check: &Check, entry: &LiveEntry) -> bool {
         self.facts.up_ms > OVERDUE_MS
             || !entry.is_unconfirmed()
-            || (self.silent_before_start).contains(&(check.code, entry.addr.clone()))
+            || self.has_failed_before_start(check, entry)
+    }
+
+    /// Whether the broker failed this check when the last process ended.
+    pub(super) fn has_failed_before_start(&self, check: &Check, entry: &LiveEntry) -> bool {
+        let codes = self.failed_before_start.get(&entry.addr);
+        codes.is_some_and(|codes| codes.iter().any(|code| code == check.code))
     }
 
     pub(crate) fn is_late(&self, entry: &LiveEntry) -> bool {

@@ -67,7 +67,7 @@ checks! {
             "Look for SyncTopicConfig in the slave's log. Slaves of 5.3.2 and 5.3.3 stop copying at any topic with an \
              attribute. Upgrade them, or remove the attribute with `mqadmin updateTopic` as docs/brokers.md says.";
         TOPIC_LOST: Problem, "#topics/lost",
-            "An application topic has no route, because its last broker has stopped or failed.",
+            "An application topic has no route, because its last broker has stopped or failed, or lacks it.",
             "Start the broker if it is down, or create the topic as docs/brokers.md says. If nobody needs the topic, run \
              `mqadmin deleteTopic` of 5.3.3 (that of 4.9.4 fails if there is a slave), or `namesrv forget BROKER` \
              for all topics of a retired broker.";

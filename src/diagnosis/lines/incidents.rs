@@ -105,8 +105,8 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
         (_, Some(Ending::Forgotten | Ending::Dropped)) if is_outage => {
             "topics are no longer tracked"
         }
-        (_, Some(Ending::Forgotten | Ending::Dropped)) => "health check dropped",
         (_, Some(_)) if is_outage => "topics are back",
+        (_, Some(Ending::Forgotten | Ending::Dropped | Ending::Unseen)) => "health check dropped",
         (_, Some(_)) => "health check passed",
     };
     let mut details = Vec::new();
@@ -124,6 +124,9 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
     let why = match how {
         Some(Ending::Forgotten) => Some("namesrv forget".into()),
         Some(Ending::Dropped) => Some("the record of outages no longer has them".into()),
+        Some(Ending::Unseen) if !is_outage => {
+            Some("the server has restarted, and no longer finds it".into())
+        }
         Some(_) if incident.code != UNKNOWN => None,
         _ => Some(incident.cause.text().into_owned().into()),
     };

@@ -185,7 +185,10 @@ impl<'a> Losses<'a> {
             how,
             time,
         );
-        let code = if matches!(fate, Fate::BrokerLeft(..)) {
+        // A restart drops the topics that a master lacks, but that makes their outage no less of a problem.
+        let mut open = self.record.open.incidents(Kind::Topic, topic).iter();
+        let is_lacked = matches!(fate, Fate::NotRepeated(_)) && open.any(|it| it.cause.is_lack());
+        let code = if is_lacked || matches!(fate, Fate::BrokerLeft(..)) {
             TOPIC_LOST.code
         } else {
             TOPIC_REMOVED

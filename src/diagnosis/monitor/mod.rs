@@ -21,14 +21,13 @@ use super::controller::report::Report;
 use super::incident::Kind;
 use super::lines::Line;
 use super::lines::changes::ChangeLines;
-use super::present::{Facts, Present, SilentBrokers};
+use super::present::{Facts, FailedBrokers, Present};
 use super::record::brokers::AbsentBroker;
 use super::record::format::Saved;
 use super::record::{Forgotten, Record};
 use super::rejected::RejectedBrokers;
 use crate::collect::CollectTree as _;
 use crate::controller::Health;
-use crate::diagnosis::checks::table::{BROKER_LATE, MASTER_OVERDUE};
 use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
 use crate::route::snapshot::Snapshot;
 use crate::route::table::journal::{Note, Notes, Priority};
@@ -78,7 +77,7 @@ pub(crate) struct Monitor {
     controller: Option<Arc<Report>>,
     /// The hosts of the connections in conflicts. Finding one reads all clients.
     hosts: BTreeMap<u64, Option<IpAddr>>,
-    silent_before_start: Arc<SilentBrokers>,
+    failed_before_start: Arc<FailedBrokers>,
     started: i64,
     last_round: Now,
     expired: i64,
@@ -96,7 +95,7 @@ impl Monitor {
             orders: Default::default(),
             controller: None,
             hosts: BTreeMap::new(),
-            silent_before_start: Arc::default(),
+            failed_before_start: Arc::default(),
             started: now.wall_ms,
             last_round: now,
             expired: i64::MIN,
@@ -110,14 +109,16 @@ impl Monitor {
         self.topics.known_since = time.unwrap_or(self.started).min(self.started);
         self.record.restore(saved, snapshot);
         Losses::new(&mut self.record, snapshot).restore(topics, gaps);
-        let names = self.record.open.of_kind(Kind::BrokerName).iter();
-        let silent = names.flat_map(|it| &it.incidents).filter_map(|incident| {
-            let mut checks = [BROKER_LATE.code, MASTER_OVERDUE.code].into_iter();
-            checks
-                .find(|code| *code == incident.code)
-                .zip(incident.addr.clone())
-        });
-        self.silent_before_start = Arc::new(silent.collect_tree());
+        let (names, mut failed) = (
+            self.record.open.of_kind(Kind::BrokerName),
+            FailedBrokers::new(),
+        );
+        for incident in names.unordered().flat_map(|it| &it.incidents) {
+            if let Some(addr) = incident.addr.clone() {
+                failed.entry(addr).or_default().push(incident.code.clone());
+            }
+        }
+        self.failed_before_start = Arc::new(failed);
         if let Some(time) = time {
             (self.record).add_unknown(time, self.started, "the server was down");
         }
@@ -157,7 +158,7 @@ impl Monitor {
             open: Default::default(),
             faults: Default::default(),
             controller: self.controller.clone(),
-            silent_before_start: Arc::clone(&self.silent_before_start),
+            failed_before_start: Arc::clone(&self.failed_before_start),
             snapshot,
             facts,
             now,

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use super::dating::{Dates, Groups, Stopped};
 use super::watches::{Silence, Watch, Watches};
 use crate::diagnosis::faults::Fault;
-use crate::diagnosis::incident::Cause;
+use crate::diagnosis::incident::{Cause, LACKS};
 use crate::diagnosis::writable::choice::{Choice, Holder, Obstacle, Rule};
 use crate::diagnosis::writable::route_of;
 use crate::route::Name;
@@ -14,8 +14,6 @@ use crate::route::snapshot::Snapshot;
 use crate::route::topics::records::{Mask, PAGE_TOPICS, bit_of, ids_of, page_of};
 use crate::route::topics::set::TopicSet;
 use crate::wire::model::QueueShape;
-
-const LACKS: &str = "the master does not have them";
 
 /// Queues of one shape that some topics of a page have at one group.
 struct Queues<'a> {
@@ -157,11 +155,15 @@ impl<'a> Topic<'a> {
 
     /// An outage needs proof that the master lacks the topic, but only a master that lists the topic ends one.
     fn lacks(&self, queues: &Queues<'_>) -> bool {
-        let is_blamed = |cause: &Cause| matches!(cause, Cause::Blocked(name, why) if *name == queues.watch.name && why == LACKS);
-        self.is_in(&queues.watch.lacking)
-            || self.had_outage && self.is_in(&queues.watch.never_listed)
-            || queues.watch.service.master_conn.is_none()
-                && self.last_cause.as_ref().is_some_and(is_blamed)
+        let watch = queues.watch;
+        // A restored master has not listed anything yet, so the last process must tell.
+        let is_blamed = |cause: &Cause| cause.is_lack() && cause.broker_name() == Some(&watch.name);
+        let has_lacked =
+            || watch.has_lacked_before_start || self.last_cause.as_ref().is_some_and(is_blamed);
+        self.is_in(&watch.lacking)
+            || self.had_outage
+                && (self.is_in(&watch.never_listed)
+                    || watch.service.master_conn.is_none() && has_lacked())
     }
 
     /// The number of queues that producers choose there and that exist, or why there is none.

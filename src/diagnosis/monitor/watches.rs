@@ -6,6 +6,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::brokers::{Change, Names};
+use crate::diagnosis::checks::table::MASTER_LACKS_TOPICS;
 use crate::diagnosis::present::Present;
 use crate::route::Name;
 use crate::route::kv::drain::Drain;
@@ -36,6 +37,7 @@ pub(super) struct Watch {
     pub(super) lacking_since: i64,
     /// The topics that the master has omitted ever since it connected, so that it has taken none of their messages.
     pub(super) never_listed: TopicSet,
+    pub(super) has_lacked_before_start: bool,
     /// What the monitor has found since it last examined the topics, although it happened earlier.
     pub(super) is_newly_silent: bool,
     pub(super) newly_lacking: TopicSet,
@@ -214,6 +216,7 @@ impl Watch {
         let snapshot = &present.snapshot;
         (self.service.has_master, self.service.master_conn) = (true, master.conn);
         self.never_listed = snapshot.omitted_by(master);
+        self.has_lacked_before_start = present.has_failed_before_start(MASTER_LACKS_TOPICS, master);
         self.service.is_protected = snapshot
             .topics_of_master(id, |it| it.is_writable())
             .next()

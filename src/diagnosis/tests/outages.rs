@@ -128,6 +128,44 @@ fn outage_of_a_topic_that_its_running_master_drops_begins_with_the_first_omissio
 }
 
 #[test]
+fn restart_ends_no_outage_of_a_topic_that_one_master_lacks_while_the_other_is_silent() {
+    let mut server = with_pair();
+    server.register(1, 0, &["t"], 6);
+    server.kill(0, 0);
+    for _ in 0..8 {
+        wait(&mut server, 10);
+        server.register(0, 0, &[""; 0], 6);
+    }
+    server.story();
+    server.restart(1000);
+    wait(&mut server, 5);
+    assert!(
+        server
+            .log
+            .iter()
+            .all(|it| it.message != "health check passed")
+    );
+    let silent = "0 topics are writable only on silent masters: t; b1; the master is silent";
+    assert_eq!(server.story(), [silent]);
+}
+
+#[test]
+fn topic_that_its_master_lacks_is_lost_when_its_restored_route_is_dropped() {
+    let mut server = with_pair();
+    server.kill(0, 0);
+    for round in 0..20 {
+        wait(&mut server, 10);
+        server.register(0, 0, &[""; 0], 6);
+        if round == 2 {
+            server.restart(1000);
+        }
+    }
+    let present = server.round();
+    assert_eq!(present.snapshot.topic_id("t"), None);
+    assert!(present.open.absent_topic("t").unwrap().is_lost);
+}
+
+#[test]
 fn master_with_an_empty_disk_hides_no_silence_of_another_one() {
     let mut server = with_pair();
     server.register(1, 0, &["t"], 6);

@@ -99,6 +99,12 @@ pub(super) fn vanished<'a>(
             Verdict::Removed,
             format!("broker {broker} registered without it at {at}"),
         ),
+        Fate::NotRepeated(broker) if topic.is_lost => (
+            Verdict::Lost,
+            format!(
+                "the master of {broker} does not have it, so its restored route was dropped at {at}"
+            ),
+        ),
         Fate::NotRepeated(broker) => (
             Verdict::Removed,
             format!(

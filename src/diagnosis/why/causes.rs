@@ -136,7 +136,16 @@ pub(super) fn departed_brokers(
     except: Option<&str>,
 ) -> Vec<String> {
     let (hash, all) = (hash_of(topic), &present.open.left_topics);
-    let left = all.sorted(|it| it.topics().contains(&hash) && Some(&*it.broker_name) != except);
+    // A slave may have brought the queues back.
+    let is_gone = |name: &str| {
+        present
+            .snapshot
+            .queues_of(topic)
+            .all(|(group, _)| *group.name != *name)
+    };
+    let left = all.sorted(|it| {
+        it.topics().contains(&hash) && Some(&*it.broker_name) != except && is_gone(&it.broker_name)
+    });
     let names = Vec::from_iter(left.iter().map(|it| &*it.broker_name));
     let heading = (!names.is_empty()).then(|| {
         format!(

@@ -311,6 +311,20 @@ fn history_goes_on_while_the_disk_of_the_record_hangs() {
 }
 
 #[test]
+fn broker_name_whose_slave_has_brought_the_topic_back_is_not_gone() {
+    let site = Site::start();
+    drop(master(&site, "b", &["orders"]));
+    wait_for_missing(&site, 1);
+    let slave = registration("b", 1, 1, &["orders"]).with("enableActingMaster", "false");
+    let _slave = send(&site, [slave]);
+    let reasons = site.json("/why?topic=orders")["reasons"].to_string();
+    assert!(
+        reasons.contains("No master: b.") && !reasons.contains("Gone"),
+        "{reasons}"
+    );
+}
+
+#[test]
 fn requests_that_change_nothing_share_a_limit_of_bytes() {
     let (site, began) = (Site::start(), Instant::now());
     let name = "x".repeat(120);

@@ -12,6 +12,8 @@ const GROUP_MS = 10_000;
 const GROUPS = 60, LINES_OF_GROUP = 3;
 /** The server drops older events of a kind. */
 const KEPT_EVENTS = 200;
+/** A shorter incident has its length in seconds, as in the log. */
+const EXACT_SECONDS = 600;
 /** The view of a topic or broker begins with so many incidents, and as many events. */
 const OWN_ITEMS = 5;
 
@@ -46,7 +48,7 @@ export function eventSection(events) {
   const item = (/** @type {LogEvent} */ event) => make("li", { "data-key": `${event.time} ${event.message}` },
     make("time", {}, fullTime(event.time)), make("span", { class: event.isWarning && "bad" }, event.message), make("p", {}, describe(event)));
   return listSection("own-events", "Events", events.filter(event => event.kind !== "outage"), item,
-    "None among the server's last events. The log has the older ones.");
+    "None among the server's last events, apart from its incidents. The log has the older ones.");
 }
 
 /** @param {Incident[]} incidents */
@@ -54,7 +56,8 @@ export const incidentSection = (incidents = []) => listSection("incidents", "Inc
 
 /** @param {Incident} incident */
 function incidentItem({ code, isProblem, why, began, ended, mayBeLonger, brokerName, brokerAddr, count }) {
-  const length = `${mayBeLonger ? "at least " : ""}${duration(((ended ?? Date.now()) - began) / 1000)}`;
+  const seconds = Math.round(((ended ?? Date.now()) - began) / 1000);
+  const length = `${mayBeLonger ? "at least " : ""}${seconds < EXACT_SECONDS ? `${Math.max(seconds, 0)} s` : duration(seconds)}`;
   const place = address(brokerAddr) ?? (brokerName && link("broker", brokerName));
   return make("li", { "data-key": `${began} ${code} ${brokerAddr}` }, make("time", {}, fullTime(began)),
     make("span", { class: ended == null && (isProblem ? "bad" : "warn") }, code,
