@@ -132,7 +132,10 @@ impl<'a> Ballot<'a> {
     fn lasting_wait(&self) -> Option<Wait> {
         self.sign_of_master().or_else(|| {
             let member = self.awaited_member(None)?;
-            Some(match self.is_heard_elsewhere(member) {
+            // A starting broker is overdue at all controllers between its heartbeats, and none misses it.
+            let sender = self.watch.sender(self.group, member);
+            let is_missed = sender.is_none_or(|it| it.is_missed_or_closed(self.clock));
+            Some(match is_missed && self.is_heard_elsewhere(member) {
                 true => Wait::MemberAtPeer { member },
                 false => Wait::MemberOverdue { member },
             })
@@ -281,10 +284,10 @@ impl<'a> Ballot<'a> {
     /// a set are all copies of one master's, so their offsets can be compared.
     pub(super) fn loss_of(&self, id: BrokerId) -> Option<Wait> {
         let shrunk = (self.senders_of_set()).find(|it| it.id == id && it.has_shrunk())?;
-        let longest = self.senders_of_set().max_by_key(|it| it.max_offset)?;
+        let longest = self.senders_of_set().max_by_key(|it| it.last_offset)?;
         let has_master = (self.group.master)
             .is_some_and(|it| it != id && self.watch.living(self.group, it, self.clock).is_some());
-        (longest.max_offset > shrunk.max_offset).then_some(match has_master {
+        (longest.last_offset > shrunk.max_offset).then_some(match has_master {
             true => Wait::SlaveHasShrunk { slave: id },
             false => Wait::LogHasShrunk {
                 member: id,

@@ -195,6 +195,7 @@ impl Liveness {
                 address: address.into(),
                 epoch: beat.epoch,
                 max_offset: beat.max_offset,
+                last_offset: beat.max_offset,
                 priority: beat.priority,
                 timeout_ms,
                 heard_at: clock.now,

@@ -50,7 +50,10 @@ pub(super) struct Sender {
     pub(super) id: BrokerId,
     pub(super) address: Box<str>,
     pub(super) epoch: i32,
+    /// A lower offset on the same connection does not replace it, because heartbeats can overtake each other.
     pub(super) max_offset: i64,
+    /// The offset in its last heartbeat, which is lower if the broker has cut its log to follow a new master.
+    pub(super) last_offset: i64,
     pub(super) priority: i32,
     pub(super) timeout_ms: u64,
     pub(super) heard_at: u64,

@@ -1,5 +1,6 @@
 //! Brokers that return without their last messages, as after a power loss.
 
+use super::cluster::{ALL, Cluster, connection};
 use super::node::{Node, TIMEOUT_MS, beat, clean, designate, elect, register};
 use crate::controller::{BrokerId, Heartbeat, Options, Wait};
 
@@ -59,6 +60,20 @@ fn broker_that_was_only_killed_or_lacks_nothing_of_the_others_does_not_wait() {
 }
 
 #[test]
+fn killed_broker_waits_for_no_messages_that_the_others_have_cut_off_too() {
+    let mut node = Node::with_group(3);
+    report(&mut node, 1, 1, 50);
+    for id in [2, 3] {
+        report(&mut node, id, 1, 60);
+        report(&mut node, id, 1, 50);
+        node.hang_up(id.unsigned_abs());
+    }
+    report(&mut node, 2, 1, 50);
+    node.close(1);
+    assert_eq!(node.master().0, Some(2));
+}
+
+#[test]
 fn clean_of_the_other_member_or_an_unclean_election_ends_the_wait() {
     for is_unclean in [false, true] {
         let mut node = dead_group(&[50, 50]);
@@ -104,4 +119,43 @@ fn slave_is_a_candidate_again_once_it_has_regained_its_offset_or_has_a_later_epo
         node.close(1);
         assert_eq!(node.master().0, master, "{epoch} {offset}");
     }
+}
+
+#[test]
+fn wait_keeps_its_reason_between_the_heartbeats_of_a_starting_broker() {
+    let mut cluster = Cluster::new(2);
+    let report = |cluster: &mut Cluster, id, max_offset| {
+        for node in ALL {
+            let beat = Heartbeat {
+                max_offset,
+                ..beat("a", id)
+            };
+            cluster.beat(*node, beat, connection(id));
+        }
+    };
+    for id in [1, 2] {
+        report(&mut cluster, id, 50);
+    }
+    cluster.run(2 * TIMEOUT_MS, &[]);
+    cluster.close(2, ALL);
+    for _ in 0..3 {
+        report(&mut cluster, 2, 30);
+        for _ in 0..5 {
+            cluster.run(1000, &[]);
+            let (member, longer) = (2, 1);
+            let wait = cluster.leader.wait();
+            assert_eq!(wait, Some(Wait::LogHasShrunk { member, longer }));
+        }
+    }
+}
+
+#[test]
+fn offset_that_a_replaced_master_has_cut_off_does_not_beat_a_later_epoch() {
+    let mut node = Node::with_group(3);
+    // The second heartbeat looks like one that the first has overtaken, so the record keeps the higher offset.
+    report(&mut node, 2, 0, 90);
+    report(&mut node, 2, 0, 80);
+    report(&mut node, 3, 1, 85);
+    node.close(1);
+    assert_eq!(node.master().0, Some(3));
 }
