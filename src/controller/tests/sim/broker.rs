@@ -10,6 +10,7 @@ use crate::controller::{BrokerId, Connection, Heartbeat, PAUSE_MS, Request, Resp
 use crate::wire::codes::controller::response::INVALID_REPLICAS;
 use testkit::rng::Rng;
 
+pub(super) use self::faults::LostId;
 use super::super::node::field;
 use super::super::node::{beat, claim_with, elect, get_group, next_id, register};
 use super::commit_log::CommitLog;
@@ -168,9 +169,11 @@ pub(super) struct Broker {
     pub(super) down_until: u64,
     pub(super) killed_at: u64,
     pub(super) tail_lost_at: Option<u64>,
+    /// Until its next heartbeat, the nodes see open connections and silence, as in a pause.
+    has_lost_power: bool,
     /// The last time in which its log grew without a break.
     writing: (u64, u64),
-    /// Until this time, it takes part in an incident, and gets no other fault.
+    /// Until this time, the leader decides an operator's request about its group, and it gets no fault.
     pub(super) spared_until: u64,
     /// An operator has cleaned its id, and stops it at this time.
     pub(super) retires_at: Option<u64>,
@@ -186,8 +189,7 @@ pub(super) struct Broker {
     pub(super) has_closed: bool,
     /// It went down before its first heartbeat, so no node knows the length of its log.
     pub(super) was_starting: bool,
-    /// The ids that it has lost with its disk before their first heartbeat, each with the time of that.
-    pub(super) unheard_ids: Vec<(BrokerId, u64)>,
+    pub(super) lost_ids: Vec<LostId>,
     pub(super) abandoned_requests: u64,
 }
 
@@ -227,6 +229,7 @@ impl Broker {
             down_until: 0,
             killed_at: 0,
             tail_lost_at: None,
+            has_lost_power: false,
             writing: (0, 0),
             spared_until: 0,
             retires_at: None,
@@ -237,7 +240,7 @@ impl Broker {
             down_since: 0,
             has_closed: false,
             was_starting: false,
-            unheard_ids: Vec::new(),
+            lost_ids: Vec::new(),
             abandoned_requests: 0,
         }
     }
@@ -293,8 +296,11 @@ impl Broker {
         nodes: &mut [Node],
         rng: &mut Rng,
     ) {
-        let is_repaired =
-            |(node, _): &mut (usize, Input)| now >= self.links[*node].retransmits_until;
+        // A later fault of the link can end its cut earlier.
+        let is_repaired = |(node, _): &mut (usize, Input)| {
+            let link = &self.links[*node];
+            now >= link.retransmits_until.min(link.drops_requests_until)
+        };
         for (node, input) in self.unsent.extract_if(.., is_repaired) {
             if now >= self.links[node].drops_requests_until {
                 nodes[node].inbox.push_back(input);
@@ -461,7 +467,8 @@ impl Broker {
             self.heartbeat_ms
         };
         self.memory.next_heartbeat_at = now + pause_ms;
-        if self.beating_since.is_none() && self.killed_at < self.down_since || has_paused {
+        let has_thawed = self.beating_since.is_none() && self.killed_at < self.down_since;
+        if std::mem::take(&mut self.has_lost_power) || has_thawed || has_paused {
             self.resumed_at = Some(now);
         }
         self.beating_since.get_or_insert(now);

@@ -1,6 +1,7 @@
 //! The promises, checked against the log and against everything that brokers receive.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use crate::controller::clock::BLACKOUT_MS;
 use crate::controller::groups::{Group, RETIRED_IDS};
@@ -22,12 +23,25 @@ pub(super) const SLOWNESS_MS: u64 = TIMEOUT_MS + 2 * (2 * SLOW_ROUND_TRIP_MS + S
 const ASKING_MS: u64 = 45_000;
 
 /// Since when a majority of the controllers has worked, and has heard the brokers.
-pub(super) struct Calm {
+pub(super) struct Calm<'a> {
     pub(super) since: u64,
     pub(super) has_leader_since: u64,
-    /// When a heartbeat last ended a time in which the leader heard no broker at all.
-    pub(super) leader_hears_since: u64,
+    /// The times in which the leader heard no broker at all.
+    pub(super) blackouts: &'a [Range<u64>],
     pub(super) slow_until: u64,
+    /// Between two nodes, while they are not slow.
+    pub(super) max_round_trip_ms: u64,
+}
+
+impl Calm<'_> {
+    /// When the leader has heard brokers for a whole timeout. Its clock pauses in a blackout, and a starting broker
+    /// that is the only one to run causes such a blackout with each pause between its heartbeats.
+    fn timeout_after(&self, since: u64) -> u64 {
+        (self.blackouts.iter()).fold(since + TIMEOUT_MS, |end, it| match it.start < end {
+            true => end + it.end.saturating_sub(it.start.max(since)),
+            false => end,
+        })
+    }
 }
 
 /// Shows that the runs have reached the interesting cases.
@@ -63,6 +77,8 @@ pub(super) struct Checks {
     pub(super) could_tell_since: BTreeMap<(usize, usize), u64>,
     /// What the elections that await their commit would lose, by the time of the decision and the group.
     pub(super) losses: BTreeMap<(u64, String), Losses>,
+    /// The last time at which each group had to wait because of a lost tail.
+    pub(super) lacked_candidate_at: BTreeMap<&'static str, u64>,
     applied: usize,
     logged_masters: BTreeMap<Epoch, Option<BrokerId>>,
     /// As in Java, a clean takes its ids out of the set without a new epoch.
@@ -81,32 +97,30 @@ pub(super) fn find<'a>(brokers: &'a [Broker], group: &str, id: BrokerId) -> Opti
 }
 
 /// The time until which an election may wait for a member that has fallen silent, and may have the longest log.
-fn awaited_until(now: u64, name: &str, group: &Group, brokers: &[Broker]) -> u64 {
+fn awaited_until(now: u64, calm: &Calm<'_>, name: &str, group: &Group, brokers: &[Broker]) -> u64 {
     let members = || (group.sync_state_set.iter()).filter_map(|id| find(brokers, name, *id));
     let slaves = || members().filter(|it| it.id != group.master);
-    let ends = slaves().filter_map(|slave| {
-        let Some(silent_since) = slave.silent_since(now) else {
-            // The slave's return has ended the wait.
-            return (slave.beating_since).map(|since| since.min(slave.down_since + TIMEOUT_MS));
-        };
-        let heard = slaves().filter(|it| it.silent_since(now).is_none());
-        let longest = heard.map(|it| it.reported.0).max();
-        let may_be_longer = slave.was_starting || members().any(|it| Some(it.reported.0) > longest);
-        // Otherwise the wait ends when the followers miss that slave too.
-        Some(
-            silent_since
-                + if may_be_longer {
-                    TIMEOUT_MS
-                } else {
-                    TIMEOUT_MS / 3
-                },
-        )
+    let lost_ids = || {
+        let brokers = brokers.iter().filter(|it| it.group == name);
+        (brokers.flat_map(|it| &it.lost_ids)).filter(|it| group.sync_state_set.contains(&it.id))
+    };
+    let heard = slaves().filter(|it| it.silent_since(now).is_none());
+    let longest = heard.map(|it| it.reported.0).max();
+    let reported = members().map(|it| it.reported.0);
+    let is_any_longer = reported.chain(lost_ids().map(|it| it.reported)).max() > longest;
+    // Otherwise the wait ends when the followers miss that slave too, after two thirds of its timeout. `REACTION_MS`
+    // has one of them. The last reply that names the slave then travels, and the next query needs a round trip.
+    let wait_ms = |was_starting: bool| match was_starting || is_any_longer {
+        true => TIMEOUT_MS,
+        false => TIMEOUT_MS / 3 + calm.max_round_trip_ms * 3 / 2,
+    };
+    let ends = slaves().filter_map(|slave| match slave.silent_since(now) {
+        Some(since) => Some(since + wait_ms(slave.was_starting)),
+        // The slave's return has ended the wait.
+        None => (slave.beating_since).map(|since| since.min(slave.down_since + TIMEOUT_MS)),
     });
-    let replaced = brokers.iter().filter(|it| it.group == name);
-    let replaced = (replaced.flat_map(|it| &it.unheard_ids))
-        .filter(|(id, _)| group.sync_state_set.contains(id))
-        .map(|(_, silent_since)| silent_since + TIMEOUT_MS);
-    ends.chain(replaced).max().unwrap_or(0)
+    let ends_of_lost = lost_ids().map(|it| it.down_since + wait_ms(it.was_starting));
+    ends.chain(ends_of_lost).max().unwrap_or(0)
 }
 
 impl Checks {
@@ -221,6 +235,10 @@ impl Checks {
                 &format!("{event:?} is outside the sync-state set"),
             );
         }
+        // The set can have a cleaned id, which the other checks take for no broker.
+        if master.is_some_and(|id| !group.members.contains_key(&id)) {
+            self.fail(decided_at, &format!("{event:?} elects a cleaned id"));
+        }
         if let Some((winner, losses)) = master.zip(self.losses.remove(&(decided_at, name.clone())))
         {
             self.check_messages(decided_at, (name, &group), winner, &losses);
@@ -314,8 +332,12 @@ impl Checks {
         }
     }
 
-    /// A group gets a living master in time if any node hears a member of its sync-state set.
-    pub(super) fn check_progress(&mut self, now: u64, calm: &Calm, brokers: &[Broker]) {
+    pub(super) fn has_candidate_since(&self, name: &str) -> u64 {
+        self.lacked_candidate_at.get(name).copied().unwrap_or(0)
+    }
+
+    /// A group gets a living master in time if any node hears a member of its sync-state set that may win.
+    pub(super) fn check_progress(&mut self, now: u64, calm: &Calm<'_>, brokers: &[Broker]) {
         let groups = self.groups.clone();
         for (name, group) in groups.iter() {
             let set = group.sync_state_set.iter();
@@ -341,12 +363,13 @@ impl Checks {
                     (silent_since + TIMEOUT_MS, REACTION_MS)
                 }
             };
-            let heard_at = calm.since.max(living_since) + TIMEOUT_MS;
+            let candidate_since = living_since.max(self.has_candidate_since(name));
+            let heard_at = calm.timeout_after(calm.since.max(candidate_since));
             let due_at = noticed_at
-                .max(awaited_until(now, name, group, brokers))
+                .max(awaited_until(now, calm, name, group, brokers))
                 .max(heard_at)
                 .max(calm.has_leader_since)
-                .max(calm.leader_hears_since)
+                .max(calm.blackouts.last().map_or(0, |it| it.end))
                 .max(self.changed_at[name]);
             let is_slow = due_at < calm.slow_until + SLOWNESS_MS;
             if now > due_at + limit_ms + if is_slow { SLOWNESS_MS } else { 0 } {

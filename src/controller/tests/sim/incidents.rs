@@ -12,8 +12,6 @@ use crate::controller::BrokerId;
 pub(super) const COPY_ADDRESS: &str = "copy:0";
 /// A leader without faults decides a request within this time.
 const DECISION_MS: u64 = 1000;
-/// The brokers of a group have their roles, and have caught up, this long after the last one has started.
-const RECOVERY_MS: u64 = 25_000;
 
 fn is_steady(broker: &Broker, now: u64) -> bool {
     let has_beaten = broker.beating_since.is_some_and(|since| since + 3000 < now);
@@ -29,9 +27,7 @@ impl Stage<'_> {
         let (now, restored_at) = (self.now, self.now + rng.between(4000, 20_000));
         for index in members {
             let unflushed_ms = if rng.percent(60) { rng.below(4000) } else { 0 };
-            let broker = &mut self.brokers[index];
-            broker.lose_power(now, restored_at + rng.below(12_000), unflushed_ms);
-            broker.spared_until = restored_at + 12_000 + RECOVERY_MS;
+            self.brokers[index].lose_power(now, restored_at + rng.below(12_000), unflushed_ms);
         }
         totals.power_losses += 1;
     }

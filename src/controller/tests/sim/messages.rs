@@ -44,6 +44,8 @@ pub(super) struct Evidence {
     seems_killed: bool,
     /// The connection has closed at the end of a silence in which another log of the group has grown.
     has_fed_until_close: bool,
+    /// When a heartbeat last followed a close that [showed a kill](Self::shows_kill), on the world's clock.
+    reconnected_at: Option<u64>,
     /// The broker has registered at this time, and has sent no heartbeat since.
     registered_at: Option<u64>,
 }
@@ -52,6 +54,9 @@ impl Evidence {
     pub(super) fn note_heartbeat(&mut self, at: Times, beat: &Heartbeat<'static>, on: Connection) {
         if self.connection == Some(on) && self.is_silent_for(SILENCE_MS, at.node) {
             self.returned_at = Some(at.node);
+        }
+        if self.shows_kill() {
+            self.reconnected_at = Some(at.world);
         }
         // Offsets above the end of a new or truncated log are void.
         self.heartbeats
@@ -84,6 +89,21 @@ impl Evidence {
 
     pub(super) fn note_registration(&mut self, at: Times) {
         self.registered_at = Some(at.node);
+    }
+
+    fn shows_kill(&self) -> bool {
+        self.connection.is_none() && !self.heartbeats.is_empty() && !self.has_fed_until_close
+    }
+
+    /// Whether the broker's heartbeats have shown that it has lost its tail, and it has yet to catch up.
+    fn shows_lost_tail(&self, broker: &Broker) -> bool {
+        (broker.tail_lost_at).is_some_and(|at| at < self.read_at)
+            && self.peak.1 > broker.log.end()
+            && self.peak.0 == broker.log.reported_epoch()
+    }
+
+    fn has_last_reported_more_than(&self, end: i64) -> bool {
+        (self.heartbeats.front()).is_some_and(|(_, offset)| end < *offset)
     }
 
     fn is_silent_for(&self, duration_ms: u64, now: u64) -> bool {
@@ -163,12 +183,10 @@ impl Choice<'_> {
     /// Whether the leader has heard that the winner has lost its tail, and that the other broker had more.
     fn has_shrunk_below(&self, other: &Broker) -> bool {
         let [of_winner, of_other] = [self.winner, other].map(|it| self.leader.evidence_of(it));
-        let (epoch, end) = (self.winner.log.reported_epoch(), self.winner.log.end());
-        let has_shrunk = (self.winner.tail_lost_at).is_some_and(|at| at < of_winner.read_at)
-            && of_winner.peak.0 == epoch
-            && of_winner.peak.1 > end;
-        let heard = of_other.heartbeats.front();
-        has_shrunk && heard.is_some_and(|(_, offset)| end < other.log.end().min(*offset))
+        let end = self.winner.log.end();
+        of_winner.shows_lost_tail(self.winner)
+            && of_other.has_last_reported_more_than(end)
+            && end < other.log.end()
     }
 
     /// The end of a living broker's log, as far as the leader could know it.
@@ -199,14 +217,17 @@ impl Choice<'_> {
             .filter(|it| it.copies_from(master, self.now));
         let has_closed = |node: &Node| {
             let evidence = node.evidence_of(master);
-            evidence.connection.is_none()
-                && !evidence.heartbeats.is_empty()
-                && !evidence.has_fed_until_close
+            // The leader learns of a return to a follower only with a delay.
+            let is_recent = |at: u64| self.now < at + RELAY_DELAY_MS.unsigned_abs();
+            evidence.shows_kill()
+                || node.index != self.leader.index && evidence.reconnected_at.is_some_and(is_recent)
         };
         !self.nodes.iter().any(has_closed)
             && slaves.any(|slave| {
                 let growth = self.leader.evidence_of(slave).growth();
-                growth.is_some_and(|it| now < it.end + SILENCE_MS)
+                // Growth from before the slave began to copy says nothing about this master.
+                growth
+                    .is_some_and(|it| now - it.end < SILENCE_MS.min(self.now - slave.copies_since))
             })
     }
 
@@ -268,6 +289,32 @@ impl Checks {
         }
     }
 
+    /// Notes the groups in which any election would break the promise about lost tails: the longest log of the members
+    /// that are heard has shrunk, and a silent member has reported more.
+    pub(super) fn note_lost_tails(&mut self, now: u64, nodes: &[Node], brokers: &[Broker]) {
+        let is_heard = |it: &&Broker| it.heard_anywhere_since(now, 0).is_some();
+        let has_shrunk =
+            |it: &Broker| (nodes.iter()).any(|node| node.evidence_of(it).shows_lost_tail(it));
+        let shrunk = brokers.iter().filter(|it| has_shrunk(it));
+        for name in shrunk.map(|it| it.group).filter(|_| !self.allows_unclean) {
+            let set = self.groups.get(name).into_iter();
+            let set = set.flat_map(|group| &group.sync_state_set);
+            let (heard, silent): (Vec<_>, Vec<_>) =
+                (set.filter_map(|id| find(brokers, name, *id))).partition(is_heard);
+            let longest = heard
+                .iter()
+                .max_by_key(|it| (it.log.end(), !has_shrunk(it)));
+            let Some(end) = longest.filter(|it| has_shrunk(it)).map(|it| it.log.end()) else {
+                continue;
+            };
+            let mut evidence = (silent.iter())
+                .flat_map(|broker| nodes.iter().map(|node| node.evidence_of(broker)));
+            if evidence.any(|it| it.has_last_reported_more_than(end)) {
+                self.lacked_candidate_at.insert(name, now);
+            }
+        }
+    }
+
     /// No node counts a slave as lagging that keeps up with its master, not even for an operator's election.
     pub(super) fn check_lags(&mut self, now: u64, nodes: &[Node], brokers: &[Broker]) {
         let is_running = |it: &&Node| it.keeps_up(now) && self.partitions.is_steady(now, it.index);
@@ -277,6 +324,10 @@ impl Checks {
                 let Some(master) = group.master.and_then(|id| find(brokers, name, id)) else {
                     continue;
                 };
+                // A node keeps the offsets that a master has lost, until it hears that master again.
+                if master.tail_lost_at >= Some(node.evidence_of(master).read_at) {
+                    continue;
+                }
                 let is_healthy = |slave: &&Broker| {
                     let heard_since = slave.links[node.index].heard_since.unwrap_or(now);
                     slave.copies_from(master, now)

@@ -1,6 +1,7 @@
 //! A controller node with the server's loop: confirm, decide, commit, respond.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use crate::controller::clock::BLACKOUT_MS;
 use crate::controller::{
@@ -109,9 +110,10 @@ pub(super) struct Node {
     pub(super) cannot_connect_until: u64,
     /// By the broker's index.
     evidence: [Evidence; BROKERS],
-    /// When it read its last heartbeat, and the first one after its last blackout.
+    /// When it read its last heartbeat.
     heard_at: u64,
-    pub(super) hears_since: u64,
+    /// The long gaps between two heartbeats.
+    pub(super) blackouts: Vec<Range<u64>>,
     pub(super) calls: Calls,
     plant: Option<Plant>,
     pub(super) rules: Rules,
@@ -169,7 +171,7 @@ impl Node {
             cannot_connect_until: 0,
             evidence: Default::default(),
             heard_at: 0,
-            hears_since: 0,
+            blackouts: Vec::new(),
             calls: Calls::default(),
             plant,
             rules,
@@ -232,8 +234,9 @@ impl Node {
         let at = self.times(now);
         match input {
             Input::Heartbeat(beat, connection) => {
-                if std::mem::replace(&mut self.heard_at, now) + BLACKOUT_MS < now {
-                    self.hears_since = now;
+                let heard_at = std::mem::replace(&mut self.heard_at, now);
+                if heard_at + BLACKOUT_MS < now {
+                    self.blackouts.push(heard_at..now);
                 }
                 self.evidence[owner_of(*connection)].note_heartbeat(at, beat, *connection);
             }

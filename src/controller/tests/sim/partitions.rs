@@ -59,7 +59,7 @@ impl Partitions {
     }
 
     /// Whether the present leader has taken over after the broker went down, and was cut off from it then.
-    pub(super) fn has_leader_missed_death(&self, calm: &Calm, broker: &Broker) -> bool {
+    pub(super) fn has_leader_missed_death(&self, calm: &Calm<'_>, broker: &Broker) -> bool {
         let was_cut =
             |(leader, _): (usize, u64)| broker.down_since < broker.links[leader].cut_until();
         broker.down_since <= calm.has_leader_since && self.leader.is_some_and(was_cut)
@@ -96,7 +96,7 @@ impl Partitions {
     }
 
     /// Whether the leader has heard the broker for a while, and has been able to tell all followers.
-    fn is_known_as_heard(&self, now: u64, calm: &Calm, leader: usize, broker: &Broker) -> bool {
+    fn is_known_as_heard(&self, now: u64, calm: &Calm<'_>, leader: usize, broker: &Broker) -> bool {
         let Some(heard_since) = broker.links[leader].heard_since else {
             return false;
         };
@@ -113,7 +113,7 @@ impl Partitions {
             && master.beating_since.is_some_and(|since| since < heard_at)
     }
 
-    fn update(&mut self, now: u64, calm: &Calm, log: &Log, nodes: &[Node], brokers: &[Broker]) {
+    fn update(&mut self, now: u64, calm: &Calm<'_>, log: &Log, nodes: &[Node], brokers: &[Broker]) {
         for (since, node) in self.steady_since.iter_mut().zip(nodes) {
             let ends = [
                 node.paused_until,
@@ -135,6 +135,12 @@ impl Partitions {
             let is_heard = log
                 .leader
                 .is_some_and(|it| broker.links[it].heard_since.is_some());
+            // A broker that gets no responses closes its connection, and the leader cannot tell that from a kill.
+            let was_heard = self.heard_at[broker.index] + TICK_MS == now;
+            let is_cut = (log.leader).is_some_and(|it| now < broker.links[it].cut_until());
+            if was_heard && !is_heard && is_cut && calm.has_leader_since + TICK_MS < now {
+                self.known_as_heard_at[broker.index] = 0;
+            }
             if is_heard || now <= calm.has_leader_since {
                 self.heard_at[broker.index] = now;
             }
@@ -155,7 +161,7 @@ impl Checks {
     pub(super) fn check_partitions(
         &mut self,
         now: u64,
-        calm: &Calm,
+        calm: &Calm<'_>,
         log: &Log,
         nodes: &[Node],
         brokers: &[Broker],
@@ -176,7 +182,8 @@ impl Checks {
             let waits_since = calm
                 .since
                 .max(calm.has_leader_since)
-                .max(lacks_master_since);
+                .max(lacks_master_since)
+                .max(self.has_candidate_since(name));
             if (heard_since.max()).is_some_and(|it| it.max(waits_since) + RESOLUTION_MS < now) {
                 self.fail(now, &format!("{name} has had no running master for long"));
             }
@@ -184,7 +191,7 @@ impl Checks {
     }
 
     /// A master that keeps reaching one node can change its sync-state set in time, and stops waiting for a cleaned id.
-    pub(super) fn check_sets(&mut self, now: u64, calm: &Calm, brokers: &[Broker]) {
+    pub(super) fn check_sets(&mut self, now: u64, calm: &Calm<'_>, brokers: &[Broker]) {
         for (name, group) in self.groups.clone().iter() {
             let before = self.partitions.wanted_sets.remove(name);
             let master = group.master.and_then(|id| find(brokers, name, id));

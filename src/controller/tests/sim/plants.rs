@@ -113,7 +113,7 @@ const FINDS: &[(Plant, Faults, u64, &str)] = &[
     (Plant::IgnoresReplies, Faults::Links, 1, "living master"),
     (Plant::ForgetsLeadersMasters, Faults::Links, 668, "living master"),
     (Plant::NeverRelays, Faults::Links, 47, "cannot change its set"),
-    (Plant::RelaysNoClose, Faults::Links, 46, "dead master"),
+    (Plant::RelaysNoClose, Faults::Links, 228, "dead master"),
     (Plant::NeverForwards, Faults::Links, 40, "cannot change its set"),
     (Plant::LengthensRelayedLogs, Faults::Links, 5, "prefers a relayed slave"),
     (Plant::ComparesOnePoll, Faults::OnlyBrokers, 1, "leader changes"),

@@ -155,9 +155,12 @@ impl World {
             let calm = Calm {
                 since: self.calm_since.max(self.log.cut_until),
                 has_leader_since: self.next_leader_at,
-                leader_hears_since: (self.log.leader).map_or(0, |it| self.nodes[it].hears_since),
+                blackouts: (self.log.leader).map_or(&[], |it| &self.nodes[it].blackouts),
                 slow_until: self.log.slow_until,
+                max_round_trip_ms: self.max_report_delay_ms,
             };
+            self.checks
+                .note_lost_tails(self.now, &self.nodes, &self.brokers);
             if self.has_deadlines {
                 self.checks.check_progress(self.now, &calm, &self.brokers);
                 self.checks.check_sets(self.now, &calm, &self.brokers);
@@ -244,8 +247,7 @@ impl World {
     }
 
     fn disturb_a_link(&mut self) {
-        let has_incident = self.brokers.iter().any(|it| self.now < it.spared_until);
-        if self.faults != Faults::Links || has_incident || self.rng.below(1000) >= 6 {
+        if self.faults != Faults::Links || self.rng.below(1000) >= 6 {
             return;
         }
         let until = (self.now + self.rng.below(150_000)).min(FAULTS_END_MS + MAX_FAULT_MS);

@@ -4,6 +4,16 @@ use super::super::super::node::TIMEOUT_MS;
 use super::super::commit_log::CommitLog;
 use super::super::node::{Input, Node};
 use super::{Broker, Memory, REQUEST_TIMEOUT_MS};
+use crate::controller::BrokerId;
+
+/// An id that a broker has lost with its disk, without a close that proves its death. The fields are those of the
+/// [`Broker`] at that time.
+pub(in crate::controller::tests::sim) struct LostId {
+    pub(in crate::controller::tests::sim) id: BrokerId,
+    pub(in crate::controller::tests::sim) down_since: u64,
+    pub(in crate::controller::tests::sim) was_starting: bool,
+    pub(in crate::controller::tests::sim) reported: (i32, i64),
+}
 
 impl Broker {
     /// All links drop their packets until the repair. The broker can connect again `reconnect_ms` later.
@@ -33,8 +43,14 @@ impl Broker {
         nodes: &mut [Node],
     ) {
         self.kill(now, until, nodes);
-        let unheard = self.id.filter(|_| self.was_starting);
-        self.unheard_ids.extend(unheard.map(|id| (id, now)));
+        if let Some(id) = self.id.filter(|_| !self.has_closed) {
+            self.lost_ids.push(LostId {
+                id,
+                down_since: now,
+                was_starting: self.was_starting,
+                reported: self.reported.0,
+            });
+        }
         (self.id, self.log, self.copied) = (None, CommitLog::default(), None);
         (self.retires_at, self.tail_lost_at) = (None, None);
     }
@@ -80,6 +96,7 @@ impl Broker {
     ) {
         self.freeze(now, until);
         self.unsent.clear();
+        self.has_lost_power = true;
         (self.killed_at, self.memory) = (now, Memory::default());
         let (since, until) = self.writing;
         let tail = until.saturating_sub(since.max(now.saturating_sub(unflushed_ms)));
