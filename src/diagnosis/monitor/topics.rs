@@ -25,7 +25,8 @@ pub(super) struct Topics {
     pub(super) faults: TopicFaults,
     /// By page. The marks are apart from the dates, because a large change writes each of them many times.
     marks: Vec<Mark>,
-    dates: Vec<[Dates; PAGE_TOPICS as usize]>,
+    /// A page of topics without producers has none. Most topics of a large cluster are for retries.
+    dates: Vec<Option<Box<[Dates; PAGE_TOPICS as usize]>>>,
     marked_pages: Vec<u32>,
     /// Why topics have lost their last writable queues since they were last examined, by id.
     newly_bereft: BTreeMap<u32, Cause>,
@@ -62,9 +63,7 @@ impl Marks for Topics {
         if self.marks.len() <= page as usize {
             let pages = (page as usize + 1).next_multiple_of(1024);
             self.marks.resize(pages, Mark::default());
-            // Doubling would leave up to half of the memory unused.
-            self.dates.reserve_exact(pages - self.dates.len());
-            self.dates.resize(pages, Default::default());
+            self.dates.resize(pages, None);
         }
         let mark = &mut self.marks[page as usize];
         if mark.topics == 0 {
@@ -133,7 +132,7 @@ impl Topics {
             page,
             self.faults.of_page(page).map(|topics| topics & !bit_of(id)),
         );
-        let dates = self.dates.get_mut(page as usize);
+        let dates = self.dates.get_mut(page as usize).and_then(Option::as_mut);
         let dates = dates.map_or_default(|it| take(&mut it[(id % PAGE_TOPICS) as usize]));
         dates.served_until.max(self.known_since)
     }
@@ -216,7 +215,7 @@ impl Topics {
         let page = page_of(id) as usize;
         let (time, dates) = (
             self.marks[page].time,
-            &mut self.dates[page][(id % PAGE_TOPICS) as usize],
+            &mut self.dates[page].get_or_insert_default()[(id % PAGE_TOPICS) as usize],
         );
         let service = topic.service(dates);
         let served_until =
