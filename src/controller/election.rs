@@ -1,4 +1,10 @@
 //! Chooses the master of a group. A master stays while there is any sign of it, and the longest log wins.
+//!
+//! An election waits for each member of the sync-state set that may have the longest log:
+//! - One whose heartbeat is overdue, if it has reported more than the others, or if they lack something that the
+//!   master has reported. The wait ends with its next heartbeat or its timeout.
+//! - One that only a follower hears, until that follower relays its heartbeat or misses it too.
+//! - One that has just registered or asks for the election, until its first heartbeat.
 
 use std::collections::BTreeSet;
 

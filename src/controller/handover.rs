@@ -1,5 +1,7 @@
 //! Decides when the leader hands over, and to which node. A change of the leader is not free: brokers
 //! look for the leader only every 10 seconds, and no sync-state set can change until they find it.
+//!
+//! A leader that has lost most brokers cannot tell which of them have failed, so a node that hears them should lead.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

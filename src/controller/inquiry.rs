@@ -4,6 +4,9 @@
 //! A follower that cannot connect to the leader relays nothing, so its reply also has the master's offsets.
 //!
 //! A query names brokers by their ids, so a peer's reply is true even if that peer's state lags.
+//!
+//! A new leader does not trust a close at the earlier one, because a slow leader makes living masters close their
+//! connections too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,6 +3,9 @@
 //! Each watermark is a fraction of the memory limit, between [`LOWEST_WATERMARK`] and [`HIGHEST_WATERMARK`].
 //! Some watermarks also trigger when connection buffers fill a fraction of their own budget
 //! (`kept_total_bytes`). This buffer budget applies even without a memory limit.
+//!
+//! If the baseline exceeds half of the limit, all watermarks except the lowest and the connection limit are spread
+//! over the memory above it.
 
 use super::tuning::Ratio;
 

@@ -1,5 +1,8 @@
 //! Predicts how draining broker groups would affect each topic, based on one NameServer's routes. Draining
 //! makes a group read-only in routes, or removes it from them.
+//!
+//! A survey reads the broker list, the routes of the groups' topics, and those of the ordered and static topics
+//! that name the groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

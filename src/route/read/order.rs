@@ -7,6 +7,8 @@
 //!
 //! The size differs between topics that share a list of entries, so the tables cannot store this order.
 //! They store entries by name, and a read deals them into the buckets without comparing any.
+//!
+//! Names compare as text, so `broker-11` comes before `broker-8` in their bucket.
 
 use std::mem;
 

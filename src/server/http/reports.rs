@@ -1,4 +1,6 @@
 //! Builds the responses to report requests, which bring `/status` and `/why` to the NameServer's port.
+//!
+//! The low-priority HTTP thread builds one report at a time.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

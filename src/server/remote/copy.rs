@@ -1,4 +1,7 @@
 //! Downloads the tables of the servers in `namesrv.warmFrom`. Each server has its own deadline.
+//!
+//! The list may include this server. Its requests carry a random id of the process, so it recognizes them even
+//! behind a load balancer or NAT.
 
 use std::cmp::Reverse;
 use std::io;

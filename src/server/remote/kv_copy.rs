@@ -1,5 +1,7 @@
 //! Copies the key-value changes that this server has missed from the servers of `namesrv.warmFrom`:
 //! during the start, once more when it serves, and after each stall.
+//!
+//! A start that copies routes takes the keys from the same server. One whose own file is current asks all servers.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -1,4 +1,7 @@
 //! Reads the settings, offsets and consumers of a master or a slave.
+//!
+//! A master counts retries by topic and consumer group, but cannot list these counters. So the command asks for each
+//! pair that has a stored offset or a connected subscriber.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

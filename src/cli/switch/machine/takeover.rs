@@ -3,6 +3,9 @@
 //!
 //! We first record ourselves as the drain's owner. If the other process is still running, it notices the new
 //! owner and aborts.
+//!
+//! We then wait for an election in flight, and until the NameServers have the controller's master. If clients may
+//! lack that master's address, the drain lasts for one more client poll.
 
 use std::time::Duration;
 
