@@ -81,8 +81,8 @@ impl JsonFormat {
 
     /// Appends an integer key with its colon.
     pub(crate) fn write_key(self, out: &mut Vec<u8>, key: i64) {
-        let mut digits = itoa::Buffer::new();
-        let digits = digits.format(key).as_bytes();
+        let mut digits = std::fmt::NumBuffer::new();
+        let digits = key.format_into(&mut digits).as_bytes();
         match self {
             Self::Legacy => out.extend_from_slice(digits),
             Self::Standard => {

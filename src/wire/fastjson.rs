@@ -4,6 +4,8 @@
 //! standard JSON have fastjson's `BrowserCompatible` format. Each response writes its own objects,
 //! because the order of fields is part of its format.
 
+use std::fmt::NumBuffer;
+
 const LOW_BITS: u64 = 0x0101_0101_0101_0101;
 const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
 
@@ -30,7 +32,7 @@ pub fn write_string_standard(out: &mut Vec<u8>, text: &str) {
 
 /// Writes a number in decimal.
 pub fn write_i64(out: &mut Vec<u8>, value: i64) {
-    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+    out.extend_from_slice(value.format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 /// Writes a number in the `BrowserCompatible` format. Numbers beyond ±(2^53 - 1), which JavaScript
@@ -49,7 +51,7 @@ pub fn write_i64_standard(out: &mut Vec<u8>, value: i64) {
 
 /// Writes a number in decimal.
 pub fn write_i32(out: &mut Vec<u8>, value: i32) {
-    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+    out.extend_from_slice(value.format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 /// Appends the members of an array or an object, with commas between them.
