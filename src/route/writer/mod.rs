@@ -32,7 +32,7 @@ const BATCH_MS: u64 = 2;
 /// Each snapshot copies the nodes that its batch changes, so longer batches cost less for each command.
 /// Where commands queue up, a batch may take the wait of its first command, divided by this.
 const WAIT_PER_BATCH: u64 = 4;
-const MAX_BATCH_MS: u64 = 48;
+const MAX_BATCH_MS: u64 = 200;
 
 pub struct Writer {
     table: Table,
