@@ -15,10 +15,12 @@ pub(crate) struct IncidentLines {
     lines: Vec<Line>,
     /// The lines that take further subjects.
     indices: BTreeMap<Key, usize>,
+    /// The last entry of `indices` that was used. The topics of one broker name come one after the other.
+    last: Option<(Key, usize)>,
 }
 
 /// What the subjects of a line have in common.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     seconds: (i64, Option<i64>),
     broker: Option<Name>,
@@ -58,13 +60,19 @@ impl IncidentLines {
             may_be_older: incident.may_be_older,
             count: incident.count,
         };
-        let index = *self.indices.entry(key).or_insert_with(|| {
-            self.lines.push(Line {
-                brokers: Vec::from_iter(broker.cloned()),
-                ..describe(incident, began, end)
-            });
-            self.lines.len() - 1
-        });
+        let index = match &self.last {
+            Some((last, index)) if *last == key => *index,
+            _ => {
+                let index = *self.indices.entry(key.clone()).or_insert_with(|| {
+                    self.lines.push(Line {
+                        brokers: Vec::from_iter(broker.cloned()),
+                        ..describe(incident, began, end)
+                    });
+                    self.lines.len() - 1
+                });
+                self.last.insert((key, index)).1
+            }
+        };
         let line = &mut self.lines[index];
         match kind {
             Kind::Topic => line.topics.push(name.clone()),
@@ -78,6 +86,7 @@ impl IncidentLines {
     /// Later subjects get new lines. That keeps the order of the lines about a subject that comes twice.
     pub(crate) fn cut(&mut self) {
         self.indices.clear();
+        self.last = None;
     }
 
     pub(crate) fn take(&mut self) -> Vec<Line> {

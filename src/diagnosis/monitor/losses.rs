@@ -107,9 +107,7 @@ impl<'a> Losses<'a> {
         let is_broker_name =
             |name: &str| self.directories.contains(name) || snapshot.group_id(name).is_some();
         let is_cluster = |name: &str| self.directories.contains(name) || snapshot.has_cluster(name);
-        let recorded = self.record.open.of_kind(Kind::Topic);
-        let is_topic =
-            |name: &str| snapshot.topic_id(name).is_some() || recorded.get(name).is_some();
+        let is_topic = |name: &str| snapshot.topic_id(name).is_some();
         Purpose::by_name(topic) == Purpose::Application
             && Purpose::of(topic, is_broker_name, is_cluster, is_topic) == Purpose::Application
     }
@@ -178,16 +176,11 @@ impl<'a> Losses<'a> {
         } else {
             Ending::Dropped
         };
-        close_others(
-            self.record,
-            topic,
-            |it| is_application && it.is_outage(),
-            how,
-            time,
-        );
+        let is_kept = |it: &Incident| is_application && it.is_outage();
+        close_others(self.record, topic, is_kept, how, time);
         // A restart drops the topics that a master lacks, but that makes their outage no less of a problem.
-        let mut open = self.record.open.incidents(Kind::Topic, topic).iter();
-        let is_lacked = matches!(fate, Fate::NotRepeated(_)) && open.any(|it| it.cause.is_lack());
+        let open = || self.record.open.incidents(Kind::Topic, topic).iter();
+        let is_lacked = matches!(fate, Fate::NotRepeated(_)) && open().any(|it| it.cause.is_lack());
         let code = if is_lacked || matches!(fate, Fate::BrokerLeft(..)) {
             TOPIC_LOST.code
         } else {

@@ -346,8 +346,8 @@ impl Monitor {
         Losses::new(&mut self.record, snapshot).close_unnoted(now);
         self.topics.restart(&self.record);
         let open = &self.record.open;
-        let recorded = open.of_kind(Kind::BrokerName).iter().map(|it| &it.name);
-        let absent = open.brokers.ledger.iter().map(|it| &it.name);
+        let recorded = (open.of_kind(Kind::BrokerName).unordered()).map(|it| &it.name);
+        let absent = open.brokers.ledger.unordered().map(|it| &it.name);
         for name in snapshot
             .groups()
             .map(|(_, it)| &it.name)

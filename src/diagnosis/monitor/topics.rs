@@ -101,7 +101,7 @@ impl Topics {
     pub(super) fn restart(&mut self, record: &Record) {
         (self.faults, self.has_new_counts) = (TopicFaults::default(), true);
         self.counted.clear();
-        for subject in record.open.of_kind(Kind::BrokerName).iter() {
+        for subject in record.open.of_kind(Kind::BrokerName).unordered() {
             for incident in subject.incidents.iter().filter(|it| it.stands_for_topics()) {
                 if let Some(fault) = Fault::ALL.iter().find(|it| it.code() == incident.code) {
                     let (topics, incident) = (TopicSet::default(), incident.clone());

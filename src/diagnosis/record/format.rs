@@ -83,9 +83,13 @@ impl Record {
     /// The changes since the last call, or the whole file if that is wanted or if the changes are too many.
     pub(crate) fn save(&mut self, wants_all: bool, time: i64) -> io::Result<Save> {
         let is_whole = wants_all || self.numbers_of_changes().any(|it| it.is_none());
+        let max_file_bytes = self.bytes();
         let open = &mut self.open;
         let (brokers, removed_brokers) = open.brokers.ledger.take_changes(is_whole);
-        let [server, names, topics] = open.subjects.each_mut().map(|it| it.take_changes(is_whole));
+        let [server, names, mut topics] =
+            open.subjects.each_mut().map(|it| it.take_changes(is_whole));
+        // In the order of the hash table, each pass over the topics would miss the CPU's cache for each of them.
+        topics.0.sort_by_cached_key(|it| it.incidents.as_ptr());
         let (mut left, mut of_left_topics, mut routed) = (Vec::new(), Vec::new(), Vec::new());
         for topic in topics.0 {
             if let Some(absent) = topic.as_absent() {
@@ -115,11 +119,12 @@ impl Record {
             left_topics: open.left_topics.take_changes(is_whole),
             closed: Vec::from_iter(closed),
         };
-        let mut bytes = if is_whole {
-            HEADER_2.to_vec()
-        } else {
-            Vec::new()
-        };
+        let mut bytes = Vec::new();
+        if is_whole {
+            // Growing in steps would touch twice the memory.
+            bytes.reserve(max_file_bytes);
+            bytes.extend(HEADER_2);
+        }
         let start = bytes.len();
         bytes.extend([0; 8]);
         let zones = Vec::from_iter(brokers.iter().map(|it| &it.zone));
