@@ -58,9 +58,12 @@ LIGHT = Load("light", "--scenario=many-clients --brokers=50 --clients=3750")
 # Java cannot keep up with the handshakes of 3,750 clients, so fewer send as many reads.
 # The longer warm-up lets the JIT compile the code for TLS.
 LIGHT_TLS = Load("tls-light", "--scenario=many-clients --brokers=50 --clients=400 --rate=1250 --tls", warmup_s=10)
+# Each server has its defaults, so ours sends only the changes of the broker list. Java stops keeping up in this range.
+# Every broker gets its first list during the warm-up.
+DEFAULTS = tuple(Load(f"defaults-{size}", f"--brokers={size}", warmup_s=6, lists="auto") for size in (1000, 1500, 2000))
 MANY_BROKERS = Load("steady-5000", "--brokers=5000")
 # Other servers get only these loads.
-COMPARED = (MANY_CLIENTS, LIGHT, LIGHT_TLS, MANY_BROKERS)
+COMPARED = (MANY_CLIENTS, LIGHT, LIGHT_TLS, *DEFAULTS, MANY_BROKERS)
 # Java gets these loads with each heap size, and the others only with the last one.
 WITH_EACH_HEAP = (MANY_CLIENTS, LIGHT)
 CHART_HEADINGS = {
