@@ -24,6 +24,8 @@ pub struct Tally {
     too_large: Cell<u64>,
     /// By [`ListKind`]; `None` in the many batches without a list.
     lists: RefCell<Option<[SentLists; ListKind::NAMES.len()]>>,
+    /// That of the last full list. A batch is of one connection, so its lists hardly ever differ in this.
+    pub(crate) full_list_cause: Cell<FullListCause>,
     audit: RefCell<Vec<Audited>>,
     /// Whether `audit` also gets the errors that only the debug log shows.
     pub(super) records_all_errors: bool,
@@ -86,6 +88,52 @@ pub(crate) enum ListKind {
 impl ListKind {
     /// In the order of the declaration.
     pub(crate) const NAMES: [&str; 3] = ["full", "changes", "incomplete"];
+}
+
+/// Why a peer gets the full broker list instead of its changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FullListCause {
+    /// It is no registered Java broker, or has asked for another form of the list.
+    #[default]
+    OtherPeer,
+    /// `namesrv.brokerLists=full`
+    Setting,
+    /// `namesrv.brokerLists=auto`, and the list is short.
+    ShortList,
+    /// Brokers with this number of `MQVersion` are not known to merge lists. The peer chooses the number.
+    Release(i32),
+}
+
+#[cfg(feature = "server")]
+impl FullListCause {
+    /// The numbers of `MQVersion` that have a counter each: from 5.0.0-SNAPSHOT, the first that polls, to 5.9.9.
+    const VERSIONS: std::ops::RangeInclusive<i32> = 412..=611;
+    /// The last one stands for all other numbers.
+    const FIXED: [Self; 4] = [
+        Self::OtherPeer,
+        Self::Setting,
+        Self::ShortList,
+        Self::Release(0),
+    ];
+
+    /// The causes that have a counter, in the order of [`Self::index`].
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        Self::FIXED
+            .into_iter()
+            .chain(Self::VERSIONS.map(Self::Release))
+    }
+
+    pub(crate) fn index(self) -> usize {
+        match self {
+            Self::OtherPeer => 0,
+            Self::Setting => 1,
+            Self::ShortList => 2,
+            Self::Release(version) if Self::VERSIONS.contains(&version) => {
+                Self::FIXED.len() + version.abs_diff(*Self::VERSIONS.start()) as usize
+            }
+            Self::Release(_) => 3,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,5 +1,6 @@
 //! Whether this server is ready and has headroom, and the threads that run the [diagnosis](crate::diagnosis).
 
+mod costly_lists;
 pub(super) mod memory;
 pub(super) mod own_checks;
 pub(super) mod periodic_log;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{shedding, usage};
+use super::{costly_lists, shedding, usage};
 use crate::diagnosis::checks::finding::Findings;
 use crate::diagnosis::checks::table as check;
 use crate::diagnosis::phrases::count;
@@ -11,42 +11,24 @@ use crate::server::process::log_queue::LOG_QUEUE;
 use crate::server::shared::Shared;
 use crate::server::shared::counters::RecentLoad;
 use crate::server::tls::validity;
-use crate::settings::keys::broker_lists::BrokerLists;
 
 /// From this share of a limit on, the page warns.
 const NEARLY_FULL: f64 = 0.9;
-/// From this bandwidth of full broker lists on, the page names the setting that saves it.
-const COSTLY_LISTS_MBIT_PER_SECOND: u64 = 100;
 /// An event loop is late if its lag exceeds this.
 pub(crate) const LATE_US: u64 = 10_000;
 /// Above this share of late probes, the page says that routes are slow.
 const SLOW_SHARE: f64 = 0.01;
 
 pub(super) fn run(shared: &Shared, findings: &mut Findings) {
-    let load = **shared.recent_load.load();
+    let load = shared.recent_load.load_full();
     let lists = shared.settings().broker_lists;
-    findings.add(check::BROKER_LISTS_COSTLY, costly_lists(lists, load));
-    check_capacity(shared, load, findings);
+    let notice = costly_lists::notice(lists, &load.full_lists);
+    findings.add(check::BROKER_LISTS_COSTLY, notice);
+    check_capacity(shared, &load, findings);
     check_files(shared, findings);
 }
 
-fn costly_lists(lists: BrokerLists, load: RecentLoad) -> Option<String> {
-    let mbit = load.full_list_mbit_per_second;
-    let advice = match lists {
-        BrokerLists::Full => {
-            "Remove namesrv.brokerLists=full to send brokers only what has changed."
-        }
-        BrokerLists::Auto | BrokerLists::Changes => {
-            "Large lists go in full only to tools, to brokers that have not registered yet, and to releases that \
-             namesrv.brokerListReleases would have to name."
-        }
-    };
-    let text =
-        format!("Full broker lists take {mbit} Mbit/s, on average over the last minute. {advice}");
-    (mbit >= COSTLY_LISTS_MBIT_PER_SECOND).then_some(text)
-}
-
-fn check_capacity(shared: &Shared, load: RecentLoad, findings: &mut Findings) {
+fn check_capacity(shared: &Shared, load: &RecentLoad, findings: &mut Findings) {
     let now_ms = shared.clock.mono_ms();
     let is_short = |resource: &Resource| shared.load.overload.is_short_of(*resource, now_ms);
     let shortages = Resource::ALL.into_iter().filter(is_short);

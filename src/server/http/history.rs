@@ -13,8 +13,10 @@ use crate::diagnosis::why::SentAction;
 use crate::server::health::own_checks::LATE_US;
 use crate::server::log::recent::{self, EVENTS_OF_KIND, LogEvent, QUEUED_KINDS};
 use crate::server::shared::Shared;
-use crate::server::shared::counters::{BUCKETS, LATENCY_BOUNDS_US, RecentLoad, request_counts};
-use crate::session::tally::ListKind;
+use crate::server::shared::counters::{
+    BUCKETS, Count, FullListTraffic, LATENCY_BOUNDS_US, RecentLoad, request_counts,
+};
+use crate::session::tally::FullListCause;
 
 /// Time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -30,6 +32,7 @@ const MIN_LATE_INTERVALS: usize = 4;
 #[derive(Default)]
 pub(super) struct History {
     samples: VecDeque<Sample>,
+    full_list_samples: VecDeque<FullListSample>,
     events: [VecDeque<LogEvent>; QUEUED_KINDS],
 }
 
@@ -37,13 +40,35 @@ pub(super) struct History {
 #[derive(Default)]
 struct Sample {
     at_ms: u64,
-    full_list_bytes: u64,
     buckets: [u64; BUCKETS],
     /// Requests refused because of overload.
     busy: u64,
     /// Probes of the event loops, and those that were later than [`LATE_US`].
     probes: u64,
     late_probes: u64,
+}
+
+/// Apart from [`Sample`], because it is large and needed for only a minute.
+struct FullListSample {
+    at_ms: u64,
+    /// By [`FullListCause::index`].
+    bytes: Vec<u64>,
+}
+
+impl FullListSample {
+    fn take(shared: &Shared) -> Self {
+        let cores = shared.numbers();
+        let bytes_of = |cause: FullListCause| {
+            let counts = cores
+                .iter()
+                .map(|core| &core.full_list_bytes[cause.index()]);
+            counts.map(Count::get).sum()
+        };
+        Self {
+            at_ms: shared.clock.mono_ms(),
+            bytes: FullListCause::all().map(bytes_of).collect(),
+        }
+    }
 }
 
 /// The history as JSON, with the newest entries first, except `load`.
@@ -75,12 +100,15 @@ pub(super) fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
 impl History {
     /// Adds what has happened since the last call.
     pub(super) fn update(&mut self, shared: &Shared) {
-        let cores = shared.numbers().into_iter();
-        let full_list_bytes = cores.map(|core| core.list_bytes[ListKind::Full as usize].get());
+        let full_lists = FullListSample::take(shared);
+        push(
+            &mut self.full_list_samples,
+            full_lists,
+            BANDWIDTH_INTERVALS + 1,
+        );
         let lag = shared.lag();
         let mut sample = Sample {
             at_ms: shared.clock.mono_ms(),
-            full_list_bytes: full_list_bytes.sum(),
             probes: lag.count(),
             late_probes: lag.count_above(LATE_US),
             ..Sample::default()
@@ -122,11 +150,18 @@ impl History {
         events.filter_map(|it| it.sent_action.clone()).collect()
     }
 
-    fn full_list_mbit_per_second(&self) -> Option<u64> {
-        let mut recent = self.samples.iter().rev().take(BANDWIDTH_INTERVALS + 1);
-        let (to, from) = (recent.next()?, recent.next_back()?);
-        let bits = 8 * (to.full_list_bytes - from.full_list_bytes);
-        bits.checked_div(1000 * (to.at_ms - from.at_ms))
+    fn full_list_traffic(&self) -> Option<FullListTraffic> {
+        let (from, to) = (
+            self.full_list_samples.front()?,
+            self.full_list_samples.back()?,
+        );
+        let sent = to.bytes.iter().zip(&from.bytes).map(|(to, from)| to - from);
+        let bits = 8 * sent.clone().sum::<u64>();
+        let by_cause = FullListCause::all().zip(sent);
+        Some(FullListTraffic {
+            mbit_per_second: bits.checked_div(1000 * (to.at_ms - from.at_ms))?,
+            bytes: by_cause.filter(|(_, bytes)| *bytes > 0).collect(),
+        })
     }
 
     fn lasting_late_share(&self) -> Option<f64> {
@@ -141,7 +176,7 @@ impl History {
         let busy = |sample: Option<&Sample>| sample.map_or(0, |sample| sample.busy);
         RecentLoad {
             busy: busy(self.samples.back()) - busy(self.samples.front()),
-            full_list_mbit_per_second: self.full_list_mbit_per_second().unwrap_or(0),
+            full_lists: self.full_list_traffic().unwrap_or_default(),
             lasting_late_share: self.lasting_late_share(),
         }
     }

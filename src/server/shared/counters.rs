@@ -4,7 +4,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::session::tally::{Answered, ListKind, RegistrationResult, Tally};
+use crate::session::tally::{Answered, FullListCause, ListKind, RegistrationResult, Tally};
 use crate::wire::codes::{request, response};
 
 /// Upper bounds of the buckets in which latencies are counted. From one millisecond on they are
@@ -45,6 +45,8 @@ pub(crate) struct CoreNumbers {
     /// Broker lists by [`ListKind`].
     pub(crate) lists: [Count; ListKind::NAMES.len()],
     pub(crate) list_bytes: [Count; ListKind::NAMES.len()],
+    /// By [`FullListCause::index`].
+    pub(crate) full_list_bytes: Box<[Count]>,
     /// How late the probes of the event loop ran.
     pub(crate) lag: Latencies,
     /// By request and response; see [`index`].
@@ -116,6 +118,7 @@ impl Default for CoreNumbers {
             registrations: Default::default(),
             lists: Default::default(),
             list_bytes: Default::default(),
+            full_list_bytes: FullListCause::all().map(|_| Count::default()).collect(),
             lag: Latencies::default(),
             latencies: std::iter::repeat_with(Latencies::default)
                 .take(REQUESTS * RESPONSES)
@@ -135,6 +138,8 @@ impl CoreNumbers {
             self.lists[kind].add(sent.count);
             self.list_bytes[kind].add(sent.bytes);
         }
+        let full_bytes = lists[ListKind::Full as usize].bytes;
+        self.full_list_bytes[tally.full_list_cause.get().index()].add(full_bytes);
     }
 
     /// Counts `count` requests that took `latency_us` each.
@@ -206,15 +211,23 @@ fn index(kind: Answered) -> usize {
 }
 
 /// The load of the last minutes.
-#[derive(Clone, Copy, Default, serde::Serialize)]
+#[derive(Default, serde::Serialize)]
 pub(crate) struct RecentLoad {
     /// Requests that were refused for overload.
     pub(crate) busy: u64,
     #[serde(skip)]
-    pub(crate) full_list_mbit_per_second: u64,
+    pub(crate) full_lists: FullListTraffic,
     /// The share of late probes in the last two minutes. `None` unless the lag has lasted or recurred.
     #[serde(skip)]
     pub(crate) lasting_late_share: Option<f64>,
+}
+
+/// The full broker lists of the last minute.
+#[derive(Default)]
+pub(crate) struct FullListTraffic {
+    pub(crate) mbit_per_second: u64,
+    /// Only the causes that have occurred.
+    pub(crate) bytes: Vec<(FullListCause, u64)>,
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::route::snapshot::change_log::Run;
 use crate::session::client_stats::language;
 use crate::session::in_flight::Poll;
 use crate::session::reply::Reply;
-use crate::session::tally::ListKind;
+use crate::session::tally::{FullListCause, ListKind};
 use crate::session::{Env, Session};
 use crate::settings::keys::broker_lists::BrokerLists;
 use crate::wire::codes::response;
@@ -51,6 +51,8 @@ pub(in crate::session) struct Poller {
     position: Option<Position>,
     /// The time of the last poll, on a clock that pauses while the core stalls.
     polled_ms: u64,
+    /// Why the last poll that got no changes did not.
+    full_list_cause: FullListCause,
 }
 
 impl Session {
@@ -69,6 +71,7 @@ impl Session {
                 java_version: (language(frame) == Some("JAVA")).then_some(header.version),
                 position: None,
                 polled_ms: now_ms,
+                full_list_cause: FullListCause::default(),
             })
         });
         if now_ms >= poller.polled_ms + POLL_GAP_MS {
@@ -126,21 +129,26 @@ impl Session {
         true
     }
 
+    /// Returns the poller if it gets changes, and otherwise notes why it does not.
+    ///
     /// Views never apply to a connection with a registration, so the log has the right addresses.
     fn receiver_of_changes(&mut self, poll: Poll, env: &Env<'_>) -> Option<&mut Poller> {
         let settings = &env.snapshot.settings;
-        let is_wanted = match settings.broker_lists {
-            BrokerLists::Auto => {
-                env.refuses_polls || env.snapshot.broker_list.bytes() > LARGE_LIST_BYTES
-            }
-            BrokerLists::Changes => true,
-            BrokerLists::Full => false,
-        };
+        let is_short = !env.refuses_polls && env.snapshot.broker_list.bytes() <= LARGE_LIST_BYTES;
         let is_broker =
             !self.accepted.is_empty() && !poll.is_raw && poll.format == JsonFormat::Legacy;
         let poller = self.poller.as_deref_mut()?;
-        (is_wanted && is_broker && settings.merging_releases.contains(poller.java_version?))
-            .then_some(poller)
+        let broker_version = poller.java_version.filter(|_| is_broker);
+        poller.full_list_cause = match (broker_version, settings.broker_lists) {
+            (None, _) => FullListCause::OtherPeer,
+            (_, BrokerLists::Auto) if is_short => FullListCause::ShortList,
+            (Some(version), _) if !settings.merging_releases.contains(version) => {
+                FullListCause::Release(version)
+            }
+            (_, BrokerLists::Full) => FullListCause::Setting,
+            (_, BrokerLists::Auto | BrokerLists::Changes) => return Some(poller),
+        };
+        None
     }
 
     /// Responds with the full list that `write` appends. `source` is its snapshot, or `None` for a
@@ -155,6 +163,9 @@ impl Session {
         if write_counted(ListKind::Full, env, out, write)
             && let Some(poller) = &mut self.poller
         {
+            if let Some(tally) = env.tally {
+                tally.full_list_cause.set(poller.full_list_cause);
+            }
             poller.position = source.map(|snapshot| {
                 let log = &snapshot.change_log;
                 let mut position = poller.position.take().unwrap_or_else(|| Position::new(log));
