@@ -71,7 +71,7 @@ pub(crate) mod shell;
 pub(crate) mod signed;
 mod silent;
 mod standby;
-mod static_topic;
+pub(crate) mod static_topic;
 mod traffic;
 mod twins;
 mod views;

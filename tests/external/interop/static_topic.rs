@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::interop::broker::{Broker, REGISTER_LIMIT};
@@ -118,22 +119,26 @@ pub(crate) fn run(peers: &Peers, directory: &Path) {
 
 /// Makes the list long enough for changes. With only two groups, the rotation would also repeat the moved one
 /// within two polls, and hide a missed change.
-fn register_others(server: SocketAddr) -> Peer {
+///
+/// Returns their connection and their addresses.
+pub(crate) fn register_others(server: SocketAddr) -> (Peer, Vec<String>) {
     let mut peer = Peer::connect(server);
-    let port = refusing_address().port();
-    for number in 0..600 {
-        let (name, addr) = (
-            &format!("other-{number}"),
-            &format!("127.1.{}.{}:{port}", number / 256, number % 256),
-        );
-        let request = requests::Broker { name, addr }.register(1, &["a", "b"]);
-        let request = request.with("heartbeatTimeoutMillis", "3600000");
-        assert_eq!(peer.ask(&request), accepted());
-    }
-    peer
+    let addresses = Vec::from_iter((0..600).map(|number| register_other(&mut peer, number, 1)));
+    (peer, addresses)
 }
 
-fn count_lists(port: u16, kind: &str) -> u64 {
+/// Registers the master `other-NUMBER` at an address in 127.`subnet`, which refuses connections, and returns it.
+pub(crate) fn register_other(peer: &mut Peer, number: u16, subnet: u8) -> String {
+    static PORT: LazyLock<u16> = LazyLock::new(|| refusing_address().port());
+    let name = &format!("other-{number}");
+    let addr = format!("127.{subnet}.{}.{}:{}", number / 256, number % 256, *PORT);
+    let request = requests::Broker { name, addr: &addr }.register(1, &["a", "b"]);
+    let request = request.with("heartbeatTimeoutMillis", "3600000");
+    assert_eq!(peer.ask(&request), accepted());
+    addr
+}
+
+pub(crate) fn count_lists(port: u16, kind: &str) -> u64 {
     let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
     let response = agent.get(format!("http://127.0.0.1:{port}/metrics")).call();
     let text = response.unwrap().body_mut().read_to_string().unwrap();

@@ -1,6 +1,9 @@
 //! The short life of a topic with the oldest and the newest releases, which `interop` does not cover.
 
+mod container;
+
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -38,22 +41,30 @@ fn a_broker_in_a_container_works() {
     live("5.3.3", "container", "BrokerContainerStartup");
 }
 
-/// Writes `broker.properties` and `container.properties`, and returns the broker's address.
-fn write_settings(home: &Path, server: &Server) -> String {
-    let [port, container_port] = free_ports();
+/// Writes `NAME.properties`, and returns the broker's address.
+fn write_broker_settings(home: &Path, server: &Server, name: &str, id: u32) -> SocketAddr {
+    let [port] = free_ports();
     let (folder, server) = (home.display(), server.address);
-    let common = format!("namesrvAddr={server}\nbindAddress=127.0.0.1\n");
-    let broker = format!(
-        "{common}brokerClusterName=c\nbrokerName=b\nbrokerId=0\nlistenPort={port}\nbrokerIP1=127.0.0.1\n\
-         brokerIP2=127.0.0.1\nstorePathRootDir={folder}/store\nmappedFileSizeCommitLog=16777216\n\
+    let role = if id == 0 { "ASYNC_MASTER" } else { "SLAVE" };
+    let settings = format!(
+        "namesrvAddr={server}\nbindAddress=127.0.0.1\nbrokerClusterName=c\nbrokerName={name}\nbrokerId={id}\n\
+         brokerRole={role}\nlistenPort={port}\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\n\
+         storePathRootDir={folder}/store-{name}\nmappedFileSizeCommitLog=16777216\n\
          mapedFileSizeCommitLog=16777216\nwaitTimeMillsInSendQueue=5000\n"
     );
-    let container = format!(
-        "{common}listenPort={container_port}\nbrokerConfigPaths={folder}/broker.properties\n"
+    fs::write(home.join(format!("{name}.properties")), settings).unwrap();
+    ([127, 0, 0, 1], port).into()
+}
+
+/// Writes `container.properties`, for a container with these brokers.
+fn write_container_settings(home: &Path, server: &Server, names: &[&str]) {
+    let ([port], server) = (free_ports(), server.address);
+    let file = |name| format!("{}/{name}.properties", home.display());
+    let files = Vec::from_iter(names.iter().map(file)).join(":");
+    let settings = format!(
+        "namesrvAddr={server}\nbindAddress=127.0.0.1\nlistenPort={port}\nbrokerConfigPaths={files}\n"
     );
-    fs::write(home.join("broker.properties"), broker).unwrap();
-    fs::write(home.join("container.properties"), container).unwrap();
-    format!("127.0.0.1:{port}")
+    fs::write(home.join("container.properties"), settings).unwrap();
 }
 
 fn live(release: &str, module: &str, class: &str) {
@@ -63,7 +74,8 @@ fn live(release: &str, module: &str, class: &str) {
         .map(|name| Jars::of_artifact(&format!("rocketmq-{name}"), release, &cache).unwrap());
     brokers.make_home(home);
     let server = Server::with(&[("namesrv.cores", &cores(7))]);
-    let address = write_settings(home, &server);
+    let address = write_broker_settings(home, &server, "broker", 0).to_string();
+    write_container_settings(home, &server, &["broker"]);
     let start = |jars: &Jars, main: &str, args: &str, log: &str| {
         let mut java = jars.java(None, main, 256, home, &FLAGS);
         java.args(args.split(' '))
@@ -85,7 +97,7 @@ fn live(release: &str, module: &str, class: &str) {
         &format!("-c {module}.properties"),
         "broker.log",
     );
-    wait_until("the broker registers", LIMIT, || has_route("b"));
+    wait_until("the broker registers", LIMIT, || has_route("broker"));
     expect(ADMIN, "updateTopic -c c -t orders -r 1 -w 1", "success");
     wait_until("the topic has a route", LIMIT, || has_route("orders"));
     expect(ADMIN, "topicRoute -t orders", &address);
