@@ -21,8 +21,11 @@ const RELEASE_0_7_0: &str = include_str!("../released/run-0.7.0.json");
 pub(crate) const RELEASE_0_8_0: &str = include_str!("../released/run-0.8.0.json");
 pub(crate) const PAIRED_0_8_0: &str = include_str!("../released/paired-0.8.0.json");
 const RELEASE_0_9_0: &str = include_str!("../released/run-0.9.0.json");
-pub(crate) const RELEASE_0_11_0: &str = include_str!("../released/run-0.11.0.json");
 const RELEASE_0_10_0: &str = include_str!("../released/run-0.10.0.json");
+pub(crate) const RELEASE_0_11_0: &str = include_str!("../released/run-0.11.0.json");
+const RELEASE_0_12_0: &str = include_str!("../released/run-0.12.0.json");
+const PAIRED_0_12_0: &str = include_str!("../released/paired-0.12.0.json");
+const COMPARISON_0_12_0: &str = include_str!("../released/comparison-0.12.0.json");
 
 /// Runs a command line in a folder with `1.json` and `3.json`, and returns its output.
 fn expect(home: &Home, code: i32, line: &str) -> String {
@@ -58,6 +61,8 @@ fn old_results_keep_their_figures() {
         (RELEASE_0_9_0, "requests.route.p99_us", 352),
         (RELEASE_0_10_0, "requests.route.p99_us", 3233),
         (RELEASE_0_11_0, "requests.route.p99_us", 1022),
+        (RELEASE_0_12_0, "requests.route.p99_us", 5351),
+        (PAIRED_0_12_0, "requests.route.p99_us", 11879),
     ] {
         let result = RunResult::parse(file).unwrap();
         let again = RunResult::parse(&serde_json::to_string(&result).unwrap()).unwrap();
@@ -76,8 +81,9 @@ fn old_results_keep_their_options() {
     let options = |file| RunResult::parse(file).unwrap().options;
     assert_eq!(options(VERSION_1).server, "127.0.0.1:26100");
     assert_eq!(options(RELEASE_0_8_0).route_width, Some(2.0));
-    let last = options(RELEASE_0_11_0);
-    assert_eq!((last.route_width, last.first_lists), (Some(2.5), true));
+    for late in [RELEASE_0_11_0, RELEASE_0_12_0].map(options) {
+        assert_eq!((late.route_width, late.first_lists), (Some(2.5), true));
+    }
 }
 
 #[test]
@@ -170,7 +176,7 @@ fn find_max_finds_the_rate_at_which_the_objective_ends() {
 }
 
 #[test]
-#[ignore = "waits: six runs of two seconds"]
+#[ignore = "waits: seven runs of two seconds"]
 fn a_released_result_is_a_baseline_and_its_fields_are_still_written() {
     for result in [
         RELEASE_0_4_0,
@@ -179,6 +185,7 @@ fn a_released_result_is_a_baseline_and_its_fields_are_still_written() {
         RELEASE_0_9_0,
         RELEASE_0_10_0,
         RELEASE_0_11_0,
+        RELEASE_0_12_0,
     ] {
         let home = &Home::new();
         fs::write(home.path("old.json"), result).unwrap();
@@ -187,6 +194,27 @@ fn a_released_result_is_a_baseline_and_its_fields_are_still_written() {
         expect(home, 0, &format!("--server '{}' {flags}", binary()));
         let parse = |name| serde_json::from_str(&home.read(name)).unwrap();
         assert_has_fields("", &parse("old.json"), &parse("new.json"));
+    }
+}
+
+#[test]
+#[ignore = "waits: two pairs of servers"]
+fn the_fields_and_rows_of_a_released_comparison_are_still_written() {
+    let (home, server, quick) = (&Home::new(), binary(), QUICK.join(" "));
+    let flags = "--duration 1s --rounds 1 --json new.json";
+    expect(
+        home,
+        0,
+        &format!("compare --a '{server}' --b '{server}' {quick} {flags}"),
+    );
+    let [old, new] = [COMPARISON_0_12_0, &home.read("new.json")]
+        .map(|text| serde_json::from_str::<Value>(text).unwrap());
+    assert_has_fields("", &old, &new);
+    for old_row in old["rows"].as_array().unwrap() {
+        let metric = old_row["metric"].as_str().unwrap();
+        let mut rows = new["rows"].as_array().unwrap().iter();
+        let new_row = rows.find(|row| row["metric"] == metric);
+        assert_has_fields(metric, old_row, new_row.unwrap_or(&Value::Null));
     }
 }
 
