@@ -68,6 +68,18 @@ fn page_tells_a_low_rate_from_none() {
     assert_eq!(browser.evaluate(rates, ""), "– 0 0.20 2.5 1,235");
 }
 
+/// Java keeps the blank behind a value in a broker's properties file.
+#[test]
+#[ignore = "tools: Chromium"]
+fn page_shows_the_blank_at_the_end_of_a_cluster_name() {
+    let site = Site::start();
+    let request = BROKER.register(1, &["t", "u"]);
+    let _broker = send(&site, [request.set("clusterName", "DefaultCluster ")]);
+    let browser = Browser::start();
+    browser.open(&format!("{}/#brokers", site.url));
+    browser.wait_for("#view", &["\"DefaultCluster \""]);
+}
+
 #[test]
 #[ignore = "tools: Chromium"]
 fn page_shows_a_whole_outage_with_markup_in_every_name() {
