@@ -14,7 +14,7 @@ use crate::interop::probe::Probe;
 use crate::interop::route::ClusterInfo;
 use crate::packaging::loadgen::check_loadgen;
 use crate::packaging::podman::{Container, debian, podman, podman_succeeds};
-use crate::packaging::programs::copy_program;
+use crate::packaging::programs::{copy_program, program};
 use crate::packaging::target;
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
@@ -162,6 +162,11 @@ pub(crate) fn build(base: &str, directory: &Path) -> String {
 }
 
 pub(super) fn build_with(options: &[&str], directory: &Path) -> String {
+    build_around(&program("namesrv"), options, directory)
+}
+
+/// Builds an image with this binary as its server.
+pub(super) fn build_around(server: &Path, options: &[&str], directory: &Path) -> String {
     let tag = directory.file_name().unwrap().display();
     let image = format!("localhost/namesrv-test:{tag}");
     let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
@@ -170,9 +175,8 @@ pub(super) fn build_with(options: &[&str], directory: &Path) -> String {
         .arg(directory)
         .status();
     assert!(copy.unwrap().success());
-    for name in ["namesrv", "loadgen"] {
-        copy_program(name, &directory.join(name));
-    }
+    copy_program(server, &directory.join("namesrv"));
+    copy_program(&program("loadgen"), &directory.join("loadgen"));
     let common = [
         "--pull-never",
         "--format=docker",

@@ -9,12 +9,11 @@
 
 mod mistakes;
 
-use std::fs;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
+use std::{env, fs, thread};
 
 use nix::sched::{CloneFlags, unshare};
 
@@ -34,19 +33,19 @@ const RESTRICT: &str = "kubectl label --warnings-as-errors namespace default pod
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]
-#[ignore = "manual: needs a Kubernetes cluster of its own"]
+#[ignore = "manual: needs a Kubernetes cluster of its own, and the program of the last release in RELEASED_NAMESRV"]
 fn guide_installs_and_upgrades_without_a_failed_send() {
     let peers = Peers::prepare(V5_3_3, &target().join("interop")).unwrap();
     let directory = RunDir::new(&target());
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::start(directory.path(), &last_release());
     follow_guide(&cluster, &peers);
 }
 
 #[test]
-#[ignore = "manual: needs a Kubernetes cluster of its own"]
+#[ignore = "manual: needs a Kubernetes cluster of its own, and the program of the last release in RELEASED_NAMESRV"]
 fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_restart() {
     let directory = RunDir::new(&target());
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::start(directory.path(), &last_release());
     cluster.shell(RESTRICT);
     cluster.shell(commands("Install controllers"));
     cluster.shell(commands("Upgrade controllers"));
@@ -64,7 +63,9 @@ fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_resta
             .with("appliedBrokerId", "1")
             .with("registerCheckCode", "127.0.0.1:1;1"),
     );
+    // The first one goes back to the last release, and the second one upgrades again.
     for change in [
+        "rollout undo statefulset/controller",
         "rollout undo statefulset/controller",
         "delete pods -l app=controller",
     ] {
@@ -85,6 +86,12 @@ fn controllers_of_the_guide_keep_their_state_through_an_upgrade_and_a_full_resta
         cat status
         test "$code $(grep -c '^  controller[12] .*: no response' status)" = '2 2'"#,
     );
+}
+
+fn last_release() -> PathBuf {
+    env::var_os("RELEASED_NAMESRV")
+        .expect("RELEASED_NAMESRV")
+        .into()
 }
 
 /// Installs the NameServers, and gives them a broker and an order topic. Also returns their addresses.
@@ -109,12 +116,6 @@ fn install(cluster: &Cluster, peers: &Peers) -> (Broker, Vec<SocketAddr>) {
 
 fn follow_guide(cluster: &Cluster, peers: &Peers) {
     cluster.shell(RESTRICT);
-    // The first installation has the `emptyDir` of 0.11.0, so the upgrade must replace the StatefulSet.
-    cluster.shell(
-        "sed -i.shipped '/volumeClaimTemplates/,/storage:/d' tuning/kubernetes.yaml
-        sed -i.shipped 's/value: \\[{ name: settings/value: [{ name: tables, emptyDir: {} }, { name: settings/' \\
-          tuning/kustomization.yaml",
-    );
     let (_broker, each) = install(cluster, peers);
     let start = |headers| {
         Client::start(
@@ -129,13 +130,7 @@ fn follow_guide(cluster: &Cluster, peers: &Peers) {
     let mut producers = 0;
     thread::scope(|scope| {
         let upgrade = scope.spawn(|| {
-            cluster.shell(
-                "mv tuning/kubernetes.yaml.shipped tuning/kubernetes.yaml
-                mv tuning/kustomization.yaml.shipped tuning/kustomization.yaml
-                echo waitSecondsForService=44 >>tuning/kubernetes.properties
-                kubectl apply -k tuning 2>&1 | grep Forbidden",
-            );
-            cluster.shell(commands("Replace the StatefulSet"));
+            cluster.shell("echo waitSecondsForService=44 >>tuning/kubernetes.properties");
             cluster.shell(commands("Upgrade"));
         });
         while !upgrade.is_finished() {
@@ -196,9 +191,9 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Also moves this thread into the network of the cluster.
-    fn start(folder: &Path) -> Self {
-        let images = save_images(folder);
+    /// The manifests install `first_server`. Also moves this thread into the network of the cluster.
+    fn start(folder: &Path, first_server: &Path) -> Self {
+        let images = save_images(folder, first_server);
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
         let script = concat!(
             env!("CARGO_MANIFEST_DIR"),
@@ -251,13 +246,17 @@ impl Drop for Cluster {
     }
 }
 
-/// Writes an archive with our image under two versions, and the image that holds a pod's namespaces.
-fn save_images(folder: &Path) -> PathBuf {
+/// Writes an archive with the images before and after an upgrade, and the image that holds a pod's namespaces.
+fn save_images(folder: &Path, first_server: &Path) -> PathBuf {
     let pause = "localhost/namesrv-test-pause:1";
     let (old, new) = ("localhost/namesrv:VERSION", "localhost/namesrv:NEW_VERSION");
     let base = debian().unwrap();
+    let first_image =
+        image::build_around(first_server, &[&format!("--build-arg=base={base}")], folder);
+    podman_succeeds(&["tag", &first_image, old]);
+    // This build takes over the first one's name.
     let image = image::build(base, folder);
-    podman_succeeds(&["tag", &image, old, new]);
+    podman_succeeds(&["tag", &image, new]);
     let recipe = format!("FROM {base}\nCMD exec sleep infinity");
     fs::write(folder.join("Containerfile"), recipe).unwrap();
     podman_succeeds(&["build", "--tag", pause, folder.to_str().unwrap()]);

@@ -11,7 +11,7 @@ use crate::interop::probe::{Probe, STANDARD, SUCCESS};
 use crate::interop::route::ClusterInfo;
 use crate::packaging::loadgen::check_loadgen;
 use crate::packaging::podman::{Container, debian};
-use crate::packaging::programs::{ARCH, copy_program, needed_glibc_minor};
+use crate::packaging::programs::{ARCH, copy_program, needed_glibc_minor, program};
 use crate::packaging::{restarts, target};
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
@@ -254,7 +254,7 @@ fn release(directory: &Path, version: &str) {
         programs.push(("loadgen", folder.join(format!("namesrv-loadgen-{ARCH}"))));
     }
     for (name, copy) in &programs {
-        copy_program(name, copy);
+        copy_program(&program(name), copy);
     }
     succeeds(release_command(directory, version).env("SIGNING_KEY", "key"));
     for script in [VERIFY, UNPACK] {

@@ -25,11 +25,15 @@ pub(super) fn program(name: &str) -> PathBuf {
 }
 
 /// Copies a program without its debug symbols.
-pub(super) fn copy_program(name: &str, copy: &Path) {
+pub(super) fn copy_program(program: &Path, copy: &Path) {
     let mut strip = Command::new("strip");
-    strip.arg("-o").arg(copy).arg(program(name));
+    strip.arg("-o").arg(copy).arg(program);
     let is_copied = strip.status().unwrap().success();
-    assert!(is_copied, "{name} is missing; run `cargo build` first");
+    assert!(
+        is_copied,
+        "{} is missing; run `cargo build` first",
+        program.display()
+    );
 }
 
 /// 17 for a binary that needs glibc 2.17.

@@ -9,6 +9,7 @@ use super::{Cluster, RESTRICT, install};
 use crate::interop::CLUSTER;
 use crate::interop::broker::Broker;
 use crate::interop::peers::{Peers, V5_3_3};
+use crate::packaging::programs::program;
 use crate::packaging::target;
 use testkit::peer::Peer;
 use testkit::process::{say, wait_for};
@@ -31,7 +32,7 @@ struct Scene {
 fn manifests_survive_ordinary_mistakes() {
     let peers = Peers::prepare(V5_3_3, &target().join("interop")).unwrap();
     let directory = RunDir::new(&target());
-    let cluster = Cluster::start(directory.path());
+    let cluster = Cluster::start(directory.path(), &program("namesrv"));
     let (broker, servers) = install(&cluster, &peers);
     let scene = Scene {
         broker,

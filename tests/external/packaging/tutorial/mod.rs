@@ -23,7 +23,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::packaging::podman::debian;
-use crate::packaging::programs::copy_program;
+use crate::packaging::programs::{copy_program, program};
 use crate::packaging::target;
 use page::{MessageId, Step};
 use testkit::java::Jars;
@@ -118,7 +118,7 @@ impl Sandbox {
             .arg(&checkout)
             .status();
         assert!(copy.unwrap().success());
-        copy_program("namesrv", &checkout.join("namesrv"));
+        copy_program(&program("namesrv"), &checkout.join("namesrv"));
 
         let mut command = Command::new(SCRIPT);
         command.arg("start").arg(folder);

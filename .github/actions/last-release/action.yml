@@ -1,0 +1,13 @@
+name: last release
+description: Builds the server from which the tests upgrade, and names it in RELEASED_NAMESRV. Needs the whole history.
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      env:
+        RELEASE: a50346f6 # 0.12.0
+      run: |
+        git worktree add "$RUNNER_TEMP/release" "$RELEASE"
+        cd "$RUNNER_TEMP/release"
+        cargo build --locked --bin namesrv
+        echo "RELEASED_NAMESRV=$PWD/target/debug/namesrv" >>"$GITHUB_ENV"
