@@ -43,9 +43,18 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v7
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with: { node-version: 26 }
       - run: tests/page/check
+
+  bench-scripts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with: { python-version-file: .python-version }
+      - run: benches/check
 
   dependencies:
     runs-on: ubuntu-24.04
@@ -63,6 +72,7 @@ jobs:
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}
@@ -78,6 +88,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 2 # HEAD merges the pull request into its first parent, the base commit
+      - uses: ./.github/actions/compilers
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}

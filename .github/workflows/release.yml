@@ -50,6 +50,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/languages
+      # GCC compiles only build scripts and tests. Zig links the released programs, against an old C library.
+      - uses: ./.github/actions/compilers
       - uses: docker/setup-qemu-action@v4 # for the image of the other architecture
       # The runner has runc from Docker.
       - name: Tools
@@ -60,7 +62,6 @@ jobs:
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild==0.25.1 ziglang==0.17.1
           echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"
-          rustup toolchain install # that of rust-toolchain.toml
           rustup target add aarch64-unknown-linux-gnu
           rustup component add llvm-tools # for profile-guided optimization
       - name: Build

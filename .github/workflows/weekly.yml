@@ -20,6 +20,16 @@ jobs:
       - uses: ./.github/actions/compilers
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run --all
 
+  scenarios:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/compilers
+      - run: cargo build --release --locked
+      # As root, loadgen throttles the server with real-time priority.
+      - run: sudo --preserve-env .ci/scenarios
+
   arm64:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 40
@@ -103,14 +113,12 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: 0
       CONTROLLER_SEEDS: 1000
       FAULTS_SEED: ${{ github.run_number }}
-      RELEASE: a50346f6 # 0.12.0
-      RELEASED_NAMESRV: /tmp/release/target/debug/namesrv
     steps:
       - uses: actions/checkout@v7
         with: { fetch-depth: 0 }
       - uses: ./.github/actions/languages
       - uses: ./.github/actions/compilers
-      - run: git worktree add /tmp/release "$RELEASE" && cd /tmp/release && cargo build --locked --bin namesrv
+      - uses: ./.github/actions/last-release
       - run: cargo test --workspace --locked --lib controller::tests::sim
       - run: |
           sudo --preserve-env env "PATH=$PATH" .ci/group manual --lib --test server --test external -- controller:: --skip interop::
@@ -120,8 +128,10 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
+        with: { fetch-depth: 0 }
       - uses: ./.github/actions/languages
       - uses: ./.github/actions/compilers
+      - uses: ./.github/actions/last-release
       # The runner has containerd and runc from Docker.
       - run: |
           sudo apt-get update -qq

@@ -3,13 +3,13 @@ description: Installs what the tests with real brokers and clients need, beside 
 runs:
   using: composite
   steps:
-    - uses: actions/setup-java@v5
+    - uses: actions/setup-java@v6
       with: { distribution: temurin, java-version: 25 }
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with: { go-version-file: tests/external/interop/go/go.mod, cache: false }
-    - uses: actions/setup-node@v6
+    - uses: actions/setup-node@v7
       with: { node-version: 26 }
-    - uses: actions/setup-python@v6
+    - uses: actions/setup-python@v7
       with: { python-version-file: .python-version }
     - name: Maven
       shell: bash
