@@ -46,7 +46,8 @@ impl<'a> Verdict<'a> {
             text: complete(&it.text),
             ..it.clone()
         });
-        let of_servers = merge(&cluster, Server::findings, |it| &mut it.text);
+        let checks = |server: &Server| server.status.checks.0.clone();
+        let of_servers = merge(&cluster, checks, |it| &mut it.text);
         let mut findings = Findings(of_controllers.chain(of_servers).collect());
         if let items @ 1.. = cluster.disagreements.len() {
             let text = format!(

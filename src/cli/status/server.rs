@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use crate::cli::drain::broker::read_client_view;
 use crate::cli::drain::list::{ListedDrain, entries};
 use crate::cli::drain::owner::Drains;
-use crate::diagnosis::checks::finding::Finding;
 use crate::diagnosis::checks::table as check;
 use crate::diagnosis::controller::Summary;
-use crate::diagnosis::phrases::{NAMES, count, few};
+use crate::diagnosis::phrases::{count, few};
 use crate::diagnosis::report::{ReportQuery, ServerStatus, StatusReport};
 use crate::route::kv::copy::Tables;
 use crate::route::kv::{drain, lease};
@@ -19,7 +18,7 @@ use crate::server::remote::kv::{self, Listing};
 use crate::server::remote::report;
 use crate::session::audience::RAW_TABLES;
 use crate::session::client_stats::release_name;
-use crate::wire::answers::{BrokerData, ClusterInfo};
+use crate::wire::answers::ClusterInfo;
 use crate::wire::codes::{remark, request};
 use crate::wire::model::MASTER_ID;
 
@@ -91,27 +90,6 @@ impl Server {
         !self.listing.has_inventory
     }
 
-    /// The failed checks. The server reports `NO_MASTER` for each cluster, so one sentence replaces those of many.
-    pub(super) fn findings(&self) -> Vec<Finding> {
-        let mut findings = self.status.checks.0.clone();
-        let is_of_cluster = |it: &Finding| it.code == check::NO_MASTER.code;
-        let (names, clusters): (Vec<_>, BTreeSet<_>) = without_master(&self.info)
-            .map(|(name, group)| (name, &group.cluster))
-            .unzip();
-        if clusters.len() > NAMES
-            && let Some(first) = findings.iter().position(is_of_cluster)
-        {
-            findings[first].text = format!(
-                "{} broker names in {} clusters have no master, and take no sends: {}.",
-                names.len(),
-                clusters.len(),
-                few(&names)
-            );
-            (findings.extract_if(first + 1.., |it| is_of_cluster(it))).for_each(drop);
-        }
-        findings
-    }
-
     fn read_report(&mut self, lists: bool) -> io::Result<()> {
         let report: StatusReport = report::read(&mut self.client, &ReportQuery::Status { lists })?;
         self.drains = entries(&Drains::read(&mut self.client)?, &self.info);
@@ -147,7 +125,10 @@ impl Server {
             })?;
         let groups = &self.info.brokers;
         status.brokers = Some(groups.values().map(|group| group.addrs.len()).sum());
-        let names = Vec::from_iter(without_master(&self.info).map(|(name, _)| name.clone()));
+        let without_master = groups
+            .iter()
+            .filter(|(_, group)| !group.addrs.contains_key(&MASTER_ID));
+        let names = Vec::from_iter(without_master.map(|(name, _)| name.clone()));
         if !names.is_empty() {
             let subject = count(names.len(), "broker name has", "broker names have");
             status.add(
@@ -176,9 +157,4 @@ impl Server {
             );
         }
     }
-}
-
-fn without_master(info: &ClusterInfo) -> impl Iterator<Item = (&String, &BrokerData)> {
-    let groups = info.brokers.iter();
-    groups.filter(|(_, group)| !group.addrs.contains_key(&MASTER_ID))
 }

@@ -7,7 +7,7 @@ use crate::controller::{GroupReport, Health, Trouble};
 use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
 use crate::diagnosis::checks::table as check;
 use crate::diagnosis::controller::unknown_names;
-use crate::diagnosis::phrases::{count, few};
+use crate::diagnosis::phrases::{NAMES, count, few};
 use crate::diagnosis::present::{Present, Scope};
 use crate::route::Name;
 use crate::route::snapshot::LiveEntry;
@@ -41,6 +41,12 @@ impl Doubts {
                 .entry(&group.cluster)
                 .or_default()
                 .push(&group.name);
+        }
+        // A rack has brokers of many clusters, and their findings would hide all others.
+        let many = format!("{} clusters", by_cluster.len());
+        if by_cluster.len() > NAMES {
+            let names = by_cluster.into_values().flatten().collect();
+            by_cluster = BTreeMap::from([(&*many, names)]);
         }
         for (cluster, mut names) in by_cluster {
             names.sort_unstable();

@@ -89,7 +89,7 @@ fn status_has_one_sentence_for_each_finding_of_both_servers() {
     );
     assert_eq!(lines_with(&status.stdout, "[NO_MASTER]").len(), 1);
     let checks = run_json("status", &outage.servers(), 1)["servers"][1]["checks"].to_string();
-    assert_eq!(checks.matches("\"NO_MASTER\"").count(), CLUSTERS);
+    assert_eq!(checks.matches("\"NO_MASTER\"").count(), 1, "{checks}");
 }
 
 #[test]
