@@ -116,17 +116,20 @@ pub(crate) fn name_peers(conflicts: &[LocatedConflict]) -> Vec<[String; 2]> {
         .collect()
 }
 
-pub(super) fn check(conflicts: &[&LocatedConflict], findings: &mut Findings) {
+/// Adds the conflicts of the broker names that `is_wanted` accepts.
+pub(super) fn check(
+    conflicts: &[LocatedConflict],
+    is_wanted: impl Fn(&str) -> bool,
+    findings: &mut Findings,
+) {
+    let mut conflicts = Vec::from_iter(conflicts);
+    conflicts.retain(|it| it.claims.iter().any(|claim| is_wanted(&claim.broker_name)));
     let (named, others) = conflicts.split_at(conflicts.len().min(MAX_NAMED));
-    for conflict in named {
-        findings.0.push(conflict.finding().of(conflict.subjects()));
-    }
+    (findings.0).extend(named.iter().map(|it| it.finding().of(it.subjects())));
     if !others.is_empty() {
         let text = format!("{} pairs of brokers conflict in all.", conflicts.len());
         let subjects = others.iter().flat_map(|it| it.subjects());
-        findings
-            .0
-            .push(Finding::new(BROKER_CONFLICT, text).of(subjects));
+        findings.add_of(BROKER_CONFLICT, Some(text), subjects);
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::checks::table::{self as check, Check};
+use super::checks::lists::{self, List};
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
 use crate::route::topics::records::{Mask, bit_of, ids_of, page_of};
 use crate::wire::pace::Pace;
@@ -47,64 +47,20 @@ impl Fault {
         Self::WriteOnly,
     ];
 
-    /// The check, the key in the `lists` of a report, and what follows the number of topics, for one and for several.
-    pub(super) fn describe(self) -> (&'static Check, &'static str, [&'static str; 2]) {
+    pub(super) fn list(self) -> &'static List {
         match self {
-            Self::Unwritable | Self::BuiltInUnwritable => (
-                check::TOPIC_UNWRITABLE,
-                "unwritableTopics",
-                [
-                    "topic has no writable queue",
-                    "topics have no writable queue",
-                ],
-            ),
-            Self::PartlyWritable => (
-                check::TOPIC_PARTLY_WRITABLE,
-                "partlyWritableTopics",
-                [
-                    "ordered or static topic has queues to which sends fail",
-                    "ordered or static topics have queues to which sends fail",
-                ],
-            ),
-            Self::Silent => (
-                check::MASTER_SILENT,
-                "topicsOnSilentMasters",
-                [
-                    "topic has writable queues only on silent masters",
-                    "topics have writable queues only on silent masters",
-                ],
-            ),
-            Self::Late => (
-                check::BROKER_LATE,
-                "topicsOnLateMasters",
-                [
-                    "topic has writable queues only on overdue masters",
-                    "topics have writable queues only on overdue masters",
-                ],
-            ),
-            Self::ReadOnly => (
-                check::TOPIC_READ_ONLY,
-                "readOnlyTopics",
-                ["topic is read-only", "topics are read-only"],
-            ),
-            Self::Unread => (
-                check::QUEUES_UNREAD,
-                "topicsWithUnreadQueues",
-                [
-                    "topic gets messages that no consumer reads",
-                    "topics get messages that no consumer reads",
-                ],
-            ),
-            Self::WriteOnly => (
-                check::TOPIC_WRITE_ONLY,
-                "writeOnlyTopics",
-                ["topic is write-only", "topics are write-only"],
-            ),
+            Self::Unwritable | Self::BuiltInUnwritable => lists::UNWRITABLE_TOPICS,
+            Self::PartlyWritable => lists::PARTLY_WRITABLE_TOPICS,
+            Self::Silent => lists::SILENT_TOPICS,
+            Self::Late => lists::LATE_TOPICS,
+            Self::ReadOnly => lists::READ_ONLY_TOPICS,
+            Self::Unread => lists::UNREAD_TOPICS,
+            Self::WriteOnly => lists::WRITE_ONLY_TOPICS,
         }
     }
 
     pub(super) fn code(self) -> &'static str {
-        self.describe().0.code
+        self.list().check.code
     }
 
     /// Whether producers cannot write to the topic at all.
@@ -137,20 +93,22 @@ impl TopicFaults {
         self.has(Fault::Unwritable, topic) || self.has(Fault::BuiltInUnwritable, topic)
     }
 
-    /// Sorted.
+    /// The topics of each of `wanted`, sorted.
     pub(super) async fn topics<'a>(
         &self,
-        fault: Fault,
+        wanted: &[Fault],
         snapshot: &'a Snapshot,
-        pace: &Pace,
     ) -> Vec<&'a str> {
-        let mut names = Vec::new();
-        for (page, faults) in self.0.iter() {
-            let ids = ids_of(*page, faults[fault as usize]);
-            names.extend(ids.filter_map(|id| snapshot.topic_name(id)));
-            pace.step(WALK_UNITS).await;
+        let (mut names, pace) = (Vec::new(), Pace::default());
+        for fault in wanted {
+            let start = names.len();
+            for (page, faults) in self.0.iter() {
+                let ids = ids_of(*page, faults[*fault as usize]);
+                names.extend(ids.filter_map(|id| snapshot.topic_name(id)));
+                pace.step(WALK_UNITS).await;
+            }
+            names[start..].sort_unstable();
         }
-        names.sort_unstable();
         names
     }
 }

@@ -21,6 +21,20 @@ pub(crate) fn few(names: &[impl Display]) -> String {
     list(names.iter().take(NAMES), names.len())
 }
 
+/// `Hidden: a, b.`, unless there are no `names`.
+pub(crate) fn naming(statement: &str, names: impl IntoIterator<Item: Display>) -> Option<String> {
+    let mut names = names.into_iter();
+    let first = Vec::from_iter(names.by_ref().take(NAMES));
+    let total = first.len() + names.count();
+    (total > 0).then(|| format!("{statement}: {}.", list(first, total)))
+}
+
+/// `2 brokers are stopped: a, b.`, unless there are no `names`.
+pub(super) fn in_state(names: &[impl Display], noun: &str, state: &str) -> Option<String> {
+    let verb = if names.len() == 1 { " is" } else { "s are" };
+    naming(&format!("{} {noun}{verb} {state}", names.len()), names)
+}
+
 /// `1 topic has`, `2 topics have`.
 pub(crate) fn count(count: usize, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })

@@ -54,35 +54,44 @@ pub(crate) struct Present {
 /// By address, the codes of the checks that a broker has failed.
 pub(super) type FailedBrokers = BTreeMap<Name, Vec<Cow<'static, str>>>;
 
-/// The broker names that a check examines.
+/// What the checks examine.
 #[derive(Clone, Copy)]
 pub(crate) enum Scope<'a> {
     All,
+    /// Only the short lists of broker names that change without a note, such as the results of probes.
+    Lists,
+    /// Some broker names, without their topics.
     Names(&'a BTreeSet<&'a str>),
+    /// A topic and its broker names.
+    Topic(&'a str, &'a BTreeSet<&'a str>),
 }
 
 impl Scope<'_> {
     pub(super) fn has(self, name: &str) -> bool {
         match self {
-            Self::All => true,
-            Self::Names(names) => names.contains(name),
+            Self::All | Self::Lists => true,
+            Self::Names(names) | Self::Topic(_, names) => names.contains(name),
         }
     }
 
     /// With their ids.
     pub(super) fn groups(self, snapshot: &Snapshot) -> Vec<(u32, &Group)> {
-        let Self::Names(names) = self else {
-            return snapshot.groups().collect();
-        };
-        let ids = names.iter().filter_map(|name| snapshot.group_id(name));
-        Vec::from_iter(ids.filter_map(|id| Some((id, &**snapshot.group(id)?))))
+        match self {
+            Self::All => snapshot.groups().collect(),
+            Self::Lists => Vec::new(),
+            Self::Names(names) | Self::Topic(_, names) => {
+                let ids = names.iter().filter_map(|name| snapshot.group_id(name));
+                Vec::from_iter(ids.filter_map(|id| Some((id, &**snapshot.group(id)?))))
+            }
+        }
     }
 
     /// By name.
     pub(super) fn absent_brokers(self, open: &Open) -> Vec<&AbsentBroker> {
         match self {
             Self::All => open.brokers.ledger.iter().collect(),
-            Self::Names(names) => {
+            Self::Lists => Vec::new(),
+            Self::Names(names) | Self::Topic(_, names) => {
                 Vec::from_iter(names.iter().flat_map(|it| open.brokers.named(it)))
             }
         }
@@ -135,6 +144,11 @@ impl Present {
         self.now.wall_ms - self.now.mono_ms.saturating_sub(mono_ms) as i64
     }
 
+    /// The present report of the embedded controller, even if it has no leader.
+    pub(super) fn report(&self) -> Option<&Report> {
+        self.facts.controller.as_ref().map(|(_, report)| &**report)
+    }
+
     /// The broker as the embedded controller knows it.
     pub(crate) fn controller_member(&self, name: &str, addr: &str) -> Option<&MemberReport> {
         self.controller.as_ref()?.member_at(name, addr)
@@ -146,25 +160,6 @@ impl Present {
             Some(member) if broker.id != MASTER_ID => member.id,
             _ if broker.departure == Departure::Replaced => MASTER_ID,
             _ => broker.id,
-        }
-    }
-
-    /// Names a broker in a sentence.
-    pub(crate) fn label(&self, broker: &AbsentBroker) -> String {
-        let AbsentBroker { name, addr, .. } = broker;
-        match (self.id_of(broker), broker.departure) {
-            (MASTER_ID, Departure::Replaced) => format!("{name} (former master at {addr})"),
-            (id, Departure::Replaced) => format!("{name} (former master, id {id} at {addr})"),
-            (MASTER_ID, _) => format!("{name} (master)"),
-            (id, _) => format!("{name} (slave {id} at {addr})"),
-        }
-    }
-
-    /// The argument of `namesrv forget` for this broker. It takes a name only if all its brokers are gone.
-    pub(crate) fn forget_argument<'a>(&self, broker: &'a AbsentBroker) -> &'a str {
-        match self.snapshot.group_named(&broker.name) {
-            Some(_) => &broker.addr,
-            None => &broker.name,
         }
     }
 

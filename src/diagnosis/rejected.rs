@@ -16,6 +16,8 @@ use crate::session::tally::{ClaimedBroker, Ground};
 use crate::settings::accounts::Role;
 use crate::settings::host::ip_address;
 
+/// The remedy for what a rejected broker has taken along. It does not help to start a broker that runs.
+pub(super) const SEE_REJECTION: &str = "The broker runs, so follow the remedy of BROKER_REJECTED.";
 /// A request without the broker's address cannot be matched with a later success. Brokers repeat such
 /// requests to the controller every five seconds.
 const ANONYMOUS_RETENTION_MS: u64 = 15_000;

@@ -18,14 +18,12 @@ pub(crate) struct Finding {
     /// The groups whose brokers lack topics.
     #[serde(default, rename = "brokerNames", skip_serializing_if = "Vec::is_empty")]
     pub(crate) broker_names: Vec<String>,
-    #[serde(skip)]
-    pub(crate) link: Option<&'static str>,
     /// The brokers and broker names that fail the check. Each gets an incident.
     #[serde(skip)]
     pub(crate) subjects: Vec<Failing>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Failing {
     pub(crate) broker_name: Name,
     /// Set if the subject is one broker.
@@ -59,9 +57,20 @@ impl Finding {
             text: text.into(),
             remedy: check.remedy.to_owned(),
             broker_names: Vec::new(),
-            link: Some(check.link).filter(|link| !link.is_empty()),
             subjects: Vec::new(),
         }
+    }
+
+    pub(crate) fn is(&self, check: &Check) -> bool {
+        self.code == check.code
+    }
+
+    /// Says that a full record may hide further subjects.
+    pub(crate) fn at_least(mut self, is_incomplete: bool) -> Self {
+        if is_incomplete {
+            self.text.insert_str(0, "At least ");
+        }
+        self
     }
 
     pub(crate) fn of(mut self, subjects: impl IntoIterator<Item = Failing>) -> Self {
@@ -108,6 +117,16 @@ impl Findings {
     pub(crate) fn add(&mut self, check: &Check, texts: impl IntoIterator<Item = String>) {
         self.0
             .extend(texts.into_iter().map(|text| Finding::new(check, text)));
+    }
+
+    /// Adds a finding about `subjects`, if there is a `text`.
+    pub(crate) fn add_of(
+        &mut self,
+        check: &Check,
+        text: Option<String>,
+        subjects: impl IntoIterator<Item = Failing>,
+    ) {
+        (self.0).extend(text.map(|text| Finding::new(check, text).of(subjects)));
     }
 
     pub(crate) fn of(&self, severity: Severity) -> impl Iterator<Item = &Finding> {

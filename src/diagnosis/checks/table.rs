@@ -17,7 +17,7 @@ pub(crate) struct Check {
     pub(crate) code: &'static str,
     pub(crate) severity: Severity,
     /// The part of the status page that lists the subjects. Empty if there is none.
-    pub(super) link: &'static str,
+    pub(crate) link: &'static str,
     pub(crate) condition: &'static str,
     pub(super) remedy: &'static str,
 }

@@ -6,14 +6,12 @@ use std::mem::take;
 use crate::collect::CollectTree as _;
 use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
 use crate::diagnosis::checks::table::{
-    self, BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED, NO_ELECTED_MASTER,
+    self, BROKER_DRAINED, BROKER_MISSING, BROKER_STOPPED, MASTER_SILENT, NO_ELECTED_MASTER,
 };
 use crate::diagnosis::incident::{Cause, Departure, Ending, FLAPPING, Incident, Kind};
 use crate::diagnosis::present::{Present, Scope};
 use crate::diagnosis::record::Record;
 use crate::diagnosis::rules::assessment::{Assessment, server_findings};
-use crate::diagnosis::rules::doubts::outdated_names;
-use crate::diagnosis::rules::outage::Outage;
 use crate::route::Name;
 use crate::route::command::Event;
 use crate::route::table::journal;
@@ -31,8 +29,8 @@ pub(super) struct Change {
 #[derive(Default)]
 pub(super) struct Names {
     changed: BTreeMap<Name, Change>,
-    /// The names in the lists that other threads keep, each with its list. The notes say nothing of these.
-    listed: HashSet<(Name, String)>,
+    /// The subjects of the checks that read the lists of other threads, with their codes. No note announces these.
+    listed: HashSet<(String, Failing)>,
 }
 
 impl Change {
@@ -115,52 +113,20 @@ impl Names {
         overlay_time: i64,
     ) -> Findings {
         present.open.coverage = record.open.coverage;
-        let findings = server_findings(present);
-        let (snapshot, probes) = (&present.snapshot, &present.facts.probes);
-        let mut listed = HashSet::new();
-        let mut add = |list: &str, names: &mut dyn Iterator<Item = &Name>| {
-            listed.extend(names.map(|name| (name.clone(), list.to_owned())));
-        };
-        add(OVERLAY, &mut snapshot.silent_masters().into_iter());
-        add("leases", &mut snapshot.kv.expired_leases().iter());
-        add("spared", &mut probes.spared.iter().chain(&probes.cut_off));
-        add(
-            "unprobed",
-            &mut probes.unwatched.iter().chain(&probes.rarely_probed),
-        );
-        add("outdated", &mut outdated_names(present));
-        add(
-            "rejected",
-            &mut Vec::from_iter(present.rejected.names().map(Name::from)).iter(),
-        );
-        for conflict in &present.conflicts {
-            let list = if conflict.deposed_master().is_some() {
-                "deposed"
-            } else {
-                "conflicts"
-            };
-            add(list, &mut conflict.claims.iter().map(|it| &it.broker_name));
-        }
-        for finding in &findings.0 {
-            for Failing {
-                broker_name, why, ..
-            } in &finding.subjects
-            {
-                listed.insert((broker_name.clone(), format!("{} {why}", finding.code)));
-            }
-        }
+        let of_server = server_findings(present);
+        let of_lists = run_to_end(Assessment::within(present, Scope::Lists)).findings;
         let old = take(&mut self.listed);
-        for (name, list) in listed.symmetric_difference(&old) {
-            let is_overlay = list == OVERLAY || list.starts_with(BROKER_DRAINED.code);
-            let time = if is_overlay {
-                overlay_time
-            } else {
-                present.now.wall_ms
-            };
-            self.mark(name, Change::at(time));
+        for Finding { code, subjects, .. } in of_lists.0.iter().chain(&of_server.0) {
+            (self.listed).extend(subjects.iter().map(|it| (code.clone(), it.clone())));
         }
-        self.listed = listed;
-        findings
+        for (code, subject) in Vec::from_iter(self.listed.symmetric_difference(&old).cloned()) {
+            let time = match [MASTER_SILENT.code, BROKER_DRAINED.code].contains(&&*code) {
+                true => overlay_time,
+                false => present.now.wall_ms,
+            };
+            self.mark(&subject.broker_name, Change::at(time));
+        }
+        of_server
     }
 
     pub(super) fn examine(
@@ -194,8 +160,7 @@ impl Names {
         }
         present.open = record.open.clone();
         let names: BTreeSet<_> = changed.keys().map(|name| &**name).collect_tree();
-        let outage = run_to_end(Outage::of(present, Scope::Names(&names)));
-        let findings = Assessment::with(present, outage, Scope::Names(&names)).findings;
+        let findings = run_to_end(Assessment::within(present, Scope::Names(&names))).findings;
         // While the clone lives, each change of the record would copy it.
         present.open = Default::default();
         let mut failing = BTreeMap::<&Name, Vec<Incident>>::new();
@@ -225,9 +190,6 @@ impl Names {
         }
     }
 }
-
-/// The list of the silent masters.
-const OVERLAY: &str = "silent";
 
 fn incident_of(finding: &Finding, subject: &Failing, since: i64) -> Option<Incident> {
     let check = table::find(&finding.code)?;

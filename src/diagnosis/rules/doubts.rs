@@ -1,191 +1,151 @@
 //! The health checks of brokers that are in the routes, but may not serve their clients.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
+use std::collections::BTreeMap;
 
+use super::assessment::Assessment;
 use crate::controller::{GroupReport, Health, Trouble};
-use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
+use crate::diagnosis::checks::finding::Failing;
 use crate::diagnosis::checks::table as check;
 use crate::diagnosis::controller::unknown_names;
-use crate::diagnosis::phrases::{NAMES, count, few};
+use crate::diagnosis::phrases::{NAMES, count, few, in_state};
 use crate::diagnosis::present::{Present, Scope};
 use crate::route::Name;
 use crate::route::snapshot::LiveEntry;
 use crate::route::snapshot::group::Group;
 use crate::wire::model::MASTER_ID;
 
-#[derive(Default)]
-pub(crate) struct Doubts {
-    pub(crate) findings: Findings,
-    /// The broker names whose master may fail sends.
-    pub(crate) masters: BTreeSet<Name>,
-    pub(crate) late_brokers: Vec<String>,
-    pub(crate) outdated_masters: Vec<String>,
-    pub(crate) overdue_masters: Vec<Name>,
-}
-
-impl Doubts {
-    pub(crate) fn of(present: &Present, scope: Scope<'_>) -> Self {
-        let (mut doubts, groups) = (Self::default(), scope.groups(&present.snapshot));
-        doubts.check_groups(present, &groups);
-        doubts.check_probes(present, scope);
-        doubts.check_registrations(present, &groups);
-        doubts
+impl<'a> Assessment<'a> {
+    pub(super) fn check_doubts(
+        &mut self,
+        present: &'a Present,
+        scope: Scope<'_>,
+        groups: &[(u32, &'a Group)],
+    ) {
+        let mut brokers = Vec::new();
+        for &(_, group) in groups {
+            let members = present.snapshot.live_members(group);
+            brokers.extend(members.map(|entry| (&group.name, &**entry)));
+        }
+        self.check_masterless(present, groups);
+        self.check_probes(present, scope);
+        self.check_late(present, &brokers);
+        self.check_outdated(present, scope);
+        self.check_overdue(present, &brokers);
     }
 
-    fn check_groups(&mut self, present: &Present, groups: &[(u32, &Group)]) {
-        let report = present.facts.controller.as_ref().map(|(_, report)| report);
-        let mut by_cluster = BTreeMap::<&str, Vec<&str>>::new();
+    fn check_masterless(&mut self, present: &Present, groups: &[(u32, &Group)]) {
+        let mut by_cluster = BTreeMap::<String, Vec<&str>>::new();
         for (_, group) in groups.iter().filter(|(_, it)| !it.has_master()) {
-            by_cluster
-                .entry(&group.cluster)
-                .or_default()
-                .push(&group.name);
+            let names = by_cluster.entry(group.cluster.to_string()).or_default();
+            names.push(&group.name);
         }
         // A rack has brokers of many clusters, and their findings would hide all others.
-        let many = format!("{} clusters", by_cluster.len());
         if by_cluster.len() > NAMES {
-            let names = by_cluster.into_values().flatten().collect();
-            by_cluster = BTreeMap::from([(&*many, names)]);
+            let clusters = format!("{} clusters", by_cluster.len());
+            by_cluster = BTreeMap::from([(clusters, by_cluster.into_values().flatten().collect())]);
         }
         for (cluster, mut names) in by_cluster {
             names.sort_unstable();
             let subject = count(names.len(), "broker name", "broker names");
-            let verbs = if names.len() == 1 {
-                "has no master, and takes"
-            } else {
-                "have no master, and take"
+            let verbs = match names.len() {
+                1 => "has no master, and takes",
+                _ => "have no master, and take",
             };
-            let text = format!("{subject} in {cluster} {verbs} no sends: {}.", few(&names));
-            let subjects = names
-                .iter()
-                .map(|it| Failing::name(*it, "it has only slaves"));
-            let mut finding = Finding::new(check::NO_MASTER, text).of(subjects);
-            if let Some(cause) = report.and_then(|it| unknown_names(it, &names)) {
-                finding.text = format!("{} {cause}", finding.text);
+            let mut text = format!("{subject} in {cluster} {verbs} no sends: {}.", few(&names));
+            if let Some(cause) = present.report().and_then(|it| unknown_names(it, &names)) {
+                text = format!("{text} {cause}");
             }
-            self.findings.0.push(finding);
+            let failing = |name| Failing::name(name, "it has only slaves");
+            (self.findings).add_of(check::NO_MASTER, Some(text), names.into_iter().map(failing));
         }
     }
 
-    fn check_probes(&mut self, present: &Present, scope: Scope<'_>) {
-        let (snapshot, probes) = (&present.snapshot, &present.facts.probes);
-        let marked = Vec::from_iter(snapshot.silent_masters().into_iter().cloned());
+    fn check_probes(&mut self, present: &'a Present, scope: Scope<'_>) {
+        let (marked, probes) = (present.snapshot.silent_masters(), &present.facts.probes);
         let suspects = "silent, so routes send producers elsewhere if they can";
         let spared = "silent but still writable, because this server was late or too many fell silent at once";
         let cut_off = "registering, but no longer responding to probes, so sends may fail there";
         let unwatched = "not reached by probes, and will never be marked as silent (check firewalls and tls.enable)";
         let rare = "refusing probes, which delays detection by up to 30 s (with ACL 1.0, see globalWhiteRemoteAddresses)";
-        for (check, names, state) in [
-            (check::MASTER_SILENT, &marked, suspects),
-            (check::MASTER_SILENT, &probes.spared, spared),
-            (check::MASTER_SILENT, &probes.cut_off, cut_off),
-            (check::MASTER_UNPROBED, &probes.unwatched, unwatched),
-            (check::MASTER_UNPROBED, &probes.rarely_probed, rare),
+        let (silent, unprobed) = (check::MASTER_SILENT, check::MASTER_UNPROBED);
+        for (check, mut names, state) in [
+            (silent, marked, suspects),
+            (silent, Vec::from_iter(&probes.spared), spared),
+            (silent, Vec::from_iter(&probes.cut_off), cut_off),
+            (unprobed, Vec::from_iter(&probes.unwatched), unwatched),
+            (unprobed, Vec::from_iter(&probes.rarely_probed), rare),
         ] {
-            let names = Vec::from_iter(names.iter().filter(|name| scope.has(name)).cloned());
-            if let Some(text) = masters_are(&names, state) {
-                let subjects = names.iter().map(|it| Failing::name(it.clone(), state));
-                let mut finding = Finding::new(check, text).of(subjects);
-                // The page lists only suspects as silent.
-                if state != suspects {
-                    finding.link = Some("#brokers");
-                }
-                self.findings.0.push(finding);
-            }
-            if check.code == check::MASTER_SILENT.code {
-                self.masters.extend(names);
+            names.retain(|name| scope.has(name));
+            let subjects = names.iter().map(|&it| Failing::name(it.clone(), state));
+            (self.findings).add_of(check, in_state(&names, "master", state), subjects);
+            if check.code == silent.code {
+                self.doubtful_masters.extend(names);
             }
         }
     }
 
-    fn check_registrations(&mut self, present: &Present, groups: &[(u32, &Group)]) {
-        let snapshot = &present.snapshot;
-        let [mut late, mut outdated, mut overdue] = [const { Vec::new() }; 3];
-        for (_, group) in groups {
-            let name = &group.name;
-            for entry in snapshot.live_members(group) {
-                let (is_master, addr) = (entry.broker_id == MASTER_ID, &entry.addr);
-                let failing = |why, since| Failing::name(name.clone(), why).at(addr, since);
-                let (is_late, heard) = (present.is_late(entry), Some(present.last_heard(entry)));
-                if is_late {
-                    let (role, why) = match is_master {
-                        true => ("master", "the master is silent"),
-                        false => ("slave", "the slave is silent"),
-                    };
-                    self.late_brokers.push(format!("{name} ({role} at {addr})"));
-                    late.push(failing(why, heard));
-                }
-                if !is_master {
-                    continue;
-                }
-                if is_outdated(present, name, entry) {
-                    self.outdated_masters.push(format!("{name} ({addr})"));
-                    outdated.push(failing("the controller has deposed the master", None));
-                } else if !is_late {
-                    if !present.is_overdue(entry) || self.masters.contains(name) {
-                        continue;
-                    }
-                    self.overdue_masters.push(name.clone());
-                    overdue.push(failing("the master is silent", heard));
-                }
-                self.masters.insert(name.clone());
+    fn check_late(&mut self, present: &Present, brokers: &[(&'a Name, &LiveEntry)]) {
+        let mut subjects = Vec::new();
+        for &(name, entry) in brokers.iter().filter(|(_, it)| present.is_late(it)) {
+            let label = format!("{name} ({} at {})", role_of(entry), entry.addr);
+            self.late_brokers.push(label);
+            subjects.push(silent(present, name, entry));
+            if entry.broker_id == MASTER_ID {
+                self.doubtful_masters.insert(name);
             }
         }
         self.late_brokers.sort_unstable();
-        self.outdated_masters.sort_unstable();
-        self.overdue_masters.sort_unstable();
-        let late_text = (!late.is_empty()).then(|| {
-            let subject = count(late.len(), "broker is", "brokers are");
-            format!(
-                "{subject} overdue: {}. Clients may fail there.",
-                few(&self.late_brokers)
-            )
-        });
-        let outdated_state = "in the routes, although the controller has deposed the broker there";
-        let overdue_state = "silent for longer than the usual period between registrations";
-        for (check, text, subjects) in [
-            (check::BROKER_LATE, late_text, late),
-            (
-                check::MASTER_OUTDATED,
-                masters_are(&self.outdated_masters, outdated_state),
-                outdated,
-            ),
-            (
-                check::MASTER_OVERDUE,
-                masters_are(&self.overdue_masters, overdue_state),
-                overdue,
-            ),
-        ] {
-            (self.findings.0).extend(text.map(|text| Finding::new(check, text).of(subjects)));
+        let text = in_state(&self.late_brokers, "broker", "overdue");
+        let text = text.map(|it| it + " Clients may fail there.");
+        self.findings.add_of(check::BROKER_LATE, text, subjects);
+    }
+
+    fn check_outdated(&mut self, present: &'a Present, scope: Scope<'_>) {
+        let (snapshot, mut subjects) = (&present.snapshot, Vec::new());
+        for report in present.report().into_iter().flat_map(|it| &it.groups) {
+            if scope.has(&report.name)
+                && let Some(group) = snapshot.group_named(&report.name)
+                && let Some(member) = group.member(MASTER_ID)
+                && (snapshot.live_member(group, member)).is_some_and(|it| is_deposed(it, report))
+            {
+                let (name, addr) = (&group.name, &member.addr);
+                self.outdated_masters.push(format!("{name} ({addr})"));
+                let why = "the controller has deposed the master";
+                subjects.push(Failing::name(name.clone(), why).at(addr, None));
+                self.doubtful_masters.insert(name);
+            }
         }
+        let state = "in the routes, although the controller has deposed the broker there";
+        let text = in_state(&self.outdated_masters, "master", state);
+        self.findings.add_of(check::MASTER_OUTDATED, text, subjects);
+    }
+
+    /// Leaves out the masters that have failed a worse check.
+    fn check_overdue(&mut self, present: &Present, brokers: &[(&'a Name, &LiveEntry)]) {
+        let mut subjects = Vec::new();
+        for &(name, master) in brokers.iter().filter(|(_, it)| it.broker_id == MASTER_ID) {
+            if present.is_overdue(master) && self.doubtful_masters.insert(name) {
+                self.overdue_masters.push(name);
+                subjects.push(silent(present, name, master));
+            }
+        }
+        self.overdue_masters.sort_unstable();
+        let state = "silent for longer than the usual period between registrations";
+        let text = in_state(&self.overdue_masters, "master", state);
+        self.findings.add_of(check::MASTER_OVERDUE, text, subjects);
     }
 }
 
-/// The broker names whose registered master the embedded controller has deposed.
-pub(crate) fn outdated_names(present: &Present) -> impl Iterator<Item = &Name> {
-    let (snapshot, reports) = (&present.snapshot, present.facts.controller.iter());
-    reports
-        .flat_map(|(_, report)| &report.groups)
-        .filter_map(|report| {
-            let group = snapshot.group_named(&report.name)?;
-            let master = snapshot.live_member(group, group.member(MASTER_ID)?)?;
-            is_deposed(master, report).then_some(&group.name)
-        })
+fn role_of(entry: &LiveEntry) -> &'static str {
+    match entry.broker_id {
+        MASTER_ID => "master",
+        _ => "slave",
+    }
 }
 
-fn is_outdated(present: &Present, name: &str, master: &LiveEntry) -> bool {
-    let controlled = present
-        .facts
-        .controller
-        .as_ref()
-        .and_then(|(_, it)| it.group(name));
-    controlled.is_some_and(|group| is_deposed(master, group))
-}
-
-fn masters_are(names: &[impl Display], state: &str) -> Option<String> {
-    let subject = count(names.len(), "master is", "masters are");
-    (!names.is_empty()).then(|| format!("{subject} {state}: {}.", few(names)))
+fn silent(present: &Present, name: &Name, entry: &LiveEntry) -> Failing {
+    let why = format!("the {} is silent", role_of(entry));
+    Failing::name(name.clone(), why).at(&entry.addr, Some(present.last_heard(entry)))
 }
 
 fn is_deposed(master: &LiveEntry, group: &GroupReport) -> bool {

@@ -2,8 +2,9 @@
 //! changed, and a request on all. The rule of a topic's checks is in `monitor/verdict.rs`.
 
 pub(crate) mod assessment;
-pub(super) mod departures;
-pub(crate) mod doubts;
+mod departures;
+mod doubts;
 pub(crate) mod lockdown;
-pub(crate) mod outage;
 pub(crate) mod routes;
+mod shortfalls;
+mod topics;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crate::diagnosis::checks::finding::{Failing, Finding, Findings};
 use crate::diagnosis::checks::table as check;
-use crate::diagnosis::phrases::{count, few};
-use crate::diagnosis::writable::{erlang_warning, fallback_warning};
+use crate::diagnosis::phrases::{count, few, in_state, naming};
+use crate::diagnosis::present::Scope;
+use crate::diagnosis::writable::old_client_warnings;
 use crate::route::kv::drain::Drain;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -25,17 +26,11 @@ pub(super) fn check_routes(snapshot: &Snapshot, findings: &mut Findings) {
         (Drain::Hidden, "drained and hidden from consumers"),
     ] {
         let drained = snapshot.kv.drained_brokers();
-        let names: Vec<_> = drained
-            .filter_map(|(name, own)| (own == drain).then_some(name))
-            .collect();
-        if !names.is_empty() {
-            let subject = count(names.len(), "broker name is", "broker names are");
-            let text = format!("{subject} {state}: {}.", few(&names));
-            let subjects = names.iter().map(|name| Failing::name(*name, state));
-            findings
-                .0
-                .push(Finding::new(check::BROKER_DRAINED, text).of(subjects));
-        }
+        let names =
+            Vec::from_iter(drained.filter_map(|(name, own)| (own == drain).then_some(name)));
+        let text = in_state(&names, "broker name", state);
+        let subjects = names.iter().map(|name| Failing::name(*name, state));
+        findings.add_of(check::BROKER_DRAINED, text, subjects);
     }
     if (snapshot.kv.drained_brokers()).any(|(_, drain)| drain == Drain::Hidden) {
         let text = "A hidden broker can lose its open transactions, and mqadmin consumerProgress \
@@ -44,20 +39,31 @@ pub(super) fn check_routes(snapshot: &Snapshot, findings: &mut Findings) {
     }
 }
 
+/// Names the groups that interrupted switches have left drained.
+pub(super) fn check_leases(snapshot: &Snapshot, scope: Scope<'_>, findings: &mut Findings) {
+    let expired = snapshot.kv.expired_leases().iter();
+    let names = Vec::from_iter(expired.filter(|name| scope.has(name)));
+    if !names.is_empty() {
+        let text = format!(
+            "An interrupted switch has left {} drained. Its lease has expired, so consumers are served again, \
+             but producers are not. Run the switch again with --to, or run namesrv undrain.",
+            few(&names)
+        );
+        (findings.0).push(Finding::new(check::SWITCH_INTERRUPTED, text).of_names(names));
+    }
+}
+
 /// Reads all brokers.
 pub(crate) fn check_views(snapshot: &Snapshot, findings: &mut Findings) {
     for view in snapshot.views() {
         let unmapped = snapshot.unmapped_brokers(view);
-        let addrs: Vec<_> = unmapped.iter().map(|(_, member)| &member.addr).collect();
-        if !addrs.is_empty() {
-            let text = format!(
-                "View {} does not map {}, so its clients get the registered address: {}.",
-                view.name,
-                count(addrs.len(), "broker", "brokers"),
-                few(&addrs)
-            );
-            findings.add(check::VIEW_INCOMPLETE, [text]);
-        }
+        let statement = format!(
+            "View {} does not map {}, so its clients get the registered address",
+            view.name,
+            count(unmapped.len(), "broker", "brokers")
+        );
+        let addrs = unmapped.iter().map(|(_, member)| &member.addr);
+        findings.add(check::VIEW_INCOMPLETE, naming(&statement, addrs));
     }
 }
 
@@ -71,15 +77,7 @@ pub(crate) async fn old_clients(
         return Vec::new();
     }
     let is_drained = |group: &Group| snapshot.kv.drain_of(&group.name) == Some(Drain::ReadOnly);
-    let old = OldClients::reading(
-        is_drained,
-        stats_by_core,
-        snapshot,
-        now_ms,
-        &Pace::default(),
-    )
-    .await;
-    let java = fallback_warning("a drained broker", &old.hosts_by_release());
-    let erlang = erlang_warning("a drained broker", old.erlang_hosts());
-    java.into_iter().chain(erlang).collect()
+    let pace = Pace::default();
+    let old = OldClients::reading(is_drained, stats_by_core, snapshot, now_ms, &pace).await;
+    old_client_warnings("a drained broker", &old)
 }

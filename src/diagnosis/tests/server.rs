@@ -275,17 +275,10 @@ impl Server {
             let subjects = finding.subjects.iter();
             found.extend(subjects.map(|it| (&*finding.code, &*it.broker_name, it.addr.as_deref())));
         }
-        for topics in assessment
-            .outage
-            .subjects()
-            .filter(|it| it.list.to_lowercase().contains("topics"))
-        {
-            found.extend(
-                topics
-                    .names
-                    .iter()
-                    .map(|name| (topics.check.code, *name, None)),
-            );
+        for (list, names) in &assessment.lists {
+            if list.key.to_lowercase().contains("topics") {
+                found.extend(names.iter().map(|name| (list.check.code, *name, None)));
+            }
         }
         let mut recorded = BTreeSet::new();
         for subject in [Kind::BrokerName, Kind::Topic]

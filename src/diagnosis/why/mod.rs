@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::checks::finding::Findings;
+use super::checks::finding::{Finding, Findings};
 use super::checks::table as check;
 use super::history::Row;
 use super::incident::Fate;
@@ -19,7 +19,6 @@ use super::phrases::few;
 use super::present::{Present, Scope};
 use super::record::open::AbsentTopic;
 use super::rules::assessment::Assessment;
-use super::rules::outage::Outage;
 use super::writable::choice::{Obstacle, Target};
 use crate::collect::CollectTree as _;
 use crate::route::read::purpose::Purpose;
@@ -190,7 +189,9 @@ impl<'a> Explanation<'a> {
             .iter()
             .filter(|it| unseen.iter().any(|check| check.code == it.code));
         self.reasons.splice(..0, found.map(|it| it.text.clone()));
-        if !assessment.outage.conflicts.is_empty() {
+        let is_conflict =
+            |it: &Finding| it.is(check::BROKER_CONFLICT) || it.is(check::MASTER_DEPOSED);
+        if self.checks.0.iter().any(is_conflict) {
             self.summary += " A conflict between brokers can strand its messages.";
         }
     }
@@ -231,12 +232,9 @@ pub(crate) async fn explain<'a>(
     let holders: BTreeSet<_> = holders
         .chain(vanished.and_then(|it| it.broker_name()))
         .collect_tree();
-    let (is_holder, scope) = (|name: &str| holders.contains(name), Scope::Names(&holders));
-    let mut outage = Outage::of(present, scope).await;
-    outage.add_topic(topic);
-    let assessment = Assessment::with(present, outage, scope);
+    let assessment = Assessment::within(present, Scope::Topic(topic, &holders)).await;
     let mut explanation = if let Some(id) = snapshot.topic_id(topic) {
-        routed::explain(&assessment.doubts, present, query, id, &sources)
+        routed::explain(&assessment.doubtful_masters, present, query, id, &sources)
     } else if let Some(vanished) = vanished {
         let mut explanation = absent::vanished(present, vanished, sources.hides_senders);
         if let (Verdict::Lost, Fate::BrokerLeft(broker, _)) = (explanation.verdict, vanished.fate) {
@@ -259,7 +257,7 @@ pub(crate) async fn explain<'a>(
         snapshot
             .group_named(name)
             .is_none_or(|group| !group.has_master())
-            || is_holder(name)
+            || holders.contains(name)
             || explanation.verdict == Verdict::NeverSeen
     };
     let rejected = present.rejected.findings(may_have_topic);

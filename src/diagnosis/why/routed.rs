@@ -7,9 +7,9 @@ use super::{Explanation, Query, Queues, ROWS, Sources, Verdict};
 use crate::collect::CollectTree as _;
 use crate::diagnosis::phrases::{count, few};
 use crate::diagnosis::present::Present;
-use crate::diagnosis::rules::doubts::Doubts;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
-use crate::diagnosis::writable::{erlang_warning, fallback_warning, route_body};
+use crate::diagnosis::writable::{old_client_warnings, route_body};
+use crate::route::Name;
 use crate::route::read::purpose::Purpose;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::group::Group;
@@ -18,7 +18,7 @@ use crate::session::client_stats::{OldClients, Report};
 use crate::wire::answers::RouteData;
 
 pub(super) fn explain<'a>(
-    doubts: &Doubts,
+    doubtful_masters: &BTreeSet<&Name>,
     present: &'a Present,
     query: &'a Query,
     id: u32,
@@ -57,11 +57,8 @@ pub(super) fn explain<'a>(
     let (verdict, summary) =
         route_verdict(topic, zone, &route, &choice, &rows, !creators.is_empty());
     let mut explanation = Explanation::new(topic, verdict, summary);
-    let at_risk: u64 = doubts
-        .masters
-        .iter()
-        .map(|name| choice.at(name).writable)
-        .sum();
+    let doubtful = doubtful_masters.iter().map(|name| choice.at(name));
+    let at_risk: u64 = doubtful.map(|target| target.writable).sum();
     if at_risk > 0 {
         let queues = count(at_risk as usize, "writable queue", "writable queues");
         let summary = explanation.summary.trim_end_matches('.');
@@ -227,9 +224,7 @@ fn old_clients(
     }
     let readers = client_stats.readers(snapshot, topic).items;
     let old = OldClients::among(readers.iter().map(|reader| &reader.program));
-    let java = fallback_warning(&few(&names), &old.hosts_by_release());
-    let erlang = erlang_warning(&few(&names), old.erlang_hosts());
-    java.into_iter().chain(erlang).collect()
+    old_client_warnings(&few(&names), &old)
 }
 
 /// Lists the broker names whose queues no registration has confirmed yet.

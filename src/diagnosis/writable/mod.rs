@@ -12,6 +12,7 @@ use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::route::read::audience::Audience;
 use crate::route::read::route::{RouteQuery, write_entries};
 use crate::route::snapshot::Snapshot;
+use crate::session::client_stats::OldClients;
 
 /// The route of a topic, with the drains and silent masters that clients of this zone see in it.
 pub(crate) fn route_of<'a>(
@@ -70,6 +71,13 @@ pub(crate) fn route_body(snapshot: &Snapshot, topic: &str, zone: Option<&str>) -
     let entries = snapshot.entries(snapshot.topic_id(topic)?);
     write_entries(snapshot, topic, &entries, query, &mut body);
     Some(body)
+}
+
+/// The warnings about all `clients` that may keep sending to read-only `brokers`.
+pub(super) fn old_client_warnings(brokers: &str, clients: &OldClients) -> Vec<String> {
+    let java = fallback_warning(brokers, &clients.hosts_by_release());
+    let erlang = erlang_warning(brokers, clients.erlang_hosts());
+    java.into_iter().chain(erlang).collect()
 }
 
 /// The warning about clients that may send to a read-only broker. `hosts` counts them by release.

@@ -188,19 +188,18 @@ impl Page {
     }
 
     fn outage(&mut self, assessment: &Assessment<'_>) {
-        let (outage, mut absent) = (&assessment.outage, BTreeMap::<&str, f64>::new());
-        for broker in outage
-            .missing_brokers
-            .iter()
-            .chain(&assessment.stopped_brokers)
-        {
+        let (missing, mut absent) = (&assessment.missing_brokers, BTreeMap::<&str, f64>::new());
+        for broker in missing.iter().chain(&assessment.stopped_brokers) {
             *absent.entry(&broker.cluster).or_default() += 1.0;
         }
         self.gauge_by(&families::ABSENT_BROKERS, absent);
         for (family, count) in [
-            (&families::MISSING_BROKERS, outage.missing_brokers.len()),
-            (&families::LOST_TOPICS, outage.count(TOPIC_LOST)),
-            (&families::UNWRITABLE_TOPICS, outage.count(TOPIC_UNWRITABLE)),
+            (&families::MISSING_BROKERS, missing.len()),
+            (&families::LOST_TOPICS, assessment.count(TOPIC_LOST)),
+            (
+                &families::UNWRITABLE_TOPICS,
+                assessment.count(TOPIC_UNWRITABLE),
+            ),
         ] {
             self.single(family, count as f64);
         }

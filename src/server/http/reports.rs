@@ -189,12 +189,7 @@ fn broker_names(brokers: &[Broker<'_>], is_wanted: impl Fn(&&Broker<'_>) -> bool
 fn add_lists(
     shared: &Shared,
     present: &Present,
-    Assessment {
-        outage,
-        stopped_brokers,
-        doubts,
-        ..
-    }: &Assessment<'_>,
+    assessment: &Assessment<'_>,
     brokers: &[Broker<'_>],
     free_bytes: usize,
     server: &mut ServerStatus,
@@ -207,11 +202,11 @@ fn add_lists(
     let groups = controller.iter().flat_map(|report| &report.groups);
     let unhealthy = groups.filter(|group| GroupHealth::of(group) < GroupHealth::NoSlave);
     // A replaced master has the id of its successor in the record.
-    let missing = outage.missing_brokers.iter().map(|it| AbsentBroker {
+    let missing = assessment.missing_brokers.iter().map(|it| AbsentBroker {
         id: present.id_of(it),
         ..(*it).clone()
     });
-    let lacking = outage.shortfalls.iter().map(
+    let lacking = assessment.shortfalls.iter().map(
         |Shortfall {
              broker,
              count,
@@ -221,14 +216,14 @@ fn add_lists(
             fmt::from_fn(move |f| write!(f, "{name} ({addr}): {}", phrases::list(topics, *count)))
         },
     );
-    let conflicting = outage
+    let conflicting = present
         .conflicts
         .iter()
         .flat_map(|conflict| &conflict.claims)
         .map(|claim| format!("{} ({})", claim.broker_name, claim.addr));
     let mut lists = vec![
         ("missingBrokers", strings(missing)),
-        ("stoppedBrokers", strings(stopped_brokers)),
+        ("stoppedBrokers", strings(&assessment.stopped_brokers)),
         ("brokersLackingTopics", strings(lacking)),
         ("rejectedBrokers", strings(present.rejected.names())),
         (
@@ -244,13 +239,13 @@ fn add_lists(
             "suspectMasters",
             strings(findings.spared.iter().chain(&findings.cut_off)),
         ),
-        ("lateBrokers", strings(&doubts.late_brokers)),
-        ("overdueMasters", strings(&doubts.overdue_masters)),
-        ("outdatedMasters", strings(&doubts.outdated_masters)),
+        ("lateBrokers", strings(&assessment.late_brokers)),
+        ("overdueMasters", strings(&assessment.overdue_masters)),
+        ("outdatedMasters", strings(&assessment.outdated_masters)),
         ("conflictingBrokers", strings(conflicting)),
     ];
-    let listed = outage.subjects().filter(|it| !it.list.is_empty());
-    lists.extend(listed.map(|it| (it.list, strings(&it.names))));
+    let listed = assessment.lists.iter().filter(|it| !it.0.key.is_empty());
+    lists.extend(listed.map(|(list, names)| (list.key, strings(names))));
     // The list with the fewest bytes grows next, so a long one displaces no short one.
     let mut growing = BinaryHeap::from_iter((0..lists.len()).map(|index| Reverse((0, index))));
     let (mut shown, mut free_bytes) = (vec![Vec::new(); lists.len()], free_bytes);

@@ -66,7 +66,7 @@ pub(super) async fn status<'a>(
     report: Report,
 ) -> Status<'a> {
     let snapshot = &present.snapshot;
-    let (findings, outage) = (&assessment.findings, &assessment.outage);
+    let findings = &assessment.findings;
     let controller = present
         .facts
         .controller
@@ -93,14 +93,14 @@ pub(super) async fn status<'a>(
         problems: findings.texts(Severity::Problem),
         notices: findings.texts(Severity::Notice),
         links: subjects::links(assessment),
-        lost: outage
+        lost: assessment
             .missing_brokers
             .iter()
             .map(|broker| brokers::absent_row(present, broker))
             .collect(),
-        lost_broker_names: outage.count(BROKER_MISSING),
-        lost_topics: outage.count(TOPIC_LOST),
-        unwritable_topics: outage.count(TOPIC_UNWRITABLE),
+        lost_broker_names: assessment.count(BROKER_MISSING),
+        lost_topics: assessment.count(TOPIC_LOST),
+        unwritable_topics: assessment.count(TOPIC_UNWRITABLE),
         saving_problem: shared.saving.problem(shared.clock.mono_ms()),
         unconfirmed_brokers: snapshot.unconfirmed_brokers,
         rejected_brokers: present.rejected.count(),

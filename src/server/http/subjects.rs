@@ -11,7 +11,6 @@ use crate::diagnosis::checks::finding::{Failing, Finding};
 use crate::diagnosis::checks::table::{self, BROKER_MISSING, Check, Severity, TOPIC_LOST};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::rules::assessment::Assessment;
-use crate::diagnosis::rules::outage::{self, Outage};
 use crate::route::Name;
 use crate::route::read::inventory::Shortfall;
 use crate::route::snapshot::{Snapshot, WALK_UNITS};
@@ -56,7 +55,7 @@ struct Entry {
 #[derive(Default)]
 pub(super) struct Marks<'a>(Vec<&'a Entry>);
 
-/// A finding lists its brokers itself, but leaves longer lists to the [`Outage`].
+/// A finding lists its brokers itself, but leaves longer lists to the [`Assessment`].
 enum About<'a> {
     Brokers(&'a [Failing]),
     /// Broker names without any broker.
@@ -97,15 +96,14 @@ fn key_of(broker: &Failing) -> &str {
 }
 
 impl<'a> About<'a> {
-    fn of(finding: &'a Finding, outage: &'a Outage<'_>) -> Self {
+    fn of(finding: &'a Finding, assessment: &'a Assessment<'_>) -> Self {
         if !finding.subjects.is_empty() {
             return Self::Brokers(&finding.subjects);
         }
-        let is_own =
-            |it: &&outage::Subjects<'_>| it.check.code == finding.code && !it.names.is_empty();
-        match outage.subjects().find(is_own) {
-            Some(list) if finding.code == BROKER_MISSING.code => Self::Gone(&list.names),
-            Some(list) => Self::Topics(&list.names),
+        let mut lists = assessment.lists.iter();
+        match lists.find(|(list, names)| finding.is(list.check) && !names.is_empty()) {
+            Some((_, names)) if finding.is(BROKER_MISSING) => Self::Gone(names),
+            Some((_, names)) => Self::Topics(names),
             None => Self::Nothing,
         }
     }
@@ -119,16 +117,18 @@ pub(super) fn links<'a>(assessment: &'a Assessment<'_>) -> BTreeMap<&'a str, Str
         *counts.entry(&finding.code).or_default() += 1;
     }
     let link = |finding: &'a Finding| {
-        let (code, list) = (&*finding.code, finding.link.unwrap_or("#brokers"));
-        let list = list.split_once('/').map_or(list, |(list, _)| list);
-        let link = match About::of(finding, &assessment.outage) {
+        let code = &*finding.code;
+        let own = table::find(code).map(|check| check.link);
+        let own = own.filter(|it| !it.is_empty()).unwrap_or("#brokers");
+        let list = own.split_once('/').map_or(own, |(list, _)| list);
+        let link = match About::of(finding, assessment) {
             About::Brokers([first, ..]) if counts[code] > 1 => {
                 format!("{list}/{code}:{}", percent_encoded(key_of(first)))
             }
             About::Brokers(_) => format!("{list}/{code}"),
             About::Gone(_) => format!("{list}/{code}:{GONE}"),
             About::Topics(_) => format!("#topics/{code}"),
-            About::Nothing => finding.link.filter(|it| *it != "#brokers")?.to_owned(),
+            About::Nothing => (own != "#brokers").then_some(own)?.to_owned(),
         };
         Some((&*finding.text, link))
     };
@@ -148,7 +148,7 @@ impl Subjects {
         let assessment = Assessment::of(present).await;
         let mut subjects = Self::new(&assessment, selector);
         for (index, finding) in assessment.findings.0.iter().enumerate() {
-            match About::of(finding, &assessment.outage) {
+            match About::of(finding, &assessment) {
                 About::Brokers(brokers) => {
                     for broker in brokers {
                         let addrs = addrs_of(broker, &finding.code, &present.snapshot);
@@ -156,7 +156,7 @@ impl Subjects {
                     }
                 }
                 About::Gone(names) => {
-                    let missing = assessment.outage.missing_brokers.iter();
+                    let missing = assessment.missing_brokers.iter();
                     for broker in missing.filter(|it| names.binary_search(&&*it.name).is_ok()) {
                         subjects.add_brokers(index, &broker.name, vec![Some(broker.addr.clone())]);
                     }
@@ -169,16 +169,16 @@ impl Subjects {
 
     pub(super) async fn of_topics(present: &Present, selector: Option<&Selector>) -> Self {
         let (assessment, pace) = (Assessment::of(present).await, Pace::default());
-        let (snapshot, outage) = (&*present.snapshot, &assessment.outage);
+        let snapshot = &*present.snapshot;
         let mut subjects = Self::new(&assessment, selector);
-        let shortfalls = outage.shortfalls.iter().map(|it| {
+        let shortfalls = assessment.shortfalls.iter().map(|it| {
             let key = (&it.broker.group.name, Some(&it.broker.member.addr));
             (key, it)
         });
         let shortfalls: HashMap<_, _> = shortfalls.collect();
         for (index, finding) in assessment.findings.0.iter().enumerate() {
             let mut topics = TopicSet::default();
-            match About::of(finding, outage) {
+            match About::of(finding, &assessment) {
                 About::Topics(names) => add_named(&mut topics, names, snapshot, &pace).await,
                 About::Brokers(brokers)
                     if OF_SHORTFALLS.iter().any(|it| it.code == finding.code) =>
@@ -200,7 +200,7 @@ impl Subjects {
     fn new(assessment: &Assessment<'_>, selector: Option<&Selector>) -> Self {
         let findings = &assessment.findings.0;
         let is_named = |finding: &Finding| {
-            selector.is_some_and(|it| it.names(finding, &About::of(finding, &assessment.outage)))
+            selector.is_some_and(|it| it.names(finding, &About::of(finding, assessment)))
         };
         let whole_check = selector.filter(|_| !findings.iter().any(is_named));
         let entry = |finding: &Finding| Entry {
