@@ -122,6 +122,19 @@ impl NodeReport {
         self.state == NodeState::Running && self.leader.is_some() && self.is_voting
     }
 
+    /// The other controller that hears a master which this one does not hear, unless it relays for that master.
+    pub(crate) fn peer_that_hears(&self, broker_name: &str) -> Option<&str> {
+        match self.unheard_masters.get(broker_name)? {
+            Detour::HeardBy(peer) => Some(peer),
+            Detour::ServedBy(_) => None,
+        }
+    }
+
+    /// Whether this controller puts off an election in the group.
+    pub(crate) fn spares(&self, broker_name: &str) -> bool {
+        self.waits.contains_key(broker_name) || self.peer_that_hears(broker_name).is_some()
+    }
+
     pub(crate) fn starting(members: &Members) -> Self {
         let peers = members.all.iter().map(|peer| PeerReport {
             id: peer.id.clone(),

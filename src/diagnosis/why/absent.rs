@@ -4,10 +4,11 @@ use super::nearest::{differs_only_in_namespace, nearest};
 use super::{Absence, Explanation, Verdict, causes};
 use crate::diagnosis::history::Row;
 use crate::diagnosis::incident::{Departure, Ending, Fate, UNKNOWN};
-use crate::diagnosis::phrases::{quoted, time};
+use crate::diagnosis::phrases::{naming, quoted, time};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::AbsentTopic;
 use crate::diagnosis::system_topics;
+use crate::route::read::purpose::Purpose;
 
 /// Brokers do not register queues with this prefix (`MixAll.LMQ_PREFIX`).
 const LMQ_PREFIX: &str = "%LMQ%";
@@ -15,10 +16,8 @@ const LMQ_PREFIX: &str = "%LMQ%";
 pub(super) async fn never_seen<'a>(present: &'a Present, topic: &'a str) -> Explanation<'a> {
     if topic.starts_with(LMQ_PREFIX) {
         let summary = format!("{topic} has no route: a light message queue (LMQ) never has one.");
-        let mut explanation = Explanation::new(topic, Verdict::NeverSeen, summary);
         let advice = "Its clients use the route of its parent topic, so ask about that topic.";
-        explanation.reasons.push(advice.to_owned());
-        return explanation;
+        return Explanation::new(topic, Verdict::NeverSeen, summary).with([advice]);
     }
     let since = time(present.open.complete_since(present.now.wall_ms));
     let summary = format!("{topic} has no route: no broker has registered it here since {since}.");
@@ -43,13 +42,20 @@ pub(super) async fn never_seen<'a>(present: &'a Present, topic: &'a str) -> Expl
                 .to_owned()
         }
     };
-    explanation.reasons.push(advice);
-    if present.snapshot.settings.cluster_test {
-        let note =
-            "With clusterTest, clients get the production environment's route, if it has one.";
-        explanation.reasons.push(note.to_owned());
-    }
-    explanation
+    let note = "With clusterTest, clients get the production environment's route, if it has one.";
+    let note = present.snapshot.settings.cluster_test.then_some(note);
+    explanation.with([advice]).with(note)
+}
+
+/// What may still give the topic a route.
+pub(super) fn prospects(present: &Present, topic: &str) -> impl Iterator<Item = String> {
+    let (snapshot, not_ready) = (&present.snapshot, present.facts.not_ready);
+    let not_ready = not_ready.map(|reason| format!("This server is not ready: {reason}."));
+    let can_be_created =
+        snapshot.purpose_of(topic) == Purpose::Application && !topic.starts_with('%');
+    let creation = "With autoCreateTopicEnable, a producer's first send creates the topic, without any old messages";
+    let creation = naming(creation, causes::auto_creators(snapshot)).filter(|_| can_be_created);
+    not_ready.into_iter().chain(creation)
 }
 
 fn origin_of_system_topic(present: &Present, topic: &str) -> Option<&'static str> {
@@ -69,10 +75,8 @@ pub(super) fn forgotten<'a>(topic: &'a str, incidents: &[Row]) -> Option<Explana
         time(left),
         time(end.time)
     );
-    let mut explanation = Explanation::new(topic, Verdict::Removed, summary);
     let advice = "If clients still need it, create it with mqadmin updateTopic.";
-    explanation.reasons.push(advice.to_owned());
-    Some(explanation)
+    Some(Explanation::new(topic, Verdict::Removed, summary).with([advice]))
 }
 
 pub(super) fn vanished<'a>(
@@ -81,62 +85,49 @@ pub(super) fn vanished<'a>(
     hides_sender: bool,
 ) -> Explanation<'a> {
     let (name, at) = (topic.name, time(topic.time));
-    let (verdict, what) = match topic.fate {
-        Fate::BrokerLeft(broker, Departure::Unregistered) => (
-            Verdict::Removed,
-            format!("its last broker, {broker}, unregistered at {at}"),
+    let mut absence = Absence::of(topic);
+    absence.deleted_by.take_if(|_| hides_sender);
+    let verdict = match topic.fate {
+        Fate::BrokerLeft(_, departure) if *departure != Departure::Unregistered => Verdict::Lost,
+        Fate::NotRepeated(_) if topic.is_lost => Verdict::Lost,
+        Fate::Deleted(_) => Verdict::Deleted,
+        _ => Verdict::Removed,
+    };
+    let what = match (topic.fate, verdict) {
+        (Fate::BrokerLeft(broker, _), Verdict::Lost) => {
+            format!("it was lost with broker {broker} at {at}")
+        }
+        (Fate::BrokerLeft(broker, _), _) => {
+            format!("its last broker, {broker}, unregistered at {at}")
+        }
+        (Fate::Deleted(Some(sender)), _) if !hides_sender => {
+            format!("it was deleted by {sender} at {at}")
+        }
+        (Fate::Deleted(_), _) => format!("it was deleted at {at}"),
+        (Fate::Unlisted(broker), _) => format!("broker {broker} registered without it at {at}"),
+        (Fate::NotRepeated(broker), Verdict::Lost) => format!(
+            "the master of {broker} does not have it, so its restored route was dropped at {at}"
         ),
-        Fate::BrokerLeft(broker, _) => (
-            Verdict::Lost,
-            format!("it was lost with broker {broker} at {at}"),
-        ),
-        Fate::Deleted(Some(sender)) if !hides_sender => (
-            Verdict::Deleted,
-            format!("it was deleted by {sender} at {at}"),
-        ),
-        Fate::Deleted(_) => (Verdict::Deleted, format!("it was deleted at {at}")),
-        Fate::Unlisted(broker) => (
-            Verdict::Removed,
-            format!("broker {broker} registered without it at {at}"),
-        ),
-        Fate::NotRepeated(broker) if topic.is_lost => (
-            Verdict::Lost,
-            format!(
-                "the master of {broker} does not have it, so its restored route was dropped at {at}"
-            ),
-        ),
-        Fate::NotRepeated(broker) => (
-            Verdict::Removed,
-            format!(
-                "it was restored or copied, and was dropped at {at} because broker {broker} had not confirmed it"
-            ),
+        (Fate::NotRepeated(broker), _) => format!(
+            "it was restored or copied, and was dropped at {at} because broker {broker} had not confirmed it"
         ),
     };
     let mut explanation = Explanation::new(name, verdict, format!("{name} has no route: {what}."));
-    let mut absence = Absence::of(topic);
-    absence.deleted_by.take_if(|_| hides_sender);
     explanation.absence = Some(absence);
     if let Fate::BrokerLeft(broker, departure) = topic.fate {
-        if *departure != Departure::Unregistered {
-            let reason = format!(
-                "Broker {broker} was removed because {}.",
-                present.rejected.departure_phrase(broker, None, *departure)
-            );
-            explanation.reasons.push(reason);
+        let reasons = &mut explanation.reasons;
+        if verdict == Verdict::Lost {
+            let why = present.rejected.departure_phrase(broker, None, *departure);
+            reasons.push(format!("Broker {broker} was removed because {why}."));
         }
         let state = match present.snapshot.group_named(broker) {
             None => "has not returned. The route returns when it registers again",
             Some(group) if group.has_master() => "is back, but has not registered this topic",
             Some(_) => "is back only with slaves. The route returns with its master",
         };
-        explanation
-            .reasons
-            .push(format!("Broker {broker} {state}."));
+        reasons.push(format!("Broker {broker} {state}."));
     }
     explanation
-        .reasons
-        .extend(causes::departed_brokers(present, name, topic.broker_name()));
-    let origin = origin_of_system_topic(present, name);
-    explanation.reasons.extend(origin.map(str::to_owned));
-    explanation
+        .with(causes::departed_brokers(present, name, topic.broker_name()))
+        .with(origin_of_system_topic(present, name))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{SentAction, Sources};
 use crate::diagnosis::checks::table::TOPIC_READ_ONLY;
 use crate::diagnosis::history::Row;
-use crate::diagnosis::phrases::{few, time};
+use crate::diagnosis::phrases::{few, naming, time};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::hash_of;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
@@ -121,12 +121,8 @@ pub(super) fn exemption(
     };
     let mut names = snapshot.silent_masters();
     names.retain(|name| choice.at(name).writable > 0);
-    (!names.is_empty()).then(|| {
-        format!(
-            "The master is silent, but stays writable because {reason}: {}.",
-            few(&names)
-        )
-    })
+    let statement = format!("The master is silent, but stays writable because {reason}");
+    naming(&statement, names)
 }
 
 /// Lists the absent broker names that had queues of the topic. They are sorted, so that all servers say the same.
@@ -137,24 +133,14 @@ pub(super) fn departed_brokers(
 ) -> Vec<String> {
     let (hash, all) = (hash_of(topic), &present.open.left_topics);
     // A slave may have brought the queues back.
-    let is_gone = |name: &str| {
-        present
-            .snapshot
-            .queues_of(topic)
-            .all(|(group, _)| *group.name != *name)
-    };
+    let is_back = |name: &str| (present.snapshot.queues_of(topic)).any(|it| *it.0.name == *name);
     let left = all.sorted(|it| {
-        it.topics().contains(&hash) && Some(&*it.broker_name) != except && is_gone(&it.broker_name)
+        it.topics().contains(&hash) && Some(&*it.broker_name) != except && !is_back(&it.broker_name)
     });
-    let names = Vec::from_iter(left.iter().map(|it| &*it.broker_name));
-    let heading = (!names.is_empty()).then(|| {
-        format!(
-            "Gone from the cluster, with their queues of this topic: {}.",
-            few(&names)
-        )
-    });
-    let details = names.iter().take(DETAILS);
-    let details = details.filter_map(|name| absent_master(present, name));
+    let names = left.iter().map(|it| &*it.broker_name);
+    let statement = "Gone from the cluster, with their queues of this topic";
+    let heading = naming(statement, names.clone());
+    let details = (names.take(DETAILS)).filter_map(|name| absent_master(present, name));
     heading.into_iter().chain(details).collect()
 }
 

@@ -12,21 +12,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::checks::finding::{Finding, Findings};
-use super::checks::table as check;
+use super::checks::table::{self as check, Check};
 use super::history::Row;
-use super::incident::Fate;
-use super::phrases::few;
 use super::present::{Present, Scope};
 use super::record::open::AbsentTopic;
 use super::rules::assessment::Assessment;
 use super::writable::choice::{Obstacle, Target};
 use crate::collect::CollectTree as _;
-use crate::route::read::purpose::Purpose;
 use crate::session::client_stats::Report;
 use crate::session::tally::AdminAction;
 
 /// The default of [`Query::limit`].
 const ROWS: usize = 100;
+/// The route does not show what these checks find, so their findings are reasons too.
+const UNSEEN: [&Check; 9] = [
+    check::BROKER_CONFLICT,
+    check::MASTER_DEPOSED,
+    check::MASTER_OUTDATED,
+    check::MASTER_SILENT,
+    check::BROKER_LATE,
+    check::MASTER_OVERDUE,
+    check::SLAVE_LACKS_TOPICS,
+    check::REPLICA_LACKS_TOPICS,
+    check::SWITCH_INTERRUPTED,
+];
 
 /// An administrator's action that has succeeded.
 #[derive(Clone, Debug)]
@@ -90,9 +99,10 @@ impl Query {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Verdict {
+    #[default]
     Ok,
     NeverSeen,
     /// The topic's last broker has left without unregistering.
@@ -107,7 +117,7 @@ enum Verdict {
     HiddenByDrain,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Explanation<'a> {
     topic: &'a str,
@@ -128,9 +138,6 @@ pub(crate) struct Explanation<'a> {
     targets: BTreeMap<&'a str, Target>,
     /// Those of the last day: the open ones first, and then the latest.
     incidents: Vec<Row>,
-    /// The topic's broker names without a master. For a lost topic, its last broker name.
-    #[serde(skip)]
-    without_master: Vec<&'a str>,
 }
 
 /// The queues of a topic at one broker name, as they are registered.
@@ -157,67 +164,33 @@ impl<'a> Explanation<'a> {
             topic,
             verdict,
             summary,
-            reasons: Vec::new(),
-            checks: Findings::default(),
-            nearest: Vec::new(),
-            absence: None,
-            brokers: 0,
-            queues: Vec::new(),
-            targets: BTreeMap::new(),
-            incidents: Vec::new(),
-            without_master: Vec::new(),
+            ..Self::default()
         }
     }
 
-    /// Adds the failed checks. Those that the route does not show become reasons too.
-    fn add_checks(&mut self, assessment: Assessment<'_>) {
-        let unseen = [
-            check::BROKER_CONFLICT,
-            check::MASTER_DEPOSED,
-            check::MASTER_OUTDATED,
-            check::MASTER_SILENT,
-            check::BROKER_LATE,
-            check::MASTER_OVERDUE,
-            check::SLAVE_LACKS_TOPICS,
-            check::REPLICA_LACKS_TOPICS,
-            check::SWITCH_INTERRUPTED,
-        ];
-        self.checks = assessment.findings;
-        let found = self
-            .checks
-            .0
-            .iter()
-            .filter(|it| unseen.iter().any(|check| check.code == it.code));
-        self.reasons.splice(..0, found.map(|it| it.text.clone()));
-        let is_conflict =
-            |it: &Finding| it.is(check::BROKER_CONFLICT) || it.is(check::MASTER_DEPOSED);
-        if self.checks.0.iter().any(is_conflict) {
-            self.summary += " A conflict between brokers can strand its messages.";
-        }
+    fn with(mut self, reasons: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.reasons.extend(reasons.into_iter().map(Into::into));
+        self
     }
 
-    /// If this server has a controller, adds its explanation for each missing or silent master.
-    fn add_elections(&mut self, present: &Present, holders: &BTreeSet<&str>) {
-        if let Some((summary, report)) = &present.facts.controller {
-            self.reasons.extend(elections::reasons(
-                &self.without_master,
-                holders,
-                summary,
-                report,
-            ));
+    /// The causes that the route does not show. `holders` are the topic's broker names.
+    fn unseen_causes(&self, present: &Present, holders: &BTreeSet<&str>) -> Vec<String> {
+        let mut causes = Vec::new();
+        // A topic may be absent because the tables were too full to take its registration.
+        if [Verdict::NeverSeen, Verdict::Lost, Verdict::Removed].contains(&self.verdict) {
+            causes.clone_from(&present.facts.full_tables);
         }
-    }
-
-    /// A topic may be absent because the tables were too full to take its registration. So warnings about
-    /// full tables go before all other reasons.
-    fn add_full_tables(&mut self, present: &Present) {
-        if matches!(
-            self.verdict,
-            Verdict::NeverSeen | Verdict::Lost | Verdict::Removed
-        ) {
-            let warnings = present.facts.full_tables.iter().cloned();
-            self.reasons.splice(..0, warnings);
-        }
+        // The topics of a broker without a master in the tables are unknown, so it may have this one.
+        let may_have_topic = |name: &str| {
+            !present.has_master(name)
+                || holders.contains(name)
+                || self.verdict == Verdict::NeverSeen
+        };
+        let rejected = present.rejected.findings(may_have_topic);
+        let checks = self.checks.0.iter();
+        let unseen = checks.filter(|it| UNSEEN.iter().any(|check| it.is(check)));
+        causes.extend(rejected.iter().chain(unseen).map(|it| it.text.clone()));
+        causes
     }
 }
 
@@ -236,53 +209,27 @@ pub(crate) async fn explain<'a>(
     let mut explanation = if let Some(id) = snapshot.topic_id(topic) {
         routed::explain(&assessment.doubtful_masters, present, query, id, &sources)
     } else if let Some(vanished) = vanished {
-        let mut explanation = absent::vanished(present, vanished, sources.hides_senders);
-        if let (Verdict::Lost, Fate::BrokerLeft(broker, _)) = (explanation.verdict, vanished.fate) {
-            explanation.without_master.push(broker);
-        }
-        explanation
+        absent::vanished(present, vanished, sources.hides_senders)
     } else if let Some(forgotten) = absent::forgotten(topic, &sources.incidents) {
         forgotten
     } else {
         absent::never_seen(present, topic).await
     };
+    explanation.checks = assessment.findings;
+    let is_conflict = |it: &Finding| it.is(check::BROKER_CONFLICT) || it.is(check::MASTER_DEPOSED);
+    if explanation.checks.0.iter().any(is_conflict) {
+        explanation.summary += " A conflict between brokers can strand its messages.";
+    }
+    let mut reasons = explanation.unseen_causes(present, &holders);
+    reasons.append(&mut explanation.reasons);
     if explanation.verdict != Verdict::Ok {
-        explanation
-            .reasons
-            .extend(causes::earlier_cause(&sources.incidents));
+        reasons.extend(causes::earlier_cause(&sources.incidents));
     }
-    explanation.add_checks(assessment);
-    // The topics of a broker without a master in the tables are unknown, so it may have this one.
-    let may_have_topic = |name: &str| {
-        snapshot
-            .group_named(name)
-            .is_none_or(|group| !group.has_master())
-            || holders.contains(name)
-            || explanation.verdict == Verdict::NeverSeen
-    };
-    let rejected = present.rejected.findings(may_have_topic);
-    explanation
-        .reasons
-        .splice(..0, rejected.into_iter().map(|it| it.text));
-    if explanation.brokers == 0
-        && let Some(reason) = present.facts.not_ready
-    {
-        let reason = format!("This server is not ready: {reason}.");
-        explanation.reasons.push(reason);
+    if explanation.brokers == 0 {
+        reasons.extend(absent::prospects(present, topic));
     }
-    let creators = Vec::from_iter(causes::auto_creators(snapshot));
-    if explanation.brokers == 0
-        && !creators.is_empty()
-        && snapshot.purpose_of(topic) == Purpose::Application
-        && !topic.starts_with('%')
-    {
-        let reason = "With autoCreateTopicEnable, a producer's first send creates the topic, without any old messages";
-        explanation
-            .reasons
-            .push(format!("{reason}: {}.", few(&creators)));
-    }
-    explanation.add_elections(present, &holders);
-    explanation.add_full_tables(present);
-    explanation.incidents = sources.incidents;
+    let is_lost = explanation.verdict == Verdict::Lost;
+    reasons.extend(elections::reasons(present, &holders, is_lost));
+    (explanation.reasons, explanation.incidents) = (reasons, sources.incidents);
     explanation
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::causes::{auto_creators, departed_brokers, exemption, obstacles};
 use super::{Explanation, Query, Queues, ROWS, Sources, Verdict};
 use crate::collect::CollectTree as _;
-use crate::diagnosis::phrases::{count, few};
+use crate::diagnosis::phrases::{count, few, naming};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
 use crate::diagnosis::writable::{old_client_warnings, route_body};
@@ -54,41 +54,31 @@ pub(super) fn explain<'a>(
     let mut rows: Vec<_> = snapshot.resolved(snapshot.entries(id)).map(row).collect();
     let lacks_topic = |name: &&str| choice.at(name).obstacle == Some(Obstacle::MissingTopic);
     let creators = Vec::from_iter(auto_creators(snapshot).filter(lacks_topic));
-    let (verdict, summary) =
+    let (verdict, mut summary) =
         route_verdict(topic, zone, &route, &choice, &rows, !creators.is_empty());
-    let mut explanation = Explanation::new(topic, verdict, summary);
     let doubtful = doubtful_masters.iter().map(|name| choice.at(name));
-    let at_risk: u64 = doubtful.map(|target| target.writable).sum();
-    if at_risk > 0 {
+    if let at_risk @ 1.. = doubtful.map(|target| target.writable).sum::<u64>() {
         let queues = count(at_risk as usize, "writable queue", "writable queues");
-        let summary = explanation.summary.trim_end_matches('.');
-        explanation.summary = format!("{summary}. But sends to {queues} may fail.");
+        let start = summary.trim_end_matches('.');
+        summary = format!("{start}. But sends to {queues} may fail.");
     }
-    explanation
-        .reasons
-        .extend(exemption(snapshot, topic, zone, &choice));
     let elsewhere = rows.iter().filter(|row| row.is_in_other_zone());
     let elsewhere: BTreeSet<_> = elsewhere.map(|row| row.broker_name).collect_tree();
     let is_in_zone = |name: &str| !elsewhere.contains(name);
-    let reasons = &mut explanation.reasons;
-    reasons.extend(obstacles(present, &route, &choice, is_in_zone, sources));
-    if !creators.is_empty() {
-        reasons.push(format!(
-            "With autoCreateTopicEnable, the first send creates the topic, but by default with only 4 queues. \
-             Sends to further queues still fail: {}.",
-            few(&creators)
-        ));
-    }
-    if verdict != Verdict::Ok && choice.rule != Rule::Order {
-        reasons.extend(departed_brokers(present, topic, None));
-    }
-    reasons.extend(zones(zone, &rows));
-    reasons.extend(notes(snapshot, topic, verdict, &route));
-    reasons.extend(unread_queues(&route, &choice));
-    reasons.extend(old_clients(snapshot, topic, &rows, &sources.clients));
-    reasons.extend(unconfirmed(snapshot, id));
-    let without_master = rows.iter().filter(|row| !row.broker_addrs.contains_key(&0));
-    explanation.without_master = without_master.map(|row| row.broker_name).collect();
+    let creation = "With autoCreateTopicEnable, the first send creates the topic, but by default with only 4 queues. \
+                    Sends to further queues still fail";
+    let lacks_queues = verdict != Verdict::Ok && choice.rule != Rule::Order;
+    let departed = lacks_queues.then(|| departed_brokers(present, topic, None));
+    let mut explanation = Explanation::new(topic, verdict, summary)
+        .with(exemption(snapshot, topic, zone, &choice))
+        .with(obstacles(present, &route, &choice, is_in_zone, sources))
+        .with(naming(creation, creators))
+        .with(departed.unwrap_or_default())
+        .with(zones(zone, &rows))
+        .with(notes(snapshot, topic, verdict, &route))
+        .with(unread_queues(&route, &choice))
+        .with(old_clients(snapshot, topic, &rows, &sources.clients))
+        .with(unconfirmed(snapshot, id));
     explanation.brokers = rows.len();
     let limit = query.limit.unwrap_or(ROWS);
     rows.sort_by_key(|row| row.is_writable());
@@ -189,20 +179,12 @@ fn queue_verdict(choice: &Choice<'_>, may_be_created: bool) -> (Verdict, String)
 
 /// Names the brokers behind `QUEUES_UNREAD` and `TOPIC_WRITE_ONLY`.
 fn unread_queues(route: &Route<'_>, choice: &Choice<'_>) -> Option<String> {
-    let unread = route
-        .holders
-        .iter()
-        .filter(|it| choice.has_unread_queues(it));
-    let unread = Vec::from_iter(unread.map(|holder| {
-        let (read, write) = (holder.readable_queues(), choice.at(holder.name).writable);
-        format!("{} ({read} read, {write} write)", holder.name)
-    }));
-    (!unread.is_empty()).then(|| {
-        format!(
-            "Producers write to queues that no consumer reads: {}.",
-            few(&unread)
-        )
-    })
+    let holders = route.holders.iter();
+    let unread = holders.filter(|it| choice.has_unread_queues(it)).map(|it| {
+        let (read, write) = (it.readable_queues(), choice.at(it.name).writable);
+        format!("{} ({read} read, {write} write)", it.name)
+    });
+    naming("Producers write to queues that no consumer reads", unread)
 }
 
 fn old_clients(
@@ -235,14 +217,9 @@ fn unconfirmed(snapshot: &Snapshot, topic: u32) -> Option<String> {
         snapshot.is_topic_unconfirmed(group, topic)
             || live.is_some_and(|live| live.is_unconfirmed())
     };
-    let groups = snapshot
-        .resolved(snapshot.entries(topic))
-        .map(|(group, _)| group);
-    let names: Vec<_> = groups
-        .filter(is_unconfirmed)
-        .map(|group| &group.name)
-        .collect();
-    (!names.is_empty()).then(|| format!("Not yet confirmed by a registration: {}.", few(&names)))
+    let groups = snapshot.resolved(snapshot.entries(topic)).map(|it| it.0);
+    let names = groups.filter(is_unconfirmed).map(|group| &group.name);
+    naming("Not yet confirmed by a registration", names)
 }
 
 fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
@@ -251,24 +228,21 @@ fn zones(zone: Option<&str>, rows: &[Queues<'_>]) -> Option<String> {
             Some(zone) => format!("{} (zone {zone})", row.broker_name),
             None => format!("{} (no zone)", row.broker_name),
         };
-        let hidden: Vec<_> = rows
-            .iter()
-            .filter(|r| r.is_in_other_zone())
-            .map(place)
-            .collect();
-        return (!hidden.is_empty()).then(|| format!("Hidden in zone {zone}: {}.", few(&hidden)));
+        let hidden = rows.iter().filter(|row| row.is_in_other_zone());
+        return naming(&format!("Hidden in zone {zone}"), hidden.map(place));
     }
     let writable = rows.iter().filter(|row| row.is_writable());
     let zones: BTreeSet<_> = writable.filter_map(|row| row.zone_name).collect_tree();
-    (!zones.is_empty()).then(|| {
-        format!(
-            "A client in zone mode can write to it only in these zones: {}.",
-            few(&Vec::from_iter(zones))
-        )
-    })
+    let statement = "A client in zone mode can write to it only in these zones";
+    naming(statement, zones)
 }
 
-fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, route: &Route<'_>) -> Vec<String> {
+fn notes(
+    snapshot: &Snapshot,
+    topic: &str,
+    verdict: Verdict,
+    route: &Route<'_>,
+) -> Vec<&'static str> {
     let mut notes = Vec::new();
     if verdict == Verdict::Unwritable && snapshot.purpose_of(topic) == Purpose::Directory {
         notes.push("Brokers create this topic for their own use, so that is no problem.");
@@ -276,5 +250,5 @@ fn notes(snapshot: &Snapshot, topic: &str, verdict: Verdict, route: &Route<'_>) 
     if route.holders.iter().all(|it| it.readable_queues() == 0) {
         notes.push("No queue is readable, so consumers get no messages.");
     }
-    notes.into_iter().map(str::to_owned).collect()
+    notes
 }
