@@ -4,6 +4,7 @@
 pub(crate) mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
@@ -13,11 +14,12 @@ use super::checks::table::{self as check, Severity};
 use crate::collect::CollectTree as _;
 use crate::controller::{GroupReport, Trouble, Wait};
 use crate::diagnosis::phrases::{count, few, quoted};
-use report::{Detour, NodeReport, PeerReport, PeerRole, Report};
+use report::{Detour, NodeReport, PeerRole, Report};
 
 /// The way out for a master that only other controllers hear.
 pub(crate) const KEPT_MASTER: &str = "Such a master keeps its role. If its clients suffer, repair its network, \
     or move the role with `mqadmin electMaster`, which can lose messages.";
+const NO_LIVING_MASTER: &str = "The controller has no living master for";
 
 /// The health of a group, from the worst to the best.
 #[derive(
@@ -88,32 +90,19 @@ pub(crate) fn unknown_names(report: &Report, names: &[&str]) -> Option<String> {
 
 impl Summary {
     pub(crate) fn new(node: NodeReport, groups: &[GroupReport]) -> Self {
-        let voters = || {
-            node.peers
+        let voters = node.peers.iter().filter(|it| it.role == PeerRole::Voter);
+        let of_health = |health| {
+            groups
                 .iter()
-                .filter(|peer| peer.role == PeerRole::Voter)
+                .filter(move |it| GroupHealth::of(it) == health)
         };
-        let mut by_health = BTreeMap::from(GroupHealth::ALL.map(|health| (health, Vec::new())));
-        for group in groups {
-            by_health
-                .entry(GroupHealth::of(group))
-                .or_default()
-                .push(group);
-        }
-        let counts = by_health
-            .iter()
-            .map(|(health, groups)| (*health, groups.len()))
-            .collect_tree();
-        let of_groups = by_health.into_iter().filter_map(|(health, mut groups)| {
-            // These groups have findings of their own, with better advice.
-            groups.retain(|group| {
-                !node.waits.contains_key(&group.name)
-                    && !matches!(
-                        node.unheard_masters.get(&group.name),
-                        Some(Detour::HeardBy(_))
-                    )
-            });
-            group_problem(health, &groups)
+        let counts = GroupHealth::ALL.map(|health| (health, of_health(health).count()));
+        let of_groups = GroupHealth::ALL.into_iter().filter_map(|health| {
+            // The groups that it spares have findings of their own, with better advice.
+            group_problem(
+                health,
+                of_health(health).filter(|it| !node.spares(&it.name)),
+            )
         });
         let of_node = node_problem(&node).map(unhealthy).into_iter();
         let checks = Findings(
@@ -127,10 +116,10 @@ impl Summary {
                 .collect(),
         );
         Self {
-            voters: voters().count(),
-            reachable_voters: voters().filter(|peer| peer.is_reachable).count(),
-            quorum: voters().count() / 2 + 1,
-            groups: counts,
+            voters: voters.clone().count(),
+            quorum: voters.clone().count() / 2 + 1,
+            reachable_voters: voters.filter(|peer| peer.is_reachable).count(),
+            groups: counts.into(),
             problems: checks.texts(Severity::Problem),
             checks,
             node,
@@ -159,35 +148,26 @@ pub(crate) fn unhealthy(text: String) -> Finding {
 
 /// The problems that count on a follower too, because only the node itself is sure to know them.
 pub(crate) fn own_problems(node: &NodeReport) -> Vec<Finding> {
-    let mut problems = Vec::new();
-    for peer in node
-        .peers
-        .iter()
-        .filter(|peer| node.leader.is_some() && peer.is_reachable)
-    {
-        let id = &peer.id;
-        if peer.role != PeerRole::Voter && (node.is_leader || *id == node.id) {
-            problems.push(unhealthy(format!(
-                "{id} does not vote yet, so stop no other controller."
-            )));
-        } else if *id == node.id && !node.is_voting && node.advice.is_none() && !node.is_leader {
-            problems.push(unhealthy(format!(
-                "{id} lags behind the leader, so stop no other controller."
-            )));
-        }
+    let (id, mut problems) = (&node.id, Vec::new());
+    let lags = !node.is_voting && node.advice.is_none() && !node.is_leader;
+    let peers = node.peers.iter();
+    for peer in peers.filter(|peer| node.leader.is_some() && peer.is_reachable) {
+        let state = match peer.role {
+            PeerRole::Voter if peer.id == *id && lags => "lags behind the leader",
+            PeerRole::Learner | PeerRole::Outside if peer.id == *id || node.is_leader => {
+                "does not vote yet"
+            }
+            _ => continue,
+        };
+        let text = format!("{} {state}, so stop no other controller.", peer.id);
+        problems.push(unhealthy(text));
     }
-    let id = &node.id;
-    let is_leader = |peer: &&PeerReport| node.leader.as_ref() == Some(&peer.id);
-    if let Some(leader) = node
-        .peers
-        .iter()
-        .find(is_leader)
-        .filter(|it| !it.is_reachable)
+    if let Some(leader) = &node.leader
+        && (node.peers.iter()).any(|it| it.id == *leader && !it.is_reachable)
     {
         problems.push(unhealthy(format!(
-            "{id} cannot connect to the leader {}, so it relays for no broker, and a group that needs it can wait \
-             without a master. Let each controller connect to every other one.",
-            leader.id
+            "{id} cannot connect to the leader {leader}, so it relays for no broker, and a group that needs it can wait \
+             without a master. Let each controller connect to every other one."
         )));
     }
     for (address, reason) in &node.rejected_peers {
@@ -225,15 +205,12 @@ fn node_problem(node: &NodeReport) -> Option<String> {
 #[cfg(feature = "controller")]
 pub(crate) fn store_problem(groups: &[GroupReport]) -> Option<String> {
     let health = GroupHealth::UnknownEpoch;
-    let held = groups
-        .iter()
-        .filter(|group| GroupHealth::of(group) == health);
-    group_problem(health, &held.collect::<Vec<_>>()).map(|finding| finding.text)
+    let held = groups.iter().filter(|it| GroupHealth::of(it) == health);
+    group_problem(health, held).map(|finding| finding.text)
 }
 
 pub(crate) fn unheard_problem(node: &NodeReport) -> Option<Finding> {
-    node.unheard_masters.first_key_value()?;
-    let (subject, names) = count_and_list(node.unheard_masters.keys());
+    let (subject, names) = count_and_list(node.unheard_masters.keys())?;
     let detours = node.unheard_masters.values().map(|detour| match detour {
         Detour::HeardBy(peer) => format!("heard by {peer}"),
         Detour::ServedBy(peer) => format!("served by {peer}"),
@@ -256,16 +233,11 @@ pub(crate) fn unheard_problem(node: &NodeReport) -> Option<Finding> {
 
 /// One problem for each kind of wait.
 fn wait_problems(node: &NodeReport) -> Vec<Finding> {
-    let is_heard = |name: &str| matches!(node.unheard_masters.get(name), Some(Detour::HeardBy(_)));
-    let mut waits: Vec<_> = node
-        .waits
-        .iter()
-        .filter(|(name, _)| !is_heard(name))
-        .collect();
+    let mut waits = Vec::from_iter(&node.waits);
+    waits.retain(|(name, _)| node.peer_that_hears(name).is_none());
     waits.sort_by_key(|(_, wait)| **wait);
     let kinds = waits.chunk_by(|(_, a), (_, b)| discriminant(*a) == discriminant(*b));
     let problem = |waits: &[(&String, &Wait)]| {
-        let (subject, names) = count_and_list(waits.iter().map(|(name, _)| *name));
         let (_, first) = waits[0];
         let (check, state) = match first {
             Wait::LogGrows { .. } => (
@@ -278,38 +250,27 @@ fn wait_problems(node: &NodeReport) -> Vec<Finding> {
             Wait::MasterLacksRole { .. } => {
                 (check::NO_ELECTED_MASTER, "No broker acts as the master of")
             }
-            _ => (
-                check::NO_ELECTED_MASTER,
-                "The controller has no living master for",
-            ),
+            _ => (check::NO_ELECTED_MASTER, NO_LIVING_MASTER),
         };
-        let start = about_the_first(waits.len());
-        Finding::new(check, format!("{state} {subject}: {names}. {start}{first}")).of(waits
-            .iter()
-            .map(|(name, wait)| Failing::name(name.as_str(), wait.to_string())))
+        let text = sentence(state, waits.iter().map(|it| it.0), Some(first))?;
+        let subjects =
+            (waits.iter()).map(|(name, wait)| Failing::name(name.as_str(), wait.to_string()));
+        Some(Finding::new(check, text).of(subjects))
     };
-    kinds.map(problem).collect()
+    kinds.filter_map(problem).collect()
 }
 
 fn id_problem(groups: &[GroupReport]) -> Option<Finding> {
-    let groups = Vec::from_iter(groups.iter().filter(|it| it.id_conflict.is_some()));
-    let first = groups.first()?.id_conflict.as_ref()?;
-    let (subject, names) = count_and_list(groups.iter().map(|group| &group.name));
-    let start = about_the_first(groups.len());
-    let text =
-        format!("A broker has an id that is not its own in {subject}: {names}. {start}{first}");
-    Some(
-        Finding::new(check::BROKER_CONFLICT, text).of_names(groups.iter().map(|group| &group.name)),
-    )
-}
-
-fn about_the_first(groups: usize) -> &'static str {
-    if groups > 1 { "About the first: " } else { "" }
+    let first = groups.iter().find_map(|it| it.id_conflict.as_ref());
+    let groups = groups.iter().filter(|it| it.id_conflict.is_some());
+    let names = groups.map(|group| &group.name);
+    let state = "A broker has an id that is not its own in";
+    let text = sentence(state, names.clone(), first)?;
+    Some(Finding::new(check::BROKER_CONFLICT, text).of_names(names))
 }
 
 fn only_leader_problem(node: &NodeReport) -> Option<Finding> {
-    node.masters_only_here.first()?;
-    let (subject, names) = count_and_list(node.masters_only_here.iter());
+    let (subject, names) = count_and_list(node.masters_only_here.iter())?;
     let text = format!(
         "Only the leader {id} hears the master of {subject}: {names}. Do not stop {id}, because the next leader would \
          replace such a master. Check the network between it and the other controllers, and that its \
@@ -319,47 +280,53 @@ fn only_leader_problem(node: &NodeReport) -> Option<Finding> {
     Some(Finding::new(check::MASTER_UNHEARD, text).of_names(&node.masters_only_here))
 }
 
-fn count_and_list<'a>(names: impl Iterator<Item = &'a String>) -> (String, String) {
-    let names: Vec<_> = names.map(|name| quoted(name)).collect();
-    (
-        count(names.len(), "broker name", "broker names"),
-        few(&names),
-    )
-}
-
-fn group_problem(health: GroupHealth, groups: &[&GroupReport]) -> Option<Finding> {
-    let first = groups.first()?;
-    let (subject, names) = count_and_list(groups.iter().map(|group| &group.name));
+fn group_problem<'a>(
+    health: GroupHealth,
+    groups: impl Iterator<Item = &'a GroupReport> + Clone,
+) -> Option<Finding> {
+    let (first, names) = (groups.clone().next()?, groups.map(|group| &group.name));
     let (check, text) = match health {
         GroupHealth::UnknownEpoch => {
-            let start = about_the_first(groups.len());
-            let text = format!(
-                "The controller's store is missing or outdated for {subject}: {names}. {start}{}",
-                first.explanation()?
-            );
+            let state = "The controller's store is missing or outdated for";
+            let text = sentence(state, names.clone(), first.explanation())?;
             (check::CONTROLLER_STORE_OUTDATED, text)
         }
         GroupHealth::NoMaster => {
-            let mut text = format!("The controller has no living master for {subject}: {names}.");
-            if matches!(first.trouble, Some(Trouble::NoMaster { .. })) {
-                text = format!(
-                    "{text} {}{}",
-                    about_the_first(groups.len()),
-                    first.explanation()?
-                );
-            }
+            let is_vacant = matches!(first.trouble, Some(Trouble::NoMaster { .. }));
+            let explanation = first.explanation().filter(|_| is_vacant);
+            let text = sentence(NO_LIVING_MASTER, names.clone(), explanation)?;
             (check::NO_ELECTED_MASTER, text)
         }
-        GroupHealth::NoFailover => (
-            check::NO_FAILOVER,
-            format!(
+        GroupHealth::NoFailover => {
+            let (subject, names) = count_and_list(names.clone())?;
+            let text = format!(
                 "No failover is possible for {subject}, because no living slave is in sync: {names}."
-            ),
-        ),
+            );
+            (check::NO_FAILOVER, text)
+        }
         GroupHealth::NoSlave | GroupHealth::Ok => return None,
     };
-    let failing = groups
-        .iter()
-        .map(|group| Failing::name(group.name.as_str(), check.condition));
-    Some(Finding::new(check, text).of(failing))
+    let subjects = names.map(|name| Failing::name(name.as_str(), check.condition));
+    Some(Finding::new(check, text).of(subjects))
+}
+
+/// `STATE 2 broker names: a, b. About the first: EXPLANATION`, unless there are no `names`.
+fn sentence<'a>(
+    state: &str,
+    names: impl Iterator<Item = &'a String> + Clone,
+    explanation: Option<impl Display>,
+) -> Option<String> {
+    let (subject, list) = count_and_list(names.clone())?;
+    let end = explanation.map_or_default(|explanation| match names.count() {
+        1 => format!(" {explanation}"),
+        _ => format!(" About the first: {explanation}"),
+    });
+    Some(format!("{state} {subject}: {list}.{end}"))
+}
+
+/// `None` if there are no `names`.
+fn count_and_list<'a>(names: impl Iterator<Item = &'a String>) -> Option<(String, String)> {
+    let names: Vec<_> = names.map(|name| quoted(name)).collect();
+    let subject = count(names.len(), "broker name", "broker names");
+    (!names.is_empty()).then(|| (subject, few(&names)))
 }

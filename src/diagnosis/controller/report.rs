@@ -40,7 +40,7 @@ impl Report {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct NodeReport {
     pub(crate) id: String,
@@ -145,18 +145,9 @@ impl NodeReport {
         Self {
             id: members.own.id.clone(),
             address: members.own.address.clone(),
-            state: NodeState::Waiting,
             advice: Some("The controller is starting.".to_owned()),
-            leader: None,
-            is_leader: false,
-            term: 0,
-            is_voting: false,
-            are_elections_paused: false,
-            rejected_peers: BTreeMap::new(),
-            unheard_masters: BTreeMap::new(),
-            masters_only_here: Vec::new(),
-            waits: BTreeMap::new(),
             peers: peers.collect(),
+            ..Self::default()
         }
     }
 }
