@@ -1,6 +1,7 @@
 //! Describes conflicts between live brokers, for the status page, `why` and the metrics.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::slice::from_ref;
 
 use super::checks::finding::{Failing, Finding, Findings};
 use super::checks::table::{BROKER_CONFLICT, MASTER_DEPOSED};
@@ -21,10 +22,7 @@ impl LocatedConflict {
     /// Whether one broker has two connections, because its `namesrvAddr` names this server twice. A broker on
     /// the server's host may connect from both the loopback address and the address that it announces.
     fn is_one_process(&self) -> bool {
-        let announced = self.claims[0]
-            .addr
-            .rsplit_once(':')
-            .and_then(|(host, _)| ip_address(host));
+        let announced = host_of(&self.claims[0].addr);
         let is_own = |host: Option<IpAddr>| host == announced || host.is_some_and(is_localhost);
         let [first, second] = self.hosts;
         self.kind == ConflictKind::Mirrored && (first == second || is_own(first) && is_own(second))
@@ -36,28 +34,19 @@ impl LocatedConflict {
 
     /// The successor of a deposed master is not at fault.
     fn subjects(&self) -> impl Iterator<Item = Failing> {
-        let count = if self.deposed_master().is_some() {
-            1
-        } else {
-            2
-        };
-        let claims = self.claims.iter().take(count);
+        let claims = self
+            .deposed_master()
+            .map_or(&self.claims[..], from_ref)
+            .iter();
         claims.map(|it| Failing::name(it.broker_name.clone(), "").at(&it.addr, None))
     }
 
     fn peers(&self) -> [String; 2] {
         [0, 1].map(|index| {
-            let Claim {
-                broker_name,
-                broker_id,
-                addr,
-                ..
-            } = &self.claims[index];
-            let origin = self.hosts[index].map(|host| format!(", connected from {host}"));
-            format!(
-                "{broker_name} (id {broker_id} at {addr}{})",
-                origin.unwrap_or_default()
-            )
+            let (claim, host) = (&self.claims[index], self.hosts[index]);
+            let (name, id, addr) = (&claim.broker_name, claim.broker_id, &claim.addr);
+            let origin = host.map_or_default(|host| format!(", connected from {host}"));
+            format!("{name} (id {id} at {addr}{origin})")
         })
     }
 
@@ -88,19 +77,24 @@ impl LocatedConflict {
     }
 }
 
+/// The IP address in a broker's `HOST:PORT`.
+pub(super) fn host_of(addr: &str) -> Option<IpAddr> {
+    ip_address(addr.rsplit_once(':')?.0)
+}
+
 fn is_localhost(host: IpAddr) -> bool {
     host == Ipv4Addr::LOCALHOST || host == Ipv6Addr::LOCALHOST
 }
 
-/// `host_of` returns the address of a connection's peer.
+/// `peer_of` returns the address of a connection's peer.
 pub(super) fn locate(
     conflicts: Vec<Conflict>,
-    mut host_of: impl FnMut(u64) -> Option<IpAddr>,
+    mut peer_of: impl FnMut(u64) -> Option<IpAddr>,
 ) -> Vec<LocatedConflict> {
     let located = conflicts
         .into_iter()
         .map(|Conflict { claims, kind }| LocatedConflict {
-            hosts: claims.each_ref().map(|claim| host_of(claim.conn)),
+            hosts: claims.each_ref().map(|claim| peer_of(claim.conn)),
             claims,
             kind,
         });

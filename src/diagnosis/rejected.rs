@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use super::checks::finding::{Failing, Finding};
 use super::checks::table::BROKER_REJECTED;
+use super::conflicts::host_of;
 use super::incident::Departure;
 use super::record::open::Open;
 use crate::collect::CollectTree as _;
-use crate::diagnosis::phrases::{few, quoted};
+use crate::diagnosis::phrases::{NAMES, list, quoted};
 use crate::route::snapshot::Snapshot;
 use crate::session::client_stats::Report;
 use crate::session::tally::{ClaimedBroker, Ground};
 use crate::settings::accounts::Role;
-use crate::settings::host::ip_address;
 
 /// The remedy for what a rejected broker has taken along. It does not help to start a broker that runs.
 pub(super) const SEE_REJECTION: &str = "The broker runs, so follow the remedy of BROKER_REJECTED.";
@@ -37,13 +37,13 @@ pub(crate) struct Rejections {
     pub(crate) predicted: Arc<RejectedBrokers>,
 }
 
+/// For each broker, the host that it connects from, and the reason.
 #[derive(Default)]
-pub(crate) struct RejectedBrokers(BTreeMap<ClaimedBroker, Cause>);
+pub(crate) struct RejectedBrokers(BTreeMap<ClaimedBroker, (IpAddr, String)>);
 
-#[derive(Clone)]
-struct Cause {
-    source: IpAddr,
-    reason: String,
+fn broker_at(name: &str, addr: &str) -> ClaimedBroker {
+    let (name, addr) = (name.to_owned(), Some(addr.to_owned()));
+    ClaimedBroker { name, addr }
 }
 
 /// Tests the connected brokers against the access rules, so that a wrong rule shows right after its reload.
@@ -58,17 +58,8 @@ pub(crate) fn predict<'a>(
     let denials = clients().denied_brokers(snapshot);
     let denied = snapshot.live_entries().filter_map(|entry| {
         let (source, reason) = denials.get(&entry.conn?)?.clone();
-        let broker = ClaimedBroker {
-            name: snapshot.name_of(entry).to_owned(),
-            addr: Some(entry.addr.to_string()),
-        };
-        Some((
-            broker,
-            Cause {
-                source: source.to_canonical(),
-                reason,
-            },
-        ))
+        let broker = broker_at(snapshot.name_of(entry), &entry.addr);
+        Some((broker, (source.to_canonical(), reason)))
     });
     RejectedBrokers(denied.collect_tree())
 }
@@ -89,24 +80,17 @@ impl RejectedBrokers {
                 .map(|it| (snapshot.name_of(it), &*it.addr));
             let missing = open.brokers.ledger.iter().filter(|it| it.is_missing());
             for (name, addr) in unconfirmed.chain(missing.map(|it| (&*it.name, &*it.addr))) {
-                let host = addr.rsplit_once(':').and_then(|(host, _)| ip_address(host));
-                if let Some((&source, rejection)) =
-                    host.and_then(|host| handshakes.get_key_value(&host))
+                if let Some(host) = host_of(addr)
+                    && let Some(Rejection { reason, .. }) = handshakes.get(&host)
                 {
-                    let broker = ClaimedBroker {
-                        name: name.to_owned(),
-                        addr: Some(addr.to_owned()),
-                    };
-                    let reason = format!(
-                        "a connection from the broker's host was closed because {}",
-                        rejection.reason
-                    );
-                    found.insert(broker, Cause { source, reason });
+                    let reason =
+                        format!("a connection from the broker's host was closed because {reason}");
+                    found.insert(broker_at(name, addr), (host, reason));
                 }
             }
         }
         // In reverse, so that a broker's entry with an address comes before the one without.
-        for ((broker, source), rejection) in rejections.requests.clone().into_iter().rev() {
+        for ((broker, source), rejection) in rejections.requests.iter().rev() {
             let age_ms = now_ms.saturating_sub(rejection.mono_ms);
             let is_obsolete = match &broker.addr {
                 // The broker's other requests prove nothing, not even the other parts of a split registration.
@@ -121,13 +105,7 @@ impl RejectedBrokers {
                 }
             };
             if !is_obsolete {
-                found.insert(
-                    broker,
-                    Cause {
-                        source,
-                        reason: rejection.reason,
-                    },
-                );
+                found.insert(broker.clone(), (*source, rejection.reason.clone()));
             }
         }
         Self(found)
@@ -144,24 +122,17 @@ impl RejectedBrokers {
     /// One finding for each reason, about the broker names that `is_wanted` accepts.
     pub(crate) fn findings(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Finding> {
         let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-        for (broker, cause) in self.0.iter().filter(|(it, _)| is_wanted(&it.name)) {
-            let brokers = by_reason.entry(&cause.reason).or_default();
-            brokers.push((&*broker.name, cause.source));
+        for (broker, (source, reason)) in self.0.iter().filter(|(it, _)| is_wanted(&it.name)) {
+            let brokers = by_reason.entry(reason).or_default();
+            brokers.push((&*broker.name, source));
         }
         let findings = by_reason.into_iter().map(|(reason, mut brokers)| {
             brokers.dedup();
-            let noun = if brokers.len() == 1 {
-                "broker"
-            } else {
-                "brokers"
-            };
-            let names =
-                (brokers.iter()).map(|(name, source)| format!("{} (from {source})", quoted(name)));
-            let names = few(&Vec::from_iter(names));
-            let text = format!("This server rejects the {noun} {names}: {reason}.");
-            let subjects = brokers
-                .iter()
-                .map(|(name, _)| Failing::name(*name, reason.clone()));
+            let plural = if brokers.len() == 1 { "" } else { "s" };
+            let label = |(name, source): &(&str, _)| format!("{} (from {source})", quoted(name));
+            let names = list(brokers.iter().take(NAMES).map(label), brokers.len());
+            let text = format!("This server rejects the broker{plural} {names}: {reason}.");
+            let subjects = brokers.iter().map(|it| Failing::name(it.0, reason.clone()));
             Finding::new(BROKER_REJECTED, text).of(subjects)
         });
         findings.collect()

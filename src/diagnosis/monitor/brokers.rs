@@ -13,7 +13,7 @@ use crate::diagnosis::present::{Present, Scope};
 use crate::diagnosis::record::Record;
 use crate::diagnosis::rules::assessment::{Assessment, server_findings};
 use crate::route::Name;
-use crate::route::command::Event;
+use crate::route::command::{Event, RemovalReason};
 use crate::route::table::journal;
 use crate::wire::pace::run_to_end;
 
@@ -42,16 +42,21 @@ impl Change {
         }
     }
 
-    pub(super) fn edit(time: i64, cause: journal::Cause) -> Self {
-        let since = match cause {
-            journal::Cause::BrokerLeft(reason) => Departure::of(reason, time).1,
-            _ => time,
-        };
+    fn departure(time: i64, reason: RemovalReason) -> Self {
+        let (_, since) = Departure::of(reason, time);
         Self {
-            time,
             since,
-            has_edits: true,
+            ..Self::at(time)
         }
+    }
+
+    pub(super) fn edit(time: i64, cause: journal::Cause) -> Self {
+        let mut change = match cause {
+            journal::Cause::BrokerLeft(reason) => Self::departure(time, reason),
+            _ => Self::at(time),
+        };
+        change.has_edits = true;
+        change
     }
 }
 
@@ -91,14 +96,7 @@ impl Names {
                 record_short_absence(&broker.broker_name, last_round, record);
             }
             Event::BrokerLeft(broker, reason) => {
-                let since = Departure::of(*reason, time).1;
-                self.mark(
-                    &broker.broker_name,
-                    Change {
-                        since,
-                        ..Change::at(time)
-                    },
-                );
+                self.mark(&broker.broker_name, Change::departure(time, *reason));
             }
             _ => {}
         }
@@ -137,23 +135,15 @@ impl Names {
     ) {
         let now = present.now.wall_ms;
         // A drain has incidents of its names, and none for the advice that follows it.
-        let own = of_server
-            .0
-            .iter()
-            .filter(|it| it.subjects.is_empty() && it.code != BROKER_DRAINED.code);
-        let own = own.filter_map(|it| {
-            Some(Incident::new(
-                table::find(&it.code)?.code,
-                Cause::Text(it.text.clone().into()),
-                now,
-            ))
-        });
-        reconcile(
-            record,
-            (Kind::Server, &Name::default()),
-            &Vec::from_iter(own),
-            (now, false),
-        );
+        let mut own = Vec::new();
+        for finding in of_server.0.iter().filter(|it| it.subjects.is_empty()) {
+            if let Some(check) = table::find(&finding.code).filter(|_| !finding.is(BROKER_DRAINED))
+            {
+                let cause = Cause::Text(finding.text.clone().into());
+                own.push(Incident::new(check.code, cause, now));
+            }
+        }
+        reconcile(record, (Kind::Server, &Name::default()), &own, (now, false));
         let changed = take(&mut self.changed);
         if changed.is_empty() {
             return;
@@ -173,20 +163,15 @@ impl Names {
             }
         }
         for (name, change) in &changed {
-            let group = present.snapshot.group_named(name);
+            let (subject, group) = ((Kind::BrokerName, name), present.snapshot.group_named(name));
             // Only a master brings topics back.
             if group.is_some_and(|it| it.has_master()) {
                 record.remove_left_topics(name);
                 let end = Ending::Recovered(None).at(change.time);
-                record.close((Kind::BrokerName, name), |it| it.fate().is_some(), &end);
+                record.close(subject, |it| it.fate().is_some(), &end);
             }
             let wanted = failing.remove(name).unwrap_or_default();
-            reconcile(
-                record,
-                (Kind::BrokerName, name),
-                &wanted,
-                (change.time, group.is_none()),
-            );
+            reconcile(record, subject, &wanted, (change.time, group.is_none()));
         }
     }
 }
@@ -204,41 +189,40 @@ fn incident_of(finding: &Finding, subject: &Failing, since: i64) -> Option<Incid
     })
 }
 
+/// Whether `open` already stands for what a check has `found`.
+fn is_same(open: &Incident, found: &Incident) -> bool {
+    // What an election waits for decides what the operator must do, so each wait has its own incident.
+    let has_same_cause = open.code != NO_ELECTED_MASTER.code || open.cause == found.cause;
+    (&open.code, &open.addr) == (&found.code, &found.addr)
+        && has_same_cause
+        && !open.stands_for_topics()
+}
+
+fn is_open(record: &Record, (kind, name): (Kind, &Name), found: &Incident) -> bool {
+    let open = record.open.incidents(kind, name);
+    open.iter().any(|it| is_same(it, found))
+}
+
 /// Makes `wanted` the open incidents of a subject. `is_gone` tells that it has no broker left.
 fn reconcile(
     record: &mut Record,
-    (kind, name): (Kind, &Name),
+    subject @ (kind, name): (Kind, &Name),
     wanted: &[Incident],
     (time, is_gone): (i64, bool),
 ) {
-    let is_same = |a: &Incident, b: &Incident| {
-        // What an election waits for decides what the operator must do, so each wait has its own incident.
-        let has_same_cause = a.code != NO_ELECTED_MASTER.code || a.cause == b.cause;
-        (&a.code, &a.addr) == (&b.code, &b.addr) && has_same_cause && !a.stands_for_topics()
-    };
-    let is_open = |record: &Record, new: &Incident| {
-        record
-            .open
-            .incidents(kind, name)
-            .iter()
-            .any(|it| is_same(it, new))
-    };
     let is_over = |it: &Incident| {
         it.code != FLAPPING && !it.stands_for_topics() && !wanted.iter().any(|new| is_same(it, new))
     };
-    let new = Vec::from_iter(wanted.iter().filter(|it| !is_open(record, it)));
+    let new = Vec::from_iter(wanted.iter().filter(|it| !is_open(record, subject, it)));
     let is_superseded = |it: &Incident| {
-        new.iter()
-            .any(|new| is_gone || it.addr == new.addr && (it.addr.is_some() || it.code == new.code))
+        let succeeds =
+            |new: &&Incident| it.addr == new.addr && (it.addr.is_some() || it.code == new.code);
+        is_over(it) && new.iter().any(|new| is_gone || succeeds(new))
     };
-    record.close(
-        (kind, name),
-        |it| is_over(it) && is_superseded(it),
-        &Ending::Superseded.at(time),
-    );
-    record.close((kind, name), is_over, &Ending::Recovered(None).at(time));
+    record.close(subject, is_superseded, &Ending::Superseded.at(time));
+    record.close(subject, is_over, &Ending::Recovered(None).at(time));
     for incident in new {
-        if !is_open(record, incident) && !record.open(kind, name, incident.clone()) {
+        if !is_open(record, subject, incident) && !record.open(kind, name, incident.clone()) {
             record.open.coverage.brokers_dropped = Some(time);
         }
     }
@@ -246,26 +230,16 @@ fn reconcile(
 
 /// Opens the incidents of brokers that have left since the last round. One of them may return before the next.
 fn record_short_absence(name: &Name, last_round: i64, record: &mut Record) {
-    let recent = record
-        .open
-        .brokers
-        .named(name)
-        .filter(|it| it.time >= last_round);
-    let incidents = Vec::from_iter(recent.map(|broker| {
-        let check = if broker.is_missing() {
-            BROKER_MISSING
-        } else {
-            BROKER_STOPPED
+    let absent = record.open.brokers.named(name);
+    for broker in Vec::from_iter(absent.filter(|it| it.time >= last_round).cloned()) {
+        let check = match broker.is_missing() {
+            true => BROKER_MISSING,
+            false => BROKER_STOPPED,
         };
         let cause = Cause::Text(broker.departure.phrase().into());
-        Incident {
-            addr: Some(broker.addr.clone()),
-            ..Incident::new(check.code, cause, broker.last_heard())
-        }
-    }));
-    for incident in incidents {
-        let mut open = record.open.incidents(Kind::BrokerName, name).iter();
-        if !open.any(|it| (&it.code, &it.addr) == (&incident.code, &incident.addr)) {
+        let mut incident = Incident::new(check.code, cause, broker.last_heard());
+        incident.addr = Some(broker.addr);
+        if !is_open(record, (Kind::BrokerName, name), &incident) {
             record.open(Kind::BrokerName, name, incident);
         }
     }

@@ -12,7 +12,7 @@ mod verdict;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
+use std::mem::{replace, take};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use super::record::brokers::AbsentBroker;
 use super::record::format::Saved;
 use super::record::{Forgotten, Record};
 use super::rejected::RejectedBrokers;
-use crate::collect::CollectTree as _;
+use super::writable::order_tables;
 use crate::controller::Health;
 use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
 use crate::route::snapshot::Snapshot;
@@ -71,12 +71,12 @@ pub(crate) struct Monitor {
     topics: Topics,
     changes: ChangeLines,
     needs_full_pass: bool,
-    /// The KV tables of the last round, and whether routes had their `orderTopicConf`.
-    orders: (Arc<Kv>, bool),
+    /// The KV tables of the last round, if routes had their `orderTopicConf`.
+    orders: Option<Arc<Kv>>,
     /// The last report of the embedded controller while it had a leader and kept up.
     controller: Option<Arc<Report>>,
     /// The hosts of the connections in conflicts. Finding one reads all clients.
-    hosts: BTreeMap<u64, Option<IpAddr>>,
+    hosts: BTreeMap<u64, IpAddr>,
     failed_before_start: Arc<FailedBrokers>,
     started: i64,
     last_round: Now,
@@ -92,7 +92,7 @@ impl Monitor {
             topics: Topics::new(now.wall_ms),
             changes: ChangeLines::default(),
             needs_full_pass: true,
-            orders: Default::default(),
+            orders: None,
             controller: None,
             hosts: BTreeMap::new(),
             failed_before_start: Arc::default(),
@@ -233,7 +233,7 @@ impl Monitor {
 
     /// Applies the notes. Returns when the KV tables, the settings or the silent masters last changed.
     fn follow(&mut self, items: Vec<(i64, Item)>, snapshot: &Snapshot) -> Option<i64> {
-        let mut overlay_time = None;
+        let (mut overlay_time, last_round) = (None, self.last_round.wall_ms);
         let mut losses = Losses::new(&mut self.record, snapshot);
         losses.prepare(&items);
         for (time, item) in items {
@@ -247,12 +247,7 @@ impl Monitor {
             for note in notes.list {
                 match note {
                     Note::Member(event) => {
-                        self.names.follow_member(
-                            time,
-                            event,
-                            self.last_round.wall_ms,
-                            losses.record,
-                        );
+                        (self.names).follow_member(time, event, last_round, losses.record);
                     }
                     Note::Heard(name) => self.names.mark(&name, Change::at(time)),
                     Note::Group(change) => {
@@ -290,21 +285,16 @@ impl Monitor {
 
     /// Marks the topics whose `orderTopicConf` has changed.
     fn follow_orders(&mut self, snapshot: &Snapshot, time: i64) {
-        let is_sent = snapshot.settings.order_message_enable || snapshot.settings.cluster_test;
-        let (old, was_sent) =
-            std::mem::replace(&mut self.orders, (Arc::clone(&snapshot.kv), is_sent));
-        if is_sent == was_sent && (!is_sent || Arc::ptr_eq(&old, &snapshot.kv)) {
+        let new = order_tables(snapshot);
+        let old = replace(&mut self.orders, new.cloned());
+        if old.as_ref().map(Arc::as_ptr) == new.map(Arc::as_ptr) {
             return;
         }
-        for (kv, other) in [(&old, &snapshot.kv), (&snapshot.kv, &old)] {
-            for (topic, order) in kv
-                .namespace(ORDER_TOPIC_CONFIG)
-                .iter()
-                .flat_map(|it| it.iter())
-            {
-                if is_sent != was_sent
-                    || other.get(ORDER_TOPIC_CONFIG, topic).map(|it| &**it) != Some(order)
-                {
+        for (kv, other) in [(old.as_ref(), new), (new, old.as_ref())] {
+            let orders = kv.and_then(|it| it.namespace(ORDER_TOPIC_CONFIG));
+            for (topic, order) in orders.iter().flat_map(|it| it.iter()) {
+                let other = other.and_then(|it| it.get(ORDER_TOPIC_CONFIG, topic));
+                if other.is_none_or(|it| **it != *order) {
                     self.topics.mark_named(topic, snapshot, time);
                 }
             }
@@ -368,22 +358,11 @@ impl Monitor {
             .chain(self.watches.sharing_addresses())
             .filter_map(|id| snapshot.group(id));
         let found = snapshot.conflicts(groups.flat_map(|group| snapshot.live_members(group)));
-        let connections = found
-            .iter()
-            .flat_map(|it| &it.claims)
-            .map(|claim| claim.conn);
         let known = take(&mut self.hosts);
-        let with_host = |conn| {
-            (
-                conn,
-                known
-                    .get(&conn)
-                    .copied()
-                    .flatten()
-                    .or_else(|| host_of(conn)),
-            )
-        };
-        self.hosts = connections.map(with_host).collect_tree();
-        present.conflicts = conflicts::locate(found, |conn| *self.hosts.get(&conn)?);
+        present.conflicts = conflicts::locate(found, |conn| {
+            let host = known.get(&conn).copied().or_else(|| host_of(conn))?;
+            self.hosts.insert(conn, host);
+            Some(host)
+        });
     }
 }

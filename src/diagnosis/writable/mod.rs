@@ -4,11 +4,12 @@ pub(crate) mod choice;
 
 use std::collections::BTreeMap;
 use std::iter::once;
+use std::sync::Arc;
 
 use self::choice::{Holder, Route};
 use crate::diagnosis::phrases::{count, few};
 use crate::route::JsonFormat;
-use crate::route::kv::ORDER_TOPIC_CONFIG;
+use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
 use crate::route::read::audience::Audience;
 use crate::route::read::route::{RouteQuery, write_entries};
 use crate::route::snapshot::Snapshot;
@@ -47,12 +48,15 @@ pub(crate) fn route_of<'a>(
     }
 }
 
+/// The KV tables, if routes have their `orderTopicConf`.
+pub(super) fn order_tables(snapshot: &Snapshot) -> Option<&Arc<Kv>> {
+    let settings = &snapshot.settings;
+    (settings.order_message_enable || settings.cluster_test).then_some(&snapshot.kv)
+}
+
 /// The `orderTopicConf` in the route of a topic.
 fn order_conf<'a>(snapshot: &'a Snapshot, topic: &str) -> Option<&'a str> {
-    let settings = &snapshot.settings;
-    let is_sent = settings.order_message_enable || settings.cluster_test;
-    let conf = is_sent.then(|| snapshot.kv.get(ORDER_TOPIC_CONFIG, topic))??;
-    Some(conf)
+    Some(order_tables(snapshot)?.get(ORDER_TOPIC_CONFIG, topic)?)
 }
 
 /// Whether an `orderTopicConf` or a static mapping overrides the permissions, so that only the whole route can tell.
