@@ -5,11 +5,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{ENTRY_BYTES, Entry, Ledger};
-use super::newcomers::Newcomers;
+use super::newcomers::{Group, Newcomers};
 use crate::diagnosis::incident::Departure;
 use crate::route::Name;
 use crate::route::command::{BrokerRef, Event};
 use crate::route::snapshot::Snapshot;
+use crate::wire::model::MASTER_ID;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AbsentBroker {
@@ -160,10 +161,25 @@ impl AbsentBrokers {
         } else {
             is_new = lost.is_none() && holder.is_empty();
         }
-        let absent = self.named(name).filter(|it| is_same(it));
-        let absent = Vec::from_iter(absent.map(|it| (it.key(), it.time)));
-        for key in self.newcomers.complete((key, time), is_new, &absent) {
-            self.ledger.remove(&key);
+        let is_newcomer = is_new && broker.broker_id != MASTER_ID;
+        self.complete(&(name.clone(), cluster.clone()), is_newcomer, time);
+    }
+
+    /// Removes the absent brokers of a group that has a master and its old size again.
+    fn complete(&mut self, group: &Group, has_newcomer: bool, time: i64) {
+        let absent = Vec::from_iter(of_group(&self.ledger, group).cloned());
+        if let Some(since) = absent.iter().map(|it| it.time).min() {
+            if has_newcomer {
+                self.newcomers.add(group, time);
+            }
+            let lacks_master = absent.iter().any(|it| it.id == MASTER_ID);
+            if lacks_master || self.newcomers.since(group, since).len() < absent.len() {
+                return;
+            }
+        }
+        self.newcomers.clear(group);
+        for broker in absent {
+            self.ledger.remove(&broker.key());
         }
     }
 
@@ -174,18 +190,20 @@ impl AbsentBrokers {
     ) -> Vec<AbsentBroker> {
         let retired = self.ledger.remove_if(is_retired);
         for broker in &retired {
-            let others = self
-                .named(&broker.name)
-                .filter(|it| it.cluster == broker.cluster);
-            let since = others.map(|it| it.time.min(broker.time)).min();
-            self.newcomers.retire(broker.key(), since);
+            let group = (broker.name.clone(), broker.cluster.clone());
+            match of_group(&self.ledger, &group).map(|it| it.time).min() {
+                None => self.newcomers.clear(&group),
+                // A master's replacement is no newcomer.
+                Some(_) if broker.id == MASTER_ID => {}
+                Some(since) => self.newcomers.retire(group, since.min(broker.time)),
+            }
         }
         retired
     }
 
     pub(super) fn expire_before(&mut self, time: i64) -> Vec<AbsentBroker> {
         let expired = self.ledger.remove_if(|it| it.time < time);
-        self.newcomers.expire(&self.ledger);
+        (self.newcomers).expire(|group| of_group(&self.ledger, group).next().is_some());
         expired
     }
 
@@ -210,6 +228,16 @@ impl AbsentBrokers {
         self.ledger.insert(broker);
         true
     }
+}
+
+fn of_group<'a>(
+    ledger: &'a Ledger<AbsentBroker>,
+    (name, cluster): &Group,
+) -> impl Iterator<Item = &'a AbsentBroker> {
+    ledger
+        .named(name)
+        .iter()
+        .filter(move |it| it.cluster == *cluster)
 }
 
 #[cfg(test)]

@@ -9,18 +9,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::ledger::{Entry, Ledger};
 use crate::route::Name;
-use crate::wire::model::MASTER_ID;
 
 /// Beyond this, the oldest newcomer is dropped, and its group needs `namesrv forget`.
 const MAX_NEWCOMERS: usize = 1024;
 
-/// The broker name, cluster and id of an absent broker.
-type Key = (Name, Name, i64);
-
 /// A broker name and its cluster.
-type Group = (Name, Name);
+pub(super) type Group = (Name, Name);
 
 #[derive(Clone, Default)]
 pub(super) struct Newcomers {
@@ -31,61 +26,7 @@ pub(super) struct Newcomers {
 }
 
 impl Newcomers {
-    /// Notes that a broker has joined a group, in which `absent` have been absent since their times. Returns the keys of those if
-    /// the group has a master and its old size again.
-    pub(super) fn complete(
-        &mut self,
-        ((name, cluster, id), time): (Key, i64),
-        is_new: bool,
-        absent: &[(Key, i64)],
-    ) -> Vec<Key> {
-        let (group, keys) = (
-            (name, cluster),
-            Vec::from_iter(absent.iter().map(|(key, _)| key.clone())),
-        );
-        if let Some(since) = absent.iter().map(|(_, time)| *time).min() {
-            if is_new && id != MASTER_ID {
-                self.add(&group, time);
-            }
-            let newcomers = self
-                .joined
-                .iter()
-                .filter(|it| it.1 >= since && it.0 == group);
-            if newcomers.count() < keys.len() || keys.iter().any(|key| key.2 == MASTER_ID) {
-                return Vec::new();
-            }
-        }
-        self.clear(&group);
-        keys
-    }
-
-    /// Notes that a broker was forgotten. If others of its group are still absent, `since` is the time at which
-    /// the first of them all left.
-    pub(super) fn retire(&mut self, (name, cluster, id): Key, since: Option<i64>) {
-        let group = (name, cluster);
-        let Some(since) = since else {
-            return self.clear(&group);
-        };
-        match self
-            .joined
-            .iter()
-            .position(|it| it.1 >= since && it.0 == group)
-        {
-            // A master's replacement is no newcomer.
-            _ if id == MASTER_ID => {}
-            Some(index) => drop(self.joined.remove(index)),
-            None => *self.vacancies.entry(group).or_default() += 1,
-        }
-    }
-
-    /// Drops the vacancies of groups that have no absent broker any more.
-    pub(super) fn expire(&mut self, absent: &Ledger<impl Entry<Key = Key>>) {
-        self.vacancies.retain(|(name, cluster), _| {
-            absent.named(name).iter().any(|it| it.key().1 == *cluster)
-        });
-    }
-
-    fn add(&mut self, group: &Group, time: i64) {
+    pub(super) fn add(&mut self, group: &Group, time: i64) {
         if let Some(vacancies) = self.vacancies.get_mut(group).filter(|it| **it > 0) {
             *vacancies -= 1;
             return;
@@ -96,8 +37,29 @@ impl Newcomers {
         self.joined.push_back((group.clone(), time));
     }
 
-    fn clear(&mut self, group: &Group) {
+    /// The indices of the newcomers that have joined a group since this time.
+    pub(super) fn since(&self, group: &Group, time: i64) -> Vec<usize> {
+        let all = self.joined.iter().enumerate();
+        let own = all.filter(|(_, it)| it.1 >= time && it.0 == *group);
+        own.map(|(index, _)| index).collect()
+    }
+
+    /// Notes that a slave was forgotten, in a group that has had absent brokers since this time.
+    pub(super) fn retire(&mut self, group: Group, time: i64) {
+        match self.since(&group, time).first() {
+            Some(index) => drop(self.joined.remove(*index)),
+            None => *self.vacancies.entry(group).or_default() += 1,
+        }
+    }
+
+    /// Called when a group has no absent broker any more.
+    pub(super) fn clear(&mut self, group: &Group) {
         self.joined.retain(|it| it.0 != *group);
         self.vacancies.remove(group);
+    }
+
+    /// Drops the vacancies of groups that have no absent broker any more.
+    pub(super) fn expire(&mut self, has_absent: impl Fn(&Group) -> bool) {
+        self.vacancies.retain(|group, _| has_absent(group));
     }
 }
