@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 
 use serde::Serialize;
 
+use super::checks::table::Severity;
 use super::incident::{End, Incident, Kind, TOPIC_ABSENT, UNKNOWN};
 use super::lines::Line;
 use super::lines::incidents::IncidentLines;
@@ -44,7 +45,7 @@ impl Row {
     fn new(incident: &Incident, end: Option<&End>) -> Self {
         Self {
             code: incident.code.clone(),
-            is_problem: incident.is_problem(),
+            is_problem: incident.severity() == Severity::Problem,
             why: incident.cause.text().into_owned(),
             broker_name: incident.cause.broker_name().cloned(),
             broker_addr: incident.addr.clone(),

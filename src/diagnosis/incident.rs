@@ -125,8 +125,8 @@ impl Incident {
         self.outage_began.is_some()
     }
 
-    pub(crate) fn is_problem(&self) -> bool {
-        table::find(&self.code).is_some_and(|it| it.severity == Severity::Problem)
+    pub(crate) fn severity(&self) -> Severity {
+        table::find(&self.code).map_or(Severity::Notice, |it| it.severity)
     }
 
     /// Whether the server has missed its beginning or its end.

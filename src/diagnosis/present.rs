@@ -1,7 +1,7 @@
 //! Everything that the health checks read.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::checks::finding::Findings;
@@ -51,8 +51,8 @@ pub(crate) struct Present {
     pub(super) failed_before_start: Arc<FailedBrokers>,
 }
 
-/// By address, the codes of the checks that a broker has failed.
-pub(super) type FailedBrokers = BTreeMap<Name, Vec<Cow<'static, str>>>;
+/// The addresses of brokers, each with the code of a check that it has failed.
+pub(super) type FailedBrokers = BTreeSet<(Name, Cow<'static, str>)>;
 
 /// What the checks examine.
 #[derive(Clone, Copy)]
@@ -109,8 +109,7 @@ impl Present {
 
     /// Whether the broker failed this check when the last process ended.
     pub(super) fn has_failed_before_start(&self, check: &Check, entry: &LiveEntry) -> bool {
-        let codes = self.failed_before_start.get(&entry.addr);
-        codes.is_some_and(|codes| codes.iter().any(|code| code == check.code))
+        (self.failed_before_start).contains(&(entry.addr.clone(), check.code.into()))
     }
 
     pub(crate) fn is_late(&self, entry: &LiveEntry) -> bool {

@@ -111,15 +111,8 @@ fn describe(incident: &Incident, began: i64, end: Option<&End>) -> Line {
     };
     let mut details = Vec::new();
     if message.starts_with("health check") {
-        let severity = if incident.is_problem() {
-            "problem"
-        } else {
-            "notice"
-        };
-        details.extend([
-            ("check", incident.code.clone()),
-            ("severity", severity.into()),
-        ]);
+        details.push(("check", incident.code.clone()));
+        details.push(("severity", Cow::Borrowed(incident.severity().into())));
     }
     let why = match how {
         Some(Ending::Forgotten) => Some("namesrv forget".into()),

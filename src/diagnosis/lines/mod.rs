@@ -52,10 +52,9 @@ impl Line {
                 topics: run.to_vec(),
                 ..self.clone()
             }));
-            parts
-                .last_mut()
-                .iter_mut()
-                .for_each(|it| it.unnamed = unnamed);
+            if let Some(last) = parts.last_mut() {
+                last.unnamed = unnamed;
+            }
             return parts;
         }
         let (brokers, addrs) = (take(&mut self.brokers), take(&mut self.addrs));
@@ -74,29 +73,24 @@ impl Line {
     pub(crate) fn fields(&self, named: usize) -> Vec<(&'static str, String)> {
         let names = |names: &[Name], more: usize| {
             let first = names.iter().take(named).map(|name| quoted(name));
-            (!names.is_empty()).then(|| list(first, names.len() + more))
+            list(first, names.len() + more)
         };
-        let addrs = self.addrs.iter().take(named);
-        let lists = [
-            ("topics", names(&self.topics, 0)),
-            (
-                "unnamed",
-                (self.unnamed > 0).then(|| self.unnamed.to_string()),
-            ),
-            ("broker", names(&self.brokers, self.more_brokers)),
-            (
-                "addr",
-                (!self.addrs.is_empty()).then(|| list(addrs, self.addrs.len())),
-            ),
-        ];
-        let lists = lists
-            .into_iter()
-            .filter_map(|(name, text)| Some((name, text?)));
-        let details = self
-            .details
-            .iter()
-            .map(|(name, text)| (*name, text.to_string()));
-        lists.chain(details).collect()
+        let mut fields = Vec::new();
+        if !self.topics.is_empty() {
+            fields.push(("topics", names(&self.topics, 0)));
+        }
+        if self.unnamed > 0 {
+            fields.push(("unnamed", self.unnamed.to_string()));
+        }
+        if !self.brokers.is_empty() {
+            fields.push(("broker", names(&self.brokers, self.more_brokers)));
+        }
+        if !self.addrs.is_empty() {
+            let first = self.addrs.iter().take(named);
+            fields.push(("addr", list(first, self.addrs.len())));
+        }
+        fields.extend(self.details.iter().map(|it| (it.0, it.1.to_string())));
+        fields
     }
 }
 

@@ -27,6 +27,7 @@ use super::record::format::Saved;
 use super::record::{Forgotten, Record};
 use super::rejected::RejectedBrokers;
 use super::writable::order_tables;
+use crate::collect::CollectTree as _;
 use crate::controller::Health;
 use crate::route::kv::{Kv, ORDER_TOPIC_CONFIG};
 use crate::route::snapshot::Snapshot;
@@ -109,16 +110,10 @@ impl Monitor {
         self.topics.known_since = time.unwrap_or(self.started).min(self.started);
         self.record.restore(saved, snapshot);
         Losses::new(&mut self.record, snapshot).restore(topics, gaps);
-        let (names, mut failed) = (
-            self.record.open.of_kind(Kind::BrokerName),
-            FailedBrokers::new(),
-        );
-        for incident in names.unordered().flat_map(|it| &it.incidents) {
-            if let Some(addr) = incident.addr.clone() {
-                failed.entry(addr).or_default().push(incident.code.clone());
-            }
-        }
-        self.failed_before_start = Arc::new(failed);
+        let names = self.record.open.of_kind(Kind::BrokerName).unordered();
+        let incidents = names.flat_map(|it| &it.incidents);
+        let failed = incidents.filter_map(|it| Some((it.addr.clone()?, it.code.clone())));
+        self.failed_before_start = Arc::new(failed.collect_tree());
         if let Some(time) = time {
             (self.record).add_unknown(time, self.started, "the server was down");
         }

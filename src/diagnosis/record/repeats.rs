@@ -17,6 +17,7 @@ const ENTRY_BYTES: usize = 64;
 
 pub(super) struct Repeats(HashMap<u64, Window, RandomState>);
 
+#[derive(Default)]
 pub(super) struct Window {
     pub(super) began: i64,
     outages: u8,
@@ -52,11 +53,9 @@ impl Repeats {
         if self.bytes() >= limit_bytes && !self.0.contains_key(&key) {
             return;
         }
-        let window = self.0.entry(key).or_insert(Window {
+        let window = self.0.entry(key).or_insert_with(|| Window {
             began: now,
-            outages: 0,
-            changes: 0,
-            is_announced: false,
+            ..Window::default()
         });
         let count = match how {
             Ending::Superseded => &mut window.changes,

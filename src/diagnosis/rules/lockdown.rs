@@ -44,50 +44,34 @@ impl PeersAtRisk {
     }
 
     /// A sentence for each rule that the settings prepare or enforce, and that some peers do not meet.
-    pub(crate) fn notices(&self, settings: &Settings) -> impl Iterator<Item = String> {
-        let (tls, has_accounts) = (&settings.tls, !settings.accounts.is_empty());
-        let has_certificate = !tls.test_mode && tls.mode != TlsMode::Disabled;
-        let asks_clients =
-            has_certificate && tls.auth_client && tls.need_client_auth == ClientAuth::Optional;
-        let must_sign = |role| settings.require_signature.include(role);
-        let rules = [
-            (
-                "namesrv.requireSignature=changes",
-                has_accounts && !must_sign(Role::Client),
-                must_sign(Role::Broker),
-                self.signed_changes,
-            ),
-            (
-                "namesrv.requireSignature=all",
-                has_accounts,
-                must_sign(Role::Client),
-                self.signed_requests,
-            ),
-            (
-                "tls.server.mode=enforcing",
-                has_certificate,
-                false,
-                self.tls,
-            ),
-            (
-                "tls.server.need.client.auth=require",
-                asks_clients,
-                false,
-                self.client_certificate,
-            ),
-        ];
-        rules
-            .into_iter()
-            .filter_map(|(rule, is_relevant, is_in_force, peers)| {
-                let verb = if is_in_force {
-                    "rejects"
-                } else {
-                    "would reject"
-                };
-                let subject = count(peers, "connected peer", "connected peers");
-                (is_relevant && peers > 0).then(|| {
-                    format!("{rule} {verb} {subject}; /clients shows how each authenticates.")
-                })
-            })
+    pub(crate) fn notices(&self, settings: &Settings) -> Vec<String> {
+        let (tls, mut notices) = (&settings.tls, Vec::new());
+        let mut add = |rule: &str, is_in_force: bool, peers: usize| {
+            let verb = if is_in_force {
+                "rejects"
+            } else {
+                "would reject"
+            };
+            let subject = count(peers, "connected peer", "connected peers");
+            let text = format!("{rule} {verb} {subject}; /clients shows how each authenticates.");
+            notices.extend((peers > 0).then_some(text));
+        };
+        if !settings.accounts.is_empty() {
+            let [changes, all] =
+                [Role::Broker, Role::Client].map(|it| settings.require_signature.include(it));
+            if !all {
+                let rule = "namesrv.requireSignature=changes";
+                add(rule, changes, self.signed_changes);
+            }
+            add("namesrv.requireSignature=all", all, self.signed_requests);
+        }
+        if !tls.test_mode && tls.mode != TlsMode::Disabled {
+            add("tls.server.mode=enforcing", false, self.tls);
+            if tls.auth_client && tls.need_client_auth == ClientAuth::Optional {
+                let rule = "tls.server.need.client.auth=require";
+                add(rule, false, self.client_certificate);
+            }
+        }
+        notices
     }
 }

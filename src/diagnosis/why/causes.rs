@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{SentAction, Sources};
+use super::Sources;
 use crate::diagnosis::checks::table::TOPIC_READ_ONLY;
 use crate::diagnosis::history::Row;
 use crate::diagnosis::phrases::{few, naming, time};
 use crate::diagnosis::present::Present;
 use crate::diagnosis::record::open::hash_of;
 use crate::diagnosis::writable::choice::{Choice, Obstacle, Route, Rule};
+use crate::route::Name;
 use crate::route::read::silent::Exemption;
 use crate::route::snapshot::Snapshot;
-use crate::session::tally::AdminAction;
+use crate::session::tally::AdminAction::{self, AddWritePerm, Drain, Hide, WipeWritePerm};
 use crate::wire::model::MASTER_ID;
 
 /// For each obstacle, the explanation gives the history of this many broker names.
@@ -45,9 +46,9 @@ pub(super) fn obstacles<'a>(
     for (obstacle, names) in by_obstacle {
         reasons.extend(sentence(obstacle, &few(&names), choice.rule));
         let detail = |name: &&str| match obstacle {
-            Obstacle::Hidden | Obstacle::Drained => last_drain(sources, name),
+            Obstacle::Hidden | Obstacle::Drained => last_action(sources, name, [Drain, Hide]),
             Obstacle::NoMaster | Obstacle::NotInRoute => absent_master(present, name),
-            Obstacle::ReadOnly => last_wipe(sources, name),
+            Obstacle::ReadOnly => last_action(sources, name, [WipeWritePerm, AddWritePerm]),
             _ => None,
         };
         reasons.extend(names.iter().take(DETAILS).filter_map(detail));
@@ -162,42 +163,30 @@ pub(super) fn earlier_cause(incidents: &[Row]) -> Option<String> {
 fn absent_master(present: &Present, name: &str) -> Option<String> {
     let mut absent = present.open.brokers.named(name);
     let master = absent.find(|broker| broker.id == MASTER_ID)?;
-    let (addr, at, reason) = (
-        &master.addr,
-        time(master.time),
-        present.departure_phrase(master),
-    );
+    let (addr, at) = (&master.addr, time(master.time));
+    let reason = present.departure_phrase(master);
     Some(format!(
         "The master of {name}, {addr}, was removed at {at} because {reason}."
     ))
 }
 
-/// The last wipeWritePerm among the recent actions, unless addWritePerm has followed it.
-fn last_wipe(sources: &Sources<'_>, name: &str) -> Option<String> {
-    let (wipe, undo) = (
-        AdminAction::WipeWritePerm(name.into()),
-        AdminAction::AddWritePerm(name.into()),
-    );
-    let (sent, sender, at) = last_action(sources, |action| *action == wipe || *action == undo)?;
-    (sent.action == wipe).then(|| format!("{sender} sent wipeWritePerm for {name} at {at}."))
-}
-
-fn last_drain(sources: &Sources<'_>, name: &str) -> Option<String> {
-    let drains = [AdminAction::Drain, AdminAction::Hide].map(|kind| kind(name.into()));
-    let (_, sender, at) = last_action(sources, |action| drains.contains(action))?;
-    Some(format!("{sender} drained {name} at {at}."))
-}
-
-/// The newest action that `is_wanted` accepts, with its sender and its time as the reader may see them.
-fn last_action<'a>(
-    sources: &'a Sources<'_>,
-    is_wanted: impl Fn(&AdminAction) -> bool,
-) -> Option<(&'a SentAction, &'a str, String)> {
-    let sent = sources.actions.iter().find(|it| is_wanted(&it.action))?;
-    let sender = if sources.hides_senders {
-        "An administrator"
-    } else {
-        &sent.sender
+/// Names the sender of the newest action of these `kinds` for a broker name.
+fn last_action(
+    sources: &Sources<'_>,
+    name: &str,
+    kinds: [fn(Name) -> AdminAction; 2],
+) -> Option<String> {
+    let wanted = kinds.map(|kind| kind(name.into()));
+    let sent = (sources.actions.iter()).find(|it| wanted.contains(&it.action))?;
+    let what = match sent.action {
+        Drain(_) | Hide(_) => "drained",
+        WipeWritePerm(_) => "sent wipeWritePerm for",
+        // addWritePerm has undone the last wipe.
+        _ => return None,
     };
-    Some((sent, sender, time(sent.time)))
+    let sender = match sources.hides_senders {
+        true => "An administrator",
+        false => &sent.sender,
+    };
+    Some(format!("{sender} {what} {name} at {}.", time(sent.time)))
 }
