@@ -40,7 +40,7 @@ impl Report {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct NodeReport {
     pub(crate) id: String,
@@ -122,6 +122,19 @@ impl NodeReport {
         self.state == NodeState::Running && self.leader.is_some() && self.is_voting
     }
 
+    /// The other controller that hears a master which this one does not hear, unless it relays for that master.
+    pub(crate) fn peer_that_hears(&self, broker_name: &str) -> Option<&str> {
+        match self.unheard_masters.get(broker_name)? {
+            Detour::HeardBy(peer) => Some(peer),
+            Detour::ServedBy(_) => None,
+        }
+    }
+
+    /// Whether this controller puts off an election in the group.
+    pub(crate) fn spares(&self, broker_name: &str) -> bool {
+        self.waits.contains_key(broker_name) || self.peer_that_hears(broker_name).is_some()
+    }
+
     pub(crate) fn starting(members: &Members) -> Self {
         let peers = members.all.iter().map(|peer| PeerReport {
             id: peer.id.clone(),
@@ -132,18 +145,9 @@ impl NodeReport {
         Self {
             id: members.own.id.clone(),
             address: members.own.address.clone(),
-            state: NodeState::Waiting,
             advice: Some("The controller is starting.".to_owned()),
-            leader: None,
-            is_leader: false,
-            term: 0,
-            is_voting: false,
-            are_elections_paused: false,
-            rejected_peers: BTreeMap::new(),
-            unheard_masters: BTreeMap::new(),
-            masters_only_here: Vec::new(),
-            waits: BTreeMap::new(),
             peers: peers.collect(),
+            ..Self::default()
         }
     }
 }
