@@ -115,7 +115,7 @@ fn setting_row(key: &Key) -> [String; 5] {
     [
         format!("`{}`", key.name),
         type_of(key),
-        default.map_or_else(String::new, |text| format!("`{text}`")),
+        default.map_or_default(|text| format!("`{text}`")),
         effect.to_owned(),
         meaning,
     ]

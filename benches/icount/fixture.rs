@@ -1,5 +1,6 @@
 //! Tables and registrations for the gates.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use namesrv::route::Now;
@@ -103,7 +104,7 @@ pub(crate) fn clustered(brokers: usize) -> Node {
         let now = if expires(broker) { EARLY } else { LATE };
         let r = in_cluster(broker / BROKERS_PER_CLUSTER, broker, &topics, counter);
         let outcome = node.apply(now, envelope_of(broker, r));
-        assert!(matches!(outcome, Outcome::Registered(_)));
+        assert_matches!(outcome, Outcome::Registered(_));
     };
     for broker in 0..brokers {
         let cluster = broker / BROKERS_PER_CLUSTER;

@@ -158,7 +158,7 @@ impl Target {
         let machine = Machine {
             tool_cpus: self.tool_cpus.clone(),
             server_pid,
-            server_cpus: server_pid.map(host::cpus_of).unwrap_or_default(),
+            server_cpus: server_pid.map_or_default(host::cpus_of),
             ..Machine::default()
         };
         let plan = Plan::new(options);

@@ -101,7 +101,7 @@ fn three_digits(value: f64, units: &[&str]) -> String {
 pub(crate) fn meaning(variant: &impl ValueEnum) -> String {
     let value = variant.to_possible_value();
     let help = value.as_ref().and_then(PossibleValue::get_help);
-    help.map(ToString::to_string).unwrap_or_default()
+    help.map_or_default(ToString::to_string)
 }
 
 /// Rounds to three decimals, which is enough for a result file.

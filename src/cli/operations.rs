@@ -321,6 +321,8 @@ impl DrainOptions {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn check_help(command: &mut clap::Command, path: &str) {
@@ -379,10 +381,7 @@ mod tests {
             "namesrv -Dx=y a=b health",
             "namesrv -n 127.0.0.1 9876 & health",
         ] {
-            assert!(
-                matches!(parse_line(line).command, Some(Command::Health(_))),
-                "{line}"
-            );
+            assert_matches!(parse_line(line).command, Some(Command::Health(_)), "{line}");
         }
     }
 

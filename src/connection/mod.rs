@@ -323,7 +323,7 @@ impl Connection {
     /// they keep the buffer, and a new one is returned.
     pub fn reclaim(&mut self) -> Output {
         let (unsent, buffer) = Batch::new(std::mem::take(&mut self.responses)).split();
-        self.responses = unsent.map(|batch| batch.output).unwrap_or_default();
+        self.responses = unsent.map_or_default(|batch| batch.output);
         buffer.unwrap_or_default()
     }
 

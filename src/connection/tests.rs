@@ -1,5 +1,6 @@
 //! Errors that the simulation has found, each reduced to its smallest case.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use ahash::RandomState;
@@ -121,7 +122,7 @@ fn reads_overtake_a_registration_that_waits_to_be_parsed_and_changes_do_not() {
         panic!("{first:?}");
     };
     for code in [904, 322, 106, 106, 106, 105, 901] {
-        assert!(matches!(step(&mut connection, 0), Step::Wait(events) if events.bytes));
+        assert_matches!(step(&mut connection, 0), Step::Wait(events) if events.bytes);
         receive(&mut connection, &of_code(code), 0);
         let batch = connection.next_batch().expect("a response");
         let bytes = batch.unsent_bytes();

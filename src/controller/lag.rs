@@ -60,7 +60,7 @@ impl History {
         let same = history
             .take()
             .filter(|it| (it.master, it.end.epoch) == (beat.id, epoch));
-        let mut samples = same.map(|it| it.samples).unwrap_or_default();
+        let mut samples = same.map_or_default(|it| it.samples);
         while samples.pop_back_if(|last| last.offset > offset).is_some() {}
         while (samples.get(1)).is_some_and(|next| next.first_reported_at + HISTORY_MS <= now) {
             samples.pop_front();

@@ -208,9 +208,7 @@ impl Liveness {
                 heard_since: clock.heard,
                 deadline: clock.heard.plus(timeout_ms),
                 has_grace_period: false,
-                refuted_holders: group
-                    .map(|group| hold.refuted_by(beat, group))
-                    .unwrap_or_default(),
+                refuted_holders: group.map_or_default(|group| hold.refuted_by(beat, group)),
                 reminders: (0, 0),
                 contact: Contact::default(),
                 connections: SmallVec::new(),

@@ -178,7 +178,7 @@ impl GroupReport {
         let mut members = self.members.iter();
         let holder = members.find(|member| member.epoch == Some(*broker_epoch));
         let name = |it: &MemberReport| format!("Broker {} at {} is ahead. ", it.id, it.address);
-        Some(format!("{}{trouble}", holder.map(name).unwrap_or_default()))
+        Some(format!("{}{trouble}", holder.map_or_default(name)))
     }
 
     pub(super) fn of_known(name: &str, ballot: &Ballot<'_>) -> Self {

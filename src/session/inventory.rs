@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn namespaces_behind_too_many_keys_are_reported_as_missing() {
-        let keys: Vec<_> = (0..MAX_KEYS).map(|key| format!("\"{key}\":\"\"")).collect();
+        let keys = Vec::from_fn(MAX_KEYS, |key| format!("\"{key}\":\"\""));
         let large = format!("\"a\":{{{}}}", keys.join(","));
         let small = r#""b":{"k":""}"#.to_owned();
         assert_eq!(list(&[large, small]), (r#""a""#.to_owned(), false));

@@ -97,7 +97,7 @@ impl Session {
 pub(super) fn no_route(reply: Reply<'_>, topic: Option<&str>, out: &mut Output) {
     let topic = topic.unwrap_or("null");
     let spare = reply.env.tally.map(|tally| &tally.spare_remark);
-    let mut remark = spare.map(RefCell::take).unwrap_or_default();
+    let mut remark = spare.map_or_default(RefCell::take);
     remark.clear();
     remark.push_str(remark::ROUTE_MISS_PREFIX);
     remark.push_str(topic);

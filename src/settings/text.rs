@@ -126,7 +126,7 @@ pub(crate) fn list_items(list: &str) -> impl Iterator<Item = &str> {
 /// Splits at LF, CR LF and CR.
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|byte| *byte == b'\n')
-        .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+        .map(|line| line.trim_suffix(b"\r"))
         .flat_map(|line| line.split(|byte| *byte == b'\r'))
 }
 

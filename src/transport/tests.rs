@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 #![allow(deprecated, reason = "the default provider is the one of the server")]
 
+use std::assert_matches;
 use std::io::{IoSlice, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -257,11 +258,7 @@ fn failed_handshake_leaves_an_alert_and_its_reason() {
     assert_eq!(result, Err(Failure::Tls));
     assert!(tls.error().is_some());
     // A record of two bytes, the first of which says that it is fatal.
-    assert!(
-        matches!(tls.unsent(), [0x15, 3, _, 0, 2, 2, _]),
-        "{:?}",
-        tls.unsent()
-    );
+    assert_matches!(tls.unsent(), [0x15, 3, _, 0, 2, 2, _], "{:?}", tls.unsent());
 }
 
 #[test]

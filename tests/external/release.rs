@@ -3,6 +3,7 @@
 //! All builds use the debug profile and the workspace's compiled dependencies. Their programs go
 //! to other folders, so that they replace none that is under test.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -56,10 +57,7 @@ fn assert_small_load_is_served(home: &Home, loadgen: &str, server: &Path) {
         .output()
         .unwrap();
     // Exit codes 3 and 5 depend on the machine's speed. A wrong response gives 4.
-    assert!(
-        matches!(output.status.code(), Some(0 | 3 | 5)),
-        "{output:?}"
-    );
+    assert_matches!(output.status.code(), Some(0 | 3 | 5), "{output:?}");
     let result: serde_json::Value = serde_json::from_str(&home.read("run.json")).unwrap();
     let rate = result["requests"]["route"]["answered_per_s"].as_f64();
     assert!(rate > Some(0.0), "{result}");

@@ -1,5 +1,6 @@
 //! Listeners, streams and connects.
 
+use std::assert_matches;
 use std::fs;
 use std::future::poll_fn;
 use std::io::{self, IoSlice, Read, Write};
@@ -251,10 +252,10 @@ fn a_broken_connection_is_an_error_and_no_signal(engine: Engine) {
         kinds
     });
     // the reset is reported once, as one of these errors; after that the socket is just closed
-    assert!(matches!(
+    assert_matches!(
         kinds[0],
         io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe
-    ));
+    );
     assert_eq!(kinds[1], io::ErrorKind::BrokenPipe);
 }
 

@@ -1,5 +1,6 @@
 //! Tables that reach the memory limit of a container refuse growth, and the server goes on.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -145,9 +146,9 @@ fn full_tables_warn_refuse_and_survive_a_restart() {
     };
     // The share of the tables holds 68 brokers. The others have got free memory.
     assert!(brokers > 90, "{brokers}");
-    assert!(matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit")));
+    assert_matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit"));
     let refusal = peer.ask(&put_kv("n", "k", &"v".repeat(200_000))).remark;
-    assert!(matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit")));
+    assert_matches!(refusal, Remark::Text(text) if text.contains("raise its memory limit"));
     site.server.wait_for_log(&["WARN", "The tables use"]);
     let why = site.json("/why?topic=refused");
     let reason = why["reasons"][0].as_str().unwrap();

@@ -184,7 +184,7 @@ fn read_from(log: &Path, start: u64) -> String {
     file.seek(SeekFrom::Start(start)).unwrap();
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).unwrap();
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 pub(crate) fn show_tail(name: &str, log: &Path) {

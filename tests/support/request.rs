@@ -389,7 +389,7 @@ fn compressed(spec: &RegisterSpec, five: bool) -> Vec<u8> {
     let version = spec
         .data_version
         .as_ref()
-        .map_or_else(String::new, |v| version_json(v, five));
+        .map_or_default(|v| version_json(v, five));
     push_part(&mut plain, &version);
     plain.extend((spec.topics.len() as u32).to_be_bytes());
     for t in &spec.topics {

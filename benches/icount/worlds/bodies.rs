@@ -1,5 +1,7 @@
 //! What brokers send every 30 seconds: a registration of 1,000 topics.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 
 use namesrv::session::{Next, Session};
@@ -72,10 +74,10 @@ fn unchanged() {
     out.buf.reserve(1024);
     let next = gate("unchanged/1000", || {
         let fed = session.feed(&frame, &env, &mut out);
-        assert!(matches!(fed.next, Next::Large(_)));
+        assert_matches!(fed.next, Next::Large(_));
         session.handle_large(&frame, &env, &mut out)
     });
-    assert!(matches!(next, Next::Receive));
+    assert_matches!(next, Next::Receive);
     assert!(String::from_utf8_lossy(&out.buf).contains("\"code\":0"));
 }
 

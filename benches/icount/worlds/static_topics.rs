@@ -1,6 +1,8 @@
 //! A broker joins and leaves a cluster in which every broker has the same static topics. The cost may grow only
 //! with the depth of the trees.
 
+use std::assert_matches;
+
 use namesrv::route::command::{Command, Envelope, Outcome};
 use namesrv::wire::register::TopicQueueMappingInfo;
 
@@ -29,7 +31,7 @@ pub(super) fn gates() {
             node.publish();
             outcome
         });
-        assert!(matches!(outcome, Outcome::Registered(_)));
+        assert_matches!(outcome, Outcome::Registered(_));
         assert_eq!(mapped_brokers(&node), size + 1);
         gate(&format!("static/leave/{size}"), || {
             node.apply(LATE, leaving);

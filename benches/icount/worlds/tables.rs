@@ -1,5 +1,7 @@
 //! The work of the writer, with tables of three sizes, and the index on which they are built.
 
+use std::assert_matches;
+
 use namesrv::route::Now;
 use namesrv::route::collections::index::Index;
 use namesrv::route::command::{Command, Envelope, Outcome};
@@ -63,7 +65,7 @@ fn change(node: &mut Node, name: &str, broker: usize) {
         node.publish();
         outcome
     });
-    assert!(matches!(outcome, Outcome::Registered(_)), "{all} topics");
+    assert_matches!(outcome, Outcome::Registered(_), "{all} topics");
     let after = route(node, &topic);
     assert_eq!(before.matches("\"readQueueNums\":8").count(), 16);
     assert_eq!(after.matches("\"readQueueNums\":8").count(), 15);
@@ -82,7 +84,7 @@ fn same_topics(node: &mut Node) {
         node.publish();
         outcome
     });
-    assert!(matches!(outcome, Outcome::Registered(r) if r.is_change));
+    assert_matches!(outcome, Outcome::Registered(r) if r.is_change);
 }
 
 /// A slave registers the topics of its master with a new version, and is checked for those that it lacks.
@@ -101,7 +103,7 @@ fn slave(node: &mut Node) {
         node.publish();
         outcome
     });
-    assert!(matches!(outcome, Outcome::Registered(r) if r.is_change && r.master.is_some()));
+    assert_matches!(outcome, Outcome::Registered(r) if r.is_change && r.master.is_some());
 }
 
 /// A 217 that gives one topic other queues at one broker, and its publish.
@@ -118,7 +120,7 @@ fn publish_one(node: &mut Node) {
         node.publish();
         outcome
     });
-    assert!(matches!(outcome, Outcome::Done));
+    assert_matches!(outcome, Outcome::Done);
     assert_eq!(
         route(node, &topic).matches("\"readQueueNums\":4").count(),
         1
@@ -252,7 +254,7 @@ pub(super) fn dense_gates(brokers: usize) {
     let save = gate(&format!("dense/{brokers}/save-a-join"), || {
         file.next(&node.snapshot, LATE)
     });
-    assert!(matches!(save, Save::Append(_)));
+    assert_matches!(save, Save::Append(_));
 }
 
 /// After a restart, a broker with 100,000 topics sends the second part of a split registration.
@@ -286,7 +288,7 @@ pub(super) fn restart_gate() {
         node.publish();
         file.next(&node.snapshot, LATE)
     });
-    assert!(matches!(save, Save::Append(_)));
+    assert_matches!(save, Save::Append(_));
     assert_eq!(node.snapshot.counts().0, 100_000);
 }
 

@@ -40,7 +40,7 @@ impl Limit {
                      `requests.route.p99_us > 2ms`; --fail-if also takes `slower` and `inconclusive`";
         let at = text.find(['<', '>']).ok_or(shape)?;
         let (metric, rest) = (text[..at].trim(), &text[at + 1..]);
-        let limit = rest.strip_prefix('=').unwrap_or(rest).trim();
+        let limit = rest.trim_prefix('=').trim();
         let is_ratio = limit.ends_with('x');
         if !is_known(metric) && (is_ratio || !is_extended(metric)) {
             check_path(metric)?;

@@ -105,7 +105,7 @@ fn cells(row: &Row, lacks_samples: bool) -> [String; 6] {
         text(&row.metric, row.a),
         text(&row.metric, row.b),
         format!("{:.3}", row.ratio),
-        row.interval.map(interval).unwrap_or_default(),
+        row.interval.map_or_default(interval),
         word_for(row.verdict, [row]).to_owned(),
     ]
 }

@@ -481,9 +481,7 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Stri
 pub(crate) fn check_verdict(result: &RunResult, why: String) -> Result<(), Stop> {
     let exit_code = result.exit_code;
     let is_valid = matches!(result.verdict, Verdict::Ok | Verdict::Slow);
-    is_valid
-        .then_some(())
-        .ok_or_else(|| Stop::new(exit_code, why))
+    is_valid.ok_or_else(|| Stop::new(exit_code, why))
 }
 
 impl Comparison {

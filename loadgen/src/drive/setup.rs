@@ -201,7 +201,7 @@ impl Core {
                 "only {ready} of {} brokers and clients could connect and register within {} s: {}",
                 self.peers.len(),
                 SETUP_LIMIT / SECOND,
-                last.map(ToString::to_string).unwrap_or_default(),
+                last.map_or_default(ToString::to_string),
             );
             let _ = self.messages.send(Message::Failed(text));
             self.stage = Stage::Over;

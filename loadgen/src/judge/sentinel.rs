@@ -317,7 +317,7 @@ mod tests {
     /// Returns the stall time detected when `threads` threads wait for a CPU from 100 to 200 ms.
     /// For `own_ms` of that time, the CPU runs other threads of the server.
     fn proven_ms(threads: usize, own_ms: Nanos) -> Nanos {
-        let mut all: Vec<Waits> = (0..threads).map(|_| Waits::default()).collect();
+        let mut all = Vec::from_fn(threads, |_| Waits::default());
         let mut proven = 0;
         for now_ms in 1..300_u64 {
             let own = now_ms.saturating_sub(100).min(own_ms) * MILLISECOND;

@@ -270,7 +270,7 @@ impl Topology {
 pub(crate) fn is_system_topic(name: &str, owners: &HashSet<&str>) -> bool {
     GLOBAL_TOPICS.iter().any(|(global, _)| name == *global)
         || name.starts_with("rmq_sys_")
-        || owners.contains(name.strip_suffix("_REPLY_TOPIC").unwrap_or(name))
+        || owners.contains(name.trim_suffix("_REPLY_TOPIC"))
 }
 
 pub(crate) fn cluster_name(cluster: u32) -> String {

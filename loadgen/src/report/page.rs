@@ -308,7 +308,7 @@ fn planned_events(result: &RunResult) -> Vec<(f64, String)> {
         let every_s = options.restart_every.0 as f64 / 1e9;
         let text = "the NameServer restarts".to_owned();
         let event = |number| (from_s + number as f64 * every_s, text.clone());
-        return (0..options.restart.len()).map(event).collect();
+        return Vec::from_fn(options.restart.len(), event);
     }
     let lost = format!("{:.0} % of the brokers are lost", options.lose * 100.0);
     let back = (

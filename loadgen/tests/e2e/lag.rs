@@ -1,5 +1,6 @@
 //! loadgen's own lag neither fails a healthy server nor passes a faulty one.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ fn responses_that_loadgen_reads_late_are_not_late() {
         "{text}"
     );
     assert_eq!(result["faults"]["late"], 0, "{text}");
-    assert!(matches!(code, 0 | 3), "{text}");
+    assert_matches!(code, 0 | 3, "{text}");
 }
 
 #[test]
@@ -89,7 +90,7 @@ fn no_scenario_blames_a_healthy_server_for_a_slow_reader() {
             run_line(([127, 0, 0, 1], 1).into(), &line)
         };
         let (code, text, _) = run_with(SLOW_READER, "");
-        assert!(matches!(code, 0 | 3), "{scenario}\n{text}");
+        assert_matches!(code, 0 | 3, "{scenario}\n{text}");
         // Without the lag there must be a verdict. A debug build needs the longer limit.
         let (code, text, _) = run_with("", "--read-delay=0 --slow=500ms");
         assert_eq!(code, 0, "{scenario}\n{text}");

@@ -1,5 +1,6 @@
 //! Only time that went to neither the server nor loadgen is excluded.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
@@ -47,7 +48,7 @@ fn waiting_for_another_program_is_a_stall() {
         is_over.store(true, Relaxed);
         finished.unwrap()
     });
-    assert!(matches!(code, 0 | 3), "{text}");
+    assert_matches!(code, 0 | 3, "{text}");
     assert!(
         result.answers.set_aside_share > 0.0 && text.contains("without stalls)"),
         "{text}"

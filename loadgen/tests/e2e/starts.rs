@@ -1,5 +1,6 @@
 //! Reports name the engine of a server that loadgen has started, and loadgen prints the server's warnings.
 
+use std::assert_matches;
 use std::fs;
 use std::thread;
 
@@ -26,7 +27,7 @@ fn run_in(home: &Home, line: &str, last: &[&str]) -> String {
         )
     };
     let (code, text) = thread::scope(|scope| scope.spawn(run).join().unwrap());
-    assert!(matches!(code, 0 | 3), "{text}");
+    assert_matches!(code, 0 | 3, "{text}");
     Vec::from_iter(text.split_whitespace()).join(" ")
 }
 
@@ -129,7 +130,7 @@ fn the_warnings_of_a_start_are_printed_once_and_within_limits() {
         let start = format!("warning: {option}: ");
         Vec::from_iter(text.lines().filter(|line| line.starts_with(&start)))
     };
-    assert!(matches!(of("--b")[..], [only] if only.contains("serverWorkerThreads")));
+    assert_matches!(of("--b")[..], [only] if only.contains("serverWorkerThreads"));
     let shown = of("--a");
     assert!(shown.len() == 11 && shown[10].contains("more warnings"));
     assert!(shown.iter().all(|line| line.len() < 500));

@@ -20,7 +20,7 @@ pub(super) fn is_broadcast(key: &str) -> bool {
 }
 
 fn group_of(key: &str) -> &str {
-    key.strip_suffix(BROADCAST_SUFFIX).unwrap_or(key)
+    key.trim_suffix(BROADCAST_SUFFIX)
 }
 
 /// Returns the part of `unread` that its connected group does not read, and the broadcasts of deleted groups.

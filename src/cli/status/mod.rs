@@ -74,7 +74,7 @@ impl StatusOptions {
         let (format, settings_args) = (options.format, SettingsArgs::of(options));
         let started_at = Instant::now();
         let members = context.settings.controller.members();
-        let controllers = members.map(|members| members.all).unwrap_or_default();
+        let controllers = members.map_or_default(|members| members.all);
         let read = || Cluster::read(servers, &controllers, identity, format == Format::Json);
         // A suggested command that changes something must not name the local server alone.
         let named = match context.has_named_servers(&self.servers) {

@@ -57,8 +57,7 @@ fn observe(world: &World, topic: usize, moments: &mut Vec<Moment>) {
         });
         let target = choice
             .as_ref()
-            .map(|it| it.at(&format!("b{group}")))
-            .unwrap_or_default();
+            .map_or_default(|it| it.at(&format!("b{group}")));
         late |= u8::from(is_late) << index;
         unconfirmed |= u8::from(master.is_some_and(|it| it.is_unconfirmed())) << index;
         serving |= u8::from(world.serves(*group, topic)) << index;

@@ -118,7 +118,7 @@ fn route_verdict(
     rows: &[Queues<'_>],
     may_be_created: bool,
 ) -> (Verdict, String) {
-    let place = zone.map_or_else(String::new, |zone| format!(" in zone {zone}"));
+    let place = zone.map_or_default(|zone| format!(" in zone {zone}"));
     let is_empty = !rows.iter().any(Queues::is_shown);
     if is_empty && rows.iter().any(Queues::is_in_other_zone) {
         let summary = format!("{topic} has an empty route{place}: the zone hides all its brokers.");

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::Arc;
 
 use ahash::RandomState;
@@ -125,8 +126,5 @@ fn allocator_caches_do_not_block_a_single_route() {
     }
     let route = WantedTurn::new(Class::Route, 0, 600_000);
     let decisions = [(); 2].map(|()| core.poll_turn(route, Rivals::default(), 0));
-    assert!(
-        matches!(decisions, [Decision::Grant(_), Decision::AwaitMemory]),
-        "{decisions:?}"
-    );
+    assert_matches!(decisions, [Decision::Grant(_), Decision::AwaitMemory]);
 }

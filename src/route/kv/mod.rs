@@ -317,6 +317,8 @@ fn entry_bytes(key: &str, value: &str) -> usize {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
+    use std::assert_matches;
+
     use super::*;
 
     fn put(kv: &Kv, namespace: &str, key: &str, value: &str) -> Kv {
@@ -498,9 +500,9 @@ mod tests {
             kv_total_bytes: 30,
             ..limits
         };
-        assert!(matches!(
+        assert_matches!(
             Kv::from_file(text(&kv).as_bytes(), &tight),
             Err(KvFileError::Limit(_))
-        ));
+        );
     }
 }

@@ -108,7 +108,7 @@ impl SharedRoutes {
 
     pub(in crate::route) fn list(&self) -> RouteList {
         let routes = self.0.get().map(|stored| stored.routes.load());
-        routes.map_or_else(Vec::new, |routes| routes.to_vec())
+        routes.map_or_default(|routes| routes.to_vec())
     }
 
     /// Replaces all bodies. If two cores do so at once, a body may be lost, and is built again.

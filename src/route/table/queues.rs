@@ -121,7 +121,7 @@ impl Table {
     /// The pages in which a group has entries.
     pub(super) fn pages_of(&self, group: u32) -> Vec<u32> {
         let membership = self.memberships.get(&group);
-        membership.map_or_else(Vec::new, |it| it.rows.pages())
+        membership.map_or_default(|it| it.rows.pages())
     }
 
     pub(super) fn topics_in_page(&self, group: u32, page: u32) -> Mask {

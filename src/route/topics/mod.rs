@@ -41,7 +41,7 @@ impl Topics {
     pub(super) fn entries(&self, id: u32) -> Entries<'_> {
         let records = self.page(page_of(id)).list_of(bit_of(id));
         Entries {
-            records: records.map(Records::iter).unwrap_or_default(),
+            records: records.map_or_default(Records::iter),
             topic: bit_of(id),
         }
     }

@@ -164,7 +164,7 @@ impl TopicNames {
     fn set_name(&mut self, id: u32, name: Option<&str>) {
         let (page, slot) = (page_of(id), (id % PAGE_TOPICS) as usize);
         let old = self.pages.get(page);
-        let (mut head, text) = old.map_or_else(Default::default, |old| (old.header, &old.slice));
+        let (mut head, text) = old.map_or_default(|old| (old.header, &old.slice));
         head.page = page;
         head.used = head.used & !bit_of(id) | name.map_or(0, |_| bit_of(id));
         if head.used == 0 {

@@ -46,9 +46,7 @@ impl Page {
         let lists = old.lists.iter().zip(&self.lists);
         let lists =
             lists.filter(|lists| !matches!(lists, (Some(old), Some(new)) if old.ptr_eq(new)));
-        lists.map(|(old, new)| {
-            [old, new].map(|list| list.as_ref().map(Records::iter).unwrap_or_default())
-        })
+        lists.map(|(old, new)| [old, new].map(|list| list.as_ref().map_or_default(Records::iter)))
     }
 
     /// The list that has the entries of a topic.

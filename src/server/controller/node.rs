@@ -126,7 +126,7 @@ impl Node {
 
     /// The last state that this node has applied.
     pub(super) fn groups(&self) -> Groups {
-        self.replica.get().map(Replica::groups).unwrap_or_default()
+        self.replica.get().map_or_default(Replica::groups)
     }
 
     pub(super) fn status(&self) -> Status {

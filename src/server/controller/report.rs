@@ -109,11 +109,7 @@ fn is_held(group: &GroupReport) -> bool {
 /// The groups whose master only other controllers hear.
 fn unheard_masters(node: &Node, groups: &[GroupReport]) -> BTreeMap<String, Detour> {
     let mut unheard = BTreeMap::new();
-    let reports = node
-        .replica
-        .get()
-        .map(Replica::peer_reports)
-        .unwrap_or_default();
+    let reports = node.replica.get().map_or_default(Replica::peer_reports);
     let is_silent =
         |group: &&GroupReport| matches!(group.trouble, Some(Trouble::MasterSilent { .. }));
     for group in groups.iter().filter(is_silent) {

@@ -134,7 +134,7 @@ impl LogQueue {
 /// characters are escaped here.
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let text = String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(line));
+        let text = String::from_utf8_lossy(line.trim_suffix(b"\n"));
         let escaped = [escape_controls(&text).as_bytes(), b"\n"].concat();
         let bytes = escaped.len() as u64;
         let is_full = self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed) >= WAITING_BYTES;

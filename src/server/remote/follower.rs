@@ -102,8 +102,6 @@ impl Follower {
             shared.clock.mono_ms(),
         );
         let is_sent = shared.writer_inbox.try_send_corrections(corrections);
-        is_sent
-            .then_some(())
-            .ok_or_else(|| io::Error::other("the writer is too busy"))
+        is_sent.ok_or_else(|| io::Error::other("the writer is too busy"))
     }
 }

@@ -156,7 +156,7 @@ impl Port {
         while listeners.len() < cores {
             listeners.push(rt::listen(addr, &options)?);
         }
-        let mut of_cores: Vec<_> = (0..cores).map(|_| Vec::new()).collect();
+        let mut of_cores = Vec::from_fn(cores, |_| Vec::new());
         for (index, listener) in listeners.into_iter().enumerate() {
             lock(&self.unstored).push(listener.try_clone()?);
             of_cores[index % cores].push(listener);

@@ -86,7 +86,7 @@ pub(in crate::session) fn language(frame: &Frame<'_>) -> Option<&'static str> {
     let rest = &frame.header[memchr::memmem::rfind(frame.header, KEY)? + KEY.len()..];
     let value = rest.trim_ascii_start().strip_prefix(b":")?;
     let value = value.trim_ascii_start();
-    let value = value.strip_prefix(b"\"").unwrap_or(value);
+    let value = value.trim_prefix(b"\"");
     let mut words = value.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
     let word = str::from_utf8(words.next()?).ok()?;
     match word.parse::<usize>() {

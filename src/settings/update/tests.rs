@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -140,7 +142,7 @@ fn one_bad_value_refuses_the_whole_update() {
     let body =
         "orderMessageEnable=true\nlistenPort=x\nwaitSecondsForService=\nproductEnvName=a\\nb";
     let error = update(&loaded("k=v"), body.as_bytes()).unwrap_err();
-    assert!(matches!(&error, UpdateError::BadValue(problems) if problems.len() == 3));
+    assert_matches!(&error, UpdateError::BadValue(problems) if problems.len() == 3);
     assert_eq!(error.code(), 1);
     assert_eq!(
         error.to_string(),

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -152,10 +154,7 @@ fn nesting_ends_between_513_and_1000_levels() {
         assert!(parse(&nested(levels)).is_ok(), "{levels}");
     }
     for levels in [MAX_DEPTH + 1, 1000, 100_000] {
-        assert!(
-            matches!(parse(&nested(levels)), Err(JsonError::Depth(_))),
-            "{levels}"
-        );
+        assert_matches!(parse(&nested(levels)), Err(JsonError::Depth(_)), "{levels}");
     }
 }
 

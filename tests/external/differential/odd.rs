@@ -245,7 +245,7 @@ fn clean(
         link.offer(&who(104, tag).json_frame());
         expect(name, &mut link, dialect);
         // 106 has ids without quotes, which is not valid JSON, so `brokers` searches its text
-        let info = String::from_utf8_lossy(&info).into_owned();
+        let info = String::from_utf8_lossy_owned(info);
         for (cluster, broker, addr) in brokers(&info) {
             let req = Request::new(104)
                 .with("clusterName", &cluster)

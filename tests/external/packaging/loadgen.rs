@@ -1,5 +1,6 @@
 //! The shipped loadgen finds the server that is shipped with it.
 
+use std::assert_matches;
 use std::process::Command;
 
 use serde_json::Value;
@@ -29,8 +30,9 @@ pub(super) fn check_loadgen(args: &[&str], install: &str) {
         .output()
         .unwrap();
     // Exit codes 3 and 5 depend on the machine's speed. A wrong response gives 4.
-    assert!(
-        matches!(output.status.code(), Some(0 | 3 | 5)),
+    assert_matches!(
+        output.status.code(),
+        Some(0 | 3 | 5),
         "{install}: {output:?}"
     );
     let result: Value = serde_json::from_slice(&output.stdout).unwrap();

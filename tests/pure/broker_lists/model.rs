@@ -3,6 +3,7 @@
 //!
 //! `LIST_SEEDS=1000 cargo test --test pure broker_lists::model` runs more seeds.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use namesrv::session::Session;
@@ -116,7 +117,7 @@ impl Model {
         let mut list = self.world.poll(&mut broker.session);
         *self.kinds.entry(list.kind).or_default() += 1;
         if !broker.is_registered {
-            assert!(matches!(list.kind, Kind::Full | Kind::Refused));
+            assert_matches!(list.kind, Kind::Full | Kind::Refused);
             return broker.table.extend(list.groups);
         }
         let current = self.world.groups();

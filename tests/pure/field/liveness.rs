@@ -1,5 +1,7 @@
 //! Which brokers are alive, and under which name and id they are listed.
 
+use std::assert_matches;
+
 use namesrv::route::command::{Event, RemovalReason};
 
 use super::world::{World, addr, one, query, register, unregister, version, versioned};
@@ -51,9 +53,7 @@ fn f22_the_first_scan_takes_only_what_has_expired() {
     assert_eq!(world.brokers(), ["b-2 0 10.0.0.2:10911"]);
     let left = world.node.events();
     let silent_ms = 2;
-    assert!(
-        matches!(&left[..], [Event::BrokerLeft(_, RemovalReason::Expired { silent_ms: s })] if *s == silent_ms)
-    );
+    assert_matches!(&left[..], [Event::BrokerLeft(_, RemovalReason::Expired { silent_ms: s })] if *s == silent_ms);
 }
 
 #[test]
@@ -128,8 +128,8 @@ fn a_member_of_a_second_cluster_leaves_alone() {
         }
         assert_eq!(world.brokers(), ["b-a 0 10.0.0.1:10911"]);
         let left = world.node.events();
-        assert!(matches!(&left[..], [Event::BrokerLeft(broker, why)]
-            if &*broker.cluster == "c2" && *broker.addr == addr(2) && *why == reason));
+        assert_matches!(&left[..], [Event::BrokerLeft(broker, why)]
+            if &*broker.cluster == "c2" && *broker.addr == addr(2) && *why == reason);
     }
 }
 

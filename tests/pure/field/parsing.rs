@@ -1,5 +1,7 @@
 //! Hostile and malformed input.
 
+use std::assert_matches;
+
 use super::world::{World, query, register, version};
 use namesrv::settings::limits::Limits;
 use testkit::answer::{Answer, Remark};
@@ -224,7 +226,7 @@ fn f58_versions_of_the_future_are_the_newest_known() {
     let negative = register("b-9", 0, 9, &["t1", "t2"]).with_version(-1);
     let answer = world.ask(&negative);
     assert_eq!((answer.code, answer.ext.is_some()), (1, false));
-    assert!(matches!(answer.remark, Remark::Text(text) if text.contains("-1")));
+    assert_matches!(answer.remark, Remark::Text(text) if text.contains("-1"));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Size: large tables, large frames, many requests.
 
+use std::assert_matches;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -513,10 +514,10 @@ impl Writer {
             .table
             .apply(Now::default(), envelope, &mut self.effects, &pace);
         let (outcome, steps) = counted(work);
-        assert!(matches!(
+        assert_matches!(
             outcome,
             Outcome::Done | Outcome::Unchanged | Outcome::Registered(_)
-        ));
+        );
         steps
     }
 }

@@ -1,5 +1,7 @@
 //! Permission to change tables and settings.
 
+use std::assert_matches;
+
 use super::world::{World, one, query, register, unregister, version};
 use testkit::answer::{Answer, Remark};
 use testkit::request::Request;
@@ -84,10 +86,8 @@ fn f67_no_setting_can_starve_the_server() {
         let answer = world.ask(&update_settings(text));
         let key = text.rsplit('\n').next().unwrap().split('=').next().unwrap();
         assert_eq!(answer.code, 1, "{text}");
-        assert!(
-            matches!(&answer.remark, Remark::Text(why) if why.contains(key)),
-            "{answer}"
-        );
+        assert_matches!(&answer.remark, Remark::Text(why) if why.contains(key),
+            "{answer}");
         assert_eq!(world.text(&Request::new(319)), before);
     }
     let black = Answer::failure(16, "Can not update config in black list.");

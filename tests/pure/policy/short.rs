@@ -1,5 +1,7 @@
 //! Near a limit, peers are evicted in a fixed order, and the server avoids an OOM kill.
 
+use std::assert_matches;
+
 use namesrv::connection::EndReason;
 use testkit::answer::Remark;
 use testkit::request::{RegisterForm, Request, topic};
@@ -153,7 +155,7 @@ fn a_request_that_cannot_fit_is_refused_and_its_broker_stays() {
     for (request, code) in [(registration("b", 4 * MIB), 2), (frame(&compressed), 1)] {
         let (answer, took_ms) = crowd.ask(conn, &request);
         assert!(answer.code == code && took_ms < 4000, "{answer} {took_ms}");
-        assert!(matches!(answer.remark, Remark::Text(it) if it.contains("memory limit of 16 MiB")));
+        assert_matches!(answer.remark, Remark::Text(it) if it.contains("memory limit of 16 MiB"));
         crowd.pass(5000);
     }
     crowd.server.now_ms += 30_000;

@@ -454,11 +454,7 @@ impl Model {
         if let Some(group) = self.groups.get_mut(name) {
             group.mark = Some(change);
         }
-        let topics = self
-            .groups
-            .get(name)
-            .map(|g| g.topics.clone())
-            .unwrap_or_default();
+        let topics = self.groups.get(name).map_or_default(|g| g.topics.clone());
         for topic in &topics {
             if let Some(queue) = self.topics.get_mut(topic).and_then(|t| t.get_mut(name)) {
                 queue.perm = change(queue.perm);

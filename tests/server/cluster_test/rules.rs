@@ -1,5 +1,7 @@
 //! The rules of a session for queries to the production environment.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use namesrv::connection::Action;
 use namesrv::route::command::{Command, Outcome};
@@ -166,7 +168,7 @@ fn an_answer_does_not_let_a_written_change_be_overtaken() {
     let mut hand = hand();
     let ask = receive(&mut hand, &route("Q")).unwrap();
     let change = hand.submission(&order_conf("T", "ba:5"));
-    assert!(matches!(change.command, Command::Persist(_)));
+    assert_matches!(change.command, Command::Persist(_));
     reply(&mut hand, ask, Some(b"{}"));
     assert_eq!(sent(&mut hand).len(), 1);
     receive(&mut hand, &route("T"));

@@ -1,5 +1,6 @@
 //! Live brokers that share an address, or a name and id.
 
+use std::assert_matches;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -145,8 +146,6 @@ fn second_connection_is_no_conflict_and_a_deposed_master_has_its_own_check() {
         }
     }
     let problems = problems(&site);
-    assert!(
-        matches!(&problems[..], [text] if text.starts_with("The deposed master pair (id 0 at old:1")),
-        "{problems:?}"
-    );
+    assert_matches!(&problems[..], [text] if text.starts_with("The deposed master pair (id 0 at old:1"),
+        "{problems:?}");
 }

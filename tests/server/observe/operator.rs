@@ -1,5 +1,6 @@
 //! How the page and the log show an operator's reloads and drains, and the counts of filters.
 
+use std::assert_matches;
 use std::fs;
 
 use serde_json::json;
@@ -23,10 +24,8 @@ fn refused_reload_is_a_problem_until_one_succeeds() {
     let found = problems(&site);
     let is_refusal =
         |text: &str| text.contains("was refused") && text.contains("orderMessageEnable");
-    assert!(
-        matches!(&found[..], [text] if is_refusal(text)),
-        "{found:?}"
-    );
+    assert_matches!(&found[..], [text] if is_refusal(text),
+        "{found:?}");
     reload(&good);
     wait_until("no problem", TEST_TIMEOUT, || problems(&site).is_empty());
 }

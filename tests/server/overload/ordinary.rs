@@ -3,6 +3,7 @@
 //! `SERVER_IO` and `SERVER_CORES` apply. `ORDINARY_SLOWNESS=5` multiplies the time limits, for an emulated
 //! machine.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -53,7 +54,7 @@ fn read_routes(clients: &mut [Peer]) {
         for client in clients {
             let response = client.receive(READ_TIMEOUT * slowness());
             let is_route = |frame: &[u8]| frame[8..].starts_with(b"{\"code\":0,");
-            assert!(matches!(response, Received::Frame(frame) if is_route(&frame)));
+            assert_matches!(response, Received::Frame(frame) if is_route(&frame));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! An acknowledged 318 lasts, or its answer says that it will not.
 
+use std::assert_matches;
 use std::fs;
 
 use testkit::answer::Remark;
@@ -12,10 +13,8 @@ use super::{FILE, LOCAL, home_with, listed, start};
 fn update(server: &Server, body: &str, code: i32, remark: &str) {
     let answer = server.connect().ask(&update_settings(body));
     assert_eq!(answer.code, code, "{answer}");
-    assert!(
-        matches!(&answer.remark, Remark::Text(text) if text.contains(remark)),
-        "{answer}"
-    );
+    assert_matches!(&answer.remark, Remark::Text(text) if text.contains(remark),
+        "{answer}");
 }
 
 fn has(server: &Server, line: &str) -> bool {

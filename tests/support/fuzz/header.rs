@@ -3,6 +3,7 @@
 //!
 //! The first byte chooses encoding and limits; the rest is the header.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use namesrv::wire::frame::{self, Frame, FrameLimits, HEAD_BYTES, SerializeType};
@@ -87,7 +88,7 @@ fn writes_and_reads_again(parse: Parse, header: &Header<'_>, limits: &FrameLimit
     let binary = match write(SerializeType::RocketMq, &written) {
         Ok(binary) => binary,
         Err(error) => {
-            assert!(matches!(error, EncodeError::Key(bytes) if bytes > i16::MAX as usize));
+            assert_matches!(error, EncodeError::Key(bytes) if bytes > i16::MAX as usize);
             return;
         }
     };

@@ -46,7 +46,7 @@ impl Oracle {
         let zone = req
             .field("__ZONE_NAME")
             .filter(|zone| zone_mode && !zone.trim().is_empty());
-        let out_of_zone = zone.map_or_else(Vec::new, |zone| route.keep_zone(zone));
+        let out_of_zone = zone.map_or_default(|zone| route.keep_zone(zone));
         route.filters = self.filters_of(&route, &out_of_zone);
         let standard = self.standard_route(req, zone.is_some());
         Answer::success().body(json::route(&route, standard))

@@ -329,8 +329,7 @@ impl Oracle {
         let mut spares = self
             .live
             .get(&key)
-            .map(|live| live.spares.clone())
-            .unwrap_or_default();
+            .map_or_default(|live| live.spares.clone());
         let used = conn;
         let (conn, account, other_conn) =
             self.owner(self.live.get(&key), used, what.account.clone());

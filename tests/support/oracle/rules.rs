@@ -255,7 +255,7 @@ impl Oracle {
         let own = here().filter(|(_, live)| live.conn == conn && !live.is_unconfirmed());
         let named = here().filter(|(key, _)| req.field("brokerName") == Some(&key.2));
         let found = own.chain(named).chain(here()).next();
-        found.map(|(key, _)| key.clone()).unwrap_or_default()
+        found.map_or_default(|(key, _)| key.clone())
     }
 
     /// **A replaced member's live entry goes in the same command** (S5, S8). Java leaves an

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+use std::assert_matches;
+
 use super::*;
 use crate::judge::state::Presence;
 use crate::options::Options;
@@ -64,10 +66,7 @@ impl Stage {
 fn a_coming_broker_is_probed_once_its_registration_is_acknowledged() {
     let mut stage = Stage::new(&[]);
     let effects = stage.act(Action::Start);
-    assert!(
-        matches!(effects[..], [Effect::Send(Op::Register, ..)]),
-        "{effects:?}"
-    );
+    assert_matches!(effects[..], [Effect::Send(Op::Register, ..)], "{effects:?}");
     assert_eq!(stage.presence(), Presence::May);
     let then = stage.answer(effects[0], true);
     let topic = stage.run.plan.topology.member_topic(1);
@@ -108,10 +107,7 @@ fn a_refused_first_registration_is_repeated() {
         [Effect::Retry(Action::Register, 10 * SECOND)]
     );
     let again = stage.act(Action::Register);
-    assert!(
-        matches!(again[..], [Effect::Send(Op::Register, ..)]),
-        "{again:?}"
-    );
+    assert_matches!(again[..], [Effect::Send(Op::Register, ..)], "{again:?}");
     assert_eq!(stage.presence(), Presence::May);
 }
 
@@ -132,15 +128,9 @@ fn a_version_query_registers_only_when_something_changed() {
     let mut stage = Stage::new(&["--version-query"]);
     stage.start();
     let effects = stage.act(Action::Register);
-    assert!(
-        matches!(effects[..], [Effect::Send(Op::Version, ..)]),
-        "{effects:?}"
-    );
+    assert_matches!(effects[..], [Effect::Send(Op::Version, ..)], "{effects:?}");
     let then = stage.answer(effects[0], true);
-    assert!(
-        matches!(then[..], [Effect::Send(Op::Register, ..)]),
-        "{then:?}"
-    );
+    assert_matches!(then[..], [Effect::Send(Op::Register, ..)], "{then:?}");
 }
 
 #[test]
@@ -156,8 +146,9 @@ fn each_way_of_going_has_its_own_deadline() {
     let mut stop = Stage::new(&["--lose-how=unregister"]);
     stop.start();
     let effects = stop.act(Action::Lose);
-    assert!(
-        matches!(effects[..], [Effect::Send(Op::Unregister, ..)]),
+    assert_matches!(
+        effects[..],
+        [Effect::Send(Op::Unregister, ..)],
         "{effects:?}"
     );
     stop.now += 100 * SECOND;
@@ -185,10 +176,7 @@ fn a_change_is_acknowledged_and_then_probed() {
     let mut stage = Stage::new(&[]);
     stage.start();
     let effects = stage.act(Action::Change);
-    assert!(
-        matches!(effects[..], [Effect::Send(Op::Change, ..)]),
-        "{effects:?}"
-    );
+    assert_matches!(effects[..], [Effect::Send(Op::Change, ..)], "{effects:?}");
     assert_eq!(stage.act(Action::Change), [Effect::Skip], "one at a time");
     let intended = stage.now;
     let topic = stage
@@ -243,8 +231,9 @@ fn a_broker_does_not_react_to_the_restart_of_a_name_server() {
     assert_eq!(stage.broker.disconnected(&stage.run, true, stage.now), []);
     assert_eq!(stage.presence(), Presence::Must);
     let effects = stage.act(Action::Register);
-    assert!(
-        matches!(effects[..], [Effect::Send(Op::Register, ..)]),
+    assert_matches!(
+        effects[..],
+        [Effect::Send(Op::Register, ..)],
         "the unanswered registration is forgotten: {effects:?}"
     );
 }

@@ -66,7 +66,7 @@ pub(crate) enum Error {
     #[error("{0}")]
     UnnamedServers(String),
     #[error("no server knows a broker named {group}{}",
-        nearest.as_ref().map(|it| format!("; the most similar brokerName is {it}")).unwrap_or_default())]
+        nearest.as_ref().map_or_default(|it| format!("; the most similar brokerName is {it}")))]
     UnknownGroup {
         group: String,
         nearest: Option<String>,
@@ -315,11 +315,11 @@ impl Blocked {
 }
 
 pub(super) fn require(is_met: bool, error: impl FnOnce() -> Error) -> Step {
-    is_met.then_some(()).ok_or_else(|| error().into())
+    is_met.ok_or_else(|| error().into())
 }
 
 pub(super) fn wait_until(is_met: bool) -> Step {
-    is_met.then_some(()).ok_or(Blocked::Pending)
+    is_met.ok_or(Blocked::Pending)
 }
 
 /// Separates `Pending` from real errors. Like `ready!`, `settled(step)?` returns early while the step is

@@ -321,7 +321,7 @@ impl Round {
     }
 
     pub(super) fn warn(&self, group: Option<&str>, text: &str) {
-        let prefix = group.map(|group| self.prefix_of(group)).unwrap_or_default();
+        let prefix = group.map_or_default(|group| self.prefix_of(group));
         self.print_once(format!("{prefix}warning: {text}"));
     }
 }

@@ -221,7 +221,7 @@ impl<'a> Replay<'a> {
         let mappings = self.mappings.into_iter();
         let mappings = mappings.map(|((topic, _), (owner, info))| (topic, owner, info));
         tables.mappings = mappings.collect();
-        is_consistent(&tables).then_some(()).ok_or(DAMAGED)?;
+        is_consistent(&tables).ok_or(DAMAGED)?;
         Ok(ImportedTables { tables, ages })
     }
 

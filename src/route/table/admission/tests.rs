@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::assert_matches;
+
 use super::*;
 use crate::route::Now;
 use crate::route::command::{Command, Outcome, Refusal};
@@ -77,9 +79,9 @@ fn full_tables_refuse_only_growth() {
         queues: vec![("broker-1".to_owned(), QUEUES)],
     };
     let refused = apply(&mut table, 0, put("new"), Now::default());
-    assert!(matches!(refused, Outcome::Failed(1, remark) if remark == OUT_OF_MEMORY));
+    assert_matches!(refused, Outcome::Failed(1, remark) if remark == OUT_OF_MEMORY);
     let repeated = apply(&mut table, 0, put("topic-1-1"), Now::default());
-    assert!(matches!(repeated, Outcome::Unchanged));
+    assert_matches!(repeated, Outcome::Unchanged);
     assert_eq!(table.kv_limits().kv_total_bytes, 0);
     for broker in 0..10 {
         assert!(register(&mut table, broker));

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -50,7 +51,7 @@ fn register(table: &mut Table, group: u64, list: &[(u32, i32)], counter: i64) {
     });
     let command = Command::Register(Box::new(registration));
     let outcome = apply(table, group, command, Now::default());
-    assert!(matches!(outcome, Outcome::Registered(_)));
+    assert_matches!(outcome, Outcome::Registered(_));
 }
 
 fn copy_of(table: &Table) -> Table {

@@ -3,6 +3,7 @@
 //! the same bytes. `data` is its three files in a row, and `index` lacks the zeros at its end. The
 //! log has every kind of event, and a restart before entry 12.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -330,7 +331,7 @@ fn an_export_never_replaces_a_store_that_java_can_use() {
     let store = Store::of_java();
     let before = files_below(&store.folder);
     let refused = write(&store.path, ID, &Groups::default(), 7, 1024);
-    assert!(matches!(refused, Err(StoreError::NotRetired(_))));
+    assert_matches!(refused, Err(StoreError::NotRetired(_)));
     assert_eq!(files_below(&store.folder), before);
 }
 
@@ -347,7 +348,7 @@ fn a_failed_export_leaves_the_fence_and_can_be_repeated() {
     );
     // No file can have this size, so the export fails after its first bytes.
     let failed = write(&store.path, ID, &groups, 7, u64::MAX);
-    assert!(matches!(failed, Err(StoreError::Io { .. })));
+    assert_matches!(failed, Err(StoreError::Io { .. }));
     assert!(is_retired(&store.path, ID).unwrap() && store.names("data").len() == 1);
 
     write(&store.path, ID, &groups, 7, 1024).unwrap();

@@ -494,7 +494,7 @@ impl Node<'_> {
         }
         let salvaged = Salvaged {
             earlier_generations: self.record.ended.len() as u64,
-            position: state.log_id.map(Into::into).unwrap_or_default(),
+            position: state.log_id.map_or_default(Into::into),
         };
         let offer = Offer {
             java: generation.java,

@@ -162,6 +162,8 @@ impl<'a> Entries<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -227,7 +229,7 @@ mod tests {
         };
         let name = member.value.field("topicName").cloned();
         assert_eq!(name, Some(Value::String(member.key.clone())));
-        assert!(matches!(member.value.field("order"), Some(Value::Bool(_))));
+        assert_matches!(member.value.field("order"), Some(Value::Bool(_)));
         let has_ordered_type = matches!(member.value.field("attributes"), Some(Value::Object(all))
             if all.iter().any(|one| one.key == MESSAGE_TYPE && matches!(&one.value, Value::String(kind) if ORDERED_TYPES.contains(&&**kind))));
         let start = entry.find(&*member.key).expect("it is written as it is");

@@ -1,5 +1,7 @@
 //! Bodies of plain JSON.
 
+use std::assert_matches;
+
 use super::*;
 
 /// A body whose wrapper has these members.
@@ -192,8 +194,9 @@ fn fields_of_a_topic_are_coerced() {
         r#""@type":"x""#,
     ] {
         let result = topic(&format!("{{\"topicName\":\"T\",{bad}}}"));
-        assert!(
-            matches!(result, Err(BodyError::Undecodable(Malformed::Json(_)))),
+        assert_matches!(
+            result,
+            Err(BodyError::Undecodable(Malformed::Json(_))),
             "{bad}"
         );
     }

@@ -49,10 +49,7 @@ impl Model {
         group.members.insert(who.id, who.addr.clone());
         self.merge_topics(r, holder.is_none(), before.as_ref(), now_ms);
         let owner = before.as_ref().and_then(|live| live.conn);
-        let mut spares = before
-            .as_ref()
-            .map(|live| live.spares.clone())
-            .unwrap_or_default();
+        let mut spares = before.as_ref().map_or_default(|live| live.spares.clone());
         spares.extend((owner > Some(conn)).then_some(conn));
         let conn = owner.max(Some(conn));
         let clock = match before {

@@ -3,6 +3,7 @@
 //! other stored files. The lists of flags, keys, pages and JSON fields of commands were recorded from the releases.
 //! A later release may add lines to them, but never remove one.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -322,10 +323,8 @@ fn keys_of_the_release_are_accepted() {
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let unknown = ended.stdout.lines().filter(|line| line.contains("unknown"));
     let unknown: Vec<_> = unknown.collect();
-    assert!(
-        matches!(unknown[..], [line] if line.contains("no.such.key")),
-        "{ended:?}"
-    );
+    assert_matches!(unknown[..], [line] if line.contains("no.such.key"),
+        "{ended:?}");
 }
 
 #[test]

@@ -66,9 +66,7 @@ pub fn json(body: &RegisterBody) -> Option<Vec<u8>> {
 /// hold: there are no flags, no map keys, and no blanks in names. Without `attributes`, this is the
 /// format of 4.x, which has no mappings either.
 pub fn blocks(body: &RegisterBody, attributes: Option<&str>) -> (Vec<u8>, RegisterBody) {
-    let tail = attributes
-        .map(|text| format!(" {text}"))
-        .unwrap_or_default();
+    let tail = attributes.map_or_default(|text| format!(" {text}"));
     let mut expected = body.clone();
     let mut out = Vec::new();
     push(

@@ -1,5 +1,6 @@
 //! Tests the verdicts and the stopping rule of a paired comparison, using made-up pairs.
 
+use std::assert_matches;
 use std::convert::Infallible;
 
 use super::*;
@@ -218,10 +219,7 @@ fn a_pause_of_b_in_every_third_pair_never_passes() {
             for first in 0..3 {
                 let ratio = |pair| if pair % 3 == first { factor } else { 1.0 };
                 let row = row_within(max_rounds, metric.name, ratio);
-                assert!(
-                    matches!(row.verdict, Word::Slower | Word::CannotTell),
-                    "{row:?}"
-                );
+                assert_matches!(row.verdict, Word::Slower | Word::CannotTell, "{row:?}");
             }
         }
     }

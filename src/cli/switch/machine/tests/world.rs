@@ -239,8 +239,7 @@ impl World {
         {
             let hidden = clients
                 .hidden_since()
-                .map(|since| self.now - since)
-                .unwrap_or_default();
+                .map_or_default(|since| self.now - since);
             let is_in_time = hidden + CLIENT_POLL <= TRANSACTION_LIFETIME + TICK;
             assert!(
                 is_in_time || self.operator_wrote_at.is_some(),

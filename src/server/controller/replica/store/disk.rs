@@ -255,7 +255,7 @@ impl Disk {
 
     /// Replaces everything by the record of a member and the committed state that it starts from.
     pub(crate) async fn reset(&self, record: Record, start: Applied) -> io::Result<()> {
-        let position: Position = start.log_id.map(Into::into).unwrap_or_default();
+        let position: Position = start.log_id.map_or_default(Into::into);
         // The vote that a follower has after that entry's leader has sent it this snapshot.
         let mut vote = Vote::new(position.term, position.leader);
         vote.committed = position.term > 0;
