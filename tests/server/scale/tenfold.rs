@@ -1,6 +1,7 @@
-//! Every command with default options, on two servers with ten times the usual cluster. `SCALE=1` gives the usual
-//! size, and `SCALE=0.1` suits a debug build.
+//! Every command with default options and every page, on two servers with ten times the usual cluster. `SCALE=1`
+//! gives the usual size, and `SCALE=0.1` suits a debug build.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -17,11 +18,18 @@ use testkit::request::{Body, Request};
 use testkit::requests::Broker;
 
 const USUAL_TOPICS: usize = 100_000;
+const CLUSTERS: usize = 100;
+/// Every broker has them.
+const WIDE_TOPICS: [&str; 3] = ["TBW102", "audit-events", "cache-invalidations"];
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The tenfold clusters reach the limit of brokers, and their registrations may overload a small machine.
 const CAPACITY_CHECKS: [&str; 2] = ["LIMIT_NEAR", "OVERLOAD"];
 
-/// Each group has a master and a slave. The groups of a set have the same topics.
+/// Selects racks by their numbers.
+type Racks = fn(usize) -> bool;
+
+/// Each group has a master and a slave. The groups of a set have the same topics, and their masters are in
+/// different racks.
 struct Cluster {
     sites: [Site; 2],
     sets: usize,
@@ -31,15 +39,18 @@ struct Cluster {
 }
 
 fn group_name(group: usize) -> String {
-    format!("broker-{group:05}")
+    format!("rocketmq-production-eu-central-broker-{group:05}")
 }
 
 fn broker_addr(group: usize, id: usize) -> String {
     format!("b{group}-{id}.invalid:10911")
 }
 
+/// Half of the topics belong to consumer groups. The order of the names is not that of the sets.
 fn topic_name(topic: usize) -> String {
-    format!("orders-topic-{topic:07}")
+    let kind = ["%RETRY%", "", "%DLQ%", ""][topic % 4];
+    let number = topic * 7919 % 9_999_991;
+    format!("{kind}com-example-orders-settlement-production-eu-central-{number:07}")
 }
 
 /// The CPU time of the children that this process has waited for.
@@ -63,29 +74,50 @@ impl Cluster {
         sets.start * self.groups_in_set..sets.end * self.groups_in_set
     }
 
+    fn connect(&self) -> [Peer; 2] {
+        self.sites.each_ref().map(|site| site.server.connect())
+    }
+
+    fn cluster_of(&self, set: usize) -> String {
+        format!("cluster-{:02}", set * CLUSTERS / self.sets)
+    }
+
+    /// The body of a registration in a set, with `NAME` in the place of the broker's name.
+    fn body_of(&self, set: usize) -> String {
+        let topics = (set * self.topics_in_set..(set + 1) * self.topics_in_set).map(topic_name);
+        let (topics, cluster) = (Vec::from_iter(topics), self.cluster_of(set));
+        let own = [&cluster, "NAME", "rmq_sys_SYNC_BROKER_MEMBER_NAME"];
+        let topics = topics.iter().map(String::as_str).chain(own);
+        let topics = Vec::from_iter(topics.chain(WIDE_TOPICS));
+        let request = Broker { name: "", addr: "" }.register(1, &topics);
+        String::from_utf8(request.body_bytes()).unwrap()
+    }
+
     /// Registers the brokers with this id at both servers. They stay while the connections are open.
-    fn register(&self, sets: Range<usize>, id: usize) -> [Peer; 2] {
-        let mut peers = self.sites.each_ref().map(|site| site.server.connect());
-        for set in sets {
-            let topics = set * self.topics_in_set..(set + 1) * self.topics_in_set;
-            let topics = Vec::from_iter(topics.map(topic_name).chain(["TBW102".to_owned()]));
-            let topics = Vec::from_iter(topics.iter().map(String::as_str));
-            let body = Broker { name: "", addr: "" }
-                .register(1, &topics)
-                .body_bytes();
-            for group in self.groups_of(set..set + 1) {
+    fn register(&self, peers: &mut [Peer; 2], sets: &Range<usize>, id: usize, racks: Racks) {
+        for set in sets.clone() {
+            let body = self.body_of(set);
+            let parts = Vec::from_iter(body.split("NAME"));
+            let groups = self.groups_of(set..set + 1).enumerate();
+            for (_, group) in groups.filter(|(rack, _)| racks(*rack)) {
                 let (name, addr) = (&group_name(group), &broker_addr(group, id));
                 let request: Request = Broker { name, addr }
-                    .register_body(Body::Raw(body.clone()))
+                    .register_body(Body::Raw(parts.join(name.as_str()).into_bytes()))
                     .set("brokerId", &id.to_string())
+                    .set("clusterName", &self.cluster_of(set))
                     .with("heartbeatTimeoutMillis", "36000000");
                 let frame = request.json_frame();
                 peers.iter_mut().for_each(|peer| peer.send(&frame));
-                for peer in &mut peers {
+                for peer in &mut *peers {
                     assert_eq!(peer.answer().1.code, 0);
                 }
             }
         }
+    }
+
+    fn registered(&self, sets: &Range<usize>, id: usize, racks: Racks) -> [Peer; 2] {
+        let mut peers = self.connect();
+        self.register(&mut peers, sets, id, racks);
         peers
     }
 
@@ -96,6 +128,15 @@ impl Cluster {
                 site.json("/brokers?limit=0")["total"] == count
             });
         }
+        // The servers examine and save a change in the background, which is no cost of the next command.
+        self.measure("(settling)", || {
+            wait_until("the servers are idle", TIMEOUT, || {
+                let before = self.servers_time();
+                thread::sleep(Duration::from_secs(2));
+                self.servers_time().saturating_sub(before) < Duration::from_millis(200)
+            });
+            0
+        });
     }
 
     fn servers_time(&self) -> Duration {
@@ -108,7 +149,7 @@ impl Cluster {
         let (start, own, servers) = (Instant::now(), children_time(), self.servers_time());
         let peak_mib = work() / 1024;
         say(&format!(
-            "{:<24} {what:<14} {:6.2} s, CPU {:6.2} s, {peak_mib:4} MiB; servers: CPU {:6.2} s, {:4} MiB",
+            "{:<24} {what:<20} {:6.2} s, CPU {:6.2} s, {peak_mib:4} MiB; servers: CPU {:7.3} s, {:4} MiB",
             self.state,
             start.elapsed().as_secs_f64(),
             (children_time() - own).as_secs_f64(),
@@ -169,6 +210,8 @@ impl Cluster {
             false => (1, "no writable queue"),
         };
         assert_ended(&self.run("why", &format!("why {topic}")), code, &[summary]);
+        let wide = self.run("why, wide topic", &format!("why {}", WIDE_TOPICS[1]));
+        assert_ended(&wide, code, &[summary]);
         let typo = format!("why {}", topic.replace("orders", "ordres"));
         let similar = format!("Similar names: {topic}");
         assert_ended(&self.run("why, misspelled", &typo), 1, &[&similar]);
@@ -182,11 +225,57 @@ impl Cluster {
         assert_ended(&self.run("undrain", &format!("undrain {group}")), 0, &[]);
         let refused = self.run("forget, refused", &format!("forget {group}"));
         assert_ended(&refused, 1, &["still registered"]);
-        self.measure("scrape", || {
-            let line = format!("\nrocketmq_nameserver_missing_brokers {missing_brokers}\n");
-            assert!(self.sites[0].get("/metrics").1.contains(&line), "{line}");
-            0
-        });
+        self.check_pages(&topic, &group, missing_brokers);
+    }
+
+    /// The requests of the status page, and the other routes that grow with the cluster.
+    fn check_pages(&self, topic: &str, group: &str, missing_brokers: usize) {
+        let get = |what: &str, path: &str, part: &str| {
+            self.measure(what, || {
+                let (status, text) = self.sites[0].get(path);
+                assert!(status == 200 && text.contains(part), "{path}: {text:.2000}");
+                0
+            });
+        };
+        let missing = format!("\nrocketmq_nameserver_missing_brokers {missing_brokers}\n");
+        get("scrape", "/metrics", &missing);
+        get("/status", "/status", "\"problems\":");
+        get("/clusters", "/clusters", &self.cluster_of(self.sets - 1));
+        for (list, name) in [("brokers", group), ("topics", topic)] {
+            let (all, field) = (format!("/{list}?health=all"), "\"health\":");
+            let search = &name[name.len() - 7..];
+            for (what, query, part) in [
+                ("", "counts=true".to_owned(), field),
+                (", offset", "offset=100".to_owned(), "\"total\":"),
+                (", search", format!("counts=true&search={search}"), name),
+                (", one name", format!("name={name}"), name),
+                (
+                    ", check",
+                    "check=BROKER_MISSING".to_owned(),
+                    "\"findings\":",
+                ),
+            ] {
+                get(&format!("/{list}{what}"), &format!("{all}&{query}"), part);
+            }
+        }
+        let of_broker = format!("/topics?health=all&broker={group}");
+        get("/topics, of a broker", &of_broker, "\"topic\":");
+        get("/why", &format!("/why?topic={topic}"), group);
+        let wide = WIDE_TOPICS[1];
+        get("/why, wide topic", &format!("/why?topic={wide}"), wide);
+        get("/route, wide topic", &format!("/route?topic={wide}"), group);
+    }
+
+    fn check_differing_topics(&self, count: usize) {
+        let diff = self.run("diff", "diff");
+        assert_ended(&diff, 1, &[&format!("\n{count} differences: topic")]);
+        assert!(diff.stdout.len() < 30_000);
+    }
+
+    /// The topics that differ if `groups` groups in these sets have changed at one server.
+    fn affected_topics(&self, sets: &Range<usize>, groups: usize) -> usize {
+        let clusters = BTreeSet::from_iter(sets.clone().map(|set| self.cluster_of(set)));
+        sets.len() * self.topics_in_set + 2 * groups + clusters.len() + WIDE_TOPICS.len()
     }
 }
 
@@ -210,23 +299,37 @@ fn run_commands(usual_brokers: usize, topics_in_set: usize) {
         "{brokers} brokers, {} topics",
         cluster.sets * topics_in_set
     ));
-    let [masters, slaves] = [0, 1].map(|id| cluster.register(third.clone(), id));
-    let [other_masters, _other_slaves] = [0, 1].map(|id| cluster.register(rest.clone(), id));
+    let (all, [any, first, others]): (_, [Racks; 3]) =
+        (0..cluster.sets, [|_| true, |n| n == 0, |n| n > 0]);
+    let [rack_1, rack_2] = cluster.registered(&all, 0, first);
+    let [mut masters, mut other_masters] =
+        [&third, &rest].map(|sets| cluster.registered(sets, 0, others));
+    let [slaves, _other_slaves] = [&third, &rest].map(|sets| cluster.registered(sets, 1, any));
     for site in &cluster.sites {
         wait_until("the server is ready", TIMEOUT, || {
             site.get("/readyz").0 == 200
         });
     }
+    cluster.wait_for_brokers([brokers; 2]);
     cluster.check_commands(&[], true, 0);
+
+    cluster.state = "a rack gone at one";
+    drop(rack_1);
+    cluster.wait_for_brokers([brokers - all.len(), brokers]);
+    cluster.check_differing_topics(cluster.affected_topics(&all, all.len()));
+
+    cluster.state = "a rack gone";
+    drop(rack_2);
+    cluster.wait_for_brokers([brokers - all.len(); 2]);
+    cluster.check_commands(&["BROKER_MISSING", "NO_MASTER"], true, all.len());
+    cluster.register(&mut masters, &third, 0, first);
+    cluster.register(&mut other_masters, &rest, 0, first);
 
     cluster.state = "a third gone at one";
     let ([master_1, master_2], [slave_1, slave_2]) = (masters, slaves);
     drop((master_1, slave_1));
     cluster.wait_for_brokers([left, brokers]);
-    let diff = cluster.run("diff", "diff");
-    let count = format!("\n{} differences: topic", third.len() * topics_in_set + 1);
-    assert_ended(&diff, 1, &[&count]);
-    assert!(diff.stdout.len() < 20_000);
+    cluster.check_differing_topics(cluster.affected_topics(&third, gone.len()));
 
     cluster.state = "a third gone";
     drop((master_2, slave_2));
@@ -243,7 +346,7 @@ fn run_commands(usual_brokers: usize, topics_in_set: usize) {
     cluster.check_status(&[]);
 
     cluster.state = "without masters";
-    let [masters, _slaves] = [0, 1].map(|id| cluster.register(third.clone(), id));
+    let [masters, _slaves] = [0, 1].map(|id| cluster.registered(&third, id, any));
     drop((masters, other_masters));
     cluster.wait_for_brokers([groups; 2]);
     cluster.check_commands(
