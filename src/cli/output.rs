@@ -1,7 +1,7 @@
 //! Prints the reports of commands as text or JSON, and defines their exit codes.
 
-use std::fmt::Write as _;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::fmt::{self, Display, Write as _};
+use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -61,7 +61,10 @@ pub(super) fn print(report: &impl Report, format: Format) -> i32 {
 pub(super) fn try_print(report: &impl Report, format: Format) -> io::Result<()> {
     let mut result = Ok(());
     match format {
-        Format::Json => result = writeln!(io::stdout(), "{}", json_text(&report.json())),
+        Format::Json => {
+            let mut out = BufWriter::new(io::stdout().lock());
+            result = writeln!(out, "{}", json_text(&report.json())).and_then(|()| out.flush());
+        }
         Format::Text => {
             for line in report.text() {
                 match line {
@@ -91,21 +94,28 @@ pub(super) fn print_error(line: &str) {
 }
 
 pub(super) fn print_json(value: &Value) {
-    say(&json_text(value));
+    say(&json_text(value).to_string());
 }
 
 /// Formats `value` as indented JSON in printable ASCII. Other characters are escaped, so that names received
 /// from the network cannot control a terminal.
-fn json_text(value: &Value) -> String {
-    let mut text = String::new();
-    for unit in format!("{value:#}").encode_utf16() {
-        if unit <= u16::from(b'~') {
-            text.push(char::from(unit as u8));
-        } else {
-            let _ = write!(text, "\\u{unit:04x}");
+fn json_text(value: &Value) -> impl Display {
+    fmt::from_fn(move |f| write!(AsciiWriter(f), "{value:#}"))
+}
+
+struct AsciiWriter<'a>(&'a mut dyn fmt::Write);
+
+impl fmt::Write for AsciiWriter<'_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        if text.bytes().all(|byte| byte <= b'~') {
+            return self.0.write_str(text);
         }
+        text.encode_utf16()
+            .try_for_each(|unit| match unit <= u16::from(b'~') {
+                true => self.0.write_char(char::from(unit as u8)),
+                false => write!(self.0, "\\u{unit:04x}"),
+            })
     }
-    text
 }
 
 /// The progress of a long step: one line on standard error, if that is a terminal. Dropping it erases the line.
