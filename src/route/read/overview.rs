@@ -131,6 +131,11 @@ impl Snapshot {
         brokers
     }
 
+    /// The names and ids of all topics, in no order.
+    pub(crate) fn topics_with_ids(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.topics.names.iter().map(|(id, name)| (name, id))
+    }
+
     /// All groups with their ids.
     pub(crate) fn groups(&self) -> impl Iterator<Item = (u32, &Group)> {
         self.groups.iter().map(|(id, group)| (id, &**group))

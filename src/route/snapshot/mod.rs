@@ -424,16 +424,6 @@ impl Snapshot {
         self.hasher.hash_one(name)
     }
 
-    /// Names and ids of all topics, by ascending name.
-    pub(crate) async fn sorted_topic_ids(&self, pace: &Pace) -> Vec<(&str, u32)> {
-        let mut topics = Vec::with_capacity(self.topics.len());
-        for (id, name) in self.topics.names.iter() {
-            topics.push((name, id));
-            pace.step(WALK_UNITS).await;
-        }
-        paced_sort::by_name(topics, pace).await
-    }
-
     /// All groups, by ascending broker name.
     pub(super) async fn sorted_groups(&self, pace: &Pace) -> Vec<(&str, &Group)> {
         let mut groups = Vec::with_capacity(self.group_names.len());

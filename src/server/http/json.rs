@@ -19,6 +19,7 @@ use super::slots::Slot;
 use crate::collect::CollectTree as _;
 use crate::load::tuning::SLOW_CONSUMER_MS;
 use crate::route::read::overview::Broker;
+use crate::route::snapshot::WALK_UNITS;
 use crate::server::shared::SharedRef;
 use crate::session::client_stats::Listed;
 use crate::settings::Settings;
@@ -55,6 +56,32 @@ impl Window {
             || texts
                 .iter()
                 .any(|text| text.to_lowercase().contains(&wanted))
+    }
+
+    /// Gives the window's rows the places that they have in the sorted `items`. The others stay in no order.
+    pub(super) async fn sort<T, K: Ord>(
+        &self,
+        items: &mut [T],
+        key: impl Fn(&T) -> K,
+        pace: &Pace,
+    ) {
+        /// Items that are sorted without a pause.
+        const RUN: usize = 2048;
+        let end = self.offset.saturating_add(self.limit.unwrap_or(ROWS));
+        let mut parts = vec![(0, items)];
+        while let Some((start, part)) = parts.pop() {
+            if start >= end || start + part.len() <= self.offset {
+                continue;
+            }
+            pace.step(WALK_UNITS * part.len()).await;
+            if part.len() <= RUN {
+                part.sort_unstable_by_key(&key);
+            } else {
+                let middle = (part.len() / 2).min(end - start);
+                let (before, _, after) = part.select_nth_unstable_by_key(middle, &key);
+                parts.extend([(start, before), (start + middle + 1, after)]);
+            }
+        }
     }
 }
 
@@ -349,5 +376,45 @@ impl Pieces {
                 return None;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::wire::pace::run_to_end;
+
+    const ITEMS: usize = 20_000;
+
+    /// Checks the rows of a window, and returns the number of comparisons.
+    fn sort(offset: usize, limit: usize) -> usize {
+        let mut items = Vec::from_iter((0..ITEMS).map(|n| n * 7919 % ITEMS));
+        let keys = Cell::new(0);
+        let key = |item: &usize| {
+            keys.update(|keys| keys + 1);
+            *item
+        };
+        let window = Window::new(String::new(), offset, Some(limit));
+        run_to_end(window.sort(&mut items, key, &Pace::default()));
+        let mut rows = items.iter().enumerate().skip(offset).take(limit);
+        assert!(rows.all(|(place, item)| place == *item));
+        keys.get() / 2
+    }
+
+    #[test]
+    fn window_costs_a_few_comparisons_for_each_item() {
+        for offset in [0, ITEMS / 2 - 50, ITEMS - 50] {
+            let comparisons = sort(offset, ROWS);
+            assert!(comparisons < 8 * ITEMS, "{offset}: {comparisons}");
+        }
+    }
+
+    #[test]
+    fn any_window_has_its_rows() {
+        sort(0, usize::MAX);
+        sort(3000, 9000);
+        sort(usize::MAX, usize::MAX);
     }
 }

@@ -120,9 +120,8 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
         let subjects = Subjects::of_topics(&present, query.check.as_ref()).await;
         let mut routed = match query.name.as_deref() {
             Some(name) => Vec::from_iter(snapshot.topic_id(name).map(|id| (name, id))),
-            None => snapshot.sorted_topic_ids(&pace).await,
+            None => Vec::from_iter(snapshot.topics_with_ids()),
         };
-        routed.retain(|(name, _)| window.finds(&[name]));
         let left = query
             .broker
             .as_deref()
@@ -142,6 +141,7 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
                 own.of_page(page_of(*id)) & bit_of(*id) != 0 || has_left(name)
             });
         }
+        routed.retain(|(name, _)| window.finds(&[name]));
         let wanted = query
             .health
             .or_else(|| query.check.as_ref().map(|_| Health::All));
@@ -177,10 +177,13 @@ pub(super) fn list(slot: Slot, present: Present, query: Query) -> Response {
                     pace.step(WALK_UNITS).await;
                 }
             }
-            items.sort_by_key(|(health, purpose, _)| (*health, *purpose));
         } else {
             items.retain(|(.., item)| matches!(item, Item::Routed(..)));
         }
+        let key = |(health, purpose, item): &(Health, Purpose, _)| {
+            (wanted.map(|_| (*health, *purpose)), Item::name(item))
+        };
+        window.sort(&mut items, key, &pace).await;
         let to_row = |(health, _, item)| row(&present, &subjects, health, &item);
         let items = items.into_iter();
         pieces.table_of("topics", &window, items, to_row).await
