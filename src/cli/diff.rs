@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use self::routes::Routes;
+use self::routes::{Routes, Source};
 use self::settings::RouteSettings;
 use self::shorten::shorten;
 use super::output::{Format, Line, NO_RESPONSE, Report, print_json, try_print};
@@ -28,7 +28,9 @@ use crate::route::kv::ORDER_TOPIC_CONFIG;
 use crate::server::complain;
 use crate::server::process::escape::printable;
 use crate::server::process::threads::on_each;
-use crate::server::remote::client::{Client, Identity, Request, read_info, read_topics};
+use crate::server::remote::client::{
+    Client, Identity, Request, TopicList, read_info, read_topics_with_digests,
+};
 use crate::server::remote::kv;
 use crate::wire::answers::{self, BrokerData, ClusterInfo, RouteData};
 use crate::wire::codes::request;
@@ -80,6 +82,13 @@ enum Item {
 }
 
 impl Item {
+    fn topic(&self) -> Option<&String> {
+        match self {
+            Self::Topic(name) => Some(name),
+            _ => None,
+        }
+    }
+
     fn kind_and_name(&self) -> (&'static str, String) {
         match self {
             Self::Broker(name) => ("broker", name.clone()),
@@ -271,12 +280,12 @@ fn read_all(
     if lists.iter().all(|lists| lists.topics.is_none()) {
         return Err("no server lists its topics; set enableAllTopicList=true on one".to_owned());
     }
-    let (mut states, mut topics, mut namespaces) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut states, mut topic_lists, mut namespaces) = (Vec::new(), Vec::new(), BTreeSet::new());
     let mut first_info = None;
     for lists in lists {
         states.push(lists.state);
         first_info.get_or_insert(lists.info);
-        topics.append(&mut lists.topics.unwrap_or_default());
+        topic_lists.push(lists.topics);
         namespaces.extend(lists.namespaces);
     }
     let inputs = clients.iter_mut().zip(&mut states);
@@ -292,15 +301,21 @@ fn read_all(
         differences,
         reordered: BTreeSet::new(),
     };
+    let mut topics = Vec::from_iter(topic_lists.iter().flatten().flat_map(|list| &list.names));
+    // This sort only merges the lists.
+    topics.sort();
+    topics.dedup();
     let routes = Routes {
         servers,
         info: &first_info.unwrap_or_default(),
         topics: &topics,
         max_values,
     };
-    let is_wanted =
-        |topic: &str| suspects.is_none_or(|all| all.contains(&Item::Topic(topic.to_owned())));
-    routes.compare(&mut clients, is_wanted, &mut reading)?;
+    let sources = clients.iter_mut().zip(&topic_lists);
+    let sources = sources.map(|(client, list)| Source::new(client, list.as_ref()));
+    let suspects = suspects.map(|all| Vec::from_iter(all.iter().filter_map(Item::topic)));
+    let wanted = suspects.as_ref().unwrap_or(&topics);
+    routes.compare(&mut Vec::from_iter(sources), wanted, &mut reading)?;
     Ok(reading)
 }
 
@@ -326,13 +341,13 @@ struct Lists {
     state: ServerState,
     info: ClusterInfo,
     /// `None` if the server has `enableAllTopicList=false`.
-    topics: Option<BTreeSet<String>>,
+    topics: Option<TopicList>,
     namespaces: BTreeSet<String>,
 }
 
 fn read_lists(client: &mut Client) -> io::Result<Lists> {
     let info = read_info(client)?;
-    let topics = read_topics(client)?;
+    let topics = read_topics_with_digests(client)?;
     let listing = kv::list(client)?;
     let mut state = ServerState::default();
     if topics.is_none() {

@@ -37,6 +37,7 @@ use crate::route::command::{Command, Unregistration};
 use crate::route::kv::lease;
 use crate::route::read::lists;
 use crate::route::read::route::{RouteQuery, write_entries_for};
+use crate::route::read::route_digests::ROUTE_DIGESTS;
 use crate::route::snapshot::shared_routes::{AudienceId, RouteKey};
 use crate::settings::accounts::Role;
 use crate::wire::answers;
@@ -108,7 +109,8 @@ impl Session {
                     return Some(Next::Run(Job::Body(job)));
                 }
                 if header.ext.boolean(ACCEPT_LARGE_LIST) == Some(true) && !header.is_oneway() {
-                    let job = BodyJob::of_large_list(header.opaque, env);
+                    let wants_digests = header.ext.boolean(ROUTE_DIGESTS) == Some(true);
+                    let job = BodyJob::of_large_list(header.opaque, wants_digests, env);
                     return Some(Next::Run(Job::Body(job)));
                 }
                 return self.large_response(header, BodyKind::TopicList, reply, out);

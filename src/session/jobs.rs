@@ -15,6 +15,7 @@ use super::tally::Audited;
 use super::{Env, Next, Session};
 use crate::route::command::{BodyFormat, Registration, RegistrationDigest};
 use crate::route::read::lists::{self, Selection};
+use crate::route::read::route_digests;
 use crate::route::recovery::file;
 use crate::route::snapshot::Snapshot;
 use crate::route::snapshot::shared_routes::AudienceId;
@@ -101,6 +102,8 @@ pub struct BodyJob {
     old_clients: Option<Box<OldClientsQuery>>,
     /// Set for [`ACCEPT_LARGE_LIST`].
     is_large_list: bool,
+    /// Whether a large list has the digests of the routes.
+    has_digests: bool,
 }
 
 /// The kind of a large response.
@@ -240,6 +243,7 @@ impl BodyJob {
             copy_at: None,
             old_clients: None,
             is_large_list: false,
+            has_digests: false,
         }
     }
 
@@ -252,14 +256,17 @@ impl BodyJob {
             copy_at: Some(now),
             old_clients: None,
             is_large_list: false,
+            has_digests: false,
         }
     }
 
-    pub(super) fn of_large_list(opaque: i32, env: &Env<'_>) -> Self {
+    pub(super) fn of_large_list(opaque: i32, wants_digests: bool, env: &Env<'_>) -> Self {
         let snapshot = env.snapshot.clone();
         Self {
             max_bytes: MAX_FRAME_BYTES,
             is_large_list: true,
+            // With `clusterTest`, a topic that the list lacks can have a route.
+            has_digests: wants_digests && !env.cluster_test,
             ..Self::new(opaque, BodyKind::TopicList, snapshot, env.limits)
         }
     }
@@ -301,6 +308,7 @@ impl BodyJob {
             && self.copy_at == other.copy_at
             && own == others
             && self.is_large_list == other.is_large_list
+            && self.has_digests == other.has_digests
     }
 
     /// Finishes the job with `body`, which this job or an equal one has made.
@@ -317,6 +325,11 @@ impl BodyJob {
         }
         if let Some(query) = &self.old_clients {
             return query.body(snapshot, pace).await.into();
+        }
+        if self.has_digests
+            && let Some(list) = route_digests::list(snapshot, self.max_bytes, pace).await
+        {
+            return list.into();
         }
         // Another request may have made it while this one waited for its permit.
         let shared = self.shared();

@@ -12,5 +12,6 @@ pub(crate) mod purpose;
 mod queue_text;
 pub(crate) mod recent;
 pub mod route;
+pub(crate) mod route_digests;
 mod sharing;
 pub(crate) mod silent;

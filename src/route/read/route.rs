@@ -4,7 +4,7 @@
 //! `ClientRequestProcessor`, `ZoneRouteRPCHook`). [`Buckets`] orders the arrays. Maps are sorted by key.
 //!
 //! The body of a wide route outlives its snapshot. So `sharing::is_same_route` must compare all that
-//! this module reads from one.
+//! this module reads from one, and [`depends_on_name`] must know each use of a topic's name.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -90,6 +90,13 @@ pub(crate) fn write_entries_for(
         write_static_mappings(mappings, query.format, out);
     }
     out.push(b'}');
+}
+
+/// Whether the raw route of a topic may differ from that of another topic with the same entries.
+pub(super) fn depends_on_name(snapshot: &Snapshot, topic: &str, query: RouteQuery<'_>) -> bool {
+    topic.starts_with(SYNC_BROKER_MEMBER_GROUP_PREFIX)
+        || query.order_conf && snapshot.kv.get(ORDER_TOPIC_CONFIG, topic).is_some()
+        || snapshot.mappings(topic).is_some()
 }
 
 /// About how long a route is, without writing it. Zones and hidden brokers make it shorter.

@@ -8,7 +8,10 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde::Deserialize;
+
 use crate::collect::CollectTree as _;
+use crate::route::read::route_digests::{LIST_START, ROUTE_DIGESTS, RouteDigest};
 use crate::route::recovery::file::is_format_2;
 use crate::server::outgoing::{ClientTls, Outgoing, late, left, normalize_address};
 use crate::server::process::threads;
@@ -439,15 +442,50 @@ pub(crate) fn read_info(client: &mut Client) -> io::Result<ClusterInfo> {
 
 /// The names of all topics (206); `None` if `enableAllTopicList=false` hides them.
 pub(crate) fn read_topics(client: &mut Client) -> io::Result<Option<BTreeSet<String>>> {
-    let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
-    let ext = &[(ACCEPT_LARGE_LIST, "true")];
-    client.ask_one(Request { code, ext }, |response| {
-        if response.remark == remark::DISABLED {
-            return Ok(None);
+    ask_topics(client, &[], |body| {
+        answers::topic_list(body).map_err(io::Error::other)
+    })
+}
+
+#[derive(Deserialize)]
+pub(crate) struct TopicList {
+    /// Sorted, and without duplicates.
+    #[serde(rename = "topicList")]
+    pub(crate) names: Vec<String>,
+    /// One for each name. Java and 0.12.0 list none.
+    #[serde(rename = "routeDigests")]
+    pub(crate) digests: Option<Vec<RouteDigest>>,
+}
+
+/// Like [`read_topics`], with the digests of the routes that [`Client::ask_routes`] gets.
+pub(crate) fn read_topics_with_digests(client: &mut Client) -> io::Result<Option<TopicList>> {
+    ask_topics(client, &[(ROUTE_DIGESTS, "true")], |body| {
+        if !body.starts_with(LIST_START) {
+            let names = answers::topic_list(body).map_err(io::Error::other)?;
+            return Ok(TopicList {
+                names: Vec::from_iter(names),
+                digests: None,
+            });
         }
-        answers::topic_list(response.success()?)
-            .map(Some)
-            .map_err(io::Error::other)
+        let list: TopicList = serde_json::from_str(body)?;
+        let is_paired = list.digests.as_ref().map(Vec::len) == Some(list.names.len());
+        match is_paired && list.names.is_sorted_by(|a, b| a < b) {
+            true => Ok(list),
+            false => Err(io::Error::other("its list of route digests is invalid")),
+        }
+    })
+}
+
+fn ask_topics<T>(
+    client: &mut Client,
+    more_ext: &[(&str, &str)],
+    parse: impl Fn(&str) -> io::Result<T>,
+) -> io::Result<Option<T>> {
+    let code = request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER;
+    let ext = &[&[(ACCEPT_LARGE_LIST, "true")], more_ext].concat();
+    client.ask_one(Request { code, ext }, |response| match response.remark {
+        remark::DISABLED => Ok(None),
+        _ => parse(response.success()?).map(Some),
     })
 }
 

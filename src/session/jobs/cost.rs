@@ -1,6 +1,7 @@
 //! The memory that a job will need, so that the server can reserve it first, or refuse the job.
 
 use super::{BodyJob, Job};
+use crate::route::read::route_digests::LISTED_BYTES;
 use crate::session::audit::Subject;
 use crate::session::reply::Reply;
 use crate::session::{Env, Next, Session};
@@ -42,6 +43,9 @@ impl BodyJob {
         let is_made = self.shared().is_some_and(|shared| shared.get().is_some());
         if is_made {
             0
+        } else if self.has_digests {
+            let (topics, ..) = self.snapshot.counts();
+            self.snapshot.size.list_bytes() + topics * LISTED_BYTES
         } else {
             self.snapshot.size.list_bytes()
         }

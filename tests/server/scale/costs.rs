@@ -1,20 +1,21 @@
 //! The requests and the output of `drain`, `diff` and `forget`.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
 use super::{assert_ended, long_names, master, names, register, run};
 use crate::observe::site::Site;
-use crate::others::switch::proxy;
+use crate::others::switch::{like_java, proxy};
 use testkit::harness::{Ended, Server, binary};
 use testkit::mock::{forward, listen, response};
 use testkit::peer::Peer;
-use testkit::request::Request;
-use testkit::requests::put_kv;
+use testkit::request::{Body, MappingSpec, RegisterSpec, Request};
+use testkit::requests::{Broker, put_kv, route};
 
 #[test]
 fn drain_reads_only_the_routes_that_it_affects() {
@@ -68,19 +69,113 @@ fn drain_and_diff_work_with_more_topics_than_a_frame_holds() {
     assert_ended(&run(&format!("drain small {address}")), 0, &["is drained"]);
 }
 
-/// A parser would reject these routes.
+/// The topics of `a` have the same entries, and each of the last three has a route of its own.
+#[test]
+fn digests_are_equal_if_the_routes_are() {
+    let settings = ["orderMessageEnable", "supportActingMaster"].map(|key| (key, "true"));
+    let server = Server::with(&settings);
+    let topics = [
+        "t",
+        "u",
+        "ordered",
+        "static",
+        "rmq_sys_SYNC_BROKER_MEMBER_a",
+    ];
+    let mut spec = RegisterSpec::new(&topics, 1);
+    let mapping = MappingSpec {
+        topic: "static".to_owned(),
+        bname: "a".to_owned(),
+        total_queues: 1,
+        epoch: 1,
+        ids: vec![(0, 0)],
+    };
+    spec.mappings.push(("static".to_owned(), mapping));
+    let (mut peer, addr) = (server.connect(), "a-1.example:10911");
+    let slave = Broker { name: "a", addr }.register_body(Body::Register(spec));
+    let slave = slave
+        .set("brokerId", "1")
+        .with("enableActingMaster", "true");
+    assert_eq!(peer.ask(&slave).code, 0);
+    peer.ask(&put_kv("ORDER_TOPIC_CONFIG", "ordered", "a:8"));
+    let _other = master(&server, "b", &["v\"\u{1}é".to_owned()]);
+    let request = Request::new(206).with("acceptLargeList", "true");
+    let body = peer.ask(&request.with("routeDigests", "true")).body;
+    let list: Value = serde_json::from_slice(&body.unwrap()).unwrap();
+    let [names, digests] = ["topicList", "routeDigests"].map(|it| list[it].as_array().unwrap());
+    let routes = names.iter().map(|name| route(name.as_str().unwrap()));
+    let routes = Vec::from_iter(routes.map(|request| peer.ask(&request).body.unwrap()));
+    let digests = Vec::from_iter(digests.iter().map(|digest| digest.as_i64().unwrap()));
+    let counts = [
+        BTreeSet::from_iter(&routes).len(),
+        BTreeSet::from_iter(&digests).len(),
+        BTreeSet::from_iter(routes.iter().zip(&digests)).len(),
+    ];
+    assert_eq!((names.len(), counts), (8, [6; 3]));
+}
+
+/// Returns the address of a proxy, and the number of routes that it was asked for.
+fn counting_routes(server: &Server) -> (String, Arc<AtomicUsize>) {
+    let count = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&count);
+    let address = proxy(server, move |request| {
+        counter.fetch_add(usize::from(request["code"] == 105), Ordering::Relaxed);
+        None
+    });
+    (address, count)
+}
+
+#[test]
+fn diff_reads_equal_routes_once() {
+    let server = Server::start();
+    let _brokers = ["a", "b"].map(|name| master(&server, name, &names("t", 100)));
+    let (counted, count) = counting_routes(&server);
+    let diff = run(&format!("diff {counted} {}", like_java(&server)));
+    assert_ended(&diff, 0, &["no differences in 106 "]);
+    // The route of the 100 topics, and two for each broker's own topics.
+    assert_eq!(count.load(Ordering::Relaxed), 5);
+}
+
+#[test]
+#[ignore = "waits: diff confirms a difference twice, two seconds apart"]
+fn diff_reads_equal_differences_once() {
+    let servers = [Server::start(), Server::start()];
+    let _brokers = (servers.each_ref()).map(|server| master(server, "a", &names("t", 100)));
+    let _further = master(&servers[0], "b", &[names("t", 60), names("u", 30)].concat());
+    let (counted, count) = counting_routes(&servers[1]);
+    let diff = run(&format!("diff {} {counted}", servers[0].address));
+    assert_ended(&diff, 1, &["\n92 differences: topic\n"]);
+    // Each comparison reads one route and one topic without a route. The first also reads the member topic of `a`.
+    assert_eq!(count.load(Ordering::Relaxed), 3 * 2 + 1);
+}
+
+#[test]
+fn diff_refuses_digests_that_it_cannot_pair_with_topics() {
+    let server = Server::start();
+    for body in [
+        r#"{"routeDigests":[1],"topicList":["a","b"]}"#,
+        r#"{"routeDigests":[1,2],"topicList":["b","a"]}"#,
+    ] {
+        let other = responding(&server, 206, body);
+        let diff = run(&format!("diff {} {other}", server.address));
+        assert_ended(&diff, 2, &["route digests is invalid"]);
+    }
+}
+
+/// A proxy that responds to each request of one code with `body`.
+fn responding(server: &Server, code: i32, body: &'static str) -> SocketAddr {
+    let to = server.address;
+    listen(move |request, frame| match request["code"] == code {
+        true => Some(response(request, 0, body)),
+        false => forward(frame, &mut Peer::connect(to)),
+    })
+}
+
+/// A parser would reject these routes, and they are not those that the digests announce.
 #[test]
 fn diff_parses_only_routes_whose_bytes_differ() {
     let server = Server::start();
     let _broker = master(&server, "a", &names("t", 40));
-    let with_routes = |body: &'static str| {
-        let to = server.address;
-        listen(move |request, frame| match request["code"] == 105 {
-            true => Some(response(request, 0, body)),
-            false => forward(frame, &mut Peer::connect(to)),
-        })
-    };
-    let [one, same, other] = ["[1]", "[1]", "[2]"].map(with_routes);
+    let [one, same, other] = ["[1]", "[1]", "[2]"].map(|body| responding(&server, 105, body));
     assert_ended(
         &run(&format!("diff {one} {same}")),
         0,
