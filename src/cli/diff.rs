@@ -441,7 +441,7 @@ fn route_text(body: &str) -> Result<String, JsonError> {
     let route = RouteData::parse(body)?;
     let mut parts = Vec::new();
     for (name, queues) in &route.queues {
-        let broker = route.brokers.get(name).map(broker_text).unwrap_or_default();
+        let broker = route.brokers.get(name).map_or_default(broker_text);
         parts.push(format!(
             "{name} ({broker}) queues {}/{} perm {} flag {}",
             queues.read_queues, queues.write_queues, queues.perm, queues.topic_sys_flag

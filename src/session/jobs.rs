@@ -280,9 +280,7 @@ impl BodyJob {
     pub(super) fn of_old_clients(opaque: i32, broker_name: &str, env: &Env<'_>) -> Self {
         let query = OldClientsQuery {
             broker_name: broker_name.to_owned(),
-            stats_by_core: env
-                .tally
-                .map_or_else(Vec::new, |t| t.counter.stats_by_core()),
+            stats_by_core: env.tally.map_or_default(|t| t.counter.stats_by_core()),
             now_ms: env.now.mono_ms,
         };
         Self {
