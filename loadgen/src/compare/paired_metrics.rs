@@ -11,6 +11,11 @@ pub(super) enum Phase {
     Registrations,
     ClosedLoop,
     Reads,
+    /// Polls for partial broker lists in a cluster that does not change. This phase and the next are left out
+    /// if a server has no partial lists.
+    UnchangedLists,
+    /// The same polls while brokers leave and return. The CPU time includes those changes.
+    ChangedLists,
     /// Registrations that change a topic. A server may defer some of this work until after its response. This
     /// phase comes last in `ALL`, so that the deferred work cannot be charged to another phase.
     Changes,
@@ -20,17 +25,23 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Lists,
         Self::Registrations,
         Self::ClosedLoop,
         Self::Reads,
+        Self::UnchangedLists,
+        Self::ChangedLists,
         Self::Changes,
     ];
 
+    pub(super) const fn has_partial_lists(self) -> bool {
+        matches!(self, Self::UnchangedLists | Self::ChangedLists)
+    }
+
     pub(super) const fn op(self) -> Op {
         match self {
-            Self::Lists => Op::BrokerList,
+            Self::Lists | Self::UnchangedLists | Self::ChangedLists => Op::BrokerList,
             Self::Registrations => Op::Register,
             Self::ClosedLoop | Self::Reads | Self::DuringRegistration => Op::Route,
             Self::Changes => Op::Change,
@@ -39,9 +50,10 @@ impl Phase {
 
     /// Returns this phase's share of `--warmup` and `--duration`, in percent. By default, `Reads` lasts 1 s
     /// out of 2.5 s. So its measurement includes any server task that runs once a second.
-    /// The shares of `ALL` add up to 100.
+    /// The shares of the phases that are never left out add up to 100.
     pub(super) const fn percent(self) -> u64 {
         match self {
+            Self::UnchangedLists | Self::ChangedLists => 8,
             Self::Lists | Self::Registrations => 12,
             Self::ClosedLoop | Self::DuringRegistration => 16,
             Self::Reads => 40,
@@ -67,8 +79,11 @@ pub(super) struct Metric {
     pub(super) statistic: Statistic,
 }
 
-pub(super) const METRICS: [Metric; 19] = {
-    use Phase::{Changes, ClosedLoop, DuringRegistration, Lists, Reads, Registrations};
+pub(super) const METRICS: [Metric; 25] = {
+    use Phase::{
+        ChangedLists, Changes, ClosedLoop, DuringRegistration, Lists, Reads, Registrations,
+        UnchangedLists,
+    };
     use Statistic::{Cpu, Memory, P50, P90, P99, Throughput};
     const fn metric(name: &'static str, phase: Phase, statistic: Statistic) -> Metric {
         Metric {
@@ -86,6 +101,12 @@ pub(super) const METRICS: [Metric; 19] = {
         metric("requests.broker_list.cpu_us", Lists, Cpu),
         metric("requests.broker_list.p50_us", Lists, P50),
         metric("requests.broker_list.p99_us", Lists, P99),
+        metric("partial_list.unchanged.cpu_us", UnchangedLists, Cpu),
+        metric("partial_list.unchanged.p50_us", UnchangedLists, P50),
+        metric("partial_list.unchanged.p90_us", UnchangedLists, P90),
+        metric("partial_list.changed.cpu_us", ChangedLists, Cpu),
+        metric("partial_list.changed.p50_us", ChangedLists, P50),
+        metric("partial_list.changed.p90_us", ChangedLists, P90),
         metric("requests.register.cpu_us", Registrations, Cpu),
         metric("requests.register.p50_us", Registrations, P50),
         metric("requests.register.p99_us", Registrations, P99),

@@ -48,6 +48,21 @@ pub(super) fn parse(
     }
 }
 
+/// Returns `target` with one more argument such as `-Dkey=value`. Returns `None` for an address, and for a
+/// command that does not show where it takes such arguments.
+pub(crate) fn with_setting(target: &str, setting: &str) -> Option<String> {
+    let mut words = shlex::split(target)?;
+    which(words.first()?).ok()?;
+    let position = match is_plain_call(&words) {
+        true => 1,
+        false => words
+            .iter()
+            .position(|word| word == "-DlistenPort={port}")?,
+    };
+    words.insert(position, setting.to_owned());
+    shlex::try_join(words.iter().map(String::as_str)).ok()
+}
+
 /// A running server is refused too, because its controller would store the simulated groups forever.
 fn lacks_controller(option: &str) -> String {
     format!(

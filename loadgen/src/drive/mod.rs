@@ -8,7 +8,7 @@
 pub(crate) mod broker;
 mod buffers;
 pub(crate) mod capacity;
-mod command;
+pub(crate) mod command;
 mod conn;
 mod core;
 mod encoding;

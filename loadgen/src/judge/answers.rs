@@ -274,18 +274,6 @@ pub(super) fn read_partial_list(
         .collect()
 }
 
-/// Checks that each group in a partial broker list has the correct members.
-pub(crate) fn check_partial_list(truth: &Truth<'_>, body: &[u8]) -> Result<(), Finding> {
-    let mut groups = read_partial_list(truth, body)?.into_iter();
-    match groups.find_map(|(group, members)| members.fault(truth, group)) {
-        Some((fault, broker)) => Err(Finding::new(
-            fault,
-            format!("{} in a partial list", broker_addr(broker)),
-        )),
-        None => Ok(()),
-    }
-}
-
 /// Returns the broker names in a response to GET_BROKER_CLUSTER_INFO.
 ///
 /// # Errors

@@ -252,6 +252,11 @@ impl MergedTables {
         self.tables[slot] = BrokerTable::Empty;
     }
 
+    /// Makes the next list meet the cluster's current state, without the delay of [`EXPECTED_TTL`].
+    pub(crate) fn forget_expected(&mut self) {
+        self.expected = None;
+    }
+
     /// Replaces the table of the broker in `slot` with the full broker list in `body`.
     pub(crate) fn replace(&mut self, slot: usize, truth: &Truth<'_>, body: &Bytes) {
         // Reuse the previous full list if this one is identical, to avoid parsing it twice. Nothing is parsed

@@ -8,9 +8,11 @@ use testkit::harness::{Home, binary};
 use crate::paired::{compare, row};
 use crate::tool::{preload, server_behind};
 
-const CPU_BY_KIND: [(&str, &str); 4] = [
+const CPU_BY_KIND: [(&str, &str); 6] = [
     ("READ", "open_loop.route.cpu_us"),
     ("LIST", "requests.broker_list.cpu_us"),
+    ("PARTIAL", "partial_list.unchanged.cpu_us"),
+    ("PARTIAL", "partial_list.changed.cpu_us"),
     ("REPEAT", "requests.register.cpu_us"),
     ("CHANGE", "requests.change.cpu_us"),
 ];
@@ -35,6 +37,17 @@ fn plant(kinds: &str, percent: u32, sleep_us: u32) -> Comparison {
     gate(&a, &b, 6)
 }
 
+fn assert_only_this_kind_fails(planted: &str, percent: u32) {
+    let found = plant(planted, percent, 0);
+    for (kind, metric) in CPU_BY_KIND {
+        assert_eq!(
+            row(&found, metric).verdict == Word::Slower,
+            kind == planted,
+            "{planted}: {metric}"
+        );
+    }
+}
+
 #[test]
 #[ignore = "manual: minutes, and an optimized build"]
 fn equal_servers_pass() {
@@ -52,6 +65,7 @@ fn equal_servers_with_5000_brokers_get_a_verdict() {
     let options = ["--brokers=5000", "--fail-if=inconclusive"];
     let found = compare_on_engine(binary(), binary(), &options, 0);
     assert_eq!(found.verdict, Word::NoDifference);
+    assert!(row(&found, "partial_list.changed.cpu_us").is_primary);
 }
 
 #[test]
@@ -66,27 +80,24 @@ fn five_and_ten_percent_more_cpu_time_fail() {
 #[test]
 #[ignore = "manual: minutes, and an optimized build"]
 fn more_cpu_time_for_one_kind_fails_that_kind() {
-    for (planted, _) in CPU_BY_KIND {
-        let found = plant(planted, 15, 0);
-        for (kind, metric) in CPU_BY_KIND {
-            assert_eq!(
-                row(&found, metric).verdict == Word::Slower,
-                kind == planted,
-                "{planted}: {metric}"
-            );
-        }
+    for planted in ["READ", "LIST", "REPEAT", "CHANGE"] {
+        assert_only_this_kind_fails(planted, 15);
     }
 }
 
 #[test]
 #[ignore = "manual: a minute, and an optimized build"]
+fn ten_percent_more_cpu_time_for_partial_lists_fail() {
+    assert_only_this_kind_fails("PARTIAL", 10);
+}
+
+#[test]
+#[ignore = "manual: a minute, and an optimized build"]
 fn delayed_lists_and_registrations_fail() {
-    let found = plant("LIST|REPEAT|CHANGE", 0, 1000);
-    for kind in ["broker_list", "register", "change"] {
-        assert_eq!(
-            row(&found, &format!("requests.{kind}.p50_us")).verdict,
-            Word::Slower
-        );
+    let found = plant("LIST|PARTIAL|REPEAT|CHANGE", 0, 1000);
+    for (_, cpu) in CPU_BY_KIND.iter().filter(|(kind, _)| *kind != "READ") {
+        let median = cpu.replace("cpu_us", "p50_us");
+        assert_eq!(row(&found, &median).verdict, Word::Slower, "{median}");
     }
 }
 

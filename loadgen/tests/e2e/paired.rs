@@ -8,7 +8,7 @@ use testkit::harness::{Home, Server, binary};
 use crate::changes::Changes;
 use crate::compare::QUICK;
 use crate::faulty::{Fault, serve};
-use crate::tool::{list_brokers, loadgen, output};
+use crate::tool::{list_brokers, loadgen, output, server_behind};
 
 pub(crate) fn short<'a>(words: &[&'a str]) -> Vec<&'a str> {
     [
@@ -165,8 +165,70 @@ fn every_response_is_verified() {
             "{fault:?}"
         );
     }
-    let [a, b] = against(Fault::Partial(Changes::Right));
-    compare(&a, &b, &short(&[]), 0);
+}
+
+#[test]
+#[ignore = "waits, extra: three comparisons"]
+fn partial_lists_are_merged_and_verified() {
+    let serve = |how| serve(Fault::Partial(how)).to_string();
+    let right = serve(Changes::Right);
+    let found = compare(&right, &serve(Changes::Right), &short(&[]), 0);
+    assert!(row(&found, "partial_list.changed.p50_us").is_primary);
+    for (how, brokers, finding) in [
+        (
+            Changes::Missed,
+            "--brokers=20",
+            "is shown in the merged table",
+        ),
+        (
+            Changes::NeverIncomplete,
+            "--brokers=40",
+            "is missing in the merged table",
+        ),
+    ] {
+        let text = expect(&right, &serve(how), &short(&[brokers]), 4);
+        assert!(
+            text.contains("server B: ") && text.contains(finding),
+            "{how:?}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "waits, extra: three comparisons"]
+fn a_small_cluster_gets_partial_lists_in_each_shape() {
+    for (b, shape) in [
+        (binary().to_owned(), "--replicas=1"),
+        (binary().to_owned(), "--brokers=2"),
+        (server_behind("env"), "--replicas=3"),
+    ] {
+        let found = compare(binary(), &b, &short(&[shape]), 0);
+        for phase in ["unchanged", "changed"] {
+            let row = row(&found, &format!("partial_list.{phase}.cpu_us"));
+            assert!(row.is_primary && row.a > 0.0 && row.b > 0.0);
+        }
+        assert!(
+            found
+                .notes
+                .iter()
+                .any(|it| it.contains("brokerLists=changes"))
+        );
+    }
+}
+
+#[test]
+#[ignore = "waits, extra: three comparisons"]
+fn a_note_replaces_the_rows_of_partial_lists_if_there_are_none() {
+    let [a, b] = ["changes", "full"].map(|it| format!("{} -Dnamesrv.brokerLists={it}", binary()));
+    let is_partial = |row: &Row| row.metric.starts_with("partial_list");
+    let full = "because server B sends only full broker lists";
+    for (words, why) in [(&[][..], full), (&["--brokers=1"], "only one broker")] {
+        let found = compare(&a, &b, &short(words), 0);
+        assert!(found.notes.iter().any(|note| note.contains(why)));
+        assert!(!found.rows.iter().any(is_partial));
+    }
+    let words = short(&["--primary=partial_list.changed.cpu_us"]);
+    assert!(expect(&a, &b, &words, 1).contains(full));
 }
 
 #[test]

@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { READ = 1, LIST = 2, REPEAT = 4, CHANGE = 8, ALL = 15, LARGE = 16 };
+enum { READ = 1, LIST = 2, REPEAT = 4, CHANGE = 8, PARTIAL = 16, MEMBERS = 32, ALL = 63, LARGE = 64 };
 
 static long long cpu_ns() {
   struct timespec now;
@@ -28,9 +28,15 @@ static int contains(const struct iovec *parts, size_t count, const char *text) {
 
 static int kind_of(const struct iovec *parts, size_t count) {
   static _Atomic int masters_in_a_row;
+  static _Atomic bool was_partial;
+  bool follows_partial = was_partial;
+  was_partial = contains(parts, count, "\"partial\"");
+  if (was_partial) return PARTIAL;
   if (contains(parts, count, "brokerDatas") || contains(parts, count, "\"code\":17")) return READ;
   if (contains(parts, count, "brokerAddrTable")) return LIST;
   if (contains(parts, count, "\"opaque\":2147483647")) return LARGE;
+  // Between partial lists, brokers leave and return.
+  if (follows_partial) return MEMBERS;
   // Masters and slaves repeat their registrations alternately, but only masters change topics.
   masters_in_a_row = contains(parts, count, "masterAddr") ? 0 : masters_in_a_row + 1;
   return masters_in_a_row > 2 ? CHANGE : REPEAT;

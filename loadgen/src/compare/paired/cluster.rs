@@ -5,16 +5,18 @@ use namesrv::wire::codes::response;
 use crate::compare::paired_metrics::Phase;
 use crate::drive::inbound::{Answer, effective_master};
 use crate::host;
-use crate::judge::answers::{
-    Truth, check_broker_list, check_partial_list, check_route, refused, wrong_master,
-};
-use crate::judge::merged::ListKind;
+use crate::judge::answers::{Truth, check_broker_list, check_route, refused, wrong_master};
 use crate::judge::state::ClusterState;
 use crate::judge::{Fault, Finding};
 use crate::plan::Plan;
 use crate::plan::request::{Op, Part, Registration, Request};
 use crate::plan::topology::broker_addr;
 use crate::units::Nanos;
+
+/// Limits the brokers that poll for partial lists, because the first list of each one has the whole cluster.
+const MAX_PARTIAL_POLLERS: u32 = 64;
+/// This many groups lose a broker and get it back in [`Phase::ChangedLists`].
+const CHANGING_GROUPS: usize = 4;
 
 /// A request and its sender.
 #[derive(Clone, Copy, Debug)]
@@ -55,17 +57,54 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// The brokers below this number poll for partial lists. The others poll in [`Phase::Lists`].
+    pub(super) fn partial_pollers(&self) -> u32 {
+        MAX_PARTIAL_POLLERS.min(self.plan.options.brokers / 2)
+    }
+
+    /// The brokers that leave and return in [`Phase::ChangedLists`]. Each is the last of its group, and no poller.
+    pub(super) fn leaving_brokers(&self) -> impl Iterator<Item = u32> + Clone {
+        let (topology, pollers) = (&self.plan.topology, self.partial_pollers());
+        let groups = (0..topology.groups).rev().take(CHANGING_GROUPS);
+        let brokers = groups.map(|group| topology.members(group).end - 1);
+        brokers.filter(move |broker| *broker >= pollers)
+    }
+
+    pub(super) fn has_left(&self, broker: u32) -> bool {
+        self.state.down_from(broker).is_some()
+    }
+
+    /// Returns the request with which a broker leaves, or returns if it has left. The expected state changes at
+    /// once, so no other request may be in flight until both servers have acknowledged this one.
+    pub(super) fn leave_or_return(&self, broker: u32) -> Call {
+        let now = host::now();
+        if self.has_left(broker) {
+            self.state.registering(broker, now);
+            self.state.registered(broker, now);
+            return self.registration(broker);
+        }
+        self.state.leaving(broker, now);
+        self.state.left(broker, now);
+        Call {
+            peer: broker,
+            op: Op::Unregister,
+            request: Request::Unregister(broker),
+        }
+    }
+
     /// Builds the next request of a phase. A topic change also updates the state against which reads are
     /// verified, so both servers must acknowledge the change before the next read is sent.
     pub(super) fn next_call(&self, phase: Phase, number: u32) -> Call {
         let Plan { options, topology } = self.plan;
-        let op = phase.op();
+        let (op, pollers) = (phase.op(), self.partial_pollers());
+        let poll = |peer| Call {
+            peer,
+            op,
+            request: Request::BrokerList,
+        };
         match phase {
-            Phase::Lists => Call {
-                peer: number % options.brokers,
-                op,
-                request: Request::BrokerList,
-            },
+            Phase::Lists => poll(pollers + number % (options.brokers - pollers)),
+            Phase::UnchangedLists | Phase::ChangedLists => poll(number % pollers),
             Phase::Registrations => self.registration(number % options.brokers),
             Phase::ClosedLoop | Phase::Reads | Phase::DuringRegistration => {
                 self.read(number % options.clients, number / options.clients)
@@ -108,27 +147,29 @@ impl<'a> Cluster<'a> {
         })
     }
 
+    /// What a response may show that arrives now.
+    pub(super) fn truth(&self, sent: Nanos) -> Truth<'_> {
+        Truth {
+            topology: &self.plan.topology,
+            state: &self.state,
+            sent,
+            arrived: host::now(),
+        }
+    }
+
+    /// Verifies any response but a partial list, which depends on the earlier lists of its connection.
     pub(super) fn verify(
         &self,
         request: Request,
         sent: Nanos,
         answer: &Answer,
-        list: ListKind,
     ) -> Result<(), Finding> {
-        let topology = &self.plan.topology;
-        let truth = &Truth {
-            topology,
-            state: &self.state,
-            sent,
-            arrived: host::now(),
-        };
+        let (topology, truth) = (&self.plan.topology, &self.truth(sent));
         match (request, answer.code) {
             (_, response::SYSTEM_BUSY) => Err(Finding::new(Fault::Overloaded, "SYSTEM_BUSY")),
             (Request::Route(topic), code) => check_route(truth, topic, code, &answer.body),
-            (Request::AbsentRoute(_), response::TOPIC_NOT_EXIST) => Ok(()),
-            (Request::BrokerList, response::SUCCESS) if list != ListKind::Full => {
-                check_partial_list(truth, &answer.body)
-            }
+            (Request::AbsentRoute(_), response::TOPIC_NOT_EXIST)
+            | (Request::Unregister(_), response::SUCCESS) => Ok(()),
             (Request::BrokerList, code) => check_broker_list(truth, code, &answer.body).map(drop),
             (Request::Register(Registration { broker, .. }), response::SUCCESS) => {
                 let master = topology.members(topology.group(broker)).start;

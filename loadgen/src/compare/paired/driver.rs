@@ -23,11 +23,11 @@ use crate::access::Access;
 use crate::compare::Stop;
 use crate::drive::inbound::{Denied, Inbound, TooLarge};
 use crate::host;
-use crate::judge::merged::ListKind;
+use crate::judge::merged::{ListKind, MergedTables};
 use crate::judge::pauses::Pauses;
 use crate::judge::verdict::Verdict;
 use crate::judge::{Fault, Finding};
-use crate::plan::encode::encode_signed;
+use crate::plan::encode::{encode_signed, frame};
 use crate::plan::request::{Op, Request};
 use crate::units::{MILLISECOND, Nanos, SECOND, Time};
 
@@ -64,6 +64,8 @@ struct Side {
     in_flight: BTreeMap<i32, InFlight>,
     /// The last verified response body for each read request. An identical response skips verification.
     verified: HashMap<Request, Bytes>,
+    /// The table that each broker has built from this server's lists.
+    tables: MergedTables,
     neighbour: Neighbour,
 }
 
@@ -121,6 +123,7 @@ impl<'a> Driver<'a> {
             peers: Vec::new(),
             in_flight: BTreeMap::new(),
             verified: HashMap::new(),
+            tables: MergedTables::new(options.brokers as usize),
             neighbour: Neighbour {
                 clock: ClockId::pid_cpu_clock_id(Pid::from_raw(other.pid))
                     .ok()
@@ -170,9 +173,16 @@ impl<'a> Driver<'a> {
     pub(super) fn encode(&mut self, call: Call) -> Result<Frame, Stop> {
         self.last_opaque += 1;
         let (plan, opaque) = (self.cluster.plan, self.last_opaque);
-        let bytes = encode_signed(plan, self.access, call.op, [(call.request, opaque)]).map_err(
-            |error| Stop::other(format!("{error}: use fewer --topics, or --compressed")),
-        )?;
+        let bytes = match call.request {
+            // This poll names a release, even if the plan's polls ask for full lists.
+            Request::BrokerList if call.peer < self.cluster.partial_pollers() => {
+                frame(self.access, call.op.code(), Some(opaque), Vec::new(), &[])
+            }
+            request => encode_signed(plan, self.access, call.op, [(request, opaque)]),
+        };
+        let bytes = bytes.map_err(|error| {
+            Stop::other(format!("{error}: use fewer --topics, or --compressed"))
+        })?;
         Ok(Frame {
             call,
             opaque,
@@ -182,6 +192,28 @@ impl<'a> Driver<'a> {
 
     pub(super) fn send(&mut self, side: usize, frame: &Frame) -> Result<(), Stop> {
         self.submit(side, frame, None).map(drop)
+    }
+
+    /// Sends a request to one server after the other, and waits for each response. Nothing else may be in flight.
+    /// Returns the samples of A and B, which count in no phase.
+    pub(super) fn exchange(&mut self, call: Call) -> Result<[Sample; 2], Stop> {
+        let frame = self.encode(call)?;
+        for side in random_order() {
+            self.send(side, &frame)?;
+            self.drain()?;
+        }
+        Ok(self
+            .samples
+            .each_mut()
+            .map(|all| all.pop().unwrap_or_default()))
+    }
+
+    /// Call this after a broker has left or returned, because earlier responses are outdated then.
+    pub(super) fn forget_expectations(&mut self) {
+        for side in &mut self.sides {
+            side.verified.clear();
+            side.tables.forget_expected();
+        }
     }
 
     /// Sends a request like [`Self::send`], and returns the send time. Also records the other server's CPU
@@ -332,15 +364,27 @@ impl<'a> Driver<'a> {
                 .neighbour_cpu
                 .and_then(|before| own.neighbour.cpu()?.checked_sub(before));
             let (request, list) = (pending.call.request, inbound.list_kind());
-            let is_cacheable = answer.code == response::SUCCESS
+            let is_success = answer.code == response::SUCCESS;
+            let is_list = is_success && request == Request::BrokerList;
+            let is_cacheable = is_success
                 && list == ListKind::Full
                 && matches!(request, Request::Route(_) | Request::BrokerList);
             let is_cached = is_cacheable && own.verified.get(&request) == Some(&answer.body);
-            if !is_cached {
-                let verified = self.cluster.verify(request, pending.sent, &answer, list);
-                verified.map_err(|finding| failure(side, finding.fault, finding.detail))?;
-                own.verified
-                    .extend(is_cacheable.then_some((request, answer.body)));
+            let (slot, truth) = (peer as usize, || self.cluster.truth(pending.sent));
+            let verified = match (is_list, list) {
+                (true, ListKind::Changes | ListKind::Incomplete) => own
+                    .tables
+                    .merge(slot, &truth(), list, &answer.body)
+                    .map(drop),
+                _ if is_cached => Ok(()),
+                _ => self.cluster.verify(request, pending.sent, &answer),
+            };
+            verified.map_err(|finding| failure(side, finding.fault, finding.detail))?;
+            if is_list && list == ListKind::Full {
+                own.tables.replace(slot, &truth(), &answer.body);
+            }
+            if is_cacheable && !is_cached {
+                own.verified.insert(request, answer.body);
             }
             let arrived = timestamp
                 .filter(|at| *at >= pending.sent)
@@ -350,6 +394,7 @@ impl<'a> Driver<'a> {
                 latency: arrived - pending.sent,
                 neighbour_cpu: neighbour_cpu.unwrap_or(0),
                 is_cached,
+                list,
             });
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::mem::take;
 
 use super::cluster::Call;
 use super::driver::{Driver, failure, random_order};
+use super::partial_lists::{self, PartialLists};
 use super::samples::{Measurement, PhaseResult, quantile, subtract_neighbour};
 use crate::compare::Stop;
 use crate::compare::paired_metrics::Phase;
@@ -61,15 +62,22 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
 }
 
 /// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.
-pub(super) fn measure(driver: &mut Driver<'_>) -> Result<[Measurement; 2], Stop> {
+pub(super) fn measure(
+    driver: &mut Driver<'_>,
+    partial_lists: &mut PartialLists,
+) -> Result<[Measurement; 2], Stop> {
     let mut measurements = <[Measurement; 2]>::default();
     // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
     // again at the end reveals a stale cache.
     send_all(driver, driver.cluster.reads_of_changes())?;
     for phase in Phase::ALL {
+        if phase.has_partial_lists() && !partial_lists.prepare(driver)? {
+            continue;
+        }
         for (measurement, result) in measurements.iter_mut().zip(run_phase(driver, phase)?) {
             measurement.insert(phase, result);
         }
+        partial_lists::restore(driver)?;
     }
     send_all(driver, driver.cluster.reads_of_changes())?;
     Ok(measurements)
@@ -163,6 +171,9 @@ fn open_loop(
 ) -> Result<f64, Stop> {
     let began = host::now();
     for number in count_for(duration) {
+        if phase == Phase::ChangedLists {
+            partial_lists::change_if_due(driver, number)?;
+        }
         let call = driver.cluster.next_call(phase, number);
         // Wait while too many requests are in flight. A simulated broker also waits for its previous
         // response, because real brokers have only one request in flight.

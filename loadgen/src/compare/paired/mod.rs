@@ -12,6 +12,7 @@ mod estimate;
 mod large_broker;
 mod load;
 pub(super) mod method;
+mod partial_lists;
 mod results;
 mod samples;
 mod servers;
@@ -87,7 +88,7 @@ pub(super) fn compare(setup: &Setup<'_>) -> Result<Evaluation, Box<dyn Error>> {
         "The ratio of a latency leaves out the highest and the lowest fifth of the pairs, unless B pauses far more often than A.".to_owned(),
     ];
     notes.extend(estimates.iter().filter_map(Estimate::pause_note));
-    notes.extend(servers.large_broker.refusal.take());
+    notes.extend(servers.notes());
     let undersampled = estimates.iter().filter(|it| it.lacks_samples);
     Ok(Evaluation {
         checked: checked.collect::<Result<_, _>>()?,
@@ -155,11 +156,10 @@ fn measure_pair(
         Some((metric.name, reading))
     };
     let pair: Pair = METRICS.into_iter().filter_map(reading).collect();
-    let is_missing =
-        |name| Metric::find(name).is_some_and(|metric| !pair.contains_key(metric.name));
-    match &servers.large_broker.refusal {
-        Some(why) if args.named_metrics().any(is_missing) => Err(why.as_str().into()),
-        _ => Ok((pair, [0, 1].map(|side| result_of(side, Phase::ClosedLoop)))),
+    let mut named = args.named_metrics().filter_map(Metric::find);
+    match named.find_map(|metric| servers.omission(metric.phase)) {
+        Some(why) => Err(why.as_str().into()),
+        None => Ok((pair, [0, 1].map(|side| result_of(side, Phase::ClosedLoop)))),
     }
 }
 
@@ -183,6 +183,6 @@ fn min_effects(given: f64) -> String {
     });
     format!(
         "The minimum effect is {cpu} % for CPU time, {p50} % for medians and throughput, {read_p99} % for \
-         `open_loop.route.p99_us` and `during_registration.*`, and {p99} % for any other p99."
+         `open_loop.route.p99_us`, `during_registration.*` and any p90, and {p99} % for any other p99."
     )
 }

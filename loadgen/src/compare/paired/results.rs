@@ -12,7 +12,8 @@ use crate::units::round;
 ///
 /// Route reads are measured twice, closed-loop (`ClosedLoop`) and open-loop (`Reads`), but a result file
 /// holds only one of the two. `reads` selects which phase supplies the route figures and the server's CPU
-/// time. The result has no `seconds`, because they would belong to different phases.
+/// time. Its broker lists are those of `Lists`. The result has no `seconds`, because they would belong to
+/// different phases.
 pub(super) fn run_result(
     measurement: &Measurement,
     reads: Phase,
@@ -21,6 +22,7 @@ pub(super) fn run_result(
 ) -> RunResult {
     let phases = measurement
         .iter()
+        .filter(|(phase, _)| !phase.has_partial_lists())
         .filter(|(phase, _)| **phase == reads || phase.op() != reads.op());
     let samples = phases.clone().flat_map(|(_, result)| &result.samples);
     let mut total = Interval::default();

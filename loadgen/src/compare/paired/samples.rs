@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use statrs::statistics::{Data, OrderStatistics};
 
 use crate::compare::paired_metrics::{Phase, Statistic};
+use crate::judge::merged::ListKind;
 use crate::units::Nanos;
 
 /// The timing of one request and its response.
@@ -16,6 +17,7 @@ pub(super) struct Sample {
     pub(super) neighbour_cpu: Nanos,
     /// Whether verification was skipped because an identical response body had already been verified.
     pub(super) is_cached: bool,
+    pub(super) list: ListKind,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,9 @@ use super::cluster::Cluster;
 use super::driver::{Driver, Endpoint};
 use super::large_broker::{self, LargeBroker};
 use super::load;
+use super::partial_lists::{PartialLists, SETTING, command_with_setting};
 use super::samples::Measurement;
+use crate::compare::paired_metrics::Phase;
 use crate::compare::{SIDE_OPTIONS, Setup, Stop};
 use crate::console;
 use crate::drive::probe::{list_brokers, unregister_all, wait_until_gone};
@@ -39,7 +41,8 @@ pub(super) struct Measured {
 
 pub(super) struct Servers<'a> {
     pub(super) setup: &'a Setup<'a>,
-    pub(super) large_broker: LargeBroker,
+    large_broker: LargeBroker,
+    partial_lists: PartialLists,
     plan: Plan,
     targets: [Option<Target>; 2],
 }
@@ -49,6 +52,7 @@ impl<'a> Servers<'a> {
         Self {
             setup,
             large_broker: LargeBroker::default(),
+            partial_lists: PartialLists::default(),
             plan: Plan::new(setup.args.options_of(0)),
             targets: [None, None],
         }
@@ -57,6 +61,25 @@ impl<'a> Servers<'a> {
     /// Whether at least one server keeps running between measurements, instead of being started afresh.
     pub(super) fn has_kept_process(&self) -> bool {
         self.targets.iter().any(Option::is_some)
+    }
+
+    /// Returns the report's note if this phase is left out.
+    pub(super) const fn omission(&self, phase: Phase) -> Option<&String> {
+        match phase {
+            Phase::DuringRegistration => self.large_broker.refusal.as_ref(),
+            _ if phase.has_partial_lists() => self.partial_lists.absence.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Returns the report's notes on the phases that not every server allows.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let has_setting = |side| command_with_setting(&self.setup.args.options_of(side)).is_some();
+        let setting = (0..2).any(has_setting).then(|| {
+            format!("loadgen has added `{SETTING}`, so that `partial_list.*` measures the lists of a large cluster.")
+        });
+        let lists = self.partial_lists.absence.clone().or(setting);
+        lists.into_iter().chain(self.large_broker.refusal.clone())
     }
 
     /// Measures a pair, and repeats it if a pause of the machine has spoiled it. `first` says which server
@@ -85,7 +108,7 @@ impl<'a> Servers<'a> {
             let cluster = Cluster::new(&self.plan);
             let mut driver = Driver::connect(&cluster, &endpoints, access, &pauses, cpu)?;
             load::register(&mut driver)?;
-            let mut measurements = load::measure(&mut driver)?;
+            let mut measurements = load::measure(&mut driver, &mut self.partial_lists)?;
             self.large_broker.measure(&mut driver, &mut measurements)?;
             Ok(measurements)
         };
@@ -140,7 +163,11 @@ impl<'a> Servers<'a> {
 
     /// Starts or reuses server A (`side` 0) or server B (`side` 1), and waits until it lists no brokers.
     fn find(&mut self, side: usize) -> Result<(Target, Endpoint), Box<dyn Error>> {
-        let options = &self.setup.args.options_of(side);
+        let given = self.setup.args.options_of(side);
+        let options = &Options {
+            server: command_with_setting(&given).unwrap_or_else(|| given.server.clone()),
+            ..given
+        };
         let wait = |target: &Target| wait_until_gone(target.server.addr, &target.access);
         let target = match self.targets[side].take() {
             // Unregister any brokers left from the previous measurement. A server usually removes brokers
