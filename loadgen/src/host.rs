@@ -1,5 +1,7 @@
 //! Reads facts about this machine and its processes from the kernel.
 
+use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -8,9 +10,9 @@ use namesrv::settings::text::TextError;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::time::ClockId;
 use nix::unistd::Pid;
-use procfs::net::{TcpNetEntry, TcpState};
+use procfs::net::{TcpNetEntries, TcpNetEntry, TcpState};
 use procfs::process::{FDTarget, Process, all_processes};
-use procfs::{CpuInfo, Current, CurrentSI, KernelStats};
+use procfs::{CpuInfo, Current, CurrentSI, FromReadSI, KernelStats, current_system_info};
 
 use crate::units::Nanos;
 
@@ -122,10 +124,20 @@ pub(crate) fn is_local(addr: SocketAddr) -> bool {
     UdpSocket::bind((addr.ip(), 0)).is_ok()
 }
 
+/// Reads the kernel's TCP sockets on demand. Listeners come first, and a hundred thousand connections may follow.
+fn tcp_sockets() -> impl Iterator<Item = TcpNetEntry> {
+    let files = ["/proc/net/tcp", "/proc/net/tcp6"]
+        .into_iter()
+        .flat_map(File::open);
+    let lines = files.flat_map(|file| BufReader::new(file).lines().skip(1).map_while(Result::ok));
+    // The parser skips the first line as a heading.
+    let parse =
+        |line| TcpNetEntries::from_read(format!("\n{line}").as_bytes(), current_system_info());
+    lines.flat_map(parse).flat_map(|entries| entries.0)
+}
+
 /// The socket on this machine that accepts connections to `addr`.
 pub(crate) fn listening_socket(addr: SocketAddr) -> Option<TcpNetEntry> {
-    let sockets = [procfs::net::tcp(), procfs::net::tcp6()];
-    let mut sockets = sockets.into_iter().flatten().flatten();
     let is_listener = |socket: &TcpNetEntry| {
         let (ip, port) = (
             socket.local_address.ip().to_canonical(),
@@ -135,7 +147,7 @@ pub(crate) fn listening_socket(addr: SocketAddr) -> Option<TcpNetEntry> {
             && port == addr.port()
             && (ip.is_unspecified() || ip == addr.ip())
     };
-    sockets.find(is_listener).filter(|_| is_local(addr))
+    tcp_sockets().find(is_listener).filter(|_| is_local(addr))
 }
 
 /// Returns the pid of the local process that listens on `addr`. Returns `None` if no such process is visible,

@@ -15,6 +15,7 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::retry_on_intr;
+use rustix::net::sockopt::set_socket_linger;
 
 use super::cluster::{Call, Cluster};
 use super::connection::Connection;
@@ -44,6 +45,8 @@ pub(super) struct Endpoint {
     pub(super) addr: SocketAddr,
     pub(super) pid: i32,
     pub(super) cpus: Vec<usize>,
+    /// Whether the server keeps running after this pair.
+    pub(super) is_kept: bool,
 }
 
 struct Peer {
@@ -107,9 +110,9 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    /// Connects every simulated broker and client to both servers. `cpu` is the CPU that the calling thread
-    /// is pinned to. The driver busy-polls only if neither server can run on that CPU.
-    pub(super) fn connect(
+    /// `cpu` is the CPU that the calling thread is pinned to. The driver busy-polls only if neither server can run
+    /// on that CPU.
+    pub(super) fn new(
         cluster: &'a Cluster<'a>,
         servers: &'a [Endpoint; 2],
         access: &'a Access,
@@ -119,7 +122,7 @@ impl<'a> Driver<'a> {
         let options = &cluster.plan.options;
         let [a, b] = servers;
         let do_compete = a.pid != b.pid && a.cpus.iter().any(|cpu| b.cpus.contains(cpu));
-        let mut sides = [b, a].map(|other| Side {
+        let sides = [b, a].map(|other| Side {
             peers: Vec::new(),
             in_flight: BTreeMap::new(),
             verified: HashMap::new(),
@@ -131,22 +134,6 @@ impl<'a> Driver<'a> {
                 cpu_count: other.cpus.len().max(1) as u64,
             },
         });
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(Stop::other)?;
-        let timeout = Duration::from_nanos(Op::Register.time_limit(options).max(SECOND));
-        for peer in 0..options.brokers + options.clients {
-            for side in random_order() {
-                let connection = Connection::open(servers[side].addr, access, timeout)
-                    .map_err(|error| broken(side, &error))?;
-                let key = epoll::EventData::new_u64(u64::from(peer) * 2 + side as u64);
-                epoll::add(&epoll, &connection.socket, key, epoll::EventFlags::IN)
-                    .map_err(Stop::other)?;
-                sides[side].peers.push(Peer {
-                    connection,
-                    inbound: Inbound::default(),
-                    in_flight: 0,
-                });
-            }
-        }
         Ok(Self {
             cluster,
             servers,
@@ -154,12 +141,41 @@ impl<'a> Driver<'a> {
             access,
             pauses,
             sides,
-            epoll,
+            epoll: epoll::create(epoll::CreateFlags::CLOEXEC).map_err(Stop::other)?,
             buffer: vec![0; RECEIVE_BYTES],
             last_opaque: 0,
             last_sent: 0,
             has_own_cpu: servers.iter().all(|server| !server.cpus.contains(&cpu)),
         })
+    }
+
+    /// Connects the simulated brokers and clients below `end` to both servers, unless they are connected.
+    pub(super) fn connect(&mut self, end: u32) -> Result<(), Stop> {
+        let options = &self.cluster.plan.options;
+        let timeout = Duration::from_nanos(Op::Register.time_limit(options).max(SECOND));
+        for peer in self.sides[0].peers.len() as u32..end {
+            for side in random_order() {
+                let server = &self.servers[side];
+                let connection = Connection::open(server.addr, self.access, timeout)
+                    .map_err(|error| broken(side, &error))?;
+                // A reset leaves no socket in TIME_WAIT. The kernel would free thousands of those at once, a
+                // minute later, and so disturb another pair. A server that keeps running may log each reset.
+                set_socket_linger(
+                    &connection.socket,
+                    (!server.is_kept).then_some(Duration::ZERO),
+                )
+                .map_err(Stop::other)?;
+                let key = epoll::EventData::new_u64(u64::from(peer) * 2 + side as u64);
+                epoll::add(&self.epoll, &connection.socket, key, epoll::EventFlags::IN)
+                    .map_err(Stop::other)?;
+                self.sides[side].peers.push(Peer {
+                    connection,
+                    inbound: Inbound::default(),
+                    in_flight: 0,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// From now on, a latency ends with the kernel's receive timestamp, if there is one. Call this before the

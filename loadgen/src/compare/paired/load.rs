@@ -42,7 +42,8 @@ const PERIODIC_WORK_TIME: Nanos = 1100 * MILLISECOND;
 /// leaves too little work to matter, and its comparison gains more from further pairs.
 const MAX_WAIT_PER_JOIN_TIME: Nanos = 3;
 
-/// Registers all brokers with both servers, and waits for the work that the servers defer.
+/// Registers all brokers with both servers, and waits for the work that the servers defer. The rest of the setup
+/// takes place during that wait.
 pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
@@ -54,9 +55,21 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
         send_all(driver, brokers.into_iter().map(registration))?;
     }
     let joined = host::now();
-    // Register every broker again now that its group is complete. After that, the measured registrations
-    // take the server's fast path for unchanged groups.
-    send_all(driver, (0..topology.brokers).map(registration))?;
+    driver.connect(topology.brokers + cluster.plan.options.clients)?;
+    // A broker registers again if its group has grown since. After that, the measured registrations take the
+    // server's fast path for unchanged groups.
+    let has_grown = |broker: &u32| {
+        topology
+            .members(topology.group(*broker))
+            .contains(&(broker + 1))
+    };
+    send_all(
+        driver,
+        (0..topology.brokers).filter(has_grown).map(registration),
+    )?;
+    // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
+    // again after the phases reveals a stale cache.
+    send_all(driver, cluster.reads_of_changes())?;
     let settled = joined + PERIODIC_WORK_TIME.min(MAX_WAIT_PER_JOIN_TIME * (joined - began));
     driver.receive_until(settled.max(host::now() + DEFERRED_WORK_TIME))
 }
@@ -67,9 +80,6 @@ pub(super) fn measure(
     partial_lists: &mut PartialLists,
 ) -> Result<[Measurement; 2], Stop> {
     let mut measurements = <[Measurement; 2]>::default();
-    // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
-    // again at the end reveals a stale cache.
-    send_all(driver, driver.cluster.reads_of_changes())?;
     for phase in Phase::ALL {
         if phase.has_partial_lists() && !partial_lists.prepare(driver)? {
             continue;
@@ -85,6 +95,8 @@ pub(super) fn measure(
 
 fn send_all(driver: &mut Driver<'_>, calls: impl Iterator<Item = Call>) -> Result<(), Stop> {
     for call in calls {
+        // Connecting only now lets the servers work on the earlier registrations meanwhile.
+        driver.connect(call.peer + 1)?;
         driver.receive_while(|driver| driver.in_flight() >= SETUP_IN_FLIGHT)?;
         let frame = driver.encode(call)?;
         for side in random_order() {

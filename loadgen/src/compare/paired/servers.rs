@@ -106,7 +106,7 @@ impl<'a> Servers<'a> {
         let drive = || {
             host::pin(&[cpu]).map_err(Stop::other)?;
             let cluster = Cluster::new(&self.plan);
-            let mut driver = Driver::connect(&cluster, &endpoints, access, &pauses, cpu)?;
+            let mut driver = Driver::new(&cluster, &endpoints, access, &pauses, cpu)?;
             load::register(&mut driver)?;
             let mut measurements = load::measure(&mut driver, &mut self.partial_lists)?;
             self.large_broker.measure(&mut driver, &mut measurements)?;
@@ -125,9 +125,8 @@ impl<'a> Servers<'a> {
         );
         let [start_a, start_b] =
             [&target_a.server, &target_b.server].map(|it| (it.engine.clone(), it.version.clone()));
-        let should_keep = self.setup.args.keep_servers;
-        self.targets = [target_a, target_b]
-            .map(|target| (should_keep || !target.server.is_ours()).then_some(target));
+        self.targets = [(target_a, &endpoints[0]), (target_b, &endpoints[1])]
+            .map(|(target, server)| server.is_kept.then_some(target));
         if is_spoiled {
             self.large_broker.refusal = refusal;
             return Ok(None);
@@ -185,14 +184,13 @@ impl<'a> Servers<'a> {
         self.setup.inspect(side, &target);
         let addr = target.server.addr;
         let pid = target.server_pid(options.pid).ok_or(HiddenProcess)?;
-        Ok((
-            target,
-            Endpoint {
-                addr,
-                pid,
-                cpus: host::cpus_of(pid),
-            },
-        ))
+        let endpoint = Endpoint {
+            addr,
+            pid,
+            cpus: host::cpus_of(pid),
+            is_kept: self.setup.args.keep_servers || !target.server.is_ours(),
+        };
+        Ok((target, endpoint))
     }
 }
 
