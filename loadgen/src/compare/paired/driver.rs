@@ -15,6 +15,7 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::retry_on_intr;
+use rustix::net::sockopt::set_socket_linger;
 
 use super::cluster::{Call, Cluster};
 use super::connection::Connection;
@@ -23,11 +24,11 @@ use crate::access::Access;
 use crate::compare::Stop;
 use crate::drive::inbound::{Denied, Inbound, TooLarge};
 use crate::host;
-use crate::judge::merged::ListKind;
+use crate::judge::merged::{ListKind, MergedTables};
 use crate::judge::pauses::Pauses;
 use crate::judge::verdict::Verdict;
 use crate::judge::{Fault, Finding};
-use crate::plan::encode::encode_signed;
+use crate::plan::encode::{encode_signed, frame};
 use crate::plan::request::{Op, Request};
 use crate::units::{MILLISECOND, Nanos, SECOND, Time};
 
@@ -44,6 +45,8 @@ pub(super) struct Endpoint {
     pub(super) addr: SocketAddr,
     pub(super) pid: i32,
     pub(super) cpus: Vec<usize>,
+    /// Whether the server keeps running after this pair.
+    pub(super) is_kept: bool,
 }
 
 struct Peer {
@@ -64,6 +67,8 @@ struct Side {
     in_flight: BTreeMap<i32, InFlight>,
     /// The last verified response body for each read request. An identical response skips verification.
     verified: HashMap<Request, Bytes>,
+    /// The table that each broker has built from this server's lists.
+    tables: MergedTables,
     neighbour: Neighbour,
 }
 
@@ -105,9 +110,9 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    /// Connects every simulated broker and client to both servers. `cpu` is the CPU that the calling thread
-    /// is pinned to. The driver busy-polls only if neither server can run on that CPU.
-    pub(super) fn connect(
+    /// `cpu` is the CPU that the calling thread is pinned to. The driver busy-polls only if neither server can run
+    /// on that CPU.
+    pub(super) fn new(
         cluster: &'a Cluster<'a>,
         servers: &'a [Endpoint; 2],
         access: &'a Access,
@@ -117,10 +122,11 @@ impl<'a> Driver<'a> {
         let options = &cluster.plan.options;
         let [a, b] = servers;
         let do_compete = a.pid != b.pid && a.cpus.iter().any(|cpu| b.cpus.contains(cpu));
-        let mut sides = [b, a].map(|other| Side {
+        let sides = [b, a].map(|other| Side {
             peers: Vec::new(),
             in_flight: BTreeMap::new(),
             verified: HashMap::new(),
+            tables: MergedTables::new(options.brokers as usize),
             neighbour: Neighbour {
                 clock: ClockId::pid_cpu_clock_id(Pid::from_raw(other.pid))
                     .ok()
@@ -128,22 +134,6 @@ impl<'a> Driver<'a> {
                 cpu_count: other.cpus.len().max(1) as u64,
             },
         });
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(Stop::other)?;
-        let timeout = Duration::from_nanos(Op::Register.time_limit(options).max(SECOND));
-        for peer in 0..options.brokers + options.clients {
-            for side in random_order() {
-                let connection = Connection::open(servers[side].addr, access, timeout)
-                    .map_err(|error| broken(side, &error))?;
-                let key = epoll::EventData::new_u64(u64::from(peer) * 2 + side as u64);
-                epoll::add(&epoll, &connection.socket, key, epoll::EventFlags::IN)
-                    .map_err(Stop::other)?;
-                sides[side].peers.push(Peer {
-                    connection,
-                    inbound: Inbound::default(),
-                    in_flight: 0,
-                });
-            }
-        }
         Ok(Self {
             cluster,
             servers,
@@ -151,12 +141,41 @@ impl<'a> Driver<'a> {
             access,
             pauses,
             sides,
-            epoll,
+            epoll: epoll::create(epoll::CreateFlags::CLOEXEC).map_err(Stop::other)?,
             buffer: vec![0; RECEIVE_BYTES],
             last_opaque: 0,
             last_sent: 0,
             has_own_cpu: servers.iter().all(|server| !server.cpus.contains(&cpu)),
         })
+    }
+
+    /// Connects the simulated brokers and clients below `end` to both servers, unless they are connected.
+    pub(super) fn connect(&mut self, end: u32) -> Result<(), Stop> {
+        let options = &self.cluster.plan.options;
+        let timeout = Duration::from_nanos(Op::Register.time_limit(options).max(SECOND));
+        for peer in self.sides[0].peers.len() as u32..end {
+            for side in random_order() {
+                let server = &self.servers[side];
+                let connection = Connection::open(server.addr, self.access, timeout)
+                    .map_err(|error| broken(side, &error))?;
+                // A reset leaves no socket in TIME_WAIT. The kernel would free thousands of those at once, a
+                // minute later, and so disturb another pair. A server that keeps running may log each reset.
+                set_socket_linger(
+                    &connection.socket,
+                    (!server.is_kept).then_some(Duration::ZERO),
+                )
+                .map_err(Stop::other)?;
+                let key = epoll::EventData::new_u64(u64::from(peer) * 2 + side as u64);
+                epoll::add(&self.epoll, &connection.socket, key, epoll::EventFlags::IN)
+                    .map_err(Stop::other)?;
+                self.sides[side].peers.push(Peer {
+                    connection,
+                    inbound: Inbound::default(),
+                    in_flight: 0,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// From now on, a latency ends with the kernel's receive timestamp, if there is one. Call this before the
@@ -170,9 +189,16 @@ impl<'a> Driver<'a> {
     pub(super) fn encode(&mut self, call: Call) -> Result<Frame, Stop> {
         self.last_opaque += 1;
         let (plan, opaque) = (self.cluster.plan, self.last_opaque);
-        let bytes = encode_signed(plan, self.access, call.op, [(call.request, opaque)]).map_err(
-            |error| Stop::other(format!("{error}: use fewer --topics, or --compressed")),
-        )?;
+        let bytes = match call.request {
+            // This poll names a release, even if the plan's polls ask for full lists.
+            Request::BrokerList if call.peer < self.cluster.partial_pollers() => {
+                frame(self.access, call.op.code(), Some(opaque), Vec::new(), &[])
+            }
+            request => encode_signed(plan, self.access, call.op, [(request, opaque)]),
+        };
+        let bytes = bytes.map_err(|error| {
+            Stop::other(format!("{error}: use fewer --topics, or --compressed"))
+        })?;
         Ok(Frame {
             call,
             opaque,
@@ -182,6 +208,28 @@ impl<'a> Driver<'a> {
 
     pub(super) fn send(&mut self, side: usize, frame: &Frame) -> Result<(), Stop> {
         self.submit(side, frame, None).map(drop)
+    }
+
+    /// Sends a request to one server after the other, and waits for each response. Nothing else may be in flight.
+    /// Returns the samples of A and B, which count in no phase.
+    pub(super) fn exchange(&mut self, call: Call) -> Result<[Sample; 2], Stop> {
+        let frame = self.encode(call)?;
+        for side in random_order() {
+            self.send(side, &frame)?;
+            self.drain()?;
+        }
+        Ok(self
+            .samples
+            .each_mut()
+            .map(|all| all.pop().unwrap_or_default()))
+    }
+
+    /// Call this after a broker has left or returned, because earlier responses are outdated then.
+    pub(super) fn forget_expectations(&mut self) {
+        for side in &mut self.sides {
+            side.verified.clear();
+            side.tables.forget_expected();
+        }
     }
 
     /// Sends a request like [`Self::send`], and returns the send time. Also records the other server's CPU
@@ -332,15 +380,27 @@ impl<'a> Driver<'a> {
                 .neighbour_cpu
                 .and_then(|before| own.neighbour.cpu()?.checked_sub(before));
             let (request, list) = (pending.call.request, inbound.list_kind());
-            let is_cacheable = answer.code == response::SUCCESS
+            let is_success = answer.code == response::SUCCESS;
+            let is_list = is_success && request == Request::BrokerList;
+            let is_cacheable = is_success
                 && list == ListKind::Full
                 && matches!(request, Request::Route(_) | Request::BrokerList);
             let is_cached = is_cacheable && own.verified.get(&request) == Some(&answer.body);
-            if !is_cached {
-                let verified = self.cluster.verify(request, pending.sent, &answer, list);
-                verified.map_err(|finding| failure(side, finding.fault, finding.detail))?;
-                own.verified
-                    .extend(is_cacheable.then_some((request, answer.body)));
+            let (slot, truth) = (peer as usize, || self.cluster.truth(pending.sent));
+            let verified = match (is_list, list) {
+                (true, ListKind::Changes | ListKind::Incomplete) => own
+                    .tables
+                    .merge(slot, &truth(), list, &answer.body)
+                    .map(drop),
+                _ if is_cached => Ok(()),
+                _ => self.cluster.verify(request, pending.sent, &answer),
+            };
+            verified.map_err(|finding| failure(side, finding.fault, finding.detail))?;
+            if is_list && list == ListKind::Full {
+                own.tables.replace(slot, &truth(), &answer.body);
+            }
+            if is_cacheable && !is_cached {
+                own.verified.insert(request, answer.body);
             }
             let arrived = timestamp
                 .filter(|at| *at >= pending.sent)
@@ -350,6 +410,7 @@ impl<'a> Driver<'a> {
                 latency: arrived - pending.sent,
                 neighbour_cpu: neighbour_cpu.unwrap_or(0),
                 is_cached,
+                list,
             });
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::mem::take;
 
 use super::cluster::Call;
 use super::driver::{Driver, failure, random_order};
+use super::partial_lists::{self, PartialLists};
 use super::samples::{Measurement, PhaseResult, quantile, subtract_neighbour};
 use crate::compare::Stop;
 use crate::compare::paired_metrics::Phase;
@@ -41,7 +42,8 @@ const PERIODIC_WORK_TIME: Nanos = 1100 * MILLISECOND;
 /// leaves too little work to matter, and its comparison gains more from further pairs.
 const MAX_WAIT_PER_JOIN_TIME: Nanos = 3;
 
-/// Registers all brokers with both servers, and waits for the work that the servers defer.
+/// Registers all brokers with both servers, and waits for the work that the servers defer. The rest of the setup
+/// takes place during that wait.
 pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
@@ -53,23 +55,39 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
         send_all(driver, brokers.into_iter().map(registration))?;
     }
     let joined = host::now();
-    // Register every broker again now that its group is complete. After that, the measured registrations
-    // take the server's fast path for unchanged groups.
-    send_all(driver, (0..topology.brokers).map(registration))?;
+    driver.connect(topology.brokers + cluster.plan.options.clients)?;
+    // A broker registers again if its group has grown since. After that, the measured registrations take the
+    // server's fast path for unchanged groups.
+    let has_grown = |broker: &u32| {
+        topology
+            .members(topology.group(*broker))
+            .contains(&(broker + 1))
+    };
+    send_all(
+        driver,
+        (0..topology.brokers).filter(has_grown).map(registration),
+    )?;
+    // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
+    // again after the phases reveals a stale cache.
+    send_all(driver, cluster.reads_of_changes())?;
     let settled = joined + PERIODIC_WORK_TIME.min(MAX_WAIT_PER_JOIN_TIME * (joined - began));
     driver.receive_until(settled.max(host::now() + DEFERRED_WORK_TIME))
 }
 
 /// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.
-pub(super) fn measure(driver: &mut Driver<'_>) -> Result<[Measurement; 2], Stop> {
+pub(super) fn measure(
+    driver: &mut Driver<'_>,
+    partial_lists: &mut PartialLists,
+) -> Result<[Measurement; 2], Stop> {
     let mut measurements = <[Measurement; 2]>::default();
-    // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
-    // again at the end reveals a stale cache.
-    send_all(driver, driver.cluster.reads_of_changes())?;
     for phase in Phase::ALL {
+        if phase.has_partial_lists() && !partial_lists.prepare(driver)? {
+            continue;
+        }
         for (measurement, result) in measurements.iter_mut().zip(run_phase(driver, phase)?) {
             measurement.insert(phase, result);
         }
+        partial_lists::restore(driver)?;
     }
     send_all(driver, driver.cluster.reads_of_changes())?;
     Ok(measurements)
@@ -77,6 +95,8 @@ pub(super) fn measure(driver: &mut Driver<'_>) -> Result<[Measurement; 2], Stop>
 
 fn send_all(driver: &mut Driver<'_>, calls: impl Iterator<Item = Call>) -> Result<(), Stop> {
     for call in calls {
+        // Connecting only now lets the servers work on the earlier registrations meanwhile.
+        driver.connect(call.peer + 1)?;
         driver.receive_while(|driver| driver.in_flight() >= SETUP_IN_FLIGHT)?;
         let frame = driver.encode(call)?;
         for side in random_order() {
@@ -163,6 +183,9 @@ fn open_loop(
 ) -> Result<f64, Stop> {
     let began = host::now();
     for number in count_for(duration) {
+        if phase == Phase::ChangedLists {
+            partial_lists::change_if_due(driver, number)?;
+        }
         let call = driver.cluster.next_call(phase, number);
         // Wait while too many requests are in flight. A simulated broker also waits for its previous
         // response, because real brokers have only one request in flight.
