@@ -1,5 +1,8 @@
 //! Request timeouts in the scenario `overload`. A simulated broker or client closes its connection when a
 //! request times out, as Java's `NettyRemotingClient` does, and reconnects for its next request.
+//!
+//! A broker has one list in flight at a time. After a reconnect, it registers only when its period is over.
+//! `SYSTEM_BUSY` leaves the connection open.
 
 use super::core::Core;
 use crate::judge::measure::End;

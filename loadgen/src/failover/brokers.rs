@@ -1,5 +1,7 @@
 //! Simulates the brokers' traffic to the controller: their startup, their periodic requests, and
 //! the death of some masters. The steps and periods follow `ReplicasManager` in Java 5.3.3.
+//!
+//! The brokers register under loopback addresses on which loadgen listens, so that it receives the notices (1008).
 
 use std::cell::{Cell, RefCell};
 use std::io;

@@ -4,6 +4,9 @@
 //! or soon after the lag, it makes the run inconclusive instead of failing the server. That covers connections
 //! that close up to a second after the lag, and brokers that are missing until their next registration.
 //!
+//! A lag of a second is subtracted from all requests of that time. A request is excluded if its response is read too
+//! late, if its encoding takes over a second, or if it is a read that is refused during such a lag.
+//!
 //! If a saturated loadgen makes a mass start late, slow or refused broker lists are inconclusive too, because a
 //! server holds lists back while earlier ones are unread.
 

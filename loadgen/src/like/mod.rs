@@ -1,4 +1,6 @@
 //! `--like`: derives the options of a simulated cluster from a real one.
+//!
+//! As in the server, the memory usage includes the kernel's memory for each socket.
 
 mod survey;
 

@@ -2,6 +2,7 @@
 //! then limits the server to a fraction of that CPU time.
 //!
 //! `plan/deaths.rs` decides which masters die meanwhile, and `drive/timeouts.rs` handles request timeouts.
+//! The server may refuse every list, so loadgen watches the brokers in the route of `TBW102`, once a second.
 
 pub(crate) mod thresholds;
 mod throttle;

@@ -1,4 +1,6 @@
 //! Decides which masters die in the scenario `overload`, and which brokers send heartbeats.
+//!
+//! Half of the groups send a heartbeat every 5 seconds, with a timeout of 15. The others only register.
 
 use crate::plan::Plan;
 use crate::units::{MILLISECOND, Nanos};
