@@ -18,6 +18,8 @@ jobs:
         with:
           fetch-depth: 0 # the merge base
 
+      - uses: ./.github/actions/compilers
+
       - uses: actions/cache@v5
         with:
           path: |
