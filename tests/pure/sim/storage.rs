@@ -298,7 +298,7 @@ fn batch_ends_after_its_time_or_1024_commands() {
     };
     let envelope = Envelope { origin, command };
     run_to_end(writer.apply(envelope, Now::default(), Phase::Serving, &pace));
-    for (waited_ms, batch_ms) in [(0, 2), (40, 10), (60_000, 48)] {
+    for (waited_ms, batch_ms) in [(0, 2), (40, 10), (60_000, 200)] {
         assert!(writer.has_room(batch_ms - 1, waited_ms));
         assert!(!writer.has_room(batch_ms, waited_ms));
     }
