@@ -178,6 +178,11 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
+    pub(super) fn into_connections(self) -> Vec<Connection> {
+        let peers = self.sides.into_iter().flat_map(|side| side.peers);
+        peers.map(|peer| peer.connection).collect()
+    }
+
     /// From now on, a latency ends with the kernel's receive timestamp, if there is one. Call this before the
     /// thread takes on other work than polling.
     pub(super) fn enable_timestamps(&self) {

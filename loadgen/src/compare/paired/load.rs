@@ -47,8 +47,11 @@ const MAX_WAIT_PER_JOIN_TIME: Nanos = 3;
 pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
+    // The brokers of one cluster share their topics, so a server handles them faster together.
+    let mut brokers = Vec::from_iter(0..topology.brokers);
+    brokers.sort_by_key(|broker| topology.cluster(topology.group(*broker)));
     let (masters, slaves): (Vec<_>, Vec<_>) =
-        (0..topology.brokers).partition(|broker| topology.broker_id(*broker) == 0);
+        (brokers.into_iter()).partition(|broker| topology.broker_id(*broker) == 0);
     let registration = |broker| cluster.registration(broker);
     let began = host::now();
     for brokers in [masters, slaves] {

@@ -103,6 +103,7 @@ impl<'a> Servers<'a> {
         found.rotate_left(first);
         let [(target_a, a), (target_b, b)] = found;
         let (endpoints, access, cpu) = ([a, b], &target_a.access, target_a.tool_cpus[0]);
+        let mut connections = Vec::new();
         let drive = || {
             host::pin(&[cpu]).map_err(Stop::other)?;
             let cluster = Cluster::new(&self.plan);
@@ -110,6 +111,7 @@ impl<'a> Servers<'a> {
             load::register(&mut driver)?;
             let mut measurements = load::measure(&mut driver, &mut self.partial_lists)?;
             self.large_broker.measure(&mut driver, &mut measurements)?;
+            connections = driver.into_connections();
             Ok(measurements)
         };
         // Generate the load on a new thread, because `drive` pins its thread. The calling thread must stay
@@ -125,8 +127,12 @@ impl<'a> Servers<'a> {
         );
         let [start_a, start_b] =
             [&target_a.server, &target_b.server].map(|it| (it.engine.clone(), it.version.clone()));
-        self.targets = [(target_a, &endpoints[0]), (target_b, &endpoints[1])]
-            .map(|(target, server)| server.is_kept.then_some(target));
+        // Closing thousands of connections takes as long as ending the servers, so both happen at once.
+        self.targets = thread::scope(|scope| {
+            scope.spawn(|| drop(connections));
+            [(target_a, &endpoints[0]), (target_b, &endpoints[1])]
+                .map(|(target, server)| server.is_kept.then_some(target))
+        });
         if is_spoiled {
             self.large_broker.refusal = refusal;
             return Ok(None);
