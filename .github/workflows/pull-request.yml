@@ -102,4 +102,4 @@ jobs:
         run: |
           target/release/loadgen compare --a ../base/target/release/namesrv --b target/release/namesrv \
             --min-effect 2% --fail-if slower --json comparison.json | tee --append "$GITHUB_STEP_SUMMARY"
-          jq -r '.notes[] | select(startswith("Inconclusive")) | "::warning::" + .' comparison.json
+          jq -r '.notes[] | select(test("^(Inconclusive|Not measured)")) | "::warning::" + .' comparison.json
