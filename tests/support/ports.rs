@@ -12,7 +12,7 @@ const BLOCK: u16 = 16;
 /// Below the ports of outgoing connections, so that a server which restarts finds its port free.
 const PORTS: Range<u16> = 20_000..32_000;
 /// A prime number, larger than the number of blocks in one run.
-const STRIDE: u64 = 61;
+const STRIDE: u64 = 151;
 /// Position of the port in its block. A broker also uses the ports two below and one above, and our
 /// server the one ten above.
 const PLACE: u16 = 2;
@@ -51,12 +51,10 @@ fn claim(block: u16) -> bool {
     is_claimed
 }
 
-/// An address that refuses connections. Its port stays bound, so no other test gets it.
+/// An address that refuses connections. So do its neighbours, because `why` also tries the port of the status page.
 pub fn refusing_address() -> SocketAddr {
-    let socket = bound_socket();
-    let address = socket.local_addr().unwrap().as_socket().unwrap();
-    std::mem::forget(socket);
-    address
+    let [port] = free_ports();
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
 /// A listener whose queue is full, so the kernel ignores new connections, which try again.
@@ -67,20 +65,14 @@ pub struct Unreachable {
 
 impl Unreachable {
     pub fn new() -> Self {
-        let socket = bound_socket();
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        socket.bind(&any_port.into()).unwrap();
         socket.listen(0).unwrap();
         let listener = TcpListener::from(socket);
         let _queued = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         Self { listener, _queued }
     }
-}
-
-fn bound_socket() -> Socket {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    socket
-        .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())
-        .unwrap();
-    socket
 }
 
 /// Returns an address that forwards its connections to the targets in turn.
