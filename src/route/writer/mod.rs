@@ -32,7 +32,10 @@ const BATCH_MS: u64 = 2;
 /// Each snapshot copies the nodes that its batch changes, so longer batches cost less for each command.
 /// Where commands queue up, a batch may take the wait of its first command, divided by this.
 const WAIT_PER_BATCH: u64 = 4;
-const MAX_BATCH_MS: u64 = 200;
+/// A longer batch releases so many brokers at once that their next requests delay route reads.
+const MAX_BATCH_MS: u64 = 48;
+/// The limit while no response waits for the batch, as when many connections have closed.
+const MAX_REMOVAL_BATCH_MS: u64 = 200;
 
 pub struct Writer {
     table: Table,
@@ -88,7 +91,11 @@ impl Writer {
 
     /// Whether the current batch takes another command, if its first command was queued for `waited_ms`.
     pub fn has_room(&self, now_ms: u64, waited_ms: u64) -> bool {
-        let limit_ms = (waited_ms / WAIT_PER_BATCH).clamp(BATCH_MS, MAX_BATCH_MS);
+        let max_ms = match self.responses.is_empty() {
+            true => MAX_REMOVAL_BATCH_MS,
+            false => MAX_BATCH_MS,
+        };
+        let limit_ms = (waited_ms / WAIT_PER_BATCH).clamp(BATCH_MS, max_ms);
         let has_room =
             |batch: &Batch| batch.commands < BATCH_COMMANDS && now_ms < batch.began_ms + limit_ms;
         self.batch.as_ref().is_none_or(has_room)
@@ -291,6 +298,6 @@ mod tests {
         });
         assert!(!writer.should_await_more(0, 0));
         assert!(writer.should_await_more(9, 40) && !writer.should_await_more(10, 40));
-        assert!(!writer.should_await_more(MAX_BATCH_MS, 60_000));
+        assert!(!writer.should_await_more(MAX_REMOVAL_BATCH_MS, 60_000));
     }
 }

@@ -302,4 +302,13 @@ fn batch_ends_after_its_time_or_1024_commands() {
         assert!(writer.has_room(batch_ms - 1, waited_ms));
         assert!(!writer.has_room(batch_ms, waited_ms));
     }
+
+    // A response waits for the batch from now on.
+    let command = Command::DeleteTopic {
+        topic: "absent".to_owned(),
+        cluster: None,
+    };
+    let envelope = Envelope { origin, command };
+    run_to_end(writer.apply(envelope, Now::default(), Phase::Serving, &pace));
+    assert!(writer.has_room(47, 60_000) && !writer.has_room(48, 60_000));
 }
