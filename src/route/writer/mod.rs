@@ -35,7 +35,7 @@ const WAIT_PER_BATCH: u64 = 4;
 /// A longer batch releases so many brokers at once that their next requests delay route reads.
 const MAX_BATCH_MS: u64 = 48;
 /// The limit while no response waits for the batch, as when many connections have closed.
-const MAX_REMOVAL_BATCH_MS: u64 = 200;
+const MAX_UNAWAITED_BATCH_MS: u64 = 200;
 
 pub struct Writer {
     table: Table,
@@ -92,7 +92,7 @@ impl Writer {
     /// Whether the current batch takes another command, if its first command was queued for `waited_ms`.
     pub fn has_room(&self, now_ms: u64, waited_ms: u64) -> bool {
         let max_ms = match self.responses.is_empty() {
-            true => MAX_REMOVAL_BATCH_MS,
+            true => MAX_UNAWAITED_BATCH_MS,
             false => MAX_BATCH_MS,
         };
         let limit_ms = (waited_ms / WAIT_PER_BATCH).clamp(BATCH_MS, max_ms);
@@ -298,6 +298,6 @@ mod tests {
         });
         assert!(!writer.should_await_more(0, 0));
         assert!(writer.should_await_more(9, 40) && !writer.should_await_more(10, 40));
-        assert!(!writer.should_await_more(MAX_REMOVAL_BATCH_MS, 60_000));
+        assert!(!writer.should_await_more(MAX_UNAWAITED_BATCH_MS, 60_000));
     }
 }
