@@ -1,4 +1,4 @@
-# Publishes a version when its tag (v0.12.0) is pushed. A manual start does everything but publish.
+# Publishes a version when its tag (v0.13.0) is pushed. A manual start does everything but publish.
 # The scripts in packaging/ do the work. Run `.ci/run --all` before you push the tag.
 name: release
 
