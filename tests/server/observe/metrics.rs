@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::sync::mpsc;
 
 use crate::observe::site::Site;
 use testkit::harness::{Home, Server, TEST_TIMEOUT, cores, wait_until};
@@ -354,48 +355,41 @@ fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
     let server = Server::in_shell(home, "mkfifo pipe; exec \"$0\" \"$@\" --log stderr 2<>pipe");
     let pipe = BufReader::new(File::open(server.home.path("pipe")).unwrap());
     let mut lines = pipe.lines().map(Result::unwrap);
-    let url = lines.find_map(|line| {
-        Some(
-            line.split_once("status page: ")?
-                .1
-                .trim_end_matches('/')
-                .to_owned(),
-        )
-    });
+    let is_starting = |line: &String| !(line.contains("INFO") && line.contains("boot success"));
+    let mut log = Vec::from_iter(lines.by_ref().take_while(is_starting));
+    let url = log.iter().find_map(|line| line.split_once("status page: "));
     let site = Site {
         server,
-        url: url.unwrap(),
+        url: url.unwrap().1.trim_end_matches('/').to_owned(),
     };
-    lines.find(|line| line.contains("boot success")).unwrap();
     let mut peer = site.server.connect();
     let changes = ["a", "b"].map(|value| put_kv("n", "k", value).json_frame());
     for _ in 0..LINES / BATCH {
         peer.send(&changes.concat().repeat(BATCH / 2));
         peer.answers(BATCH);
     }
-    let metric = "rocketmq_nameserver_log_lines_dropped_total";
-    wait_until("lines are dropped", TEST_TIMEOUT, || {
-        site.metric(metric, &[]) > 0.0
+    site.json_when("/status", |status| {
+        status["events"].to_string().contains("LOG_LINES_DROPPED")
     });
     assert!(site.get("/status").1.contains("log lines were dropped"));
-    // If lines are unaccounted for, the pipe stays silent until the server is killed.
-    let reader = std::thread::spawn(move || {
-        let (mut written, mut dropped) = (0, 0);
-        while written + dropped < LINES {
-            let line = lines.next().unwrap();
-            match line.split_once("could not be written count=") {
-                Some((_, count)) => dropped += count.parse::<usize>().unwrap(),
-                None => written += usize::from(line.contains("change made")),
-            }
-        }
-        (written, dropped)
+
+    let (sender, unblocked) = mpsc::channel();
+    std::thread::spawn(move || lines.try_for_each(|line| sender.send(line)));
+    // Lines about health checks share the queue, so they can be among the dropped ones. The status page has them all.
+    wait_until("each line is written or counted", TEST_TIMEOUT, || {
+        log.extend(unblocked.try_iter());
+        let is_wanted = |line: &&String| line.contains("change made") || line.contains(" at=");
+        let written = log.iter().filter(is_wanted).count();
+        let counts = log
+            .iter()
+            .filter_map(|line| line.split_once("could not be written count="));
+        let dropped: usize = counts.map(|it| it.1.parse::<usize>().unwrap()).sum();
+        let status = site.json("/status");
+        let events = status["events"].as_array().unwrap();
+        let checks = events.iter().filter(|it| it["kind"] == "outage").count();
+        let metric = site.metric("rocketmq_nameserver_log_lines_dropped_total", &[]);
+        dropped > 0 && metric as usize == dropped && written + dropped == LINES + checks
     });
-    wait_until("all lines are accounted for", TEST_TIMEOUT, || {
-        reader.is_finished()
-    });
-    let (written, dropped) = reader.join().unwrap();
-    assert_eq!(written + dropped, LINES);
-    site.reaches(metric, &[], dropped as f64);
 }
 
 #[test]
