@@ -26,6 +26,13 @@ pub(crate) fn expect(a: &str, b: &str, words: &[&str], exit_code: i32) -> String
     text
 }
 
+fn assert_blames_b(report: &str, finding: &str) {
+    assert!(
+        report.contains("server B: ") && report.contains(finding),
+        "the report does not say {finding:?} of server B"
+    );
+}
+
 pub(crate) fn compare(a: &str, b: &str, words: &[&str], exit_code: i32) -> Comparison {
     compare_and_print(a, b, words, exit_code).0
 }
@@ -154,16 +161,8 @@ fn every_response_is_verified() {
         (Fault::Hang, 5, "no response"),
     ] {
         let [a, b] = against(fault);
-        let text = expect(
-            &a,
-            &b,
-            &short(&["--duration=1s", "--clients=2", "--timeout=3s"]),
-            exit_code,
-        );
-        assert!(
-            text.contains("server B: ") && text.contains(finding),
-            "{fault:?}"
-        );
+        let words = short(&["--duration=1s", "--clients=2", "--timeout=3s"]);
+        assert_blames_b(&expect(&a, &b, &words, exit_code), finding);
     }
 }
 
@@ -187,10 +186,7 @@ fn partial_lists_are_merged_and_verified() {
         ),
     ] {
         let text = expect(&right, &serve(how), &short(&[brokers]), 4);
-        assert!(
-            text.contains("server B: ") && text.contains(finding),
-            "{how:?}"
-        );
+        assert_blames_b(&text, finding);
     }
 }
 
