@@ -58,13 +58,17 @@ fn describe_releases(mut releases: Vec<(i32, u64)>, lists: BrokerLists) -> Strin
     let name =
         |version| release_name(version).unwrap_or_else(|| "a release other than 5.x".to_owned());
     let names = Vec::from_iter(releases.into_iter().map(|(version, _)| name(version)));
+    let replace = match names.iter().any(|name| name.ends_with("SNAPSHOT")) {
+        true => " Replace each snapshot with a release.",
+        false => "",
+    };
     let also = match lists {
         BrokerLists::Full => " Also remove namesrv.brokerLists=full.",
         BrokerLists::Auto | BrokerLists::Changes => "",
     };
     format!(
         "brokers of {}, which are not known to merge partial lists. If a release passes the checks in \
-         docs/reference/broker-lists.md and is no snapshot, add it to namesrv.brokerListReleases.{also}",
+         docs/reference/broker-lists.md, add it to namesrv.brokerListReleases.{replace}{also}",
         few(&names)
     )
 }

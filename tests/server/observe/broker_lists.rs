@@ -78,7 +78,7 @@ fn without_shares(causes: &str) -> Vec<&str> {
 }
 
 const VOUCH: &str = "which are not known to merge partial lists. If a release passes the checks in \
-    docs/reference/broker-lists.md and is no snapshot, add it to namesrv.brokerListReleases.";
+    docs/reference/broker-lists.md, add it to namesrv.brokerListReleases.";
 
 #[test]
 #[ignore = "heavy: reads full lists until the page has taken a sample"]
@@ -97,8 +97,10 @@ fn notice_about_costly_lists_names_the_releases_with_the_most_bytes() {
         (6, poller(&site, 0..0, 573)),
     ];
     let causes = causes_of_costly_lists(&site, &mut pollers);
-    let brokers =
-        format!("brokers of 5.9.9, 5.0.0-SNAPSHOT, a release other than 5.x and 2 more, {VOUCH}");
+    let brokers = format!(
+        "brokers of 5.9.9, 5.0.0-SNAPSHOT, a release other than 5.x and 2 more, {VOUCH} \
+         Replace each snapshot with a release."
+    );
     let tools = "tools, and to brokers that have not registered yet or are not written in Java.";
     assert_eq!(without_shares(&causes), [&*brokers, tools]);
 }
