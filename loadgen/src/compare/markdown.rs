@@ -70,10 +70,15 @@ impl Comparison {
         let mut primary = self.rows.iter().filter(|row| row.is_primary);
         match self.verdict {
             Word::Faster | Word::Slower => {
-                let scope = if self.has_intervals() {
-                    ""
+                let is_open = |row: &&Row| row.verdict == Word::CannotTell;
+                let open = primary.clone().filter(is_open).count();
+                let scope = if !self.has_intervals() {
+                    " in one round, which may be noise".to_owned()
+                } else if self.verdict == Word::Faster && open > 0 {
+                    let all = primary.clone().count();
+                    format!(", but these runs cannot tell for {open} of {all} deciding metrics")
                 } else {
-                    " in one round, which may be noise"
+                    String::new()
                 };
                 format!("B is **{}** than A{scope}", word_for(self.verdict, primary))
             }

@@ -243,6 +243,30 @@ fn a_p99_needs_a_hundred_samples() {
 }
 
 #[test]
+fn the_heading_of_a_gain_counts_the_inconclusive_metrics() {
+    let home = Home::new();
+    let mut run = RunResult::parse(include_str!("../released/run-version-3.json")).unwrap();
+    for (name, memory_bytes, p99_us) in [("a", 9, 500), ("b1", 3, 250), ("b2", 3, 1000)] {
+        run.server.get_or_insert_default().memory_bytes = memory_bytes << 20;
+        let reads = run.requests.get_mut(&Op::Route).unwrap();
+        let latency = reads.latency.as_mut().unwrap();
+        (latency.count, latency.p99_us) = (5000, p99_us);
+        let json = serde_json::to_string(&run).unwrap();
+        std::fs::write(home.path(&format!("{name}.json")), json).unwrap();
+    }
+    let mut tool = tool();
+    tool.current_dir(home.path("")).args([
+        "a.json,a.json",
+        "b1.json,b2.json",
+        "--primary=server.memory_bytes",
+        "--primary=requests.route.p99_us",
+    ]);
+    let (_, all) = code_and_output(&tool.output().unwrap());
+    let heading = "B is **smaller** than A, but these runs cannot tell for 1 of 2 deciding metrics";
+    assert!(all.contains(heading), "{all}");
+}
+
+#[test]
 fn less_memory_is_not_called_faster() {
     let home = Home::new();
     let mut run = RunResult::parse(include_str!("../released/run-version-3.json")).unwrap();
