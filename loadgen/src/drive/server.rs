@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -153,9 +153,7 @@ impl Server {
             if problem.kind() == io::ErrorKind::PermissionDenied {
                 return Err(format!("cannot be tested ({problem})"));
             }
-            if let Some(process) = &mut self.process
-                && let Ok(Some(status)) = process.child.try_wait()
-            {
+            if let Some(status) = self.await_exit(Duration::ZERO) {
                 return Err(format!("ended ({status})"));
             }
             if began.elapsed() > START_TIMEOUT {
@@ -164,6 +162,11 @@ impl Server {
             thread::sleep(POLL);
         }
         Ok(())
+    }
+
+    /// Returns how a server that loadgen started has ended, unless it still runs after `timeout`.
+    pub(crate) fn await_exit(&mut self, timeout: Duration) -> Option<ExitStatus> {
+        await_exit(&mut self.process.as_mut()?.child, timeout)
     }
 
     /// Whether loadgen started this server.
@@ -254,14 +257,19 @@ fn start(command: &mut Command, guard: &mut Child) -> io::Result<Child> {
     Ok(child)
 }
 
+fn await_exit(child: &mut Child, timeout: Duration) -> Option<ExitStatus> {
+    let began = Instant::now();
+    while matches!(child.try_wait(), Ok(None)) && began.elapsed() < timeout {
+        thread::sleep(POLL);
+    }
+    child.try_wait().ok()?
+}
+
 fn end(child: &mut Child, how: Restart) {
     let group = Pid::from_raw(child.id() as i32);
     if how == Restart::Stop {
         let _ = killpg(group, Signal::SIGTERM);
-        let began = Instant::now();
-        while matches!(child.try_wait(), Ok(None)) && began.elapsed() < STOP_TIMEOUT {
-            thread::sleep(POLL);
-        }
+        await_exit(child, STOP_TIMEOUT);
     }
     // Send SIGKILL even after a clean stop, because the server may have left child processes behind.
     let _ = killpg(group, Signal::SIGKILL);

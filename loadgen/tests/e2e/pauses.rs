@@ -129,6 +129,14 @@ fn a_crash_or_a_hang_counts_despite_a_pause() {
 }
 
 #[test]
+#[ignore = "waits: a pair takes seconds"]
+fn a_comparison_says_how_a_crashed_server_has_ended() {
+    let measuring = Measuring::real_servers();
+    kill(measuring.await_load("b", 0), Signal::SIGKILL).unwrap();
+    measuring.expect(4, "Server B has ended (signal: 9 (SIGKILL))");
+}
+
+#[test]
 #[ignore = "waits: the machine pauses for seconds"]
 fn a_wrong_response_counts_despite_a_pause() {
     // A stale route shows only at the end of a pair, and so after the pause.

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::panic::resume_unwind;
 use std::thread;
+use std::time::Duration;
 
 use super::cluster::Cluster;
 use super::driver::{Driver, Endpoint};
@@ -24,6 +25,9 @@ use crate::plan::Plan;
 use crate::plan::topology::parse_group;
 use crate::run::Target;
 use crate::units::Nanos;
+
+/// The connections of a crashed server can close before its process has ended.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The server's process cannot be found, for example because it runs in a container or as another
 /// user.
@@ -101,7 +105,7 @@ impl<'a> Servers<'a> {
         let (pauses, refusal) = (Pauses::watch(), self.large_broker.refusal.clone());
         let mut found = [self.find(first)?, self.find(1 - first)?];
         found.rotate_left(first);
-        let [(target_a, a), (target_b, b)] = found;
+        let [(mut target_a, a), (mut target_b, b)] = found;
         let (endpoints, access, cpu) = ([a, b], &target_a.access, target_a.tool_cpus[0]);
         let mut connections = Vec::new();
         let drive = || {
@@ -125,6 +129,7 @@ impl<'a> Servers<'a> {
             timeout,
             [&target_a, &target_b],
         );
+        let measured = measured.map_err(|error| with_exits(error, [&mut target_a, &mut target_b]));
         let [start_a, start_b] =
             [&target_a.server, &target_b.server].map(|it| (it.engine.clone(), it.version.clone()));
         // Closing thousands of connections takes as long as ending the servers, so both happen at once.
@@ -230,6 +235,17 @@ fn is_spoiled(
                 && targets.iter().all(responds)
         }
     }
+}
+
+/// Adds to the `error` of a pair how each of its servers has ended, such as by an OOM kill.
+fn with_exits(mut error: Stop, targets: [&mut Target; 2]) -> Stop {
+    for (name, target) in ["A", "B"].into_iter().zip(targets) {
+        if let Some(status) = target.server.await_exit(EXIT_TIMEOUT) {
+            let why = format!("{error}. Server {name} has ended ({status})");
+            error = Stop::new(error.exit_code, why);
+        }
+    }
+    error
 }
 
 fn unregister(target: &Target, options: &Options) {
