@@ -47,9 +47,16 @@ impl Site {
         connect_from([127, 0, 0, host], &self.server)
     }
 
-    /// Status and text of a page.
+    /// Status and text of a page. Under a memory limit, the writer can evict any response in progress, so that is retried.
     pub(crate) fn get(&self, path: &str) -> (u16, String) {
-        get(&format!("{}{path}", self.url))
+        let is_evicted = |(status, text): &(u16, String)| {
+            *status == 503 && text.contains("short of memory; try again")
+        };
+        let url = format!("{}{path}", self.url);
+        let response = poll(TEST_TIMEOUT, || {
+            Some(get(&url)).filter(|it| !is_evicted(it))
+        });
+        response.unwrap_or_else(|| panic!("each response of {path} is evicted"))
     }
 
     pub(crate) fn json(&self, path: &str) -> Value {
