@@ -341,7 +341,7 @@ fn follower_refuses_a_request_that_is_too_large_for_the_relay() {
 }
 
 #[test]
-#[ignore = "heavy, extra: 5,000 brokers"]
+#[ignore = "alone, extra: on a busy machine, 5,000 brokers cost a debug build the leader's lease"]
 fn all_masters_of_5000_brokers_lose_the_leader_at_once() {
     let scene = Scene::new(&[], LONG_TIMEOUT_MS);
     let names: Vec<_> = (0..2500).map(|number| format!("g{number}")).collect();
