@@ -72,6 +72,10 @@ pub(crate) struct NodeReport {
 
 /// The id of another controller that a master reaches.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(feature = "controller"),
+    allow(dead_code, reason = "only the controller finds one")
+)]
 pub(crate) enum Detour {
     HeardBy(String),
     /// That follower relays for the master.
