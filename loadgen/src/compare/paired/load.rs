@@ -43,8 +43,8 @@ const PERIODIC_WORK_TIME: Nanos = 1100 * MILLISECOND;
 const MAX_WAIT_PER_JOIN_TIME: Nanos = 3;
 
 /// Registers all brokers with both servers, and waits for the work that the servers defer. The rest of the setup
-/// takes place during that wait.
-pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
+/// takes place during that wait. Returns how long to wait for such work after a further large change.
+pub(super) fn register(driver: &mut Driver<'_>) -> Result<Nanos, Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
     // The brokers of one cluster share their topics, so a server handles them faster together.
@@ -73,8 +73,13 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
     // again after the phases reveals a stale cache.
     send_all(driver, cluster.reads_of_changes())?;
-    let settled = joined + PERIODIC_WORK_TIME.min(MAX_WAIT_PER_JOIN_TIME * (joined - began));
-    driver.receive_until(settled.max(host::now() + DEFERRED_WORK_TIME))
+    let wait = PERIODIC_WORK_TIME.min(MAX_WAIT_PER_JOIN_TIME * (joined - began));
+    driver.receive_until((joined + wait).max(host::now() + DEFERRED_WORK_TIME))?;
+    // A wait for only a part of the task's period would not keep it out of a short phase.
+    Ok(match wait {
+        PERIODIC_WORK_TIME => wait,
+        _ => DEFERRED_WORK_TIME,
+    })
 }
 
 /// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.
