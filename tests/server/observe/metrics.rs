@@ -350,8 +350,13 @@ fn no_metric_is_without_a_test() {
 fn each_audit_line_behind_a_blocked_stderr_is_written_or_counted() {
     const BATCH: usize = 50;
     const LINES: usize = 400 * BATCH;
-    let home = Home::new();
-    home.write_settings(&[("namesrv.adminAddress", "127.0.0.1:0")]);
+    // Each change syncs the KV file, which would take minutes on a slow disk.
+    let (home, in_memory) = (Home::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let kv_file = in_memory.path().join("kvConfig.json");
+    home.write_settings(&[
+        ("namesrv.adminAddress", "127.0.0.1:0"),
+        ("kvConfigPath", kv_file.to_str().unwrap()),
+    ]);
     let server = Server::in_shell(home, "mkfifo pipe; exec \"$0\" \"$@\" --log stderr 2<>pipe");
     let pipe = BufReader::new(File::open(server.home.path("pipe")).unwrap());
     let mut lines = pipe.lines().map(Result::unwrap);
