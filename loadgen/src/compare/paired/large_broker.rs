@@ -11,7 +11,7 @@ use namesrv::wire::codes::response;
 
 use super::connection::Connection;
 use super::driver::{Driver, random_order};
-use super::load::{MAX_IN_FLIGHT, SETTLE_TIME, count_for};
+use super::load::{MAX_IN_FLIGHT, SETTLE_TIME, count_for, time_after_joins};
 use super::samples::{Measurement, PhaseResult, quantile, subtract_neighbour};
 use crate::compare::Stop;
 use crate::compare::paired_metrics::Phase;
@@ -61,13 +61,11 @@ impl From<Stop> for Failure {
 }
 
 impl LargeBroker {
-    /// Runs the phase, and adds it to the `measurements` of the other phases. The servers get `deferred_time` for
-    /// the work on the new topics.
+    /// Runs the phase, and adds it to the `measurements` of the other phases.
     pub(super) fn measure(
         &mut self,
         driver: &mut Driver<'_>,
         measurements: &mut [Measurement; 2],
-        deferred_time: Nanos,
     ) -> Result<(), Stop> {
         if self.refusal.is_some() {
             return Ok(());
@@ -78,7 +76,7 @@ impl LargeBroker {
         let [a, b] = measurements
             .each_ref()
             .map(|it| quantile(&it[&Phase::Reads].samples, 0.5));
-        match self.alternate(driver, a.max(b) * READ_SPACING, deferred_time) {
+        match self.alternate(driver, a.max(b) * READ_SPACING) {
             Ok(()) => {
                 for (measurement, mut samples) in
                     measurements.iter_mut().zip(take(&mut driver.samples))
@@ -105,12 +103,7 @@ impl LargeBroker {
         Ok(())
     }
 
-    fn alternate(
-        &self,
-        driver: &mut Driver<'_>,
-        spacing: Nanos,
-        deferred_time: Nanos,
-    ) -> Result<(), Failure> {
+    fn alternate(&self, driver: &mut Driver<'_>, spacing: Nanos) -> Result<(), Failure> {
         let options = &driver.cluster.plan.options;
         driver.enable_timestamps();
         let mut links = [Link::open(driver, 0)?, Link::open(driver, 1)?];
@@ -122,7 +115,7 @@ impl LargeBroker {
         };
         // The first registration creates the topics, and serves as the warm-up.
         register_with_both(driver, 1)?;
-        driver.receive_until(host::now() + deferred_time)?;
+        driver.receive_until(host::now() + time_after_joins(options))?;
         driver.samples = Default::default();
         count_for(options.duration.0 * PHASE.percent() / 100)
             .try_for_each(|turn| register_with_both(driver, turn))

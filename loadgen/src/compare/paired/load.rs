@@ -12,6 +12,7 @@ use crate::compare::paired_metrics::Phase;
 use crate::compare::ratio::median;
 use crate::host::{self, ProcessSample};
 use crate::judge::Fault;
+use crate::options::Options;
 use crate::units::{MILLISECOND, Nanos};
 
 /// Maximum number of requests in flight outside the measurement, while brokers register or routes are
@@ -34,17 +35,25 @@ const MAX_SLICE_TIME: Nanos = 200 * MILLISECOND;
 pub(super) const SETTLE_TIME: Nanos = 2 * MILLISECOND;
 /// How long to wait for work that a server does after acknowledging a change, such as saving its routing
 /// tables.
-pub(super) const DEFERRED_WORK_TIME: Nanos = 30 * MILLISECOND;
+const DEFERRED_WORK_TIME: Nanos = 30 * MILLISECOND;
 /// How long to wait for a task that runs once a second and handles the brokers that have joined. Each server has
 /// its own timer, so that work would otherwise fall into different phases for A and B.
 const PERIODIC_WORK_TIME: Nanos = 1100 * MILLISECOND;
-/// The wait for that task is at most this multiple of the time that the brokers took to join. A small cluster
-/// leaves too little work to matter, and its comparison gains more from further pairs.
-const MAX_WAIT_PER_JOIN_TIME: Nanos = 3;
+/// From this product of brokers and their topics on, loadgen waits for that task. A smaller cluster leaves too little
+/// work to matter, and its comparison gains more from further pairs.
+const MANY_TOPICS: u64 = 200_000;
+
+/// Returns how long to wait for the work that the servers defer after new brokers have joined.
+pub(super) fn time_after_joins(options: &Options) -> Nanos {
+    match u64::from(options.brokers) * u64::from(options.topics) {
+        MANY_TOPICS.. => PERIODIC_WORK_TIME,
+        _ => DEFERRED_WORK_TIME,
+    }
+}
 
 /// Registers all brokers with both servers, and waits for the work that the servers defer. The rest of the setup
-/// takes place during that wait. Returns how long to wait for such work after a further large change.
-pub(super) fn register(driver: &mut Driver<'_>) -> Result<Nanos, Stop> {
+/// takes place during that wait.
+pub(super) fn register(driver: &mut Driver<'_>) -> Result<(), Stop> {
     let cluster = driver.cluster;
     let topology = &cluster.plan.topology;
     // The brokers of one cluster share their topics, so a server handles them faster together.
@@ -53,11 +62,10 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<Nanos, Stop> {
     let (masters, slaves): (Vec<_>, Vec<_>) =
         (brokers.into_iter()).partition(|broker| topology.broker_id(*broker) == 0);
     let registration = |broker| cluster.registration(broker);
-    let began = host::now();
     for brokers in [masters, slaves] {
         send_all(driver, brokers.into_iter().map(registration))?;
     }
-    let joined = host::now();
+    let settled = host::now() + time_after_joins(&cluster.plan.options);
     driver.connect(topology.brokers + cluster.plan.options.clients)?;
     // A broker registers again if its group has grown since. After that, the measured registrations take the
     // server's fast path for unchanged groups.
@@ -73,13 +81,7 @@ pub(super) fn register(driver: &mut Driver<'_>) -> Result<Nanos, Stop> {
     // Read the routes that `Phase::Changes` will modify, so that the servers may cache them. Reading them
     // again after the phases reveals a stale cache.
     send_all(driver, cluster.reads_of_changes())?;
-    let wait = PERIODIC_WORK_TIME.min(MAX_WAIT_PER_JOIN_TIME * (joined - began));
-    driver.receive_until((joined + wait).max(host::now() + DEFERRED_WORK_TIME))?;
-    // A wait for only a part of the task's period would not keep it out of a short phase.
-    Ok(match wait {
-        PERIODIC_WORK_TIME => wait,
-        _ => DEFERRED_WORK_TIME,
-    })
+    driver.receive_until(settled.max(host::now() + DEFERRED_WORK_TIME))
 }
 
 /// Runs the phases of [`Phase::ALL`], and returns the measurements of servers A and B.

@@ -112,10 +112,9 @@ impl<'a> Servers<'a> {
             host::pin(&[cpu]).map_err(Stop::other)?;
             let cluster = Cluster::new(&self.plan);
             let mut driver = Driver::new(&cluster, &endpoints, access, &pauses, cpu)?;
-            let deferred_time = load::register(&mut driver)?;
+            load::register(&mut driver)?;
             let mut measurements = load::measure(&mut driver, &mut self.partial_lists)?;
-            self.large_broker
-                .measure(&mut driver, &mut measurements, deferred_time)?;
+            self.large_broker.measure(&mut driver, &mut measurements)?;
             connections = driver.into_connections();
             Ok(measurements)
         };
