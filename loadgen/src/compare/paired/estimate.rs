@@ -106,7 +106,7 @@ impl Analysis<'_> {
                     return Ok(estimates);
                 }
                 error *= 1.0 - SPENT_SHARE;
-                next_analysis += round.div_ceil(2);
+                next_analysis += (round / 2).max(1);
             }
         }
         Ok(self.estimates(&pairs, error))

@@ -78,7 +78,7 @@ fn each_primary_metric_decides_by_itself() {
 fn noise_adds_rounds_until_the_target_precision_or_the_time_limit() {
     let of = |noise: f64| decide(0.05, only(READ_CPU, &[noise, 1.0 / noise]));
     assert_eq!(of(1.01), (Word::NoDifference, 5));
-    assert_eq!(of(1.03), (Word::NoDifference, 12));
+    assert_eq!(of(1.03), (Word::NoDifference, 15));
     assert_eq!(of(1.3), (Word::CannotTell, MAX_ROUNDS));
 }
 
