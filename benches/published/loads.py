@@ -60,7 +60,9 @@ LIGHT = Load("light", "--scenario=many-clients --brokers=50 --clients=3750")
 LIGHT_TLS = Load("tls-light", "--scenario=many-clients --brokers=50 --clients=400 --rate=1250 --tls", warmup_s=10)
 # Each server has its defaults, so ours sends only the changes of the broker list. Java stops keeping up in this range.
 # Every broker gets its first list during the warm-up.
-DEFAULTS = tuple(Load(f"defaults-{size}", f"--brokers={size}", warmup_s=6, lists="auto") for size in (1000, 1500, 2000))
+DEFAULTS = tuple(
+    Load(f"defaults-{size}", f"--brokers={size}", warmup_s=6, lists="auto") for size in range(1000, 3001, 500)
+)
 MANY_BROKERS = Load("steady-5000", "--brokers=5000")
 # Other servers get only these loads.
 COMPARED = (MANY_CLIENTS, LIGHT, LIGHT_TLS, *DEFAULTS, MANY_BROKERS)
