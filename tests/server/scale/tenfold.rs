@@ -17,6 +17,8 @@ use testkit::process::say;
 use testkit::request::{Body, Request};
 use testkit::requests::Broker;
 
+/// The record has a reserve for at least so many missing brokers. If it drops further ones, a notice says so.
+const USUAL_BROKERS: usize = 5000;
 const USUAL_TOPICS: usize = 100_000;
 const CLUSTERS: usize = 100;
 /// Every broker has them.
@@ -237,8 +239,16 @@ impl Cluster {
                 0
             });
         };
-        let missing = format!("\nrocketmq_nameserver_missing_brokers {missing_brokers}\n");
-        get("scrape", "/metrics", &missing);
+        let missing = "rocketmq_nameserver_missing_brokers";
+        get("scrape", "/metrics", missing);
+        let counted = self.sites[0].metric(missing, &[]) as usize;
+        let status = self.sites[0].get("/status").1;
+        let is_incomplete = status.contains("The record of missing brokers was full");
+        assert!(
+            counted == missing_brokers
+                || is_incomplete && (USUAL_BROKERS..missing_brokers).contains(&counted),
+            "{counted} of {missing_brokers} missing brokers"
+        );
         get("/status", "/status", "\"problems\":");
         get("/clusters", "/clusters", &self.cluster_of(self.sets - 1));
         for (list, name) in [("brokers", group), ("topics", topic)] {
@@ -368,5 +378,5 @@ fn commands_work_with_many_topics_on_each_broker() {
 #[test]
 #[ignore = "manual: two servers with 50,000 brokers and a million topics; needs a release build; SCALE=1 is a tenth"]
 fn commands_work_with_many_brokers() {
-    run_commands(5000, 200);
+    run_commands(USUAL_BROKERS, 200);
 }
