@@ -17,7 +17,6 @@ use testkit::process::say;
 use testkit::request::{Body, Request};
 use testkit::requests::Broker;
 
-/// The record has a reserve for at least so many missing brokers. If it drops further ones, a notice says so.
 const USUAL_BROKERS: usize = 5000;
 const USUAL_TOPICS: usize = 100_000;
 const CLUSTERS: usize = 100;
@@ -244,6 +243,8 @@ impl Cluster {
         let counted = self.sites[0].metric(missing, &[]) as usize;
         let status = self.sites[0].get("/status").1;
         let is_incomplete = status.contains("The record of missing brokers was full");
+        // A tenfold outage can fill the server's record of outages. The server must then say so, and still count
+        // as many missing brokers as a usual cluster has.
         assert!(
             counted == missing_brokers
                 || is_incomplete && (USUAL_BROKERS..missing_brokers).contains(&counted),
