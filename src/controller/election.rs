@@ -4,7 +4,7 @@
 //! - One whose heartbeat is overdue, if it has reported more than the others, or if they lack something that the
 //!   master has reported. The wait ends with its next heartbeat or its timeout.
 //! - One that only a follower hears, until that follower relays its heartbeat or misses it too.
-//! - One that has just registered or asks for the election, until its first heartbeat.
+//! - One that has just asked to register, even in vain, or asks for the election, until its first heartbeat.
 
 use std::collections::BTreeSet;
 
@@ -119,7 +119,7 @@ impl<'a> Ballot<'a> {
             return Some(Wait::MasterAtEarlierLeader);
         } else if !self.clock.hears_returns() {
             return Some(Wait::OwnReception);
-        } else if self.watch.is_starting(master, self.clock) {
+        } else if self.watch.starts.is_awaited(master, self.clock) {
             return Some(Wait::MasterStarts);
         }
         // The next heartbeat of each healthy slave reports its final offset, with which it may no longer lag.
@@ -210,7 +210,7 @@ impl<'a> Ballot<'a> {
                 sender.is_some_and(|it| it.position() > longest)
                     || self.witnesses().any(|it| it.history.is_ahead_of(longest))
             });
-            self.watch.is_starting(*id, self.clock)
+            self.watch.starts.is_awaited(*id, self.clock)
                 || is_late && (may_be_longer || self.is_heard_elsewhere(*id))
         };
         let mut slaves = self

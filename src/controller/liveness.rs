@@ -15,6 +15,7 @@ use super::lag::History;
 use super::options::Limits;
 use super::refusal::Refusal;
 use super::request::Heartbeat;
+use super::starts::Starts;
 use super::watch::{Contact, Sender, Watch};
 
 /// A broker that gives up on a request closes its connection within this time.
@@ -45,7 +46,7 @@ static NO_RECORDS: Watch = Watch {
     first_election: None,
     sightings: None,
     history: None,
-    starting: Vec::new(),
+    starts: Starts::NONE,
     refusal: None,
 };
 
@@ -235,7 +236,7 @@ impl Liveness {
                 Sightings::record(&mut watch.sightings, group, &Heartbeat { address, ..*beat });
             }
             if is_member {
-                watch.starting.retain(|(id, _)| *id != beat.id);
+                watch.starts.note_heartbeat(beat.id);
                 // A master goes on writing while its group has none.
                 let last_master = watch.history.as_ref().map(|history| history.master);
                 if group.and_then(|group| group.master).or(last_master) == Some(beat.id) {
@@ -311,11 +312,10 @@ impl Liveness {
         self.edit(name, |watch| watch.first_election = Some(clock.heard));
     }
 
-    /// Makes an election wait for the first heartbeat of a member of the sync-state set that has registered.
-    pub(super) fn note_start(&mut self, name: &str, id: BrokerId, clock: &Clock) {
+    /// Makes an election wait for the first heartbeat of a member of the sync-state set that asks to register.
+    pub(super) fn note_start(&mut self, name: &str, id: BrokerId, is_refused: bool, clock: &Clock) {
         self.edit(name, |watch| {
-            watch.starting.retain(|(other, _)| *other != id);
-            watch.starting.push((id, clock.now));
+            watch.starts.note_request(id, is_refused, clock)
         });
     }
 
@@ -364,7 +364,7 @@ impl Liveness {
                     group.is_none() && watch.senders.is_empty() || clock.heard > at.plus(CONNECT_MS)
                 };
                 watch.first_election.take_if(is_over);
-                (watch.starting).retain(|(_, at)| clock.is_within(CONNECT_MS, Some(*at)));
+                watch.starts.expire(clock);
                 Sightings::expire(&mut watch.sightings, group);
                 watch.refusal.take_if(|it| !it.is_recent(clock));
             });

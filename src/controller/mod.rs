@@ -33,6 +33,7 @@ mod request;
 mod response;
 mod retired_ids;
 mod rules;
+mod starts;
 #[cfg(all(test, feature = "controller"))]
 mod tests;
 mod wait;

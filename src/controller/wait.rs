@@ -103,7 +103,7 @@ impl fmt::Display for Wait {
             Self::MasterAtEarlierLeader => {
                 f.write_str("The previous leader has just heard the master.")
             }
-            Self::MasterStarts => f.write_str("The master has just registered."),
+            Self::MasterStarts => f.write_str("The master has just asked to register."),
             Self::Replies => {
                 f.write_str("Other controllers have yet to say whether they hear the master.")
             }

@@ -27,6 +27,7 @@ use super::hold::{Holder, Sightings, is_unknown_epoch, may_be_member};
 use super::lag::{History, Position};
 use super::refusal::Refusal;
 use super::request::Heartbeat;
+use super::starts::Starts;
 
 /// However short its timeout is, a broker is not overdue before it has missed a heartbeat.
 const MIN_OVERDUE_MS: u64 = 1500;
@@ -305,8 +306,7 @@ pub(super) struct Watch {
     pub(super) first_election: Option<Moment>,
     pub(super) sightings: Option<Box<Sightings>>,
     pub(super) history: Option<History>,
-    /// The members of the sync-state set that have sent no heartbeat since they registered, with the time of that.
-    pub(super) starting: Vec<(BrokerId, u64)>,
+    pub(super) starts: Starts,
     pub(super) refusal: Option<Box<Refusal>>,
 }
 
@@ -405,12 +405,6 @@ impl Watch {
         }
     }
 
-    /// Whether this broker has just registered, so that its first heartbeat is on its way.
-    pub(super) fn is_starting(&self, id: BrokerId, clock: &Clock) -> bool {
-        let mut starting = self.starting.iter();
-        starting.any(|(other, at)| *other == id && clock.is_within(CONNECT_MS, Some(*at)))
-    }
-
     /// Whether the whole group is silent, and this broker has timed out.
     pub(super) fn has_timed_out_with_whole_group(
         &self,
@@ -464,7 +458,7 @@ impl Watch {
     pub(super) fn has_notes(&self) -> bool {
         self.first_election.is_some()
             || self.sightings.is_some()
-            || !self.starting.is_empty()
+            || !self.starts.is_empty()
             || self.refusal.is_some()
     }
 

@@ -34,17 +34,17 @@ impl Ballot<'_> {
 }
 
 impl Draft<'_> {
-    /// A member of the sync-state set that registers may have the longest log, so no election of this decision may
-    /// pass it over.
+    /// A member of the sync-state set that asks to register may have the longest log, so no election of this decision
+    /// may pass it over.
     pub(in crate::controller) fn note_start(&mut self, request: &Request) {
         if let Request::Register {
             group, id, address, ..
         } = request
             && let Some(ballot) = self.find(group)
             && ballot.group.sync_state_set.contains(id)
-            && ballot.objection(*id, address).is_none()
         {
-            self.liveness.note_start(group, *id, self.clock);
+            let is_refused = ballot.objection(*id, address).is_some();
+            self.liveness.note_start(group, *id, is_refused, self.clock);
         }
     }
 

@@ -25,6 +25,7 @@ const LOOKUP_MS: u64 = 10_000;
 const REQUEST_TIMEOUT_MS: u64 = 3000;
 pub(super) const BROKERS: usize = 8;
 const ADDRESSES: [&str; BROKERS] = ["h:0", "h:1", "h:2", "h:3", "h:4", "h:5", "h:6", "h:7"];
+const OTHER_ADDRESSES: [&str; BROKERS] = ["o:0", "o:1", "o:2", "o:3", "o:4", "o:5", "o:6", "o:7"];
 
 /// The index of the broker that has opened this connection.
 pub(super) fn owner_of(connection: Connection) -> usize {

@@ -61,6 +61,8 @@ pub(super) struct Totals {
     pub(super) power_losses: u64,
     pub(super) copied_stores: u64,
     pub(super) retired_slaves: u64,
+    pub(super) moved_brokers: u64,
+    pub(super) refused_registrations: u64,
 }
 
 type Epoch = (String, i32);

@@ -46,7 +46,7 @@ pub(super) struct Evidence {
     has_fed_until_close: bool,
     /// When a heartbeat last followed a close that [showed a kill](Self::shows_kill), on the world's clock.
     reconnected_at: Option<u64>,
-    /// The broker has registered at this time, and has sent no heartbeat since.
+    /// The broker has asked to register at this time, and has sent no heartbeat since.
     registered_at: Option<u64>,
 }
 
@@ -192,8 +192,8 @@ impl Choice<'_> {
     /// The end of a living broker's log, as far as the leader could know it.
     fn known_offset(&self, broker: &Broker) -> Option<i64> {
         let (own, now) = (self.leader.evidence_of(broker), self.leader.rules.clock.now);
-        // The heartbeat of a broker that has just registered is on its way.
-        let is_starting = own.registered_at.is_some_and(|at| now < at + SILENCE_MS);
+        // A broker that has just asked to register sends a heartbeat next, or asks again.
+        let is_starting = (own.registered_at).is_some_and(|at| now < at + TIMEOUT_MS - 1000);
         if is_starting && self.now >= broker.down_until {
             return Some(broker.log.end());
         }

@@ -17,6 +17,7 @@ mod partitions;
 mod plants;
 mod polls;
 mod reminders;
+mod restarts;
 mod scenes;
 mod successors;
 mod world;
@@ -82,6 +83,16 @@ fn seeds_outlast_new_disks_addresses_and_groups() {
     let totals = run_seeds(Faults::Operator);
     assert!(
         totals.cleaned_ids > 0 && totals.removed_groups > 0,
+        "{totals:?}"
+    );
+}
+
+#[test]
+fn seeds_lose_no_message_when_everything_restarts() {
+    let (seeds, totals) = run_each_seed(Faults::Restarts, 6);
+    println!("{totals:?}");
+    assert!(
+        totals.moved_brokers > seeds && totals.refused_registrations > seeds,
         "{totals:?}"
     );
 }

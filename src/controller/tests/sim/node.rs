@@ -14,6 +14,7 @@ use super::super::frames::{Frame, RELAY_LIMITS};
 use super::super::node::beat;
 use super::broker::{BROKERS, Broker, owner_of};
 use super::calls::{Calls, Message, SimDriver};
+use super::incidents::COPY_ADDRESS;
 use super::messages::{Evidence, Times};
 use super::plants::Plant;
 use super::polls::Poller;
@@ -472,8 +473,10 @@ impl Node {
         out: &mut Vec<Output>,
     ) {
         let at = self.times(now);
-        for (waiting, response) in requests.iter().zip(&decision.responses) {
-            if matches!(waiting.request, Request::Register { .. }) && response.code == 0 {
+        for waiting in requests {
+            // A refused registration counts too, because the broker repeats it.
+            if matches!(&waiting.request, Request::Register { address, .. } if address != COPY_ADDRESS)
+            {
                 self.evidence[waiting.ticket.broker].note_registration(at);
             }
         }

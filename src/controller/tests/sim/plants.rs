@@ -5,6 +5,7 @@ use super::node::Node;
 use super::scenes::Scene;
 use super::world::{Faults, World};
 use crate::controller::clock::Clock;
+use crate::controller::starts::Starts;
 use crate::controller::watch::Watch;
 
 /// A fault in the way that a node uses the rules.
@@ -53,7 +54,7 @@ impl Node {
                     sender.deadline = sender.deadline.min(sender.heard);
                 }
             }
-            Plant::ForgetsStarts => watch.starting.clear(),
+            Plant::ForgetsStarts => watch.starts = Starts::NONE,
             Plant::IgnoresGrowth => {
                 for sender in &mut watch.senders {
                     (sender.grew_after, sender.presumed_growth_at) = (None, None);
@@ -126,6 +127,7 @@ const FINDS: &[(Plant, Faults, u64, &str)] = &[
     (Plant::IgnoresReplies, Faults::Scene(Scene::LongestLogBehindFirewall), 0, "loses messages"),
     (Plant::ForgetsOverdueBrokers, Faults::Scene(Scene::LongestLogPauses), 0, "loses messages"),
     (Plant::ForgetsStarts, Faults::Scene(Scene::ColdStart), 369, "loses messages"),
+    (Plant::ForgetsStarts, Faults::Restarts, 22, "loses messages"),
     (Plant::IgnoresGrowth, Faults::Scene(Scene::MasterLosesControllers), 0, "signs of life"),
     (Plant::ClosesSilentGroups, Faults::Scene(Scene::GroupLosesControllers), 0, "loses"),
     (Plant::TrustsLateCloses, Faults::Scene(Scene::LateClose), 0, "signs of life"),

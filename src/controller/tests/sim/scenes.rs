@@ -1,5 +1,7 @@
 //! Faults that can lose acknowledged messages, and that random runs meet too rarely. A seed varies their timing.
 
+use std::ops::Range;
+
 use testkit::rng::Rng;
 
 use super::super::node::designate;
@@ -226,6 +228,16 @@ impl Scene {
     }
 }
 
+pub(super) fn stop_node(node: usize, time: Range<u64>, nodes: &mut [Node], brokers: &mut [Broker]) {
+    for broker in brokers {
+        broker.close(time.start, node, nodes);
+        let link = &mut broker.links[node];
+        (link.drops_requests_until, link.drops_responses_until) = (time.end, time.end);
+    }
+    nodes[node].restart();
+    nodes[node].paused_until = time.end;
+}
+
 impl Stage<'_> {
     /// The broker loses all nodes but `kept`.
     fn cut_off(&mut self, broker: usize, kept: Option<usize>, until: u64) {
@@ -238,13 +250,7 @@ impl Stage<'_> {
     }
 
     fn stop_node(&mut self, node: usize, until: u64) {
-        for broker in self.brokers.iter_mut() {
-            broker.close(self.now, node, self.nodes);
-            let link = &mut broker.links[node];
-            (link.drops_requests_until, link.drops_responses_until) = (until, until);
-        }
-        self.nodes[node].restart();
-        self.nodes[node].paused_until = until;
+        stop_node(node, self.now..until, self.nodes, self.brokers);
     }
 
     fn designate(&mut self, index: usize) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::controller::{Call, Notice, Options, TICK_MS};
+use crate::wire::codes::controller::response::BROKER_NEED_TO_BE_REGISTERED;
 use testkit::rng::Rng;
 
 use super::broker::{Broker, HEARTBEAT_MS, News};
@@ -13,6 +14,7 @@ use super::operator::{self, Operator};
 use super::partitions::Partitions;
 use super::plants::Plant;
 use super::polls;
+use super::restarts::{self, Restarts};
 use super::scenes::{self, Cast, Scene, Stage};
 
 pub(super) const GROUPS: [(&str, usize); 3] = [("a", 3), ("b", 2), ("c", 3)];
@@ -23,7 +25,7 @@ const MAX_FAULT_MS: u64 = 25_000;
 /// The default of `haMaxTimeSlaveNotCatchup`.
 const MAX_LAG_MS: u64 = 15_000;
 
-/// The faults of a run. Brokers fail, and groups lose power, at random in all but the scenes.
+/// The faults of a run. Brokers fail, and groups lose power, at random in the first four.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Faults {
     Controllers,
@@ -33,6 +35,8 @@ pub(super) enum Faults {
     OnlyBrokers,
     /// Disks are replaced, addresses change hands, and groups are created anew. The limits are low.
     Operator,
+    /// All controllers and brokers restart, and nothing else fails.
+    Restarts,
     /// Only the faults of this scene.
     Scene(Scene),
 }
@@ -45,6 +49,7 @@ pub(super) struct World {
     is_busy: bool,
     cast: Option<Cast>,
     operator: Operator,
+    restarts: Restarts,
     rng: Rng,
     now: u64,
     log: Log,
@@ -75,6 +80,7 @@ impl World {
         let nodes = match faults {
             // A single controller has no peer whose reply could make up for its own faults.
             Faults::Controllers if seed % 11 == 10 => 1,
+            Faults::Restarts if seed % 3 == 2 => 1,
             _ if lacks_voters => voters / 2 + 1,
             _ => voters,
         };
@@ -108,6 +114,7 @@ impl World {
             is_busy: is_scene || rng.percent(50),
             cast: None,
             operator: Operator::new(seed),
+            restarts: Restarts::default(),
             rng,
             now: 0,
             log: Log {
@@ -121,7 +128,7 @@ impl World {
             fault_rate: match faults {
                 Faults::Controllers => [3, 9, 20][(seed % 3) as usize],
                 Faults::Links => seed % 3,
-                Faults::OnlyBrokers | Faults::Operator | Faults::Scene(_) => 0,
+                _ => 0,
             },
             next_leader_at: 0,
             calm_since: match faults {
@@ -135,11 +142,14 @@ impl World {
     pub(super) fn run(mut self, totals: &mut Totals) -> Result<(), Vec<String>> {
         let end_ms = match self.faults {
             Faults::Scene(_) => scenes::REPAIR_MS + 60_000,
+            Faults::Restarts => restarts::END_MS,
             _ => END_MS,
         };
         while self.now < end_ms && self.checks.violations.len() < 20 {
             self.now += TICK_MS;
-            if self.now < FAULTS_END_MS {
+            if self.faults == Faults::Restarts {
+                self.restart_everything(totals);
+            } else if self.now < FAULTS_END_MS {
                 if !matches!(self.faults, Faults::Scene(_)) {
                     self.disturb_controllers();
                     self.disturb_a_link();
@@ -218,6 +228,19 @@ impl World {
             0..2 => stage.cut_power_at_random(rng, totals),
             2..8 if decides_at_once => stage.operate_at_random(rng, totals),
             _ => {}
+        }
+    }
+
+    fn restart_everything(&mut self, totals: &mut Totals) {
+        let processes = (&mut self.nodes[..], &mut self.brokers[..]);
+        (self.restarts).step(self.now, processes, &mut self.rng, totals);
+        if self.restarts.is_under_way() {
+            self.calm_since = self.now + 10_000;
+            let possible = self.restarts.possible_leaders(self.now, self.nodes.len());
+            let has_lost_leader = self.log.leader.take_if(|it| !possible.contains(it));
+            if has_lost_leader.is_some() || possible.is_empty() {
+                self.next_leader_at = self.now + TICK_MS + self.rng.below(3000);
+            }
         }
     }
 
@@ -429,7 +452,8 @@ impl World {
     fn step_log(&mut self) {
         let log = &mut self.log;
         if log.leader.is_none() && self.now >= self.next_leader_at {
-            log.leader = Some(self.rng.below(self.nodes.len() as u64) as usize);
+            let possible = self.restarts.possible_leaders(self.now, self.nodes.len());
+            log.leader = Some(possible[self.rng.below(possible.len() as u64) as usize]);
             log.term += 1;
         }
         let due = log.late.extract_if(.., |(at, _)| *at <= self.now);
@@ -517,6 +541,8 @@ impl World {
                     if response.code == 0 {
                         self.checks.check_acknowledged(now, &pending.request);
                     }
+                    totals.refused_registrations +=
+                        u64::from(response.code == BROKER_NEED_TO_BE_REGISTERED);
                     broker.learn(news);
                 }
                 Output::Leader(ticket, leader) => {

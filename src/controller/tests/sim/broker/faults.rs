@@ -3,7 +3,7 @@
 use super::super::super::node::TIMEOUT_MS;
 use super::super::commit_log::CommitLog;
 use super::super::node::{Input, Node};
-use super::{Broker, Memory, REQUEST_TIMEOUT_MS};
+use super::{ADDRESSES, Broker, Memory, OTHER_ADDRESSES, REQUEST_TIMEOUT_MS};
 use crate::controller::BrokerId;
 
 /// An id that a broker has lost with its disk, without a close that proves its death. The fields are those of the
@@ -104,6 +104,14 @@ impl Broker {
             self.log.lose_tail(tail as i64);
             self.tail_lost_at = Some(now);
         }
+    }
+
+    /// The broker keeps its store, and alternates between two hosts.
+    pub(in crate::controller::tests::sim) fn move_to_other_host(&mut self) {
+        let is_at_first = self.address == ADDRESSES[self.index];
+        let addresses = [ADDRESSES, OTHER_ADDRESSES][usize::from(is_at_first)];
+        self.address = addresses[self.index];
+        self.host = [127, 0, is_at_first.into(), self.index as u8].into();
     }
 
     /// Whether a random fault may hit this broker.
