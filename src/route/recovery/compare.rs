@@ -10,7 +10,7 @@ use super::import::{ImportedBroker, ImportedTables, Report};
 use super::saved::{SavedGroup, SavedMember};
 use crate::route::Name;
 use crate::route::liveness::{Source, deadline_ms};
-use crate::route::snapshot::group::{Group, PermOverride};
+use crate::route::snapshot::group::Group;
 use crate::route::snapshot::{LiveEntry, Snapshot};
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
@@ -47,7 +47,6 @@ pub(in crate::route) struct Content {
     pub(in crate::route) cluster: Name,
     pub(in crate::route) enable_acting_master: bool,
     pub(in crate::route) zone_name: Option<Name>,
-    pub(in crate::route) perm_override: Option<PermOverride>,
     pub(in crate::route) brokers: Vec<ImportedBroker>,
     pub(in crate::route) topics: Vec<(Name, QueueShape)>,
     pub(in crate::route) deleted_topics: Vec<Name>,
@@ -57,7 +56,6 @@ pub(in crate::route) struct Content {
 /// A group of the other server that may be copied.
 struct Candidate {
     has_other_members: bool,
-    has_other_override: bool,
     /// A restored group with the same data version keeps what administrators did to it here.
     keeps_topics: bool,
     content: Content,
@@ -107,16 +105,13 @@ impl Peer {
         }
         self.listed = listed;
         let groups = theirs.tables.groups.iter().zip(&theirs.ages.brokers);
-        let candidates = groups.zip(0..).map(|((group, reports), position)| {
+        let candidates = groups.map(|(group, reports)| {
             let id = local.group_id(group.name);
             if id.is_some_and(|id| disputed.contains(&id)) {
                 return None;
             }
-            let (perm_override, loses_member) = (
-                theirs.ages.perm_overrides.get(&position).copied(),
-                gone.contains_key(group.name),
-            );
-            self.candidate(group, reports, perm_override, loses_member, local, now_ms)
+            let loses_member = gone.contains_key(group.name);
+            self.candidate(group, reports, loses_member, local, now_ms)
         });
         let mut candidates: Vec<Option<Candidate>> = candidates.collect();
         let has_all_moves = keep_moved_brokers(theirs, &candidates, &mut gone);
@@ -161,7 +156,6 @@ impl Peer {
         &self,
         group: &SavedGroup<'_>,
         reports: &[Report],
-        perm_override: Option<PermOverride>,
         loses_member: bool,
         local: &Snapshot,
         now_ms: u64,
@@ -176,8 +170,7 @@ impl Peer {
         let brokers = brokers.map(|(member, report)| {
             ImportedBroker::new(member, member.cluster.into(), report.without_grace())
         });
-        let mut content = Content {
-            perm_override,
+        let content = Content {
             cluster: group.cluster.into(),
             enable_acting_master: group.enable_acting_master,
             zone_name: group.zone_name.map(Name::from),
@@ -197,14 +190,7 @@ impl Peer {
                 && first.report.data_version.is_some()
                 && is_same_broker(entry, first)
         });
-        let own_override = local
-            .group_id(group.name)
-            .and_then(|id| local.perm_override(id));
-        if keeps_topics {
-            content.perm_override = own_override;
-        }
         Some(Candidate {
-            has_other_override: content.perm_override != own_override,
             has_other_members: loses_member
                 || own.is_none_or(|own| !has_members(local, own, &content)),
             keeps_topics,
@@ -225,7 +211,6 @@ impl Candidate {
     fn differs(&self) -> bool {
         let content = &self.content;
         self.has_other_members
-            || self.has_other_override
             || !content.topics.is_empty()
             || !content.deleted_topics.is_empty()
             || !content.mappings.is_empty()

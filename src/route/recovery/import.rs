@@ -1,14 +1,12 @@
 //! Tables that another process has made, with the age of their entries. A file and a copy have this
 //! one form, so both obey the same rules.
 
-use std::collections::BTreeMap;
-
 use thiserror::Error;
 
 use super::footprint::TOO_LARGE;
 use super::saved::{Saved, SavedError, SavedMember};
 
-use crate::route::snapshot::group::{Member, PermOverride, names_bytes};
+use crate::route::snapshot::group::{Member, names_bytes};
 use crate::route::{Name, Now};
 
 use crate::wire::model::DataVersion;
@@ -28,8 +26,6 @@ pub(in crate::route) struct Ages {
     /// For each group and member of the tables.
     pub(in crate::route) brokers: Vec<Vec<Report>>,
     pub(in crate::route) grace_periods: Vec<ImportedGracePeriod>,
-    /// By the position of the group.
-    pub(in crate::route) perm_overrides: BTreeMap<u32, PermOverride>,
     /// Set if the tables are ready: see `liveness::readiness`.
     pub(in crate::route) complete_at_ms: Option<u64>,
     /// Whether the end of the file is missing or damaged.

@@ -48,7 +48,7 @@ pub struct Group {
 }
 
 /// An administrator's change of the permissions of all topics of a group. It lasts until the broker's
-/// data version changes.
+/// data version changes, and is neither saved nor copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::route) enum PermOverride {
     /// `wipeWritePerm` (205)

@@ -187,7 +187,6 @@ impl Table {
             self.edit_unconfirmed(group, |all| all.insert(page, topics));
             pace.step(CHANGE_UNITS / 4).await;
         }
-        self.set_perm_override(group, content.perm_override);
         for (topic, info) in &content.mappings {
             if let Some(bname) = info.bname.as_deref() {
                 let mut mapping = Mapping::new(name.into(), info.clone());

@@ -3,6 +3,9 @@
 //! After a restart, brokers need up to a minute to register again. Until then clients get the
 //! imported routes. An imported broker, topic or static mapping is unconfirmed until a registration
 //! repeats it. Unconfirmed entries are in the routes like all others, and leave after one grace period.
+//!
+//! The effect of `wipeWritePerm` or `addWritePerm` is imported with the queues, and ends when a registration
+//! replaces them. The broker may have restarted meanwhile, which no request shows, and that ends it in Java too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,9 +72,6 @@ impl Table {
             self.edit_unconfirmed(groups[period.group as usize], |all| {
                 all.resume_period(period.until_ms, &topics)
             });
-        }
-        for (group, perm_override) in &ages.perm_overrides {
-            self.set_perm_override(groups[*group as usize], Some(*perm_override));
         }
         for (topic, owner, info) in &saved.mappings {
             if let Some(bname) = &info.bname

@@ -8,7 +8,7 @@
 //! - a slave that stays a slave, or acts as master, when its master dies (`standby.rs`);
 //! - two brokers that announce one address (`shared_address.rs`);
 //! - peers that sign their requests, and a server that refuses all others (`signed.rs`);
-//! - two of our servers that restart while brokers and clients work (`restarts.rs`);
+//! - two of our servers that restart while brokers and clients work, and a reboot after a wipe (`restarts.rs`);
 //! - a remapped static topic, while brokers get only the changes of the list (`static_topic.rs`);
 //! - `loadgen --like` against Java's NameServer (`like.rs`);
 //! - TLS with certificates on both sides (`secure.rs`), and more bytes than Java allows one key (`key_limit.rs`);
@@ -156,6 +156,12 @@ fn probes_agree_on_replicas_of_5_5_0() {
 #[ignore = "java, extra: runs real brokers and clients"]
 fn nobody_notices_restarts() {
     with_ours(restarts::run);
+}
+
+#[test]
+#[ignore = "java, extra: a real broker starts twice"]
+fn sends_work_after_a_wipe_and_a_reboot() {
+    with_own_thread(V5_5_1, restarts::reboot_after_a_wipe);
 }
 
 #[test]

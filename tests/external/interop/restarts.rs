@@ -21,8 +21,10 @@ use crate::interop::probe::{STANDARD, SUCCESS};
 use crate::interop::route::{Queues, Route};
 use crate::interop::server::{Kind, Server};
 use crate::interop::step;
+use testkit::peer::Peer;
 use testkit::ports::free_ports;
 use testkit::process::wait_for;
+use testkit::request::Request;
 
 /// Every broker registers again within this time.
 const REGISTER_PERIOD: Duration = Duration::from_secs(11);
@@ -42,6 +44,41 @@ pub(crate) fn run(kind: Kind, peers: &'static [Peers], directory: &Path) {
     });
     step("restarts: the first server", || scene.restart(0));
     step("restarts: the second server", || scene.restart(1));
+}
+
+/// An operator takes a broker out with `wipeWritePerm`, and reboots the host that it shares with the server. The
+/// server stops first, so it never sees the broker leave, and the broker returns with its old data version.
+pub(crate) fn reboot_after_a_wipe(peers: &Peers, directory: &Path) {
+    let [server_port, port] = free_ports();
+    let server = Server::start(Kind::Ours, &[], &directory.join("server"), server_port);
+    let address = server.address();
+    let mut client = Client::start(peers, Headers::Json, directory, &address.to_string());
+    let mut broker = Broker::new(peers, &directory.join("broker"), port, address);
+    let (topic, name) = (client.topic.clone(), broker.name.clone());
+    let perm_at = |server: &Server| {
+        let answer = server.probe().route(&topic, STANDARD);
+        (answer.code == SUCCESS).then(|| Route::parse(&answer.body).queues[&name].perm)
+    };
+    broker.store_topic(&topic);
+    broker.start(peers);
+    wait_for("the broker is registered", REGISTER_LIMIT, || {
+        perm_at(&server)
+    });
+    // The broker adds topics during its start, and a new data version would end the wipe.
+    sleep(REGISTER_PERIOD);
+    let wipe = Request::new(205).with("brokerName", &name);
+    assert_eq!(Peer::connect(address).ask(&wipe).code, 0);
+    let server = server.restart(&[], || {
+        broker.terminate();
+        broker.wait_for_end();
+    });
+    assert_eq!(perm_at(&server), Some(4));
+    broker.start(peers);
+    wait_for("the topic is writable", REGISTER_LIMIT, || {
+        perm_at(&server).filter(|perm| *perm == QUEUES.perm)
+    });
+    client.send(MESSAGES);
+    server.stop();
 }
 
 struct Scene {

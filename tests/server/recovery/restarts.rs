@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use super::*;
+use testkit::request::{Body, version};
 use testkit::requests::SECOND_BROKER;
 
 fn perm(site: &Site, topic: &str) -> i32 {
@@ -108,15 +109,20 @@ fn deleted_topic_and_lost_broker_stay_away_after_a_kill() {
     assert!(!has_route(&site, "u") && !has_route(&site, "v"));
 }
 
+/// A broker with `forceRegister=false` registers only if its version query (322) asks for that.
 #[test]
-fn wipe_before_a_restart_lasts_until_the_version_changes() {
+fn wipe_before_a_restart_lasts_until_the_broker_registers() {
     let site = ready_site(&[]);
     let _broker = register(&site, &BROKER.register(1, &["t", "u"]));
     wipe(&site);
     let site = site.restart();
-    let mut broker = register(&site, &BROKER.register(1, &["t", "u"]));
+    let mut broker = site.server.connect();
+    let mut query = BROKER.heartbeat().with_body(Body::DataVersion(version(1)));
+    query.code = 322;
+    let changed = ("changed".to_owned(), "true".to_owned());
+    assert_eq!(broker.ask(&query).ext, Some(vec![changed]));
     assert_eq!(perm(&site, "t"), 4);
-    broker.ask(&BROKER.register(2, &["t", "u"]));
+    broker.ask(&BROKER.register(1, &["t", "u"]));
     assert_eq!(perm(&site, "t"), 6);
 }
 

@@ -34,6 +34,7 @@ impl Oracle {
         let mappings = self.mappings.values_mut().flat_map(|all| all.values_mut());
         mappings.for_each(|mapping| mapping.unconfirmed = true);
         self.forget_at.clear();
+        self.marks.clear();
 
         self.waiting_since = self.live.is_empty().then_some(now);
     }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::item::{
-    BrokerItem, Clock, FRAME_HEAD_BYTES, GroupItem, Item, MAGIC, PERM_OVERRIDES, Time, Toggle,
+    BrokerItem, Clock, FRAME_HEAD_BYTES, GroupItem, Item, MAGIC, Time, Toggle, UNUSED_TIME,
 };
 use crate::route::collections::index::Index;
 use crate::route::recovery::saved::saved_group;
-use crate::route::snapshot::group::{Group, PermOverride};
+use crate::route::snapshot::group::Group;
 use crate::route::snapshot::unconfirmed::GracePeriod;
 use crate::route::snapshot::{Cluster, LiveEntry, Snapshot, WALK_UNITS};
 use crate::route::topics::entry::Mappings;
@@ -143,16 +143,13 @@ impl<'a> Frame<'a> {
     async fn add_groups(&mut self, old: &Snapshot, pace: &Pace) {
         let new = self.new;
         let mut ids: BTreeSet<u32> = new.groups.changed_ids(&old.groups).collect();
-        ids.extend(new.perm_overrides.changed_ids(&old.perm_overrides));
         // A registration may change only the live entry, for example its data version.
         for (before, after) in new.live.changes(&old.live, Arc::ptr_eq) {
             ids.extend(after.filter(|_| before.is_none()).map(|entry| entry.group));
             pace.step(WALK_UNITS).await;
         }
         for id in ids {
-            let item = new
-                .group(id)
-                .map(|group| group_item(new, group, new.perm_override(id), self.now));
+            let item = new.group(id).map(|group| group_item(new, group, self.now));
             self.add(&Item::Group(id, item));
             pace.step(GROUP_UNITS).await;
         }
@@ -255,12 +252,7 @@ fn clock_of(entry: &LiveEntry) -> Clock {
     }
 }
 
-fn group_item<'a>(
-    snapshot: &'a Snapshot,
-    group: &'a Group,
-    perm_override: Option<PermOverride>,
-    now: Now,
-) -> GroupItem<'a> {
+fn group_item<'a>(snapshot: &'a Snapshot, group: &'a Group, now: Now) -> GroupItem<'a> {
     let broker = |entry: &Arc<LiveEntry>| BrokerItem {
         data_version: entry
             .data_version
@@ -269,12 +261,8 @@ fn group_item<'a>(
         clock: clock_of(entry),
     };
     let mut saved = saved_group(snapshot, group, now);
-    let mut code = PERM_OVERRIDES
-        .iter()
-        .find(|known| known.1 == perm_override)
-        .map(|known| known.0);
     for member in &mut saved.members {
-        member.unconfirmed_since_ms = code.take();
+        member.unconfirmed_since_ms = UNUSED_TIME;
     }
     GroupItem {
         group: saved,

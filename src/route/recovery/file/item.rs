@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::route::liveness::readiness::Readiness;
 use crate::route::recovery::saved::SavedGroup;
-use crate::route::snapshot::group::PermOverride;
 use crate::route::topics::records::Mask;
 use crate::wire::model::QueueShape;
 use crate::wire::register::TopicQueueMappingInfo;
@@ -62,14 +61,9 @@ pub(super) struct GroupItem<'a> {
     pub(super) brokers: Vec<BrokerItem>,
 }
 
-/// The value of `unconfirmed_since_ms` that encodes each permission override. This format needs no such
-/// time, and 0.1.1 ignores it, so the field of a group's first member carries the group's override.
-/// 0.1.1 wrote `None`.
-pub(super) const PERM_OVERRIDES: [(i64, Option<PermOverride>); 3] = [
-    (0, None),
-    (1, Some(PermOverride::Wiped)),
-    (2, Some(PermOverride::Added)),
-];
+/// The value of `unconfirmed_since_ms` in this format, which needs no such time. With another value, releases up
+/// to 0.13.0 may keep a group read-only after its broker has registered.
+pub(super) const UNUSED_TIME: Option<i64> = Some(0);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct BrokerItem {

@@ -2,16 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::item::{
-    FRAME_HEAD_BYTES, GracePeriodItem, GroupItem, Item, MAGIC, PERM_OVERRIDES, Time, Toggle,
-};
+use super::item::{FRAME_HEAD_BYTES, GracePeriodItem, GroupItem, Item, MAGIC, Time, Toggle};
 use crate::route::recovery::footprint::Footprint;
 use crate::route::recovery::import::{Ages, ImportedGracePeriod, ImportedTables, Report, Unusable};
 use crate::route::recovery::saved::{Saved, SavedError, SavedGroup};
-use crate::route::snapshot::group::PermOverride;
 use crate::route::topics::entry::QueueEntry;
 use crate::route::topics::records::{PAGE_TOPICS, ids_of};
-use crate::wire::model::{DataVersion, PERM_WRITE, QueueShape};
+use crate::wire::model::{DataVersion, QueueShape};
 use crate::wire::register::TopicQueueMappingInfo;
 
 const DAMAGED: Unusable = Unusable::Unreadable(SavedError::Damaged);
@@ -193,7 +190,6 @@ impl<'a> Replay<'a> {
         let mut ages = Ages {
             complete_at_ms: complete_at_ms.map(|time_ms| shift.event(time_ms)),
             is_cut: self.is_cut,
-            perm_overrides: self.perm_overrides(),
             ..Ages::default()
         };
         for (group, grace_periods) in &self.grace_periods {
@@ -223,30 +219,6 @@ impl<'a> Replay<'a> {
         tables.mappings = mappings.collect();
         is_consistent(&tables).ok_or(DAMAGED)?;
         Ok(ImportedTables { tables, ages })
-    }
-
-    /// By the position of the group. 0.1.1 saved no overrides, so there a group counts as wiped if it
-    /// has a data version and no writable topic.
-    fn perm_overrides(&self) -> BTreeMap<u32, PermOverride> {
-        let mut is_writable = BTreeMap::<u32, bool>::new();
-        for toggle in &self.toggles {
-            let shape = self.shapes.get(&toggle.shape);
-            *is_writable.entry(toggle.group).or_default() |=
-                shape.is_some_and(|shape| shape.perm & PERM_WRITE != 0);
-        }
-        let override_of =
-            |id: &u32, item: &GroupItem<'_>| match item.group.members.first()?.unconfirmed_since_ms
-            {
-                Some(code) => PERM_OVERRIDES.iter().find(|known| known.0 == code)?.1,
-                None => {
-                    item.brokers.first()?.data_version?;
-                    (!is_writable.get(id)?).then_some(PermOverride::Wiped)
-                }
-            };
-        let groups = self.groups.iter().zip(0..);
-        groups
-            .filter_map(|((id, item), position)| Some((position, override_of(id, item)?)))
-            .collect()
     }
 
     /// Leaves one toggle for each record that exists.

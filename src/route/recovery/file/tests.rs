@@ -24,8 +24,12 @@ fn table() -> Table {
     table_with(&Limits::default())
 }
 
-/// The first topic is a static one.
 fn register(table: &mut Table, broker: u64, topics: &[&str], now: Now) {
+    register_with_perm(table, broker, topics, 6, now);
+}
+
+/// The first topic is a static one.
+fn register_with_perm(table: &mut Table, broker: u64, topics: &[&str], perm: i32, now: Now) {
     let name = format!("b{broker}");
     let config = |name: &&str| TopicConfig {
         key: None,
@@ -33,7 +37,7 @@ fn register(table: &mut Table, broker: u64, topics: &[&str], now: Now) {
         shape: QueueShape {
             read_queues: 8,
             write_queues: 4,
-            perm: 6,
+            perm,
             topic_sys_flag: 0,
         },
     };
@@ -360,7 +364,7 @@ fn perms(table: &Table, topic: &str) -> Vec<i32> {
 
 /// 0.1.1 wrote `format-2-wiped`, after `wipeWritePerm` for `b1`. `b2` has the same topics.
 #[test]
-fn wipe_in_a_file_without_overrides_lasts_until_the_version_changes() {
+fn stored_wipe_is_served_until_its_broker_registers() {
     let now = Now {
         wall_ms: 1_798_284_611_365,
         ..at(0)
@@ -370,36 +374,37 @@ fn wipe_in_a_file_without_overrides_lasts_until_the_version_changes() {
         table(),
     );
     table.import(&saved, Source::Restored, now).unwrap();
-    for _ in 0..2 {
-        (1..=2).for_each(|broker| register(&mut table, broker, &["t", "u"], now));
-        assert_eq!(perms(&table, "u"), [4, 6]);
-        table = restarted(&table, now);
-    }
-    register(&mut table, 1, &["t", "u", "v"], now);
+    register(&mut table, 2, &["t", "u"], now);
+    let mut table = restarted(&table, now);
+    assert_eq!(perms(&table, "u"), [4, 6]);
+    register(&mut table, 1, &["t", "u"], now);
     assert_eq!(perms(&table, "u"), [6, 6]);
 }
 
 #[test]
-fn following_brings_the_wipe_of_the_other_server() {
-    let (mut own, mut other) = (table(), table());
-    own.begin_following();
-    register(&mut other, 1, &["t", "u"], at(0));
-    let (broker_name, add) = ("b1".to_owned(), false);
-    apply(
-        &mut other,
-        9,
-        Command::SetWritePerm { broker_name, add },
-        at(0),
-    );
-    let file = file_of(&other, at(0));
-    follow(
-        &mut own,
-        &mut Peer::default(),
-        &read(&file, at(0)).unwrap(),
-        at(0),
-    );
-    register(&mut own, 1, &["t", "u"], at(0));
-    assert_eq!(perms(&own, "u"), [4]);
+fn restored_or_copied_permission_lasts_until_the_broker_registers() {
+    for (add, own_perm, changed_perm) in [(false, 6, 4), (true, 4, 6)] {
+        let mut source = table();
+        register_with_perm(&mut source, 1, &["t", "u"], own_perm, at(0));
+        let broker_name = "b1".to_owned();
+        apply(
+            &mut source,
+            9,
+            Command::SetWritePerm { broker_name, add },
+            at(0),
+        );
+        let file = file_of(&source, at(0));
+        let theirs = read_copy(&file, usize::MAX, at(0)).unwrap();
+        let (mut copied, mut following) = (table(), table());
+        copied.import(&theirs, Source::Copied, at(0)).unwrap();
+        following.begin_following();
+        follow(&mut following, &mut Peer::default(), &theirs, at(0));
+        for mut table in [restarted(&source, at(0)), copied, following] {
+            assert_eq!(perms(&table, "u"), [changed_perm]);
+            register_with_perm(&mut table, 1, &["t", "u"], own_perm, at(0));
+            assert_eq!(perms(&table, "u"), [own_perm]);
+        }
+    }
 }
 
 #[test]
