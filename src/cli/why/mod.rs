@@ -21,6 +21,7 @@ use super::status::sections::{Entry, add_section};
 use super::suggest::SettingsArgs;
 use crate::diagnosis::checks::finding::{Finding, Findings, remedies};
 use crate::diagnosis::checks::table::Severity;
+use crate::diagnosis::phrases::shell_word;
 use crate::diagnosis::report::ReportQuery;
 use crate::server::process::threads::on_each;
 use crate::server::remote::client::Client;
@@ -53,6 +54,8 @@ struct Explanation {
     verdict: String,
     summary: String,
     reasons: Vec<String>,
+    #[serde(default)]
+    commands: Vec<String>,
     nearest: Vec<String>,
     #[serde(default)]
     checks: Findings,
@@ -71,6 +74,7 @@ impl Explanation {
             lines.push(format!("  Similar names: {}", self.nearest.join(", ")));
         }
         lines.extend(self.reasons.iter().map(|reason| format!("  {reason}")));
+        lines.extend(self.commands.iter().map(|command| format!("    {command}")));
         lines.extend(self.addresses().map(|addresses| format!("  {addresses}")));
         // Some remedies only point to this command.
         let problems = self
@@ -146,6 +150,13 @@ pub(super) fn run(why: &WhyOptions, context: &Context<'_>) -> Checked<i32> {
         }
         for finding in &mut explanation.checks.0 {
             finding.remedy = SettingsArgs::of(options).complete(&finding.remedy, &servers);
+        }
+        for command in explanation
+            .commands
+            .iter_mut()
+            .filter(|_| !servers.is_empty())
+        {
+            *command = format!("{command} -n {}", shell_word(&servers.join(";")));
         }
     }
     let report = Explanations { responses, probe };

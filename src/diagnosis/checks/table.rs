@@ -80,8 +80,8 @@ checks! {
             "Start the broker that `namesrv why TOPIC` names, or correct the orderTopicConf or static mapping.";
         QUEUES_UNREAD: Problem, "#topics",
             "Producers of a readable application topic write to queues that no consumer reads.",
-            "Run `mqadmin updateTopic` with as many read queues (-r) as write queues (-w), and with the read \
-             permission at each broker. Consumers then get the waiting messages.";
+            "Run the commands that `namesrv why TOPIC` prints. They make each write queue readable, so consumers get \
+             the waiting messages.";
         MASTER_SILENT: Problem, "#brokers/silent",
             "A master does not respond to probes.",
             "Check the broker's host, its network, and its pauses for garbage collection.";
@@ -178,10 +178,11 @@ checks! {
              Upgrade them, or remove the attribute as docs/brokers.md says.";
         TOPIC_READ_ONLY: Notice, "#topics",
             "An application topic is configured to be read-only on all its brokers.",
-            "If producers need it, run `mqadmin updateTopicPerm -p 6`.";
+            "If producers need it, run the commands that `namesrv why TOPIC` prints. They keep each broker's queue \
+             counts, and the topic's order.";
         TOPIC_WRITE_ONLY: Notice, "#topics",
             "An application topic takes messages, but has no readable queue.",
-            "If consumers need it, run `mqadmin updateTopic` with -p 6 and its queue counts.";
+            "If consumers need it, run the commands that `namesrv why TOPIC` prints.";
         VIEW_INCOMPLETE: Notice, "#brokers/unmapped",
             "An address view has no rule for a broker.",
             "Add a rule to the views file, and send SIGHUP.";

@@ -8,5 +8,6 @@ mod file;
 mod limits;
 mod oracle;
 mod outages;
+mod repairs;
 pub(crate) mod server;
 mod world;

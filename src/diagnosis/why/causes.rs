@@ -156,7 +156,7 @@ pub(super) fn earlier_cause(incidents: &[Row]) -> Option<String> {
         .filter(|it| it.code != TOPIC_READ_ONLY.code)?;
     let mut earlier = outages.take_while(|it| it.outage_began == latest.outage_began);
     earlier.any(|it| it.code == TOPIC_READ_ONLY.code).then(|| {
-        "Before that, the topic was already read-only. If producers need it, also run mqadmin updateTopicPerm -p 6.".to_owned()
+        "Before that, the topic was already read-only. If producers need it, ask again after the repair, for the commands that make it writable.".to_owned()
     })
 }
 

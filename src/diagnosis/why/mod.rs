@@ -5,6 +5,7 @@ mod absent;
 mod causes;
 mod elections;
 mod nearest;
+mod repair;
 mod routed;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +87,8 @@ pub(crate) struct Query {
     pub(crate) topic: String,
     /// Explains the route that a client in zone mode gets.
     pub(crate) zone: Option<String>,
-    /// The maximum number of rows in [`Explanation::queues`] and [`Explanation::targets`].
+    /// The maximum number of rows in [`Explanation::queues`] and [`Explanation::targets`]. Above its default,
+    /// it also limits [`Explanation::commands`].
     pub(crate) limit: Option<usize>,
 }
 
@@ -124,6 +126,8 @@ pub(crate) struct Explanation<'a> {
     verdict: Verdict,
     summary: String,
     reasons: Vec<String>,
+    /// The shell commands that the last reason introduces.
+    commands: Vec<String>,
     /// The failed health checks that concern the topic or its brokers.
     checks: Findings,
     /// Topics with similar names. Empty unless the verdict is [`Verdict::NeverSeen`].
@@ -230,6 +234,11 @@ pub(crate) async fn explain<'a>(
     }
     let is_lost = explanation.verdict == Verdict::Lost;
     reasons.extend(elections::reasons(present, &holders, is_lost));
+    let max_commands = query.limit.unwrap_or_default().max(ROWS);
+    if let Some(repair) = repair::plan(present, topic, max_commands) {
+        reasons.extend(repair.reasons);
+        explanation.commands = repair.commands;
+    }
     (explanation.reasons, explanation.incidents) = (reasons, sources.incidents);
     explanation
 }

@@ -351,7 +351,7 @@ impl Snapshot {
         ids.filter_map(|id| self.topics.names.name(id))
     }
 
-    pub(super) fn is_ordered_at(&self, group: u32, topic: u32) -> bool {
+    pub(crate) fn is_ordered_at(&self, group: u32, topic: u32) -> bool {
         let ordered = self.ordered_topics.get(group);
         ordered.is_some_and(|topics| topics.of_page(page_of(topic)) & bit_of(topic) != 0)
     }

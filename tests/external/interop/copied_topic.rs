@@ -5,70 +5,30 @@
 //! messages through the other.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::thread;
+use std::path::Path;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::interop::broker::{Broker, REGISTER_LIMIT};
+use crate::interop::masters::{Masters, SOURCE, TARGET};
 use crate::interop::peers::Peers;
-use crate::interop::probe::STANDARD;
 use crate::interop::proxy::Proxy;
-use crate::interop::recipe::{self, LIMIT, Terminal};
-use crate::interop::server::Server;
+use crate::interop::recipe::{self, LIMIT};
 use testkit::harness::{Ended, Home};
-use testkit::ports::free_ports;
-use testkit::process::{poll, wait_for};
+use testkit::process::poll;
 
 const RECIPE: &str = "Create a topic on another broker";
 /// The topic and the consumer group of the page's example.
 const TOPIC: &str = "invoices";
 const GROUP: &str = "billing";
-const SOURCE: &str = "source";
-const TARGET: &str = "target";
 const MESSAGES: usize = 40;
 
-struct Cluster {
-    source: Broker,
-    target: Broker,
-    terminal: Terminal,
-    terminal_home: PathBuf,
-    server: Server,
-}
-
-impl Cluster {
-    /// Starts two masters. Only the source has the topic, which is for delayed messages.
-    fn start(peers: &Peers, directory: &Path, settings: &[&str]) -> Self {
-        let [port, source_port, target_port] = free_ports();
-        let server = Server::start_with(&[], &directory.join("server"), port, "");
-        let mut brokers = [(SOURCE, source_port), (TARGET, target_port)].map(|(name, port)| {
-            let mut broker = Broker::new(peers, &directory.join(name), port, server.address());
-            name.clone_into(&mut broker.name);
-            broker.configure(&[&format!("brokerName={name}")]);
-            broker.configure(&["messageIndexEnable=false", "reviveQueueNum=1"]);
-            broker.configure(settings);
-            broker
-        });
-        thread::scope(|scope| {
-            for broker in &mut brokers {
-                scope.spawn(|| broker.start(peers));
-            }
-        });
-        let [source, target] = brokers;
-        let terminal_home = directory.join("terminal");
-        let terminal = Terminal::start(peers, &terminal_home, &server.address().to_string());
-        let mut cluster = Self {
-            source,
-            target,
-            terminal,
-            terminal_home,
-            server,
-        };
-        cluster.wait_for_route(TARGET, TARGET);
-        cluster.create_at_source(TOPIC, "-a +message.type=DELAY");
-        cluster
+impl Masters {
+    /// Only the source has the topic, which is for delayed messages.
+    fn with_topic(peers: &Peers, directory: &Path, settings: &[&str]) -> Self {
+        let mut masters = Self::start(peers, directory, settings);
+        masters.create_at_source(TOPIC, "-a +message.type=DELAY");
+        masters
     }
 
     fn create_at_source(&mut self, topic: &str, options: &str) {
@@ -77,13 +37,6 @@ impl Cluster {
             "mqadmin updateTopic -b {source} -t {topic} {options}"
         ));
         self.wait_for_route(topic, SOURCE);
-    }
-
-    fn wait_for_route(&self, topic: &str, broker: &str) {
-        wait_for(&format!("{broker} has {topic}"), REGISTER_LIMIT, || {
-            let route = self.server.probe().route(topic, STANDARD).body;
-            route.contains(broker).then_some(())
-        });
     }
 
     /// The recipe's commands for these brokers, with `more` of its examples replaced.
@@ -117,11 +70,7 @@ impl Cluster {
         let target = self.target.address;
         self.terminal
             .run(&format!("mqadmin exportMetadata -b {target} -t -f copy"));
-        let [saved, copy] = ["saved", "copy"].map(|folder| {
-            let file = self.terminal_home.join(folder).join("topic.json");
-            let topics: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
-            topics["topicConfigTable"][topic].clone()
-        });
+        let [saved, copy] = ["saved", "copy"].map(|folder| self.exported_topic(folder, topic));
         assert_eq!(saved["topicName"], topic);
         assert_eq!(copy, saved);
     }
@@ -150,7 +99,7 @@ pub(crate) fn run_without_automatic_groups(peers: &Peers, directory: &Path) {
         "autoCreateSubscriptionGroup=false",
         "timerWheelEnable=false",
     ];
-    let mut cluster = Cluster::start(peers, directory, &settings);
+    let mut cluster = Masters::with_topic(peers, directory, &settings);
     let (server, source) = (cluster.server.address(), cluster.source.address);
     let terminal = &mut cluster.terminal;
     terminal.run(&format!("mqadmin updateSubGroup -b {source} -g {GROUP}"));
@@ -166,7 +115,7 @@ pub(crate) fn run_without_automatic_groups(peers: &Peers, directory: &Path) {
 
 pub(crate) fn run_behind_a_proxy(peers: &Peers, directory: &Path) {
     const ORDERED: &str = "ledger";
-    let mut cluster = Cluster::start(peers, directory, &[]);
+    let mut cluster = Masters::with_topic(peers, directory, &[]);
     // Without this key, `updateTopic -o true` succeeds, but prints an exception.
     cluster.terminal.run(&format!(
         "mqadmin updateKvConfig -s ORDER_TOPIC_CONFIG -k {ORDERED} -v {SOURCE}:8"

@@ -17,6 +17,7 @@
 //! - a drained broker (`drain.rs`, `drain/hidden.rs`, `drain/wait.rs`), and
 //!   clients in another network (`views.rs`), only if asked for;
 //! - the manual's recipe for a topic on another broker (`copied_topic.rs`);
+//! - the remedy for a read-only topic (`permission.rs`);
 //! - `status --probe` and `why --probe`, only if asked for (`broker_state.rs`, `replicas.rs`);
 //! - masters that freeze, only if asked for (`silent`);
 //! - a day in production, only if asked for (`day.rs`);
@@ -56,8 +57,10 @@ mod files;
 mod key_limit;
 pub(crate) mod languages;
 mod like;
+mod masters;
 pub(crate) mod network;
 pub(crate) mod peers;
+mod permission;
 pub(crate) mod probe;
 pub(crate) mod proxy;
 pub(crate) mod recipe;
@@ -186,6 +189,12 @@ fn recipe_copies_a_topic_with_its_subscription_groups() {
 #[ignore = "java, extra: follows the manual with real brokers and a proxy, and waits its minute"]
 fn recipe_copies_a_topic_with_its_type_and_order() {
     with_own_thread(V5_3_3, copied_topic::run_behind_a_proxy);
+}
+
+#[test]
+#[ignore = "java, extra: runs real brokers and clients"]
+fn remedy_for_a_read_only_topic_changes_only_its_permission() {
+    with_own_thread(V5_5_1, permission::run);
 }
 
 #[test]

@@ -49,7 +49,11 @@ fn queues_without_readers_are_a_problem_unless_the_topic_is_write_only() {
     assert_output(
         &scene.run("why t"),
         0,
-        &["bb (0 read, 8 write)", "QUEUES_UNREAD: Run"],
+        &[
+            "bb (0 read, 8 write)",
+            "QUEUES_UNREAD: Run",
+            "-t t -r 8 -w 8 -p 6 -o false",
+        ],
     );
 }
 

@@ -113,6 +113,7 @@ export interface Why extends Absence {
   verdict: string;
   summary: string;
   reasons: string[];
+  commands: string[];
   checks: Finding[];
   nearest: string[];
   brokers: number;

@@ -96,7 +96,8 @@ function answer(topicName, why, row) {
     why.lastBrokerName != null && ["Its last broker was ", link("broker", why.lastBrokerName), "."]].filter(Boolean);
   return make("div", { class: `answer ${toneOf(row?.checks) || (why.verdict === "ok" ? "good" : "warn")}` },
     make("b", {}, summary), markTags("topics", row?.checks),
-    reasons.length > 0 && make("ul", {}, reasons.map(reason => make("li", {}, reason))));
+    reasons.length > 0 && make("ul", {}, reasons.map(reason => make("li", {}, reason))),
+    why.commands.length > 0 && make("pre", {}, why.commands.join("\n")));
 }
 
 /** @type {Load} */

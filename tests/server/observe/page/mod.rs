@@ -7,7 +7,7 @@ mod tour;
 use std::fs;
 
 use super::browser::{Browser, DESKTOP, PHONE};
-use super::cluster::{deletion, registration, send, wait_for_missing};
+use super::cluster::{deletion, registration, registration_with, send, wait_for_missing};
 use super::site::{Site, escaped};
 use crate::recovery::ready_site;
 use testkit::ports::free_ports;
@@ -78,6 +78,21 @@ fn page_shows_the_blank_at_the_end_of_a_cluster_name() {
     let browser = Browser::start();
     browser.open(&format!("{}/#brokers", site.url));
     browser.wait_for("#view", &["\"DefaultCluster \""]);
+}
+
+#[test]
+#[ignore = "tools: Chromium"]
+fn page_shows_the_commands_for_a_read_only_topic() {
+    let site = Site::start();
+    let request = registration_with("b", 0, 1, &["t", "<b>"], |topic| {
+        if topic.name == "<b>" {
+            (topic.read, topic.write, topic.perm) = (16, 16, 4);
+        }
+    });
+    let _broker = send(&site, [request]);
+    let browser = Browser::start();
+    browser.open(&format!("{}/#topic/%3Cb%3E", site.url));
+    browser.wait_for(".answer pre", &["-t '<b>' -r 16 -w 16 -p 6 -o false"]);
 }
 
 #[test]
