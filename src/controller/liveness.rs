@@ -183,6 +183,8 @@ impl Liveness {
         let usual_gap_ms = BLACKOUT_MS.min(timeout_ms / 2).max(interval_ms * 3 / 2);
         let ends_silence =
             !is_relayed && index.is_some_and(|index| senders[index].is_in_long_silence(clock));
+        let may_have_restarted =
+            !is_relayed && index.is_none_or(|index| !senders[index].uses(connection));
         if is_relayed {
             clock.order_relayed();
         } else if let Some(blackout) = clock.hear(usual_gap_ms) {
@@ -235,12 +237,15 @@ impl Liveness {
             if let Some(group) = group {
                 Sightings::record(&mut watch.sightings, group, &Heartbeat { address, ..*beat });
             }
-            if is_member {
+            if let Some(group) = group.filter(|_| is_member) {
                 watch.starts.note_heartbeat(beat.id);
                 // A master goes on writing while its group has none.
                 let last_master = watch.history.as_ref().map(|history| history.master);
-                if group.and_then(|group| group.master).or(last_master) == Some(beat.id) {
+                if group.master.or(last_master) == Some(beat.id) {
                     History::record(&mut watch.history, beat, clock.now);
+                    if may_have_restarted {
+                        watch.compare_with_slaves(group, beat.id);
+                    }
                 }
             }
         });

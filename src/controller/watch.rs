@@ -64,7 +64,7 @@ pub(super) struct Sender {
     pub(super) grew_after: Option<u64>,
     /// The same, but after a gap in the heartbeats, the log is taken to have grown at the end of that gap.
     pub(super) presumed_growth_at: Option<u64>,
-    /// The position that it had reported before its log shrank, until it has reached that again.
+    /// The position that it must have had before its log shrank, until it has reached that again.
     pub(super) lost_position: Option<Position>,
     /// The address of another broker that sends heartbeats with this id, and the time of its last one.
     pub(super) other_sender: Option<Box<(Box<str>, u64)>>,
@@ -168,6 +168,13 @@ impl Sender {
         Position {
             epoch: self.epoch,
             offset: self.max_offset,
+        }
+    }
+
+    fn last_position(&self) -> Position {
+        Position {
+            epoch: self.epoch,
+            offset: self.last_offset,
         }
     }
 
@@ -402,6 +409,20 @@ impl Watch {
         match self.sender(group, id) {
             Some(sender) => !clock.is_within(sender.timeout_ms, sender.contact.heard_directly_at),
             None => self.first_election.is_none() && clock.now > CONNECT_MS,
+        }
+    }
+
+    /// A slave has nothing that its master has not had. So a master that returns with less than a slave of its set has
+    /// reported has lost the end of its log, even if its own last heartbeat showed no more.
+    pub(super) fn compare_with_slaves(&mut self, group: &Group, master: BrokerId) {
+        let slaves = group.sync_state_set.iter().filter(|id| **id != master);
+        let slaves = slaves.filter_map(|id| self.sender(group, *id));
+        let reports = Vec::from_iter(slaves.map(Sender::last_position));
+        let is_master = |it: &&mut Sender| it.id == master && it.is_member_of(group);
+        if let Some(master) = self.senders.iter_mut().find(is_master) {
+            let lost = reports.into_iter().chain(master.lost_position);
+            let lost = lost.filter(|it| it.is_ahead_of(master.position()));
+            master.lost_position = lost.max_by_key(|it| it.offset);
         }
     }
 

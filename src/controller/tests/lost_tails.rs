@@ -55,8 +55,20 @@ fn broker_that_has_lost_its_tail_waits_for_the_member_that_had_more() {
 
 #[test]
 fn broker_that_was_only_killed_or_lacks_nothing_of_the_others_does_not_wait() {
-    assert_eq!(start(&mut dead_group(&[50, 60]), 1, 50), Some(1));
+    assert_eq!(start(&mut dead_group(&[50, 60]), 1, 60), Some(1));
+    assert_eq!(start(&mut dead_group(&[60, 50]), 2, 50), Some(2));
     assert_eq!(start(&mut dead_group(&[50, 30]), 1, 30), Some(1));
+}
+
+#[test]
+fn master_that_returns_with_less_than_its_slave_has_reported_waits() {
+    for offset in [50, 59] {
+        let mut node = dead_group(&[50, 60]);
+        assert_eq!(start(&mut node, 1, offset), None);
+        let (member, longer) = (1, 2);
+        assert_eq!(node.wait(), Some(Wait::LogHasShrunk { member, longer }));
+        assert_eq!(start(&mut node, 2, 60), Some(2));
+    }
 }
 
 #[test]

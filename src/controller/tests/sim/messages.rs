@@ -37,6 +37,8 @@ pub(super) struct Evidence {
     id: BrokerId,
     /// The last reported epoch, and the highest offset that was reported with it.
     peak: (i32, i64),
+    /// The node took the broker for the master at its last heartbeat in a group that had one.
+    pub(super) was_master: bool,
     connection: Option<Connection>,
     /// When a heartbeat last ended a silence.
     returned_at: Option<u64>,
@@ -95,13 +97,6 @@ impl Evidence {
         self.connection.is_none() && !self.heartbeats.is_empty() && !self.has_fed_until_close
     }
 
-    /// Whether the broker's heartbeats have shown that it has lost its tail, and it has yet to catch up.
-    fn shows_lost_tail(&self, broker: &Broker) -> bool {
-        (broker.tail_lost_at).is_some_and(|at| at < self.read_at)
-            && self.peak.1 > broker.log.end()
-            && self.peak.0 == broker.log.reported_epoch()
-    }
-
     fn has_last_reported_more_than(&self, end: i64) -> bool {
         (self.heartbeats.front()).is_some_and(|(_, offset)| end < *offset)
     }
@@ -122,6 +117,26 @@ impl Evidence {
         let mut pairs = self.heartbeats.iter().zip(self.heartbeats.iter().skip(1));
         let (later, earlier) = pairs.find(|((_, later), (_, earlier))| later > earlier)?;
         Some(earlier.0..later.0)
+    }
+}
+
+impl Node {
+    /// Whether heartbeats have shown that the broker has lost its tail, and it has yet to catch up. A master has had
+    /// everything that its slaves have reported.
+    fn sees_lost_tail(&self, broker: &Broker, brokers: &[Broker]) -> bool {
+        let (own, end) = (self.evidence_of(broker), broker.log.end());
+        let is_in_last_epoch = |it: &Evidence| it.peak.0 == broker.log.reported_epoch();
+        let has_slave_had_more = || {
+            let set = self.groups.get(broker.group).into_iter();
+            let set = set.flat_map(|group| &group.sync_state_set);
+            let slaves = set.filter_map(|id| find(brokers, broker.group, *id));
+            (slaves.map(|it| self.evidence_of(it)))
+                .any(|it| is_in_last_epoch(it) && it.has_last_reported_more_than(end))
+        };
+        (broker.tail_lost_at).is_some_and(|at| at < own.read_at)
+            && is_in_last_epoch(own)
+            && (own.peak.1 > end
+                || own.was_master && broker.has_led_last_epoch() && has_slave_had_more())
     }
 }
 
@@ -182,10 +197,12 @@ impl Choice<'_> {
 
     /// Whether the leader has heard that the winner has lost its tail, and that the other broker had more.
     fn has_shrunk_below(&self, other: &Broker) -> bool {
-        let [of_winner, of_other] = [self.winner, other].map(|it| self.leader.evidence_of(it));
         let end = self.winner.log.end();
-        of_winner.shows_lost_tail(self.winner)
-            && of_other.has_last_reported_more_than(end)
+        self.leader.sees_lost_tail(self.winner, self.brokers)
+            && self
+                .leader
+                .evidence_of(other)
+                .has_last_reported_more_than(end)
             && end < other.log.end()
     }
 
@@ -293,8 +310,7 @@ impl Checks {
     /// that are heard has shrunk, and a silent member has reported more.
     pub(super) fn note_lost_tails(&mut self, now: u64, nodes: &[Node], brokers: &[Broker]) {
         let is_heard = |it: &&Broker| it.heard_anywhere_since(now, 0).is_some();
-        let has_shrunk =
-            |it: &Broker| (nodes.iter()).any(|node| node.evidence_of(it).shows_lost_tail(it));
+        let has_shrunk = |it: &Broker| (nodes.iter()).any(|node| node.sees_lost_tail(it, brokers));
         let shrunk = brokers.iter().filter(|it| has_shrunk(it));
         for name in shrunk.map(|it| it.group).filter(|_| !self.allows_unclean) {
             let set = self.groups.get(name).into_iter();

@@ -201,7 +201,11 @@ fn master_stops_waiting_for_a_cleaned_slave_that_has_caught_up() {
 
 #[test]
 fn master_that_has_lost_its_tail_waits_for_its_slave() {
-    for scene in [Scene::MasterLosesTail, Scene::BothLoseTails] {
+    for scene in [
+        Scene::MasterLosesTail,
+        Scene::BothLoseTails,
+        Scene::MasterLosesUnreportedTail,
+    ] {
         assert_eq!(play(scene), 0.0, "{scene:?}");
     }
 }

@@ -239,7 +239,11 @@ impl Node {
                 if heard_at + BLACKOUT_MS < now {
                     self.blackouts.push(heard_at..now);
                 }
-                self.evidence[owner_of(*connection)].note_heartbeat(at, beat, *connection);
+                let evidence = &mut self.evidence[owner_of(*connection)];
+                evidence.note_heartbeat(at, beat, *connection);
+                if let Some(master) = self.groups.get(beat.group).and_then(|it| it.master) {
+                    evidence.was_master = master == beat.id;
+                }
             }
             Input::Closed(connection) => {
                 let own = &self.evidence[owner_of(*connection)];

@@ -139,6 +139,7 @@ const FINDS: &[(Plant, Faults, u64, &str)] = &[
     (Plant::InventsLag, Faults::OnlyBrokers, 0, "counts as lagging"),
     (Plant::DatesGrowthBeforeGap, Faults::Scene(Scene::SlaveReturnsAtMastersTimeout), 0, "signs of life"),
     (Plant::ForgetsLostTails, Faults::Scene(Scene::MasterLosesTail), 0, "has shrunk"),
+    (Plant::ForgetsLostTails, Faults::Scene(Scene::MasterLosesUnreportedTail), 0, "has shrunk"),
     (Plant::ForgetsLostTails, Faults::OnlyBrokers, 4, "has shrunk"),
 ];
 

@@ -59,6 +59,8 @@ pub(super) enum Scene {
     MasterLosesTail,
     /// The same, but the slave loses a longer tail.
     BothLoseTails,
+    /// Like `MasterLosesTail`, but only the slave has reported the lost messages, because the master's heartbeats were late.
+    MasterLosesUnreportedTail,
 }
 
 /// The processes of a run.
@@ -222,6 +224,11 @@ impl Scene {
                 let tail = if self == Self::BothLoseTails { 5000 } else { 0 };
                 stage.brokers[master].lose_power(now, now + 15_000, 3000);
                 stage.brokers[slave].lose_power(now, now + 45_000, tail);
+            }
+            (Self::MasterLosesUnreportedTail, 0) => stage.cut_off(master, None, now + 3000),
+            (Self::MasterLosesUnreportedTail, 3000) => {
+                stage.brokers[master].lose_power(now, now + 15_000, 2000);
+                stage.brokers[slave].lose_power(now, now + 45_000, 0);
             }
             _ => {}
         }

@@ -69,6 +69,8 @@ pub(super) struct Sequence<'a> {
     connected: BTreeMap<i64, Request>,
     /// The epoch and the offset that the controllers have on record for each broker.
     positions: BTreeMap<i64, (i64, u64)>,
+    /// Each broker that has been the master.
+    masters: BTreeSet<i64>,
     highest_id: i64,
     steps: Vec<String>,
 }
@@ -88,6 +90,7 @@ impl<'a> Sequence<'a> {
             state: State::default(),
             connected: BTreeMap::new(),
             positions: BTreeMap::new(),
+            masters: BTreeSet::new(),
             highest_id: 0,
             steps: Vec::new(),
         }
@@ -149,6 +152,7 @@ impl<'a> Sequence<'a> {
             .iter()
             .copied()
             .fold(self.highest_id, i64::max);
+        self.masters.extend(state.master);
         self.state = state;
     }
 
@@ -236,10 +240,13 @@ impl<'a> Sequence<'a> {
         let newest = self.state.epochs[0] - i64::from(self.state.master.is_none());
         let epoch = (newest - self.rng.below(3) as i64).max(-1);
         let mut offset = self.rng.below(3) * 1000;
+        let bounds = self.positions.iter();
+        let bounds = bounds.filter(|(other, _)| **other == id || self.masters.contains(&id));
+        let least_offset = bounds.map(|(_, (_, offset))| *offset).max().unwrap_or(0);
         let position = self.positions.entry(id).or_default();
         if !self.connected.contains_key(&id) {
-            // Only ours passes over a broker that returns with a shorter log.
-            offset = offset.max(position.1);
+            // Only ours passes over a broker that returns with a shorter log, or a master with less than its slaves.
+            offset = offset.max(least_offset);
             *position = (epoch, offset);
         } else if epoch < position.0 {
             // Only ours believes a longer log with an earlier epoch.
