@@ -401,14 +401,13 @@ impl<'a> Draft<'a> {
             return refuse(CODE, format!("the controller has no group {name}"));
         };
         let ballot = self.ballot(name, group);
-        // When all brokers are stopped, none is left to prove the death of the last master.
+        // A failover needs other brokers to prove the master's death. A clean cannot wait for that, because they may be
+        // stopped too, or be starting and send few heartbeats.
         let may_live = |id: BrokerId| {
             ballot.watch.living(group, id, self.clock).is_some()
                 || group.master == Some(id)
                     && ballot.health(id) == Health::Uncertain
-                    && !ballot
-                        .watch
-                        .has_timed_out_with_whole_group(group, id, self.clock)
+                    && (ballot.shows_life(id) || !ballot.watch.has_timed_out(group, id, self.clock))
         };
         let blocker = match ids.is_empty() {
             true => group.master.filter(|_| {

@@ -435,10 +435,14 @@ impl Watch {
     ) -> bool {
         !clock.awaits_connections()
             && !self.senders.iter().any(|sender| sender.is_alive(clock))
-            && self.has_timed_out_directly(group, id, clock)
-            && self
-                .sender(group, id)
-                .is_none_or(|sender| !sender.is_within_timeout(clock))
+            && self.has_timed_out(group, id, clock)
+    }
+
+    /// Whether the broker has been silent for its whole timeout, also in the relay.
+    pub(super) fn has_timed_out(&self, group: &Group, id: BrokerId, clock: &Clock) -> bool {
+        let sender = self.sender(group, id);
+        self.has_timed_out_directly(group, id, clock)
+            && sender.is_none_or(|sender| !sender.is_within_timeout(clock))
     }
 
     /// Whether a broker that registers has started anew. A running broker registers too after an error,

@@ -106,6 +106,40 @@ fn clean_of_the_other_member_or_an_unclean_election_ends_the_wait() {
 }
 
 #[test]
+fn first_clean_of_an_awaited_master_works_at_any_time_between_the_heartbeats_of_its_starting_slave()
+{
+    for waited_s in 0..30 {
+        // Both lose power, so no connection closes, and the master keeps its role.
+        let mut node = Node::with_group(2);
+        for id in [1, 2] {
+            report(&mut node, id, 1, 50);
+        }
+        node.run(2 * TIMEOUT_MS, &[]);
+        node.hang_up(2);
+        assert_eq!(start(&mut node, 2, 30), Some(1));
+        for second in 1..=waited_s {
+            node.run(1000, &[]);
+            if second % 5 == 0 {
+                report(&mut node, 2, 1, 30);
+            }
+        }
+        let (member, longer) = (2, 1);
+        assert_eq!(node.wait(), Some(Wait::LogHasShrunk { member, longer }));
+        assert_eq!(node.send(&clean("a", &[1], false)).code, 0, "{waited_s} s");
+        node.send(&elect("a", 2));
+        assert_eq!(node.master().0, Some(2), "{waited_s} s");
+    }
+}
+
+#[test]
+fn clean_spares_a_master_that_has_closed_its_connection_during_a_stall_of_the_controller() {
+    let mut node = Node::with_group(2);
+    node.now_ms += 3 * TIMEOUT_MS;
+    node.close(1);
+    assert_eq!(node.send(&clean("a", &[1], false)).code, 2009);
+}
+
+#[test]
 fn still_shorter_log_does_not_win_instead() {
     for (offset, master) in [(20, None), (30, Some(3))] {
         let mut node = dead_group(&[50, 50, offset]);
