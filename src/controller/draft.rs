@@ -1,6 +1,7 @@
 //! Decides requests one after another, on a copy of the state that has the events so far.
 
 mod capacity;
+mod clean;
 mod identity;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +16,7 @@ use super::options::Options;
 use super::report::Trouble;
 use super::request::Request;
 use super::response::{self, Notice, Response};
-use super::retired_ids::RetiredIds;
 use super::watch::Health;
-use crate::collect::CollectTree as _;
 use crate::wire::codes::controller::response as code;
 use crate::wire::codes::response::SYSTEM_BUSY;
 
@@ -271,6 +270,10 @@ impl<'a> Draft<'a> {
     ) -> Outcome {
         const FAILED: i32 = code::ALTER_SYNC_STATE_SET_FAILED;
         let group = self.known(name, FAILED)?.group;
+        // A busy master reports a new slave once for each of its acknowledgements, until the first response arrives.
+        if *set == group.sync_state_set {
+            return refuse(FAILED, "the sync-state set stays the same");
+        }
         if group.master != Some(master) {
             let remark = format!("broker {master} is not the master of {name}");
             return refuse(code::INVALID_MASTER, remark);
@@ -284,8 +287,8 @@ impl<'a> Draft<'a> {
             return refuse(code::FENCED_SYNC_STATE_SET_EPOCH, remark);
         }
         // After a refusal, the master waits for each slave of its old set and of the refused one, even for a stopped
-        // slave (`AutoSwitchHAService.getSyncStateSet`). So unlike Java, this accepts the present set, a member that
-        // sends no heartbeats, and cleaned ids. The state's size allows for one cleaned id for each member.
+        // slave (`AutoSwitchHAService.getSyncStateSet`). So unlike Java, this accepts a member that sends no heartbeats,
+        // and cleaned ids. The state's size allows for one cleaned id for each member.
         let strangers = set.iter().filter(|id| !group.members.contains_key(id));
         let is_invalid = |(count, id): &(usize, &BrokerId)| {
             *count >= group.members.len() || !(FIRST_ID..group.next_id()).contains(id)
@@ -393,80 +396,6 @@ impl<'a> Draft<'a> {
                 (self.decision.notices).extend(Notice::new(&member.address, name, group));
             }
         }
-    }
-
-    fn clean(&mut self, name: &str, ids: &BTreeSet<BrokerId>, includes_living: bool) -> Outcome {
-        const CODE: i32 = code::INVALID_CLEAN_BROKER_METADATA;
-        let Some(group) = self.groups.get(name) else {
-            return refuse(CODE, format!("the controller has no group {name}"));
-        };
-        let ballot = self.ballot(name, group);
-        // A failover needs other brokers to prove the master's death. A clean cannot wait for that, because they may be
-        // stopped too, or be starting and send few heartbeats.
-        let may_live = |id: BrokerId| {
-            ballot.watch.living(group, id, self.clock).is_some()
-                || group.master == Some(id)
-                    && ballot.health(id) == Health::Uncertain
-                    && (ballot.shows_life(id) || !ballot.watch.has_timed_out(group, id, self.clock))
-        };
-        let blocker = match ids.is_empty() {
-            true => group.master.filter(|_| {
-                ballot.unknown_epoch().is_some() || group.members.keys().any(|id| may_live(*id))
-            }),
-            false => ids.iter().copied().find(|id| may_live(*id)),
-        };
-        if let Some(id) = blocker.filter(|_| !includes_living) {
-            let remark = format!(
-                "broker {id} of {name} may be alive; stop it and wait for its heartbeat timeout, or use -l"
-            );
-            return refuse(CODE, remark);
-        }
-        // Other ids have no effect, and would only fill the log.
-        let is_known = |id: &_| group.members.contains_key(id) || group.sync_state_set.contains(id);
-        let mut known: BTreeSet<_> = ids.iter().copied().filter(is_known).collect_tree();
-        let holders = ballot.holders().map(|holder| holder.id);
-        let unclaimed: BTreeSet<_> = holders.filter(|id| *id >= group.next_id()).collect_tree();
-        if let Some(&id) = unclaimed.intersection(ids).last() {
-            if let Some(other) = unclaimed.range(..id).find(|other| !ids.contains(other)) {
-                let remark =
-                    format!("broker {other} of {name} has an unknown epoch too; name both");
-                return refuse(CODE, remark);
-            }
-            // The stray was never a member. Claiming its id raises the next id above it, which marks it
-            // and all lower free ids as cleaned.
-            known.insert(id);
-            self.push(Event::IdClaimed {
-                group: name.to_owned(),
-                cluster: group.cluster.clone(),
-                id,
-                address: String::new(),
-                check_code: String::new(),
-            });
-        }
-        if known.is_empty() && !ids.is_empty() {
-            return Ok(Response::success());
-        }
-        let next_id = self.groups.get(name).map_or(FIRST_ID, Group::next_id);
-        self.push(Event::Cleaned {
-            group: name.to_owned(),
-            ids: known,
-        });
-        if self.groups.get(name).is_none() {
-            let limit = self.options.limits.removed_groups;
-            for event in RetiredIds::of(&self.groups).kept(name, next_id, limit) {
-                self.push(event);
-            }
-            self.end_hold(name);
-            self.liveness.forget_dead(name, self.clock);
-        }
-        if self
-            .groups
-            .get(name)
-            .is_some_and(|group| group.master_address().is_none())
-        {
-            self.elect_if_due(name);
-        }
-        Ok(Response::success())
     }
 }
 

@@ -84,7 +84,8 @@ fn controller_responses_have_javas_fields_and_bodies() {
 fn change_of_the_set_is_checked_in_javas_order() {
     let mut node = Node::with_group(3);
     let cases = [
-        (9, 9, "1,2,3", 9, 2002),
+        (9, 9, "1,2,3", 9, 2013),
+        (9, 9, "1,2", 9, 2002),
         (2, 9, "1,7", 9, 2002),
         (1, 9, "1,7", 9, 2000),
         (1, 1, "1,7", 9, 2001),
@@ -114,10 +115,26 @@ fn silent_slave_can_join_the_set_but_wins_no_election() {
 }
 
 #[test]
+fn repeated_report_of_a_set_stores_nothing() {
+    let mut node = Node::with_group(3);
+    let decision = node.commit(&[node.change_set("a", &[1, 2, 3])]);
+    assert_eq!(
+        (decision.responses[0].code, decision.batch.events),
+        (2013, vec![])
+    );
+}
+
+#[test]
 fn master_can_drop_or_keep_a_slave_that_was_cleaned() {
     let mut node = Node::with_group(3);
     assert_eq!(node.send(&clean("a", &[2], true)).code, 0);
-    for (set, epoch) in [(&[1, 3][..], "3"), (&[1, 2, 3], "4")] {
+    // The new epoch makes the master adopt the set.
+    let group = node.group();
+    assert_eq!(
+        (&group.sync_state_set, group.sync_state_set_epoch),
+        (&[1, 3].into(), 3)
+    );
+    for (set, epoch) in [(&[1, 2, 3][..], "4"), (&[1, 3], "5"), (&[1, 2, 3], "6")] {
         let response = node.send(&node.change_set("a", set));
         assert_eq!(field(&response, "newSyncStateSetEpoch"), Some(epoch));
     }

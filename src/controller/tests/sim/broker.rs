@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::controller::{BrokerId, Connection, Heartbeat, PAUSE_MS, Request, Response, TICK_MS};
-use crate::wire::codes::controller::response::INVALID_REPLICAS;
+use crate::wire::codes::controller::response::{ALTER_SYNC_STATE_SET_FAILED, INVALID_REPLICAS};
 use testkit::rng::Rng;
 
 pub(super) use self::faults::LostId;
@@ -152,6 +152,8 @@ pub(super) struct Broker {
     pub(super) copies_since: u64,
     /// As a master, it keeps a slave in the set for this long after the slave's last copy.
     pub(super) max_lag_ms: u64,
+    /// Like a busy master, it reports each set once more after the response.
+    pub(super) repeats_sets: bool,
     /// The last epoch in which it has acted as the master.
     led_epoch: Option<i32>,
     /// It has had messages to write in its last step as the master.
@@ -219,6 +221,7 @@ impl Broker {
             copied: None,
             copies_since: 0,
             max_lag_ms: 0,
+            repeats_sets: false,
             led_epoch: None,
             has_producers: false,
             unsent: Vec::new(),
@@ -550,11 +553,24 @@ impl Broker {
             .pending
             .take_if(|pending| pending.number == number)?;
         match &pending.request {
-            Request::ChangeSet { sync_state_set, .. } if response.code == INVALID_REPLICAS => {
+            Request::ChangeSet { sync_state_set, .. }
+                if [INVALID_REPLICAS, ALTER_SYNC_STATE_SET_FAILED].contains(&response.code) =>
+            {
                 self.memory.refused_set.clone_from(sync_state_set);
             }
             _ if response.code != 0 => {}
-            Request::ChangeSet { .. } => self.memory.next_request_at = now,
+            Request::ChangeSet { .. } => {
+                let mut repeated = pending.request.clone();
+                if let Request::ChangeSet {
+                    sync_state_set_epoch,
+                    ..
+                } = &mut repeated
+                {
+                    *sync_state_set_epoch += 1;
+                }
+                self.memory.next_request = self.repeats_sets.then_some(repeated);
+                self.memory.next_request_at = now;
+            }
             Request::NextId { .. } => {
                 let id = field(response, "nextBrokerId").unwrap().parse().unwrap();
                 let check_code = format!("{};{now}", self.address);

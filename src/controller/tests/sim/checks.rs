@@ -142,7 +142,8 @@ impl Checks {
                 totals.outdated_batches += 1;
                 continue;
             };
-            for event in &batch.events {
+            for (index, event) in batch.events.iter().enumerate() {
+                self.check_set_is_new(now, event, &batch.events[..index]);
                 self.check_election(event, entry, brokers, totals);
                 totals.set_changes += u64::from(matches!(event, Event::SetChanged { .. }));
                 let name = event.group().to_owned();
@@ -188,6 +189,19 @@ impl Checks {
             }
         }
         self.applied = log.entries.len();
+    }
+
+    /// Each commit costs a sync on each node. Only a clean needs a new epoch for the set that it has left.
+    fn check_set_is_new(&mut self, now: u64, event: &Event, earlier: &[Event]) {
+        if let Event::SetChanged {
+            group,
+            sync_state_set,
+        } = event
+            && (self.groups.get(group)).is_some_and(|it| it.sync_state_set == *sync_state_set)
+            && !matches!(earlier.last(), Some(Event::Cleaned { .. }))
+        {
+            self.fail(now, &format!("{event:?} stores the present set"));
+        }
     }
 
     /// Without ids, the group is removed, and its epochs begin again.

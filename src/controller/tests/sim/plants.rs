@@ -127,7 +127,7 @@ const FINDS: &[(Plant, Faults, u64, &str)] = &[
     (Plant::IgnoresReplies, Faults::Scene(Scene::LongestLogBehindFirewall), 0, "loses messages"),
     (Plant::ForgetsOverdueBrokers, Faults::Scene(Scene::LongestLogPauses), 0, "loses messages"),
     (Plant::ForgetsStarts, Faults::Scene(Scene::ColdStart), 369, "loses messages"),
-    (Plant::ForgetsStarts, Faults::Restarts, 22, "loses messages"),
+    (Plant::ForgetsStarts, Faults::Restarts, 6, "loses messages"),
     (Plant::IgnoresGrowth, Faults::Scene(Scene::MasterLosesControllers), 0, "signs of life"),
     (Plant::ClosesSilentGroups, Faults::Scene(Scene::GroupLosesControllers), 0, "loses"),
     (Plant::TrustsLateCloses, Faults::Scene(Scene::LateClose), 0, "signs of life"),

@@ -99,6 +99,11 @@ impl World {
         if is_scene || rng.percent(50) {
             brokers.iter_mut().for_each(|it| it.max_lag_ms = MAX_LAG_MS);
         }
+        if is_scene || faults == Faults::Restarts {
+            brokers
+                .iter_mut()
+                .for_each(|it| it.repeats_sets = seed % 2 == 1);
+        }
         let has_firewall = faults == Faults::Links && seed % 5 == 4;
         checks.partitions = Partitions::new(nodes, brokers.len(), has_firewall);
         let mut nodes: Vec<_> = (0..nodes)

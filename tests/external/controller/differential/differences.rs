@@ -21,7 +21,7 @@ fn with_master(name: &str, more: impl IntoIterator<Item = Request>) -> Vec<Reque
     members.chain(roles).chain(more).collect()
 }
 
-fn cases() -> [Case; 15] {
+fn cases() -> [Case; 14] {
     let first = |name| claim(name, 1, 0);
     let far_ahead = [
         // The master's heartbeat expires within a millisecond.
@@ -83,12 +83,6 @@ fn cases() -> [Case; 15] {
             about(1012, "again"),
             "nextBrokerId",
             ["1", "2"],
-        ),
-        (
-            with_master("same", []),
-            change_set("same", 1, [1, 2], &[1, 2, 3]),
-            "code",
-            ["2013", "0"],
         ),
         (
             with_master(

@@ -205,13 +205,26 @@ impl<'a> Sequence<'a> {
                 return;
             }
             90..94 if master_epoch > 0 || self.state.members.is_empty() => {
+                let other = self.pick();
                 let ids = [
                     String::new(),
                     "1,2".into(),
                     format!("{id};"),
-                    format!("{id};{}", self.pick()),
+                    format!("{id};{other}"),
                 ];
-                clean(&name, &ids[self.rng.below(4) as usize], false)
+                // Only ours gives the set a new epoch when a clean takes a slave out of it.
+                let is_dead_slave = |id| {
+                    let state = &self.state;
+                    state.master.is_some()
+                        && state.in_sync.contains(id)
+                        && !state.living.contains(id)
+                };
+                let choices = if [id, other].iter().any(is_dead_slave) {
+                    2
+                } else {
+                    4
+                };
+                clean(&name, &ids[self.rng.below(choices) as usize], false)
             }
             94..96 => about(904, &name).with("brokerAddr", "<0>"),
             _ => about(1004, &name),
@@ -271,10 +284,10 @@ impl<'a> Sequence<'a> {
         });
         let mut set: BTreeSet<_> = self.state.living.iter().copied().collect();
         set.retain(|_| self.rng.percent(85));
-        // Only Java refuses a member that sends no heartbeats, a cleaned id, and the present set.
+        // Only Java refuses a member that sends no heartbeats, and a cleaned id.
         let is_silent = id <= self.highest_id && !self.state.living.contains(&id);
         set.extend((self.rng.percent(30) && !is_silent).then_some(id));
-        set.extend((self.rng.percent(15) || set == self.state.in_sync).then_some(IDS + 1));
+        set.extend(self.rng.percent(15).then_some(IDS + 1));
         change_set(&self.name, master, epochs, &Vec::from_iter(set))
     }
 
