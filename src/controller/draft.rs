@@ -13,6 +13,7 @@ use super::groups::{FIRST_ID, Group, Groups};
 use super::hold::{self, StoredHold};
 use super::liveness::Liveness;
 use super::options::Options;
+use super::removed_groups::RemovedGroups;
 use super::report::Trouble;
 use super::request::Request;
 use super::response::{self, Notice, Response};
@@ -33,6 +34,8 @@ pub(crate) struct Decision {
 
 /// The dead ids that a batch cleans to stay within the limits, by broker name.
 pub(crate) type Cleans = BTreeMap<String, BTreeSet<BrokerId>>;
+
+const TOO_MANY_CHANGES: &str = "too many changes at once; try again";
 
 /// An error is a refusal. It is sent like any other response.
 type Outcome = Result<Response, Response>;
@@ -155,7 +158,7 @@ impl<'a> Draft<'a> {
         }
         let response = match request {
             _ if self.is_full() && !request.is_read() => {
-                Response::refusal(SYSTEM_BUSY, "too many changes at once; try again")
+                Response::refusal(SYSTEM_BUSY, TOO_MANY_CHANGES)
             }
             Request::ChangeSet {
                 group,
@@ -320,7 +323,7 @@ impl<'a> Draft<'a> {
         }
         let ballot = self.known(name, UNKNOWN)?;
         let group = ballot.group;
-        let is_first = group.master_epoch == 0;
+        let is_first = !group.has_had_master();
         let winner = match (id, ballot.master_health()) {
             (Some(id), _) if is_first => group.members.contains_key(&id).then_some(id),
             _ if is_designated => id.filter(|id| ballot.is_eligible(*id)),
@@ -342,7 +345,7 @@ impl<'a> Draft<'a> {
                 let remark = format!("no such broker of {name} is both alive and in sync");
                 return refuse(code::ELECT_MASTER_FAILED, remark);
             }
-            // After epoch 0, a group with an empty sync-state set could never get a master.
+            // Java would never give a master to a group with a later epoch and an empty sync-state set.
             if !is_first {
                 self.install(name, None);
             }
@@ -356,6 +359,7 @@ impl<'a> Draft<'a> {
             return Ok(response);
         }
         if is_first {
+            self.continue_epochs(name)?;
             self.liveness.note_first_election(name, self.clock);
         }
         self.install(name, winner);
@@ -365,6 +369,25 @@ impl<'a> Draft<'a> {
         Ok(response)
     }
 
+    /// Raises the master epoch of a new group to that of a removed one. Each step is an event, as in Java's log, so a very
+    /// high epoch needs several batches.
+    fn continue_epochs(&mut self, name: &str) -> Result<(), Response> {
+        let epoch = self.groups.get(name).map_or(0, |group| group.master_epoch);
+        let steps = (epoch..RemovedGroups::of(&self.groups).last_epoch(name)).len();
+        let limit = self.options.limits.events_in_batch;
+        for _ in 0..steps.min(limit) {
+            let (group, master) = (name.to_owned(), None);
+            self.push(Event::Elected { group, master });
+        }
+        if steps > limit {
+            return refuse(SYSTEM_BUSY, TOO_MANY_CHANGES);
+        }
+        if let Some(event) = RemovedGroups::of(&self.groups).released(name) {
+            self.push(event);
+        }
+        Ok(())
+    }
+
     /// Records the result of an election, and tells the living members about a new master.
     fn install(&mut self, name: &str, master: Option<BrokerId>) {
         let Some(ballot) = self.find(name) else {
@@ -372,7 +395,7 @@ impl<'a> Draft<'a> {
         };
         let previous = ballot.group.master;
         let is_unclean =
-            ballot.group.master_epoch > 0 && master.is_some_and(|id| !ballot.is_in_sync(id));
+            ballot.group.has_had_master() && master.is_some_and(|id| !ballot.is_in_sync(id));
         self.push(Event::Elected {
             group: name.to_owned(),
             master,

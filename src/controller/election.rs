@@ -165,7 +165,7 @@ impl<'a> Ballot<'a> {
             || self.is_heard_elsewhere(id)
             || self.group.master == Some(id) && self.sign_of_master().is_some()
             || may_be_connecting
-                && self.group.master_epoch > 0
+                && self.group.has_had_master()
                 && self.watch.first_election.is_none()
     }
 

@@ -25,9 +25,9 @@ const NUMBERS_BYTES: usize = 64;
 /// format of its own.
 pub(super) const HOLD_PREFIX: &str = "%HOLD%";
 
-/// The reserved group that keeps the next ids of removed groups. It looks like the hold of a name that no group can
-/// have, so 0.12.0 stores it, and neither shows nor exports it.
-pub(super) const RETIRED_IDS: &str = "%HOLD%%HOLD%";
+/// The reserved group that keeps the next ids and epochs of removed groups. It looks like the hold of a name that no
+/// group can have, so it is neither shown nor exported.
+pub(super) const REMOVED_GROUPS: &str = "%HOLD%%HOLD%";
 
 /// All groups by broker name. A clone shares the groups, and a change copies only one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -90,8 +90,8 @@ impl Groups {
         self.holds.get(name).filter(|_| name != HOLD_PREFIX)
     }
 
-    /// The group [`RETIRED_IDS`].
-    pub(super) fn retired_ids(&self) -> Option<&Group> {
+    /// The group [`REMOVED_GROUPS`].
+    pub(super) fn removed_groups(&self) -> Option<&Group> {
         self.holds.get(HOLD_PREFIX)
     }
 
@@ -166,7 +166,7 @@ impl Groups {
         const STEPS_OF_ALL_GROUPS: usize = 200_000;
         let jump = (STEPS_OF_ALL_GROUPS / self.len().max(1)).clamp(1000, 10_000) as i32;
         let mut groups = self.clone();
-        for (name, group) in self.iter().filter(|(_, group)| group.master_epoch > 0) {
+        for (name, group) in self.iter().filter(|(_, group)| group.has_had_master()) {
             let mut group = group.clone();
             // A set of one names the last master, whose heartbeats would show a later election.
             if group.sync_state_set.len() > 1 {
@@ -235,6 +235,11 @@ impl Group {
     /// An id above every id that the group has given out.
     pub(crate) fn next_id(&self) -> BrokerId {
         self.highest_id.max(self.claims.into()).saturating_add(1)
+    }
+
+    /// The master epoch cannot tell, because a group goes on from the epoch of a removed one.
+    pub(crate) fn has_had_master(&self) -> bool {
+        self.sync_state_set_epoch > 0
     }
 
     pub(crate) fn address(&self, id: BrokerId) -> Option<&str> {

@@ -28,10 +28,10 @@ mod peer_reports;
 mod refusal;
 #[cfg(feature = "controller")]
 mod relay;
+mod removed_groups;
 mod report;
 mod request;
 mod response;
-mod retired_ids;
 mod rules;
 mod starts;
 #[cfg(all(test, feature = "controller"))]

@@ -24,7 +24,7 @@ impl Default for Options {
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub groups: usize,
-    /// Removed groups whose next id is kept. The oldest is forgotten first.
+    /// Removed groups whose next id and epoch are kept. The oldest is forgotten first.
     pub removed_groups: usize,
     /// Members of all groups.
     pub members: usize,

@@ -82,7 +82,7 @@ impl Trouble {
         }
         let has_successor = ballot.successor().is_some();
         Some(match ballot.master_health() {
-            None if group.master_epoch == 0 => Self::NeverElected,
+            None if !group.has_had_master() => Self::NeverElected,
             None => Self::NoMaster {
                 sync_state_set: group.sync_state_set.iter().copied().collect(),
             },
@@ -158,7 +158,8 @@ impl fmt::Display for Trouble {
             }
             Self::NoSlaveInSync => f.write_str(
                 "No failover is possible until a slave has caught up with the master and joins \
-                 the sync-state set. A slave with asyncLearner=true never joins it.",
+                 the sync-state set. A slave with asyncLearner=true never joins it, and neither does one \
+                 whose store is from before a clean of the whole group.",
             ),
             Self::NoLivingSlaveInSync => f.write_str(
                 "No failover is possible, because no slave in the sync-state set sends heartbeats.",

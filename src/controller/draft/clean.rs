@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{Draft, Outcome, refuse};
 use crate::collect::CollectTree as _;
 use crate::controller::event::{BrokerId, Event};
+use crate::controller::removed_groups::RemovedGroups;
 use crate::controller::response::Response;
-use crate::controller::retired_ids::RetiredIds;
 use crate::controller::watch::Health;
 use crate::wire::codes::controller::response as code;
 
@@ -81,7 +81,7 @@ impl Draft<'_> {
         match self.groups.get(name) {
             None => {
                 let limit = self.options.limits.removed_groups;
-                for event in RetiredIds::of(&self.groups).kept(name, before.next_id(), limit) {
+                for event in RemovedGroups::of(&self.groups).kept(name, &before, limit) {
                     self.push(event);
                 }
                 self.end_hold(name);

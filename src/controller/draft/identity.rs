@@ -4,9 +4,9 @@ use super::{Draft, Outcome, refuse, with_master};
 use crate::controller::election::Ballot;
 use crate::controller::event::{BrokerId, Event};
 use crate::controller::groups::{FIRST_ID, Group, HOLD_PREFIX};
+use crate::controller::removed_groups::RemovedGroups;
 use crate::controller::request::Request;
 use crate::controller::response::{self, Response};
-use crate::controller::retired_ids::RetiredIds;
 use crate::controller::watch::Health;
 use crate::wire::codes::controller::response as code;
 use crate::wire::codes::response::SYSTEM_BUSY;
@@ -58,7 +58,7 @@ impl Draft<'_> {
 
     /// The first id of a group that the state lacks.
     fn first_id(&self, name: &str) -> BrokerId {
-        RetiredIds::of(&self.groups)
+        RemovedGroups::of(&self.groups)
             .next_id(name)
             .unwrap_or(FIRST_ID)
     }
@@ -100,11 +100,6 @@ impl Draft<'_> {
             self.check_length(text, CODE)?;
         }
         self.reserve_member(name, id)?;
-        if first_id.is_some()
-            && let Some(event) = RetiredIds::of(&self.groups).released(name)
-        {
-            self.push(event);
-        }
         self.push(Event::IdClaimed {
             group: name.to_owned(),
             cluster: cluster.to_owned(),

@@ -4,7 +4,7 @@ use super::node::{
     Node, TIMEOUT_MS, beat, claim, clean, elect, field, next_id, node_with, register,
 };
 use crate::controller::conflict::IdConflict;
-use crate::controller::{BrokerId, Event, Groups, Heartbeat, Options, SCAN_MS, TICK_MS};
+use crate::controller::{BrokerId, Event, Groups, Heartbeat, Options, SCAN_MS, TICK_MS, Trouble};
 
 const REFUSED: i32 = 2010;
 
@@ -150,7 +150,7 @@ fn id_that_two_living_brokers_have_is_reported_and_not_elected() {
 }
 
 #[test]
-fn cleaned_group_never_reuses_an_id() {
+fn cleaned_group_reuses_no_id_and_no_epoch() {
     // A group is also removed with the last member of its set.
     for ids in [&[][..], &[1, 2]] {
         let mut node = Node::with_group(2);
@@ -165,27 +165,64 @@ fn cleaned_group_never_reuses_an_id() {
         node.commit(&[claim("a", 3), elect("a", 3)]);
         assert_eq!(
             (node.master(), offered_id(&mut node, "a")),
-            ((Some(3), 1), 4)
+            ((Some(3), 2), 4)
         );
-        assert!(node.groups.retired_ids().is_none());
+        assert!(node.groups.removed_groups().is_none());
         assert_eq!(node.send(&register("a", 1, "copy:1")).code, REFUSED);
         assert_eq!(conflict(&node), of_copy(1, None));
     }
 }
 
+/// The group `a` has reached this master epoch, and has been removed.
+fn removed_in_epoch(mut node: Node, epoch: i32) -> Node {
+    node.add_group("a", 1, 0);
+    while node.master().1 < epoch {
+        let (group, master) = ("a".into(), Some(1));
+        node.groups.apply(&Event::Elected { group, master });
+    }
+    assert_eq!(node.send(&clean("a", &[], true)).code, 0);
+    node
+}
+
 #[test]
-fn ids_that_a_leader_of_0_12_0_has_given_out_again_lower_no_next_id() {
-    let mut node = Node::with_group(3);
-    node.send(&clean("a", &[], true));
-    node.groups.apply(&Event::IdClaimed {
-        group: "a".into(),
-        cluster: "C".into(),
-        id: 1,
-        address: "h:1".into(),
-        check_code: "h:1;8".into(),
-    });
-    node.send(&clean("a", &[], true));
-    assert_eq!(offered_id(&mut node, "a"), 4);
+fn epoch_outlasts_a_new_group_that_is_removed_before_its_first_election() {
+    let mut node = removed_in_epoch(node_with(|limits| limits.removed_groups = 1), 5);
+    node.commit(&[claim("a", 2), clean("a", &[], true)]);
+    node.commit(&[claim("a", 3), elect("a", 3)]);
+    assert_eq!(node.master(), (Some(3), 6));
+
+    let mut exported = Groups::default();
+    (node.groups.events().iter()).for_each(|event| exported.apply(event));
+    assert_eq!(exported.get("a").unwrap().master_epoch, 6);
+}
+
+#[test]
+fn high_epoch_of_a_removed_group_is_reached_in_several_batches() {
+    let mut node = removed_in_epoch(node_with(|limits| limits.events_in_batch = 10), 25);
+    node.send(&claim("a", 2));
+    for _ in 0..2 {
+        let decision = node.commit(&[elect("a", 2)]);
+        assert_eq!(
+            (decision.responses[0].code, decision.batch.events.len()),
+            (2, 10)
+        );
+        assert_eq!(node.trouble(), Some(Trouble::NeverElected));
+    }
+    let election = node.commit(&[elect("a", 2)]).elections.remove(0);
+    assert_eq!(
+        (election.master, election.master_epoch, election.is_unclean),
+        (Some(2), 26, false)
+    );
+}
+
+#[test]
+fn group_that_0_13_0_has_removed_goes_on_from_its_next_id() {
+    const STATE: &[u8] =
+        b"\x01\x07\x01\x0c%HOLD%%HOLD%\x00\x01\x02\x01a\x013\x00\x00\x01\x00\x02\x01\x02";
+    let mut node = Node::with(Options::default(), Groups::from_bytes(STATE).unwrap());
+    assert_eq!(offered_id(&mut node, "a"), 3);
+    node.commit(&[claim("a", 3), elect("a", 3)]);
+    assert_eq!(node.master(), (Some(3), 1));
 }
 
 #[test]

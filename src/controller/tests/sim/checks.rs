@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::controller::clock::BLACKOUT_MS;
-use crate::controller::groups::{Group, RETIRED_IDS};
+use crate::controller::groups::{Group, REMOVED_GROUPS};
 use crate::controller::{BrokerId, Event, Groups, Request};
 
 use super::super::node::TIMEOUT_MS;
@@ -81,6 +81,8 @@ pub(super) struct Checks {
     pub(super) losses: BTreeMap<(u64, String), Losses>,
     /// The last time at which each group had to wait because of a lost tail.
     pub(super) lacked_candidate_at: BTreeMap<&'static str, u64>,
+    /// The last master epoch of each group that this release has removed.
+    removed_epochs: BTreeMap<String, i32>,
     applied: usize,
     logged_masters: BTreeMap<Epoch, Option<BrokerId>>,
     /// As in Java, a clean takes its ids out of the set without a new epoch.
@@ -148,16 +150,21 @@ impl Checks {
                 totals.set_changes += u64::from(matches!(event, Event::SetChanged { .. }));
                 let name = event.group().to_owned();
                 if let Event::Cleaned { ids, .. } = event
-                    && name != RETIRED_IDS
+                    && name != REMOVED_GROUPS
                 {
                     self.check_clean(now, &name, ids, brokers, totals);
+                    // The removal by an earlier release is a single event.
+                    if ids.is_empty() && batch.events.len() > 1 {
+                        let epoch = self.groups.get(&name).map_or(0, |it| it.master_epoch);
+                        self.removed_epochs.insert(name.clone(), epoch);
+                    }
                 }
                 if matches!(event, Event::AddressChanged { address, .. } if address == COPY_ADDRESS)
                 {
                     self.fail(now, &format!("two brokers have one id after {event:?}"));
                 }
                 self.groups.apply(event);
-                if name == RETIRED_IDS
+                if name == REMOVED_GROUPS
                     || matches!(event, Event::Cleaned { ids, .. } if ids.is_empty())
                 {
                     continue;
@@ -204,7 +211,7 @@ impl Checks {
         }
     }
 
-    /// Without ids, the group is removed, and its epochs begin again.
+    /// Without ids, the group is removed, and the epochs of its set begin again.
     fn check_clean(
         &mut self,
         now: u64,
@@ -244,7 +251,13 @@ impl Checks {
             return;
         };
         let group = self.groups.get(name).unwrap().clone();
-        let is_free = self.allows_unclean || group.master_epoch == 0;
+        if master.is_some() && Some(&group.master_epoch) < self.removed_epochs.get(name) {
+            self.fail(
+                decided_at,
+                &format!("{event:?} uses an epoch of a removed group"),
+            );
+        }
+        let is_free = self.allows_unclean || group.sync_state_set.is_empty();
         if master.is_some_and(|id| !is_free && !group.sync_state_set.contains(&id)) {
             self.fail(
                 decided_at,

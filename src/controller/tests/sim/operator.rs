@@ -26,7 +26,7 @@ pub(super) fn lower_limits(limits: &mut Limits) {
 }
 
 pub(super) struct Operator {
-    /// A leader of 0.12.0 removes the group, so its ids begin again.
+    /// A leader of 0.12.0 removes the group, so its ids and epochs begin again.
     forgets_ids: bool,
     /// The index of a broker of the removed group. The host of that group's first broker boots again later.
     lost_host: Option<usize>,
