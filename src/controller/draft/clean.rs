@@ -4,11 +4,35 @@ use std::collections::BTreeSet;
 
 use super::{Draft, Outcome, refuse};
 use crate::collect::CollectTree as _;
+use crate::controller::election::Ballot;
 use crate::controller::event::{BrokerId, Event};
 use crate::controller::removed_groups::RemovedGroups;
 use crate::controller::response::Response;
 use crate::controller::watch::Health;
 use crate::wire::codes::controller::response as code;
+
+impl Ballot<'_> {
+    /// Whether a clean of this broker needs `-l`. Unlike a failover, it needs no punctual successor, because the other
+    /// brokers may be starting, and then send a heartbeat only every five seconds.
+    fn may_live(&self, id: BrokerId) -> bool {
+        let (group, watch, clock) = (self.group, self.watch, self.clock);
+        match watch.health(group, id, clock) {
+            Health::Alive => true,
+            _ if group.master != Some(id) || !group.members.contains_key(&id) => false,
+            _ if self.shows_life(id) => true,
+            Health::Dead => self.doubt_of_peers(id).is_some(),
+            // This node may have been cut off. A lost tail shows that the brokers have failed instead. And when all of
+            // them are stopped, none is left to prove the master's death.
+            Health::Uncertain => {
+                let has_lost_tail = |id: &BrokerId| self.loss_of(*id).is_some();
+                match group.sync_state_set.iter().any(has_lost_tail) {
+                    true => !watch.has_timed_out(group, id, clock),
+                    false => !watch.has_timed_out_with_whole_group(group, id, clock),
+                }
+            }
+        }
+    }
+}
 
 impl Draft<'_> {
     pub(super) fn clean(
@@ -22,19 +46,12 @@ impl Draft<'_> {
             return refuse(CODE, format!("the controller has no group {name}"));
         };
         let ballot = self.ballot(name, group);
-        // A failover needs other brokers to prove the master's death. A clean cannot wait for that, because they may be
-        // stopped too, or be starting and send few heartbeats.
-        let may_live = |id: BrokerId| {
-            ballot.watch.living(group, id, self.clock).is_some()
-                || group.master == Some(id)
-                    && ballot.health(id) == Health::Uncertain
-                    && (ballot.shows_life(id) || !ballot.watch.has_timed_out(group, id, self.clock))
-        };
         let blocker = match ids.is_empty() {
             true => group.master.filter(|_| {
-                ballot.unknown_epoch().is_some() || group.members.keys().any(|id| may_live(*id))
+                ballot.unknown_epoch().is_some()
+                    || group.members.keys().any(|id| ballot.may_live(*id))
             }),
-            false => ids.iter().copied().find(|id| may_live(*id)),
+            false => ids.iter().copied().find(|id| ballot.may_live(*id)),
         };
         if let Some(id) = blocker.filter(|_| !includes_living) {
             let remark = format!(

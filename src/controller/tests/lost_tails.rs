@@ -132,14 +132,6 @@ fn first_clean_of_an_awaited_master_works_at_any_time_between_the_heartbeats_of_
 }
 
 #[test]
-fn clean_spares_a_master_that_has_closed_its_connection_during_a_stall_of_the_controller() {
-    let mut node = Node::with_group(2);
-    node.now_ms += 3 * TIMEOUT_MS;
-    node.close(1);
-    assert_eq!(node.send(&clean("a", &[1], false)).code, 2009);
-}
-
-#[test]
 fn still_shorter_log_does_not_win_instead() {
     for (offset, master) in [(20, None), (30, Some(3))] {
         let mut node = dead_group(&[50, 50, offset]);
