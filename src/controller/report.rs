@@ -106,6 +106,7 @@ impl fmt::Display for Trouble {
         const HELD: &str = "It gives out no id and holds no election for this group.";
         const STORE: &str = "the controller with the store that these brokers used last \
             (controllerStorePath). If that store is lost, stop all brokers of the group,";
+        const GROUP: &str = "-a CONTROLLER -c CLUSTER -bn BROKER";
         const RESET: &str = "delete their files brokerIdentity and epochFileCheckpoint, and start the last master first.";
         match self {
             Self::UnknownGroup { broker_epoch } => write!(
@@ -120,10 +121,10 @@ impl fmt::Display for Trouble {
                 f,
                 "Brokers report a master of epoch {broker_epoch}, which the controller has not \
                  elected: its state ends at epoch {state_epoch}. {HELD} If such a broker has come \
-                 from another group, stop it and remove it with mqadmin cleanBrokerMetadata -b ID; \
+                 from another group, stop it and remove it with mqadmin cleanBrokerMetadata -b ID {GROUP}; \
                  the group goes on at its master's next heartbeat, or after mqadmin electMaster. \
                  Otherwise start {STORE} remove \
-                 the group with mqadmin cleanBrokerMetadata -l, {RESET}"
+                 the group with mqadmin cleanBrokerMetadata -l {GROUP}, {RESET}"
             ),
             Self::NeverElected => f.write_str(
                 "The group has never had a master. The first broker that completes its start \
