@@ -5,7 +5,7 @@ runs:
   steps:
     - shell: bash
       env:
-        RELEASE: a50346f6 # 0.12.0
+        RELEASE: 11acf59f # 0.13.0
       run: |
         git worktree add "$RUNNER_TEMP/release" "$RELEASE"
         cd "$RUNNER_TEMP/release"
