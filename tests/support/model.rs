@@ -129,7 +129,7 @@ impl Run {
     }
 
     fn reopen(&mut self, conn: usize) {
-        self.oracle.close(self.lines[conn].oracle);
+        self.oracle.close(self.lines[conn].oracle, self.now_ms);
         self.node.close(self.lines[conn].node, self.now_ms);
         self.lines[conn] = self.open();
     }

@@ -27,6 +27,9 @@ const NO_CONNECTION: u64 = u64::MAX;
 /// Java brokers register at least this often, unless they are configured otherwise.
 pub(crate) const REGISTRATION_PERIOD_MS: u64 = 30_000;
 
+/// The longest timeout of an unconfirmed broker. Java brokers register once a minute or more often.
+pub(crate) const MAX_UNCONFIRMED_TIMEOUT_MS: i64 = 75_000;
+
 /// How this server learned of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {

@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use super::import::{ImportedBroker, ImportedTables, Report};
 use super::saved::{SavedGroup, SavedMember};
 use crate::route::Name;
-use crate::route::liveness::{Source, deadline_ms};
+use crate::route::liveness::{MAX_UNCONFIRMED_TIMEOUT_MS, Source, deadline_ms};
 use crate::route::snapshot::group::Group;
 use crate::route::snapshot::{LiveEntry, Snapshot};
 use crate::wire::model::QueueShape;
@@ -161,8 +161,9 @@ impl Peer {
         now_ms: u64,
     ) -> Option<Candidate> {
         let counts = |(member, report): &(&SavedMember<'_>, &Report)| {
+            let timeout_ms = member.timeout_ms.min(MAX_UNCONFIRMED_TIMEOUT_MS);
             (report.is_registered || self.is_origin)
-                && deadline_ms(report.without_grace().timeout_since_ms, member.timeout_ms) >= now_ms
+                && deadline_ms(report.without_grace().timeout_since_ms, timeout_ms) >= now_ms
         };
         // The topics come from the lowest broker id.
         group.members.iter().zip(reports).next().filter(counts)?;

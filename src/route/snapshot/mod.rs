@@ -21,7 +21,7 @@ use super::collections::paced_sort;
 use super::command::{Identity, Master};
 use super::kv::Kv;
 use super::liveness::readiness::Readiness;
-use super::liveness::{Live, Source};
+use super::liveness::{Live, MAX_UNCONFIRMED_TIMEOUT_MS, Source};
 use super::topics::entry::{Mappings, Shape};
 use super::topics::records::{Mask, bit_of, page_of};
 use super::topics::rows::GroupRows;
@@ -131,7 +131,7 @@ pub struct LiveEntry {
     /// The newest connection on which it registered. An unconfirmed broker has none.
     pub conn: Option<u64>,
     pub ha_server_addr: Option<Name>,
-    /// The broker is removed after so long without a heartbeat.
+    /// The heartbeat timeout that the broker has registered. See [`Self::effective_timeout_ms`].
     pub timeout_ms: i64,
     /// The time of its last heartbeat.
     pub live: Arc<Live>,
@@ -142,6 +142,14 @@ impl LiveEntry {
     /// has not registered since.
     pub fn is_unconfirmed(&self) -> bool {
         self.conn.is_none()
+    }
+
+    /// The broker is removed after so long without a heartbeat.
+    pub(crate) fn effective_timeout_ms(&self) -> i64 {
+        match self.is_unconfirmed() {
+            true => self.timeout_ms.min(MAX_UNCONFIRMED_TIMEOUT_MS),
+            false => self.timeout_ms,
+        }
     }
 
     /// Whether the broker was restored or copied, and has not registered since.

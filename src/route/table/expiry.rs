@@ -24,7 +24,10 @@ impl Table {
             let silent_ms = entry.live.silent_ms(now.mono_ms);
             if self.stalls.may_explain_silence(&entry, now) {
                 in_grace.push(entry);
-            } else if entry.live.kill_if_expired(entry.timeout_ms, now.mono_ms) {
+            } else if entry
+                .live
+                .kill_if_expired(entry.effective_timeout_ms(), now.mono_ms)
+            {
                 self.remove_live(&entry, RemovalReason::Expired { silent_ms }, effects, pace)
                     .await;
                 let is_unused = |conn: &u64| self.brokers.owned_by(*conn).next().is_none();

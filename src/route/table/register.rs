@@ -123,7 +123,10 @@ impl Table {
         }
         // If the holder has expired, its heartbeat clock is stopped here, because this registration
         // replaces it.
-        if live.live.kill_if_expired(live.timeout_ms, now.mono_ms) {
+        if live
+            .live
+            .kill_if_expired(live.effective_timeout_ms(), now.mono_ms)
+        {
             return None;
         }
         let member = new_member(id, Name::from(&*id.cluster), Name::from(&*id.broker_addr));

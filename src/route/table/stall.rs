@@ -45,7 +45,9 @@ impl Stalls {
     /// Whether a broker may seem silent only because this server has not handled its requests yet.
     pub(super) fn may_explain_silence(&self, entry: &LiveEntry, now: Now) -> bool {
         let behind_ms = self.behind_ms.max(entry.live.unread_ms());
-        let longest_ms = entry.timeout_ms.saturating_add(MAX_SILENCE_GRACE_MS);
+        let longest_ms = entry
+            .effective_timeout_ms()
+            .saturating_add(MAX_SILENCE_GRACE_MS);
         behind_ms.is_some_and(|behind_ms| now.mono_ms < behind_ms + BEHIND_MS)
             && !entry.live.is_expired(longest_ms, now.mono_ms)
     }

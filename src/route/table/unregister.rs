@@ -71,10 +71,14 @@ impl Table {
         for entry in staying {
             entry.live.senders.forget_other();
             let conn = self.brokers.take_spare(&entry);
-            self.insert_live_entry(LiveEntry {
+            let kept = LiveEntry {
                 conn,
                 ..LiveEntry::clone(&entry)
-            });
+            };
+            // A shorter timeout runs from now, because the close may have cost the broker a registration.
+            let cut_ms = entry.timeout_ms.abs_diff(kept.effective_timeout_ms());
+            entry.live.add_grace(cut_ms, now.mono_ms);
+            self.insert_live_entry(kept);
             self.unconfirm_topics_of(&entry, pace).await;
             pace.step(CHANGE_UNITS).await;
         }

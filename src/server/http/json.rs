@@ -181,7 +181,7 @@ pub(super) fn broker_row<'a>(broker: &Broker<'a>, now_ms: u64) -> BrokerRow<'a> 
         is_confirmed: !live.is_unconfirmed(),
         seconds_since_heartbeat: (live.live.heard_ms())
             .map(|heard_ms| seconds(now_ms.saturating_sub(heard_ms) as i64)),
-        seconds_until_expiry: seconds(live.timeout_ms.saturating_sub(silent_ms)),
+        seconds_until_expiry: seconds(live.effective_timeout_ms().saturating_sub(silent_ms)),
     }
 }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use super::client::{Client, Response, read_info};
+use crate::route::liveness::MAX_UNCONFIRMED_TIMEOUT_MS;
 use crate::route::recovery::footprint::{Footprint, TOO_LARGE};
 use crate::route::recovery::saved::{Saved, SavedGroup, SavedMember};
 use crate::route::topics::entry::QueueEntry;
@@ -19,9 +20,6 @@ const ROUTES_LIMIT: Duration = Duration::from_secs(30);
 /// This many routes must arrive within [`STEP_LIMIT`], so that a hung server is detected early.
 const STEP_TOPICS: usize = 1000;
 const STEP_LIMIT: Duration = Duration::from_secs(5);
-/// The timeout of these brokers, whose own is unknown. The other server may stop right after the
-/// copy, and brokers register here once a minute or more often.
-const TIMEOUT_MS: i64 = 75_000;
 
 #[derive(Default)]
 pub(super) struct Routes {
@@ -150,7 +148,8 @@ impl Routes {
             cluster: &broker.cluster,
             filter_servers: servers.map(|server| &**server).collect(),
             ha_server_addr: None,
-            timeout_ms: TIMEOUT_MS,
+            // Java does not tell the broker's own.
+            timeout_ms: MAX_UNCONFIRMED_TIMEOUT_MS,
             unconfirmed_since_ms: None,
         }
     }

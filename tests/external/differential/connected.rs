@@ -92,8 +92,8 @@ proptest! {
                 }
                 Op::Close(index) => {
                     let conn = std::mem::replace(&mut conns[usize::from(index)], ours.connect());
-                    java.close(conn);
-                    ours.close(conn);
+                    java.close(conn, 1000);
+                    ours.close(conn, 1000);
                     connected.stop(conn);
                 }
                 _ => {}

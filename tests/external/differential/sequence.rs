@@ -91,7 +91,7 @@ struct Side {
 enum Event {
     Connect,
     Request(u64, Request, u64),
-    Close(u64),
+    Close(u64, u64),
     Tick(u64),
 }
 
@@ -459,7 +459,7 @@ impl<'a> Sequence<'a> {
                         .request(*conn, req, *now)
                         .map(|answer| settled(req.code, answer));
                 }
-                Event::Close(conn) => oracle.close(*conn),
+                Event::Close(conn, now) => oracle.close(*conn, *now),
                 Event::Tick(now) => {
                     oracle.tick(*now);
                 }
@@ -495,7 +495,7 @@ impl<'a> Sequence<'a> {
     }
 
     fn close(&mut self, conn: u64) -> Result<(), String> {
-        self.events.push(Event::Close(conn));
+        self.events.push(Event::Close(conn, self.now_ms));
         self.connected.stop(conn);
         for side in [&mut self.java, &mut self.ours] {
             let mut link = side.links.remove(&conn).ok_or("no link")?;
@@ -509,7 +509,7 @@ impl<'a> Sequence<'a> {
                 link.end(TEST_TIMEOUT);
             }
             drop(link);
-            side.oracle.close(conn);
+            side.oracle.close(conn, self.now_ms);
         }
         self.compare_tables(Some(PAUSE))
     }

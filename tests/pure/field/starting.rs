@@ -68,7 +68,7 @@ fn f43_what_no_broker_repeats_after_a_restart_is_forgotten() {
     world.join(&register("b-1", 0, 1, &["t1", "t2", "deleted"]));
     world.join(&register("b-2", 0, 2, &["t1", "t3"]));
     world.restart();
-    world.pass(100_000);
+    world.pass(55_000);
     world.join(&register("b-1", 0, 1, &["t1", "t2"]));
     world.pass(20_001);
     assert_eq!(world.brokers(), [format!("b-1 0 {}", addr(1))]);

@@ -63,7 +63,7 @@ impl World {
     pub(crate) fn close(&mut self, conn: u64) {
         self.node.close(conn, self.now);
         if let Some(oracle) = &mut self.oracle {
-            oracle.close(conn);
+            oracle.close(conn, self.now);
         }
     }
 

@@ -17,6 +17,8 @@ use testkit::answer::Answer;
 
 /// Heartbeat timeout of a broker that sets none.
 const DEFAULT_TIMEOUT_MS: i64 = 120_000;
+/// The longest timeout of an unconfirmed broker.
+pub(super) const UNCONFIRMED_MS: u64 = 75_000;
 /// If a tick is later than this, the deadlines of all brokers move.
 const STALL_MS: u64 = 1000;
 /// After a tick that is this late, a close leaves its brokers unconfirmed for [`CLOSE_GRACE_MS`].
@@ -144,6 +146,11 @@ impl Model {
                     .any(|other| other.1 == place.1 && other != place);
             if live.conn == Some(conn) && (follows_delay || !live.spares.is_empty()) {
                 live.conn = live.spares.pop_last();
+                // If its timeout is shorter now, that one runs from the close.
+                let cut_ms = live.timeout_ms.abs_diff(live.effective_timeout_ms());
+                if let Some(clock) = self.clocks.get_mut(&live.clock) {
+                    *clock = (*clock).max(now_ms.min(*clock + cut_ms));
+                }
             } else if !live.spares.remove(&conn) {
                 continue;
             }
@@ -492,7 +499,14 @@ impl Model {
 impl Live {
     fn is_expired(&self, clocks: &HashMap<u64, u64>, now_ms: u64) -> bool {
         let last = clocks.get(&self.clock).copied().unwrap_or(0);
-        last.saturating_add_signed(self.timeout_ms) < now_ms
+        last.saturating_add_signed(self.effective_timeout_ms()) < now_ms
+    }
+
+    fn effective_timeout_ms(&self) -> i64 {
+        match self.conn {
+            Some(_) => self.timeout_ms,
+            None => self.timeout_ms.min(UNCONFIRMED_MS as i64),
+        }
     }
 }
 

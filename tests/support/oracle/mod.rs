@@ -240,8 +240,8 @@ impl Oracle {
     }
 
     /// Closes the connection. The brokers that belong to it are removed.
-    pub fn close(&mut self, conn: Conn) {
-        self.unregister_conn(conn);
+    pub fn close(&mut self, conn: Conn, now_ms: u64) {
+        self.unregister_conn(conn, now_ms as i64);
     }
 
     /// `scanNotActiveBroker`. Returns the connections that the server closes.
@@ -438,7 +438,7 @@ impl Oracle {
 
 impl Live {
     fn expired(&self, now: i64) -> bool {
-        self.last_ms.saturating_add(self.timeout_ms) < now
+        self.last_ms.saturating_add(self.effective_timeout_ms()) < now
     }
 }
 

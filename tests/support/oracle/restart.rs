@@ -13,6 +13,8 @@ pub(super) const NO_CONN: Conn = 0;
 const REPEAT_MS: i64 = 120_000;
 /// So long after a sign of life, an unconfirmed broker wins conflicts of state versions.
 const FENCE_MS: i64 = 30_000;
+/// The longest timeout of an unconfirmed broker.
+const UNCONFIRMED_MS: i64 = 75_000;
 
 impl Oracle {
     /// Kills the server and starts it again with the saved tables.
@@ -201,6 +203,22 @@ impl Oracle {
 impl Live {
     pub(super) fn is_unconfirmed(&self) -> bool {
         self.conn == NO_CONN
+    }
+
+    pub(super) fn effective_timeout_ms(&self) -> i64 {
+        match self.is_unconfirmed() {
+            true => self.timeout_ms.min(UNCONFIRMED_MS),
+            false => self.timeout_ms,
+        }
+    }
+
+    /// Called when a broker outlives its connection. If that shortens its timeout, the shorter one runs from now.
+    pub(super) fn move_to(&mut self, conn: Conn, now: i64) {
+        self.conn = conn;
+        let cut_ms = self.timeout_ms - self.effective_timeout_ms();
+        self.last_ms = self
+            .last_ms
+            .max(now.min(self.last_ms.saturating_add(cut_ms)));
     }
 
     pub(super) fn is_fenced(&self, now: i64) -> bool {

@@ -296,7 +296,7 @@ impl Oracle {
     /// **A closed connection takes all its brokers, except those that have another one.** These move to an
     /// older connection on which they have registered since, or stay as unconfirmed if they were only
     /// heard on one. Java finds one broker per close event, and searches by the group's cluster.
-    pub(super) fn unregister_conn(&mut self, conn: Conn) {
+    pub(super) fn unregister_conn(&mut self, conn: Conn, now: i64) {
         if self.java.has(Rule::Close) {
             return self.java_close(conn);
         }
@@ -308,7 +308,9 @@ impl Oracle {
             };
             let may_live = live.other_conn.is_some() && !before.iter().any(has_taken);
             if live.conn == conn && (may_live || !live.spares.is_empty()) {
-                (live.conn, live.other_conn) = (live.spares.pop_last().unwrap_or(NO_CONN), None);
+                let spare = live.spares.pop_last();
+                live.move_to(spare.unwrap_or(NO_CONN), now);
+                live.other_conn = None;
             } else if !live.spares.remove(&conn) {
                 continue;
             }

@@ -49,7 +49,7 @@ fn one_name_in_two_clusters() {
     let slave = register("ba", 3, 3, body(&["T1", "T2"])).set("clusterName", "C2");
     assert_eq!(world.ask(&slave), Answer::success().ext(&[])); // no master in its cluster
     let conn = world.conn;
-    world.oracle.close(conn);
+    world.oracle.close(conn, world.now);
     assert_eq!(
         world.info(),
         r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#

@@ -147,7 +147,7 @@ impl FileTracker {
         if !entry.is_unconfirmed() {
             return false;
         }
-        let step_ms = (entry.timeout_ms.unsigned_abs() / TIMEOUT_STEPS).max(1);
+        let step_ms = (entry.effective_timeout_ms().unsigned_abs() / TIMEOUT_STEPS).max(1);
         let grace = encode::grace_of(entry).map(|since_ms| since_ms / step_ms);
         self.graces.insert(entry.live.serial, grace) != Some(grace)
     }

@@ -104,6 +104,10 @@ fn tick(table: &mut Table, now: Now) {
     run_to_end(table.tick(now, 0, &mut Effects::default(), &Pace::default()));
 }
 
+fn hear_all(table: &Table, now: Now) {
+    (table.snapshot().live_entries()).for_each(|entry| _ = entry.live.touch(now.mono_ms));
+}
+
 fn follow(own: &mut Table, peer: &mut Peer, theirs: &ImportedTables<'_>, now: Now) {
     let corrections = peer.compare(theirs, &own.snapshot(), now.mono_ms);
     run_to_end(own.correct(corrections, now, &mut Effects::default(), &Pace::default()));
@@ -128,6 +132,7 @@ fn file_of_this_format_opens_whole() {
     let entry = snapshot.live("c", "a:1").unwrap();
     assert_eq!(entry.data_version.map(|version| version.counter), Some(2));
     assert_eq!(entry.live.heard_ms(), Some(at(2000).mono_ms));
+    hear_all(&table, at(123_000));
     tick(&mut table, at(123_000));
     assert!(has_topic(&table, "t") && !has_topic(&table, "old"));
 }
@@ -244,6 +249,34 @@ fn topic_gets_one_grace_period_however_many_restarts_follow() {
 }
 
 #[test]
+fn unconfirmed_broker_has_its_own_timeout_and_at_most_75_seconds() {
+    let registered = || {
+        let mut table = table();
+        register(&mut table, 1, &["t", "u"], at(0));
+        table
+    };
+    let disconnected = |ms| {
+        let (mut table, follows_delay) = (registered(), true);
+        apply(&mut table, 1, Command::Gone { follows_delay }, at(ms));
+        table
+    };
+    let (file, mut copied) = (file_of(&registered(), at(100_000)), table());
+    let theirs = read_copy(&file, usize::MAX, at(100_000)).unwrap();
+    copied.import(&theirs, Source::Copied, at(100_000)).unwrap();
+    for (mut table, last_ms) in [
+        (restarted(&registered(), at(100_000)), 175_000),
+        (copied, 175_000),
+        (disconnected(20_000), 95_000),
+        (disconnected(100_000), 120_000),
+    ] {
+        tick(&mut table, at(last_ms));
+        assert!(has_topic(&table, "t"), "{last_ms}");
+        tick(&mut table, at(last_ms + 1));
+        assert!(!has_topic(&table, "t"), "{last_ms}");
+    }
+}
+
+#[test]
 fn following_adds_nothing_beyond_the_limits() {
     let mut source = table();
     (1..=3).for_each(|broker| register(&mut source, broker, &["t", "u"], at(0)));
@@ -331,10 +364,10 @@ fn grace_period_of_the_other_server_is_not_added_to_this_ones() {
     register(&mut source, 1, &["t", "u"], at(0));
     let mut own = restarted(&source, at(2000));
     own.begin_following();
-    let file = file_of(&restarted(&source, at(110_000)), at(110_000));
-    let theirs = read_copy(&file, usize::MAX, at(110_000)).unwrap();
-    follow(&mut own, &mut Peer::default(), &theirs, at(110_000));
-    tick(&mut own, at(122_001));
+    let file = file_of(&restarted(&source, at(70_000)), at(70_000));
+    let theirs = read_copy(&file, usize::MAX, at(70_000)).unwrap();
+    follow(&mut own, &mut Peer::default(), &theirs, at(70_000));
+    tick(&mut own, at(77_001));
     assert!(!has_topic(&own, "t"));
 }
 
@@ -495,6 +528,7 @@ fn parts_of_a_split_registration_save_little_and_the_rest_keeps_its_grace_period
             at(RENEW_MS),
         )
         .unwrap();
+    hear_all(&table, at(120_001));
     tick(&mut table, at(120_001));
     assert_eq!(table.snapshot().counts().0, 2000);
 }

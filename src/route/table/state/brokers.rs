@@ -129,7 +129,7 @@ impl BrokerIndex {
     /// Makes [`Self::pop_due`] return the broker after its present deadline.
     pub(crate) fn schedule(&mut self, entry: &LiveEntry) {
         let last_ms = entry.live.last_seen_ms().unwrap_or(0);
-        let deadline = deadline_ms(last_ms, entry.timeout_ms);
+        let deadline = deadline_ms(last_ms, entry.effective_timeout_ms());
         entry.live.set_scheduled_ms(deadline);
         self.by_deadline
             .insert((deadline, entry.live.serial), key_of(entry));

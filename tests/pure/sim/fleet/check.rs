@@ -7,7 +7,7 @@ use namesrv::wire::model::{PERM_WRITE, QueueShape};
 use super::broker::{Broker, Moment, PERIOD_MS};
 use super::process::Process;
 use super::{Fleet, STEP_MS};
-use crate::sim::model::TOPIC_GRACE_MS;
+use crate::sim::model::{TOPIC_GRACE_MS, UNCONFIRMED_MS};
 
 impl Fleet {
     pub(super) fn check(&self) -> Result<(), String> {
@@ -58,7 +58,8 @@ impl Fleet {
             .unconfirmed_ms
             .get(&(host, broker))
             .map_or(0, |counted| counted.0);
-        let limit_ms = self.brokers[broker].timeout_ms + self.setup.tick_ms + STEP_MS;
+        let grace_ms = self.brokers[broker].timeout_ms.min(UNCONFIRMED_MS);
+        let limit_ms = grace_ms + self.setup.tick_ms + STEP_MS;
         fail_if(
             counted_ms > limit_ms,
             "it has had more than one grace period",
@@ -75,7 +76,8 @@ impl Fleet {
             fail_if(is_younger, "it looks younger than it is")?;
         }
         // Its own timeout, and one grace period. A tick notices the end of each.
-        let limit_ms = 2 * (broker.timeout_ms + self.setup.tick_ms);
+        let grace_ms = broker.timeout_ms.min(UNCONFIRMED_MS);
+        let limit_ms = broker.timeout_ms + grace_ms + 2 * self.setup.tick_ms;
         let is_late = broker
             .died
             .is_some_and(|died| self.untroubled_ms(died) > limit_ms);
